@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use bench_harness::fleet;
+use bench_harness::bench_workload;
 use criterion::measurement::WallTime;
 use criterion::{
     BenchmarkGroup, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group,
@@ -53,7 +53,7 @@ fn nodes(c: &mut Criterion) {
 }
 
 fn scenario(servers: u32, nodes: u32, policy: &str) -> Scenario {
-    fleet::benchmark(servers, nodes, policy, REQUESTS).expect("a valid fleet")
+    bench_workload::benchmark(servers, nodes, policy, REQUESTS).expect("a valid fleet")
 }
 
 fn run(scenario: &Scenario) -> RunResult {

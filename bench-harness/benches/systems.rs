@@ -17,14 +17,14 @@
 
 use std::time::{Duration, Instant};
 
-use bench_harness::fleet;
+use bench_harness::bench_workload;
 use bevy_ecs::prelude::*;
 use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND, seconds};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 use sim_core::config::{Fanout, GossipConfig, Scenario};
-use sim_core::engine::resources::{Clock, Setup};
+use sim_core::engine::resources::{Clock, RunParams};
 use sim_core::engine::schedule::{Phase, TickSchedules};
 use sim_core::engine::simulation::Options;
 use sim_core::engine::spawn::{Driver, spawn_fleet};
@@ -118,7 +118,7 @@ fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Scenario)> {
 fn endless_scenario(servers: u32, nodes: u32, policy: &str) -> Scenario {
     Scenario {
         duration_ns: 86_400 * SECOND,
-        ..fleet::scenario(servers, nodes, policy, 1)
+        ..bench_workload::scenario(servers, nodes, policy, 1)
     }
 }
 
@@ -168,7 +168,7 @@ struct TimedFleet {
 
 impl TimedFleet {
     fn warmed_up(scenario: &Scenario, phase: Phase) -> Self {
-        let setup = Setup::new(scenario, 0, 0);
+        let setup = RunParams::new(scenario, 0, 0);
         let warm_up_ticks = setup.ticks.tick_of(WARM_UP_NS);
         let world = spawn_fleet(scenario, setup, Options::default(), Driver::Schedules);
         let mut world = world.expect("the scenario has no trace");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use sim_core::config::ConfigError;
 
 /// The result of reading a scenario or sweep file. The error lists every problem in the file.
-pub type Checked<T> = Result<T, Vec<ConfigError>>;
+pub type ConfigResult<T> = Result<T, Vec<ConfigError>>;
 
 /// An error from executing runs, or from reading or writing their results.
 #[derive(Debug, thiserror::Error)]
@@ -15,7 +15,7 @@ pub enum StoreError {
     #[error("cannot {what} `{}`: {source}", path.display())]
     Io {
         /// The operation, as a verb: `read`, `write`.
-        what: &'static str,
+        operation: &'static str,
         /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
@@ -49,7 +49,7 @@ impl StoreError {
 }
 
 /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
-pub fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+pub fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.to_owned();
-    move |source| StoreError::Io { what, path, source }
+    move |source| StoreError::Io { operation: what, path, source }
 }

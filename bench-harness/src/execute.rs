@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use sim_core::base::time::{Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::{Arrivals, Scenario, TraceConfig};
 use sim_core::engine::simulation::{Options, RunError, Simulation};
 use sim_core::model::arrivals::TraceSource;
 use sim_core::model::result::{Frame, RunResult};
-use sim_core::policy::Growth;
-use sim_core::report::memory;
+use sim_core::policy::SelectionCost;
+use sim_core::metrics::memory;
 
-use crate::memory::Memory;
-use crate::shortage::MemoryGuard;
+use crate::memory::AvailableMemory;
+use crate::memory_guard::MemoryGuard;
 
 /// The approximate maximum number of rows in `server_series.csv`, which is about 35 MB.
 const MAX_SERVER_SERIES_ROWS: u64 = 1_000_000;
@@ -59,7 +59,7 @@ pub struct Executor {
     /// The counters for a progress display.
     pub progress: Progress,
     /// Whether runs also record the load of each server over time.
-    pub server_series: bool,
+    pub record_server_series: bool,
 }
 
 /// Receives the frames of a run while it is being simulated.
@@ -99,7 +99,7 @@ pub struct Job {
     /// The estimated peak memory.
     pub bytes: u64,
     /// The part of `bytes` that the result still occupies after the run.
-    pub kept_bytes: u64,
+    pub retained_bytes: u64,
 }
 
 impl Progress {
@@ -112,7 +112,7 @@ impl Progress {
 impl Job {
     /// Estimates the cost of one run of a scenario, averaged over its policies. The run spec and
     /// the replication of the job are 0.
-    pub fn new(scenario: &Scenario) -> Self {
+    pub fn estimate(scenario: &Scenario) -> Self {
         let Scenario {
             engine,
             heartbeat,
@@ -121,7 +121,7 @@ impl Job {
             ..
         } = scenario;
         let rate = Some(scenario.arrivals_per_s()).filter(|rate| !rate.is_nan());
-        let run_length_s = scenario.lasts_s(rate.unwrap_or(0.0), 1.0);
+        let run_length_s = scenario.run_length_s(rate.unwrap_or(0.0), 1.0);
         let requests = rate.map_or(ASSUMED_TRACE_REQUESTS, |rate| rate * run_length_s);
         let receivers = scenario.heartbeat_receivers();
         let servers = f64::from(scenario.planned_count());
@@ -137,8 +137,8 @@ impl Job {
         let request_ns = |policy| {
             REQUEST_NS
                 + GENERAL_LOOP_NS * f64::from(scenario.needs_general_loop(policy))
-                + EVENT_NS * f64::from(scenario.needs_events(policy))
-                + SERVER_SCAN_NS * servers * f64::from(policy.growth() == Growth::Linear)
+                + EVENT_NS * f64::from(scenario.needs_event_model(policy))
+                + SERVER_SCAN_NS * servers * f64::from(policy.selection_cost() == SelectionCost::Linear)
         };
         let request_ns = policies.iter().map(request_ns).sum::<f64>() / policies.len() as f64;
         let cost_ns = requests * request_ns
@@ -146,17 +146,17 @@ impl Job {
             + busy_ticks * TICK_NS
             + oracle_updates * ORACLE_UPDATE_NS;
         let dependencies = scenario
-            .behind
+            .dependencies
             .iter()
-            .map(|fleet| Self::new(&fleet.scenario).cost_ns);
+            .map(|fleet| Self::estimate(&fleet.scenario).cost_ns);
         let cost_ns = cost_ns as u64 + dependencies.sum::<u64>();
-        let bytes = memory::estimate(scenario).bytes;
+        let bytes = memory::estimate(scenario).total_bytes;
         Self {
             spec: 0,
             replication: 0,
             cost_ns,
             bytes,
-            kept_bytes: 0,
+            retained_bytes: 0,
         }
     }
 }
@@ -171,10 +171,10 @@ impl Executor {
                 .filter(|threads| *threads > 0)
                 .unwrap_or_else(cores)
                 .min(MAX_THREADS),
-            memory_bytes: Memory::now().map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
+            memory_bytes: AvailableMemory::now().map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
             stop: Arc::default(),
             progress: Progress::default(),
-            server_series: false,
+            record_server_series: false,
         }
     }
 
@@ -184,7 +184,7 @@ impl Executor {
     /// `collect` receives each result on the calling thread. After an error, no further job starts.
     ///
     /// Returns true if all jobs finished, and false if they were stopped.
-    pub fn run_all<T: Send, E: Send>(
+    pub fn run_jobs<T: Send, E: Send>(
         &self,
         mut jobs: Vec<Job>,
         execute: impl Fn(Job, usize) -> Result<Option<T>, E> + Sync,
@@ -218,7 +218,7 @@ impl Executor {
                     self.progress.running.fetch_add(1, Relaxed);
                     let work = move || {
                         let outcome = catch_unwind(AssertUnwindSafe(|| {
-                            on_threads(threads, || execute(job, threads))
+                            with_thread_pool(threads, || execute(job, threads))
                         }));
                         finished
                             .send((job, outcome))
@@ -231,7 +231,7 @@ impl Executor {
                 } else if running > 0 {
                     let (job, outcome) = results.recv().expect("each run sends its result");
                     running -= 1;
-                    used_bytes -= job.bytes.saturating_sub(job.kept_bytes);
+                    used_bytes -= job.bytes.saturating_sub(job.retained_bytes);
                     self.progress.running.fetch_sub(1, Relaxed);
                     self.progress.finished.fetch_add(1, Relaxed);
                     let outcome = outcome.unwrap_or_else(|panic| {
@@ -252,7 +252,7 @@ impl Executor {
 
     /// Simulates one policy of `scenario` and updates the progress. Returns `None` if it was
     /// stopped.
-    pub fn run(
+    pub fn simulate(
         &self,
         job: &Job,
         scenario: &Scenario,
@@ -265,7 +265,7 @@ impl Executor {
             Arrivals::Trace(config) => Some(traces(config).map_err(RunError::Trace)?),
             _ => None,
         };
-        let series_ns = self.server_series.then(|| series_interval_ns(scenario));
+        let series_ns = self.record_server_series.then(|| series_interval_ns(scenario));
         let frame_ns = frames
             .as_ref()
             .map(|frames| frames.interval_ns)
@@ -333,7 +333,7 @@ pub fn series_interval_ns(scenario: &Scenario) -> Nanos {
 
 /// Runs `work` in a new rayon pool with this many threads, which the engine then uses. Runs it
 /// directly for one thread, or if the pool cannot be created.
-pub fn on_threads<T: Send>(threads: usize, work: impl FnOnce() -> T + Send) -> T {
+pub fn with_thread_pool<T: Send>(threads: usize, work: impl FnOnce() -> T + Send) -> T {
     let pool = rayon::ThreadPoolBuilder::new().num_threads(threads);
     match (threads > 1).then(|| pool.build()) {
         Some(Ok(pool)) => pool.install(work),
@@ -354,7 +354,7 @@ mod tests {
             replication: 0,
             cost_ns,
             bytes,
-            kept_bytes: 0,
+            retained_bytes: 0,
         };
         (0..).zip(sizes).map(job).collect()
     }
@@ -380,7 +380,7 @@ mod tests {
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()));
             let scenario = Scenario::parse(text, &changes.collect::<Vec<_>>(), &|_| unreachable!());
-            Job::new(&scenario.expect("valid")).cost_ns as f64
+            Job::estimate(&scenario.expect("valid")).cost_ns as f64
         };
         let overload = [
             ("workload.arrivals.poisson.rate", "300%"),
@@ -419,7 +419,7 @@ mod tests {
         let jobs = jobs(&[(1, 10), (9, 800), (9, 50), (5, 20)]);
         let executor = executor(1);
         assert_eq!(
-            executor.run_all(jobs, |_, _| Ok(Some(())), collect),
+            executor.run_jobs(jobs, |_, _| Ok(Some(())), collect),
             Ok(true)
         );
         assert_eq!(order, [1, 2, 3, 0]);
@@ -436,7 +436,7 @@ mod tests {
         };
         let jobs = jobs(&[(1, 40); 20]);
         let executor = executor(8);
-        assert_eq!(executor.run_all(jobs, execute, |_, ()| Ok(())), Ok(true));
+        assert_eq!(executor.run_jobs(jobs, execute, |_, ()| Ok(())), Ok(true));
         assert!(peak.load(Relaxed) <= 80, "{peak:?}");
     }
 
@@ -451,11 +451,11 @@ mod tests {
         };
         let executor = executor(2);
         assert_eq!(
-            executor.run_all(jobs(&[(1, 1); 9]), fails, |_, ()| Ok(())),
+            executor.run_jobs(jobs(&[(1, 1); 9]), fails, |_, ()| Ok(())),
             Err("no")
         );
         executor.stop.store(true, Relaxed);
-        let outcome = executor.run_all(
+        let outcome = executor.run_jobs(
             jobs(&[(1, 1)]),
             |_, _| Ok::<_, ()>(Some(())),
             |_, ()| Ok(()),

@@ -14,7 +14,7 @@ use encoding_rs_io::DecodeReaderBytes;
 use serde::Deserialize;
 use tempfile::NamedTempFile;
 
-use crate::error::{StoreError, failed};
+use crate::error::{StoreError, io_error};
 
 /// The embedded files: the path below `data/`, and the content. `build.rs` generates the list.
 const EMBEDDED_FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/data.rs"));
@@ -41,7 +41,7 @@ pub struct Sample {
 }
 
 /// Returns the first sentence of the comment at the top of a scenario or sweep file.
-pub fn about(text: &str) -> String {
+pub fn description(text: &str) -> String {
     let comment = text
         .lines()
         .map_while(|line| line.strip_prefix('#'))
@@ -64,20 +64,20 @@ pub fn samples(directory: &str) -> impl Iterator<Item = Sample> {
             .strip_suffix(".toml")?;
         Some(Sample {
             name,
-            text: text(path),
+            text: embedded_text(path),
         })
     })
 }
 
 /// Returns the sample scenarios, grouped by the question that they answer in `data/samples.toml`.
-pub fn questions() -> Vec<(String, Vec<Sample>)> {
+pub fn samples_by_question() -> Vec<(String, Vec<Sample>)> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Question {
         text: String,
         samples: Vec<String>,
     }
-    let file: BTreeMap<String, Vec<Question>> = toml::from_str(text("samples.toml")).expect("TOML");
+    let file: BTreeMap<String, Vec<Question>> = toml::from_str(embedded_text("samples.toml")).expect("TOML");
     let named = |name: &String| {
         samples(SCENARIOS)
             .find(|sample| sample.name == name)
@@ -90,7 +90,7 @@ pub fn questions() -> Vec<(String, Vec<Sample>)> {
 }
 
 /// Returns the path of a sample in the form that [`open`] accepts, or `None` if it does not exist.
-pub fn sample(directory: &str, name: &str) -> Option<PathBuf> {
+pub fn sample_path(directory: &str, name: &str) -> Option<PathBuf> {
     let sample = samples(directory).find(|sample| sample.name == name)?;
     Some(
         Path::new(EMBEDDED_PREFIX)
@@ -103,7 +103,7 @@ pub fn sample(directory: &str, name: &str) -> Option<PathBuf> {
 ///
 /// # Panics
 /// If the file is not embedded or is not UTF-8.
-pub fn text(path: &str) -> &'static str {
+pub fn embedded_text(path: &str) -> &'static str {
     let (_, bytes) = EMBEDDED_FILES
         .iter()
         .find(|(embedded_path, _)| *embedded_path == path)
@@ -112,7 +112,7 @@ pub fn text(path: &str) -> &'static str {
 }
 
 /// Returns whether a path refers to an embedded file.
-pub fn is_inside(path: &Path) -> bool {
+pub fn is_embedded(path: &Path) -> bool {
     path.starts_with(EMBEDDED_PREFIX)
 }
 
@@ -148,20 +148,20 @@ pub fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Formats the message for a file that cannot be read.
-pub fn cannot_read(path: &Path, error: &io::Error) -> String {
+pub fn read_error_message(path: &Path, error: &io::Error) -> String {
     format!("cannot read {}: {error}", path.display())
 }
 
 /// A cache of the small files that a scenario refers to.
 #[derive(Clone, Debug, Default)]
-pub struct NamedFiles {
+pub struct ReferencedFiles {
     /// The path of the scenario. File names are relative to its directory.
     pub path: PathBuf,
     /// The content of each file that has been read, by its name in the scenario.
     pub texts: RefCell<BTreeMap<String, String>>,
 }
 
-impl NamedFiles {
+impl ReferencedFiles {
     /// Returns the content of a file, and reads it on first use. The error is a message for the
     /// user.
     pub fn read(&self, name: &str) -> Result<String, String> {
@@ -169,7 +169,7 @@ impl NamedFiles {
             return Ok(text.clone());
         }
         let path = self.path.with_file_name(name);
-        let text = read(&path).map_err(|error| cannot_read(&path, &error))?;
+        let text = read(&path).map_err(|error| read_error_message(&path, &error))?;
         self.texts
             .borrow_mut()
             .insert(name.to_owned(), text.clone());
@@ -213,7 +213,7 @@ pub fn check_replaceable(path: &Path, start: &str) -> Result<(), String> {
 /// Returns a builder for files with unique names. Unlike those of a default builder, their
 /// permissions follow the user's umask.
 #[cfg_attr(not(unix), expect(unused_mut, reason = "there are no modes"))]
-pub fn new_file<'n>() -> tempfile::Builder<'n, 'n> {
+pub fn temp_file_builder<'n>() -> tempfile::Builder<'n, 'n> {
     let mut builder = tempfile::Builder::new();
     #[cfg(unix)]
     builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666));
@@ -221,11 +221,11 @@ pub fn new_file<'n>() -> tempfile::Builder<'n, 'n> {
 }
 
 /// Creates a temporary file next to `path`. The caller renames it to `path` when it is complete.
-pub fn begin(path: &Path) -> Result<NamedTempFile, StoreError> {
-    let file = new_file()
+pub fn create_temporary(path: &Path) -> Result<NamedTempFile, StoreError> {
+    let file = temp_file_builder()
         .prefix(TEMPORARY_PREFIX)
         .tempfile_in(path.with_file_name(""));
-    let file = file.map_err(failed("write", path))?;
+    let file = file.map_err(io_error("write", path))?;
     // The lock tells other processes that the file is not abandoned.
     let _ = file.as_file().try_lock();
     Ok(file)
@@ -234,7 +234,7 @@ pub fn begin(path: &Path) -> Result<NamedTempFile, StoreError> {
 /// Writes a file atomically: readers see either the old content or all of the new content.
 ///
 /// `content` is called again if the write has to be retried.
-pub fn write_whole(
+pub fn write_atomically(
     path: &Path,
     mut content: impl FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), StoreError> {
@@ -242,14 +242,14 @@ pub fn write_whole(
     let target = path.canonicalize().ok().filter(|_| path.is_symlink());
     let path = target.as_deref().unwrap_or(path);
     let mut write = || {
-        let mut out = BufWriter::new(begin(path)?);
+        let mut out = BufWriter::new(create_temporary(path)?);
         let written = content(&mut out).and_then(|()| {
             let file = out.into_inner()?;
             file.as_file().sync_all()?;
             file.persist(path)?;
             Ok(())
         });
-        written.map_err(failed("write", path))
+        written.map_err(io_error("write", path))
     };
     for _ in 1..MAX_WRITE_ATTEMPTS {
         match write() {
@@ -269,14 +269,14 @@ pub fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>),
     };
-    let entries = entries.map_err(failed("read", directory))?;
+    let entries = entries.map_err(io_error("read", directory))?;
     let mut paths: Vec<PathBuf> = entries.iter().map(fs::DirEntry::path).collect();
     paths.sort();
     Ok(paths)
 }
 
 /// Returns whether a path is the temporary name of a file that is not completely written.
-pub fn is_unfinished(path: &Path) -> bool {
+pub fn is_temporary(path: &Path) -> bool {
     path.file_name()
         .is_some_and(|name| name.to_string_lossy().starts_with(TEMPORARY_PREFIX))
 }

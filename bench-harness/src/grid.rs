@@ -1,10 +1,10 @@
 //! The grid of servers, load balancers, policies and threads that `scale` and `speed` measure.
 
 use clap::{Args, value_parser};
-use sim_core::base::text::unique;
+use sim_core::util::format::unique;
 
 use crate::Failure;
-use crate::measure::Cell;
+use crate::measure::GridCell;
 
 /// The axes of a grid as given on the command line. An empty axis takes its [`Defaults`].
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ impl Grid {
     ///
     /// # Errors
     /// One of the cells cannot be simulated.
-    pub fn cells(&self, defaults: &Defaults) -> Result<Vec<Cell>, Failure> {
+    pub fn cells(&self, defaults: &Defaults) -> Result<Vec<GridCell>, Failure> {
         let policies: Vec<&str> = self.policies.iter().map(String::as_str).collect();
         let mut cells = Vec::new();
         for servers in axis(&self.servers, defaults.servers) {
@@ -48,7 +48,7 @@ impl Grid {
                 for policy in axis(&policies, defaults.policies) {
                     for threads in axis(&self.threads, &defaults.threads) {
                         let (policy, requests) = (policy.to_owned(), self.requests);
-                        let cell = Cell {
+                        let cell = GridCell {
                             servers,
                             nodes,
                             policy,

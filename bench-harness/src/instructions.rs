@@ -11,7 +11,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use crate::Failure;
-use crate::measure::Cell;
+use crate::measure::GridCell;
 
 const COMPILER: &str = env!("LBSIM_RUSTC");
 const TARGET: &str = env!("LBSIM_TARGET");
@@ -68,7 +68,7 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
             ..
         } = *record;
         let policy = record.policy.clone();
-        let cell = Cell {
+        let cell = GridCell {
             servers,
             nodes,
             policy,

@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use crate::digest::digest;
-use crate::error::{StoreError, failed};
-use crate::files::new_file;
+use crate::error::{StoreError, io_error};
+use crate::files::temp_file_builder;
 
 /// The subdirectory of a results directory that holds the journal files, one per process.
-pub const JOURNAL: &str = "journal";
+pub const JOURNAL_DIR: &str = "journal";
 /// An append syncs the file to disk if the previous sync is older than this.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,13 +35,13 @@ pub struct Journal {
 
 impl Journal {
     /// Creates a new journal file in a results directory.
-    pub fn begin(directory: &Path) -> Result<Self, StoreError> {
-        let journal = directory.join(JOURNAL);
+    pub fn create(directory: &Path) -> Result<Self, StoreError> {
+        let journal = directory.join(JOURNAL_DIR);
         let created = fs::create_dir_all(&journal)
-            .and_then(|()| new_file().prefix("").suffix(".jsonl").tempfile_in(&journal));
+            .and_then(|()| temp_file_builder().prefix("").suffix(".jsonl").tempfile_in(&journal));
         let (file, path) = created
             .and_then(|file| file.keep().map_err(|error| error.error))
-            .map_err(failed("write", &journal))?;
+            .map_err(io_error("write", &journal))?;
         // `tempfile` returns an absolute path, but messages should use the path that the user gave.
         let path = journal.join(path.file_name().unwrap_or_default());
         // The lock tells other processes that this file is still in use.
@@ -65,23 +65,23 @@ impl Journal {
             }
             Ok(())
         };
-        append().map_err(failed("write", &self.path))
+        append().map_err(io_error("write", &self.path))
     }
 
     /// Syncs the file to disk, so that all entries survive a power failure.
     pub fn flush(&self) -> Result<(), StoreError> {
         let (file, _) = &*self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        file.sync_all().map_err(failed("write", &self.path))
+        file.sync_all().map_err(io_error("write", &self.path))
     }
 }
 
 /// Calls `visit` with the key and the JSON value of each intact line of a journal file.
 pub fn read(path: &Path, mut visit: impl FnMut(&str, &str)) -> Result<(), StoreError> {
-    let mut lines = BufReader::new(File::open(path).map_err(failed("read", path))?);
+    let mut lines = BufReader::new(File::open(path).map_err(io_error("read", path))?);
     let mut line = Vec::new();
     while lines
         .read_until(b'\n', &mut line)
-        .map_err(failed("read", path))?
+        .map_err(io_error("read", path))?
         > 0
     {
         let text = str::from_utf8(&line).ok();

@@ -12,11 +12,11 @@ use std::fmt;
 use std::process::Command;
 use std::time::Instant;
 
-use bench_harness::execute::on_threads;
-use bench_harness::{fleet, memory};
+use bench_harness::execute::with_thread_pool;
+use bench_harness::{bench_workload, memory};
 use serde::{Deserialize, Serialize};
-use sim_core::base::text::counted;
-use sim_core::base::time::SECOND;
+use sim_core::util::format::pluralize;
+use sim_core::util::time::SECOND;
 use sim_core::config::{OnNoServer, PolicyConfig, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
 
@@ -24,7 +24,7 @@ use crate::Failure;
 
 /// One combination of the values of a grid: what to simulate, and on how many threads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cell {
+pub struct GridCell {
     pub servers: u32,
     pub nodes: u32,
     pub policy: String,
@@ -60,7 +60,7 @@ impl Measurement {
     }
 }
 
-impl Cell {
+impl GridCell {
     /// Returns the scenario that the cell simulates.
     ///
     /// # Errors
@@ -73,11 +73,11 @@ impl Cell {
             requests,
             ..
         } = self;
-        if PolicyConfig::called(policy).is_none() {
+        if PolicyConfig::resolve(policy).is_none() {
             return Err(format!("unknown policy `{policy}`; see `lbsim list policies`").into());
         }
         let mut scenario =
-            fleet::benchmark(*servers, *nodes, policy, *requests).map_err(|errors| {
+            bench_workload::benchmark(*servers, *nodes, policy, *requests).map_err(|errors| {
                 let error = &errors[0];
                 let allowed = error
                     .allowed
@@ -117,7 +117,7 @@ impl Cell {
             let requests = simulation.finish().total.arrived;
             Ok::<_, Failure>((requests, setup, started.elapsed()))
         };
-        let (requests, setup, running) = on_threads(threads, simulate)?;
+        let (requests, setup, running) = with_thread_pool(threads, simulate)?;
         Ok(Measurement {
             servers: self.servers,
             nodes: self.nodes,
@@ -143,7 +143,7 @@ impl Cell {
     /// Counts instructions with valgrind. The result is the difference between a long and a short
     /// run, so it excludes process start and setup.
     pub fn count_instructions_per_request(&self) -> Result<f64, Failure> {
-        let short = 100_000.max(fleet::MIN_REQUESTS_PER_SERVER * u64::from(self.servers));
+        let short = 100_000.max(bench_workload::MIN_REQUESTS_PER_SERVER * u64::from(self.servers));
         let count = |requests| {
             let mut valgrind = Command::new("valgrind");
             valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
@@ -201,11 +201,11 @@ impl Cell {
     }
 }
 
-impl fmt::Display for Cell {
+impl fmt::Display for GridCell {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let servers = counted(self.servers.into(), "server");
-        let nodes = counted(self.nodes.into(), "node");
-        let threads = counted(self.threads.into(), "thread");
+        let servers = pluralize(self.servers.into(), "server");
+        let nodes = pluralize(self.nodes.into(), "node");
+        let threads = pluralize(self.threads.into(), "thread");
         write!(formatter, "{servers}, {nodes}, {}, {threads}", self.policy)
     }
 }

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 /// A snapshot of the memory that is available to this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Memory {
+pub struct AvailableMemory {
     /// The memory of the machine, or the limit of the process if that is lower.
     pub total_bytes: u64,
     /// The part of `total_bytes` that is not in use.
     pub free_bytes: u64,
 }
 
-impl Memory {
+impl AvailableMemory {
     /// Returns the current values, or `None` if the system does not provide them.
     pub fn now() -> Option<Self> {
         Self::read_from(Path::new("/"))
@@ -132,7 +132,7 @@ mod tests {
         let cases: toml::Table = include_str!("memory.toml").parse().expect("TOML");
         for (name, case) in &cases {
             let root = tempfile::tempdir().expect("a folder");
-            assert_eq!(Memory::read_from(root.path()), None);
+            assert_eq!(AvailableMemory::read_from(root.path()), None);
             let meminfo = "MemTotal:  8388608 kB\nMemFree: 10 kB\nMemAvailable:  4194304 kB\n";
             let files = case.as_table().expect("a table").iter();
             let files = files.filter_map(|(path, text)| Some((&**path, text.as_str()?)));
@@ -141,7 +141,7 @@ mod tests {
                 fs::create_dir_all(path.parent().expect("below the root")).expect("a folder");
                 fs::write(path, text).expect("a file");
             }
-            let memory = Memory::read_from(root.path()).expect("memory");
+            let memory = AvailableMemory::read_from(root.path()).expect("memory");
             let gib = [memory.total_bytes, memory.free_bytes].map(|bytes| bytes >> 30);
             assert_eq!(
                 case["gib"],

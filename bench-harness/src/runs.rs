@@ -8,15 +8,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Serialize};
 use sim_core::config::Scenario;
-use sim_core::report::results::{Figures, Point, Results, Run};
+use sim_core::metrics::results::{RunMetrics, Point, Results, Run};
 
 use crate::error::StoreError;
 use crate::files::list;
-use crate::journal::{JOURNAL, read};
+use crate::journal::{JOURNAL_DIR, read};
 use crate::sweep::file::POLICY;
 use crate::sweep::grid::PlannedPoint;
-use crate::sweep::plan::{Plan, Subject};
-use crate::warmup::WarmUp;
+use crate::sweep::plan::{Plan, RunSpec};
+use crate::warmup::Warmup;
 
 /// Replaces the replication number in the journal key of a pilot run.
 const PILOT: &str = "pilot";
@@ -34,9 +34,9 @@ pub struct RunId {
 #[derive(Clone, Debug, Default)]
 pub struct Runs {
     /// The finished runs, including those that ended with an error.
-    pub known: BTreeMap<RunId, Run>,
+    pub finished: BTreeMap<RunId, Run>,
     /// The outcome of each pilot run, by the index of its run spec.
-    pub warmups: BTreeMap<u32, Result<WarmUp, String>>,
+    pub warmups: BTreeMap<u32, Result<Warmup, String>>,
     /// The total cost of the runs that were executed or read from journals.
     pub effort: Effort,
     /// The number of runs that came from a journal or from the run cache.
@@ -44,7 +44,7 @@ pub struct Runs {
     /// Whether a stop request ended the work before all runs had finished.
     pub is_stopped: bool,
     /// The journal files that contributed no run to this plan.
-    pub foreign: Vec<PathBuf>,
+    pub stale_journals: Vec<PathBuf>,
 }
 
 /// A run that ended with an error.
@@ -69,8 +69,8 @@ pub struct Effort {
 
 /// A finished run as a journal stores it.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Entry {
-    outcome: Result<Figures, String>,
+pub(crate) struct StoredRun {
+    outcome: Result<RunMetrics, String>,
     effort: Effort,
     /// The full result, serialized with `postcard` and encoded in Base64.
     details: Option<String>,
@@ -86,15 +86,15 @@ impl Runs {
         directories: &[&Path],
         is_wanted: impl Fn(RunId) -> bool,
     ) -> Result<Self, StoreError> {
-        let numbered = || (0..).zip(&plan.subjects);
+        let numbered = || (0..).zip(&plan.specs);
         let specs: BTreeMap<&str, u32> = numbered().map(|(n, s)| (&s.id[..], n)).collect();
         let pilots: BTreeMap<&str, u32> =
             numbered().map(|(n, s)| (&s.scenario_id[..], n)).collect();
         let mut runs = Self::default();
         let mut conflict = None;
         for directory in directories {
-            for path in list(&directory.join(JOURNAL))? {
-                let before = runs.known.len();
+            for path in list(&directory.join(JOURNAL_DIR))? {
+                let before = runs.finished.len();
                 read(&path, |key, value| {
                     let Some((id, replication)) = key.rsplit_once('-') else {
                         return;
@@ -107,14 +107,14 @@ impl Runs {
                         specs.get(id).zip(replication.parse().ok())
                         && let id = (RunId { spec, replication })
                         && is_wanted(id)
-                        && let Ok(entry) = serde_json::from_str::<Entry>(value)
+                        && let Ok(entry) = serde_json::from_str::<StoredRun>(value)
                         && !runs.add(id, entry)
                     {
                         conflict = Some((key.to_owned(), path.clone()));
                     }
                 })?;
-                if runs.known.len() == before {
-                    runs.foreign.push(path);
+                if runs.finished.len() == before {
+                    runs.stale_journals.push(path);
                 }
             }
         }
@@ -125,23 +125,23 @@ impl Runs {
                 path.display()
             )));
         }
-        runs.reused = runs.known.len() as u64;
+        runs.reused = runs.finished.len() as u64;
         Ok(runs)
     }
 
     /// Serializes runs as one line, for [`Self::merge_line`] in another process with the same plan.
     pub(crate) fn to_line(&self, is_wanted: impl Fn(RunId) -> bool) -> String {
         let entries = self
-            .known
+            .finished
             .iter()
             .filter(|(id, _)| is_wanted(**id))
-            .map(|(id, run)| (id, Entry::new(run, Effort::default())));
+            .map(|(id, run)| (id, StoredRun::new(run, Effort::default())));
         serde_json::to_string(&entries.collect::<Vec<_>>()).expect("runs are serializable")
     }
 
     /// Adds the runs of a line from [`Self::to_line`]. A damaged line adds nothing.
     pub(crate) fn merge_line(&mut self, line: &str) {
-        for (id, entry) in serde_json::from_str::<Vec<(RunId, Entry)>>(line).unwrap_or_default() {
+        for (id, entry) in serde_json::from_str::<Vec<(RunId, StoredRun)>>(line).unwrap_or_default() {
             self.add(id, entry);
         }
     }
@@ -150,13 +150,13 @@ impl Runs {
     fn add(
         &mut self,
         id: RunId,
-        Entry {
+        StoredRun {
             outcome,
             effort,
             details,
-        }: Entry,
+        }: StoredRun,
     ) -> bool {
-        let known = self.known.get(&id).map(|run| &run.outcome);
+        let known = self.finished.get(&id).map(|run| &run.outcome);
         if let Some(known @ Ok(_)) = known {
             return outcome.is_err() || *known == outcome;
         }
@@ -170,7 +170,7 @@ impl Runs {
             details => details.flatten(),
         };
         self.effort.add(effort);
-        self.known.insert(
+        self.finished.insert(
             id,
             Run {
                 replication: id.replication,
@@ -190,10 +190,10 @@ impl Runs {
                 .filter(|key| *key != POLICY)
         };
         let point = |point: &PlannedPoint| {
-            let spec = &plan.subjects[point.spec as usize];
+            let spec = &plan.specs[point.spec as usize];
             let mut runs = Vec::new();
-            plan.replications.each(|replication| {
-                let run = self.known.get(&RunId {
+            plan.replications.for_each_needed(|replication| {
+                let run = self.finished.get(&RunId {
                     spec: point.spec,
                     replication,
                 });
@@ -208,11 +208,11 @@ impl Runs {
                 .and_then(|warmup| warmup.as_ref().ok());
             Point {
                 scenario: self
-                    .settled(spec)
+                    .scenario_with_warmup(spec)
                     .unwrap_or_else(|_| Arc::clone(&spec.scenario)),
-                index: spec.policy,
+                policy_index: spec.policy,
                 policy: point.label.clone(),
-                values: values.map(|(_, text)| text.to_owned()).collect(),
+                axis_values: values.map(|(_, text)| text.to_owned()).collect(),
                 is_settled: warmup.map(|warmup| !warmup.too_short),
                 baseline: point.baseline.map(|number| number as usize),
                 runs,
@@ -234,12 +234,12 @@ impl Runs {
 
     /// Returns the scenario of a run spec with its automatic warmup filled in. The warmup is the
     /// longest that any of its policies needs. Fails if a pilot run failed or is missing.
-    pub fn settled(&self, spec: &Subject) -> Result<Arc<Scenario>, String> {
-        if spec.warmup_with.is_empty() {
+    pub fn scenario_with_warmup(&self, spec: &RunSpec) -> Result<Arc<Scenario>, String> {
+        if spec.warmup_group.is_empty() {
             return Ok(Arc::clone(&spec.scenario));
         }
-        let mut warmup = WarmUp::default();
-        for other in &spec.warmup_with {
+        let mut warmup = Warmup::default();
+        for other in &spec.warmup_group {
             let pilot = self.warmups.get(other).cloned();
             warmup = warmup.max(pilot.unwrap_or_else(|| Err("no pilot run".to_owned()))?);
         }
@@ -248,8 +248,8 @@ impl Runs {
 
     /// Returns the runs that ended with an error.
     pub fn failures<'r>(&'r self, plan: &'r Plan) -> impl Iterator<Item = FailedRun<'r>> {
-        self.known.iter().filter_map(|(id, run)| {
-            let point = &plan.points[plan.subjects[id.spec as usize].point];
+        self.finished.iter().filter_map(|(id, run)| {
+            let point = &plan.points[plan.specs[id.spec as usize].point];
             let error = run.outcome.as_ref().err()?;
             Some(FailedRun {
                 point,
@@ -263,10 +263,10 @@ impl Runs {
     /// more.
     pub fn missing(&self, plan: &Plan) -> Vec<RunId> {
         let mut missing = Vec::new();
-        for spec in 0..plan.subjects.len() as u32 {
-            plan.replications.each(|replication| {
+        for spec in 0..plan.specs.len() as u32 {
+            plan.replications.for_each_needed(|replication| {
                 let id = RunId { spec, replication };
-                let run = self.known.get(&id);
+                let run = self.finished.get(&id);
                 missing.extend(run.is_none().then_some(id));
                 run
             });
@@ -288,7 +288,7 @@ impl Effort {
     }
 }
 
-impl Entry {
+impl StoredRun {
     /// Prepares a finished run for storage.
     pub(crate) fn new(run: &Run, effort: Effort) -> Self {
         let details = run.details.as_deref().map(|details| {
@@ -304,6 +304,6 @@ impl Entry {
 }
 
 /// Returns the journal key of the pilot run of a run spec.
-pub fn pilot_key(spec: &Subject) -> String {
+pub fn pilot_key(spec: &RunSpec) -> String {
     format!("{}-{PILOT}", spec.scenario_id)
 }

@@ -13,15 +13,15 @@ use std::process::ExitCode;
 
 use bench_harness::digest::{digest, file_digest};
 use bench_harness::execute::Executor;
-use bench_harness::files::{self, check_replaceable, write_whole};
-use bench_harness::journal::{self, JOURNAL, Journal};
+use bench_harness::files::{self, check_replaceable, write_atomically};
+use bench_harness::journal::{self, JOURNAL_DIR, Journal};
 use clap::{Args, value_parser};
-use sim_core::base::text::{counted, unique};
-use sim_core::report::memory;
+use sim_core::util::format::{pluralize, unique};
+use sim_core::metrics::memory;
 
 use crate::Failure;
 use crate::grid::{Defaults, Grid};
-use crate::measure::{Cell, Measurement};
+use crate::measure::{GridCell, Measurement};
 use machine::Machine;
 
 const TABLE: &str = "scale.csv";
@@ -79,7 +79,7 @@ fn quick_grid() -> Defaults {
 
 /// A cell and its runs so far.
 struct Trial {
-    cell: Cell,
+    cell: GridCell,
     /// The engine's estimate of the memory that one run needs, in bytes. It does not cover
     /// the long queues of a policy that herds.
     estimated_bytes: u64,
@@ -131,7 +131,7 @@ impl Store {
     fn open(directory: &Path, machine: &Machine) -> Result<Self, Failure> {
         let origin = format!("{} {machine:?}", file_digest(&std::env::current_exe()?)?);
         let mut earlier_runs = BTreeMap::new();
-        for file in files::list(&directory.join(JOURNAL))? {
+        for file in files::list(&directory.join(JOURNAL_DIR))? {
             journal::read(&file, |key, value| {
                 earlier_runs.extend(serde_json::from_str(value).map(|run| (key.to_owned(), run)));
             })?;
@@ -139,7 +139,7 @@ impl Store {
         Ok(Self {
             origin,
             earlier_runs,
-            journal: Journal::begin(directory)?,
+            journal: Journal::create(directory)?,
         })
     }
 
@@ -164,11 +164,11 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     let mut trials = plan(cells, &store, args)?;
     measure(&mut trials, &store, args.repeats)?;
 
-    write_whole(&args.out.join(MACHINE), |out| {
+    write_atomically(&args.out.join(MACHINE), |out| {
         serde_json::to_writer_pretty(&mut *out, &machine)?;
         writeln!(out)
     })?;
-    write_whole(&table_path, |out| table::write(&trials, out))?;
+    write_atomically(&table_path, |out| table::write(&trials, out))?;
     let complete = trials
         .iter()
         .filter(|trial| trial.problem.is_none())
@@ -200,11 +200,11 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
 }
 
 /// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
-fn plan(cells: Vec<Cell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>, Failure> {
+fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>, Failure> {
     let limit_bytes = (u64::from(args.memory_mb) * 1_000_000).min(Executor::new(None).memory_bytes);
     let mut trials = Vec::new();
     for cell in cells {
-        let estimated_bytes = memory::estimate(&cell.scenario()?).bytes;
+        let estimated_bytes = memory::estimate(&cell.scenario()?).total_bytes;
         let mut trial = Trial {
             cell,
             estimated_bytes,
@@ -223,7 +223,7 @@ fn plan(cells: Vec<Cell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Trial>,
     }
     let reused: u64 = trials.iter().map(|trial| trial.runs.len() as u64).sum();
     if reused > 0 {
-        let (runs, journal) = (counted(reused, "finished run"), args.out.join(JOURNAL));
+        let (runs, journal) = (pluralize(reused, "finished run"), args.out.join(JOURNAL_DIR));
         eprintln!(
             "Resuming with {runs}. To start over, delete {}.",
             journal.display()
@@ -275,7 +275,7 @@ mod tests {
             ..Default::default()
         };
         Trial {
-            cell: Cell {
+            cell: GridCell {
                 servers,
                 nodes: 1,
                 policy,

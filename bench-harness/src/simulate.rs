@@ -12,16 +12,16 @@ use std::time::Instant;
 
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::model::result::{Outcome, RunResult};
-use sim_core::report::memory;
-use sim_core::report::results::{Figures, Inputs, Results, Run};
+use sim_core::metrics::memory;
+use sim_core::metrics::results::{RunMetrics, Inputs, Results, Run};
 
 use crate::error::StoreError;
 use crate::execute::{Executor, Job, OpenTrace};
 use crate::journal::Journal;
-use crate::runs::{Effort, Entry, RunId, Runs, pilot_key};
+use crate::runs::{Effort, StoredRun, RunId, Runs, pilot_key};
 use crate::sweep::plan::Plan;
 use crate::sweep::replications::Shard;
-use crate::warmup::{self, PILOT};
+use crate::warmup::{self, PILOT_REPLICATION};
 
 /// A plan, together with everything that is needed to execute it.
 pub struct Task<'a> {
@@ -30,9 +30,9 @@ pub struct Task<'a> {
     /// The part of the plan that this process executes.
     pub shard: Shard,
     /// The results directory. Runs in its journals are reused, and new runs are added to them.
-    pub folder: Option<&'a Path>,
+    pub results_dir: Option<&'a Path>,
     /// An in-memory cache. Runs in it are reused, and new runs are added to it.
-    pub earlier: Option<&'a EarlierRuns>,
+    pub cache: Option<&'a RunCache>,
     /// Provides the threads, the memory budget and the stop flag.
     pub executor: &'a Executor,
     /// Opens the trace of a scenario.
@@ -40,31 +40,31 @@ pub struct Task<'a> {
 }
 
 /// Finished runs by their key, so that a later plan can reuse them.
-pub type EarlierRuns = Mutex<BTreeMap<String, Run>>;
+pub type RunCache = Mutex<BTreeMap<String, Run>>;
 
 /// Simulates a scenario that has no trace. Returns `None` if it was stopped.
 pub fn simulate(scenario: Scenario, executor: &Executor) -> Result<Option<Results>, StoreError> {
-    let plan = Plan::of_scenario(scenario, Inputs::default(), Path::new(""));
+    let plan = Plan::for_scenario(scenario, Inputs::default(), Path::new(""));
     let plan = plan.map_err(|_| StoreError::Refused("it has a trace".to_owned()))?;
     let traces = &|_: &TraceConfig| Err(String::new());
-    Task::whole(&plan, executor, traces).results()
+    Task::new(&plan, executor, traces).run_to_results()
 }
 
 impl<'a> Task<'a> {
     /// Creates a task for all runs of a plan, without a results directory or a cache.
-    pub const fn whole(plan: &'a Plan, executor: &'a Executor, traces: &'a OpenTrace<'a>) -> Self {
+    pub const fn new(plan: &'a Plan, executor: &'a Executor, traces: &'a OpenTrace<'a>) -> Self {
         Self {
             plan,
-            shard: Shard::WHOLE,
-            folder: None,
-            earlier: None,
+            shard: Shard::ALL,
+            results_dir: None,
+            cache: None,
             executor,
             traces,
         }
     }
 
     /// Executes the task and returns the results of all points, or `None` if it was stopped.
-    pub fn results(&self) -> Result<Option<Results>, StoreError> {
+    pub fn run_to_results(&self) -> Result<Option<Results>, StoreError> {
         let runs = self.run()?;
         Ok((!runs.is_stopped).then(|| runs.results(self.plan)))
     }
@@ -74,15 +74,15 @@ impl<'a> Task<'a> {
     /// Each shard runs in its own process or web worker, with the same plan and the same cache
     /// content. `exchange` sends one line with the runs of this shard to the others and returns
     /// their lines. Returns `None` if the task was stopped or runs are still missing.
-    pub fn shared(
+    pub fn run_and_exchange(
         &self,
         exchange: &dyn Fn(&str) -> io::Result<Vec<String>>,
     ) -> Result<Option<Results>, StoreError> {
         let mut runs = self.run()?;
         // If the cache had every run, so did the caches of the other shards, and none of them
         // exchanges.
-        let has_all = runs.reused == runs.known.len() as u64 && runs.missing(self.plan).is_empty();
-        if self.shard != Shard::WHOLE && !has_all {
+        let has_all = runs.reused == runs.finished.len() as u64 && runs.missing(self.plan).is_empty();
+        if self.shard != Shard::ALL && !has_all {
             let lines = exchange(&runs.to_line(|id| self.is_in_shard(id)));
             let lines = lines.map_err(|error| StoreError::Refused(error.to_string()))?;
             for line in &lines {
@@ -97,12 +97,12 @@ impl<'a> Task<'a> {
     fn is_in_shard(&self, RunId { spec, replication }: RunId) -> bool {
         self.plan
             .replications
-            .shard(spec, replication, self.shard.count)
+            .shard_index(spec, replication, self.shard.count)
             == self.shard.index
     }
 
     fn lock_cache(&self) -> Option<MutexGuard<'a, BTreeMap<String, Run>>> {
-        self.earlier
+        self.cache
             .map(|runs| runs.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -113,7 +113,7 @@ impl<'a> Task<'a> {
     pub fn run(&self) -> Result<Runs, StoreError> {
         let Self {
             plan,
-            folder,
+            results_dir: folder,
             executor,
             ..
         } = self;
@@ -121,8 +121,8 @@ impl<'a> Task<'a> {
         let is_in_shard = |id| self.is_in_shard(id);
         let mut runs = Runs::read(plan, &folders, is_in_shard)?;
         self.load_from_cache(&mut runs);
-        runs.known.retain(|_, run| run.outcome.is_ok());
-        runs.reused = runs.known.len() as u64;
+        runs.finished.retain(|_, run| run.outcome.is_ok());
+        runs.reused = runs.finished.len() as u64;
         for count in [&executor.progress.runs, &executor.progress.finished] {
             count.fetch_add(runs.reused, Relaxed);
         }
@@ -133,7 +133,7 @@ impl<'a> Task<'a> {
             let jobs = missing.map(|RunId { spec, replication }| Job {
                 spec,
                 replication,
-                ..plan.subjects[spec as usize].job
+                ..plan.specs[spec as usize].job
             });
             let jobs: Vec<Job> = jobs.collect();
             if jobs.is_empty() {
@@ -142,7 +142,7 @@ impl<'a> Task<'a> {
             // Create the journal first, so that an unwritable directory fails before any
             // simulation.
             if let (Some(folder), None) = (folder, &journal) {
-                journal = Some(Journal::begin(folder)?);
+                journal = Some(Journal::create(folder)?);
             }
             let specs = jobs.iter().map(|job| job.spec);
             runs.is_stopped = !(self.find_warmups(specs, &mut runs, journal.as_ref())?
@@ -159,11 +159,11 @@ impl<'a> Task<'a> {
         let Some(cache) = self.lock_cache() else {
             return;
         };
-        for (index, spec) in (0..).zip(&plan.subjects) {
-            for replication in 0..plan.replications.most {
-                let equivalent = || cache.get(&plan.run_without_failures(spec, replication));
-                if let Some(run) = cache.get(&spec.run(replication)).or_else(equivalent) {
-                    runs.known.insert(
+        for (index, spec) in (0..).zip(&plan.specs) {
+            for replication in 0..plan.replications.max {
+                let equivalent = || cache.get(&plan.failure_free_run_key(spec, replication));
+                if let Some(run) = cache.get(&spec.run_key(replication)).or_else(equivalent) {
+                    runs.finished.insert(
                         RunId {
                             spec: index,
                             replication,
@@ -181,22 +181,22 @@ impl<'a> Task<'a> {
         let Some(mut cache) = self.lock_cache() else {
             return;
         };
-        for (id, run) in &runs.known {
-            let spec = &plan.subjects[id.spec as usize];
-            cache.insert(spec.run(id.replication), run.clone());
+        for (id, run) in &runs.finished {
+            let spec = &plan.specs[id.spec as usize];
+            cache.insert(spec.run_key(id.replication), run.clone());
             if run.details.as_deref().is_some_and(is_without_failures) {
-                cache.insert(plan.run_without_failures(spec, id.replication), run.clone());
+                cache.insert(plan.failure_free_run_key(spec, id.replication), run.clone());
             }
         }
     }
 
     /// Executes only the pilot runs, and returns the scenario of the first run spec with its warmup
     /// filled in. Returns `None` if it was stopped.
-    pub fn settled(&self) -> Result<Option<Arc<Scenario>>, StoreError> {
+    pub fn scenario_with_warmup(&self) -> Result<Option<Arc<Scenario>>, StoreError> {
         let mut runs = Runs::default();
-        let all = 0..self.plan.subjects.len() as u32;
+        let all = 0..self.plan.specs.len() as u32;
         let is_complete = self.find_warmups(all, &mut runs, None)?;
-        let scenario = is_complete.then(|| runs.settled(&self.plan.subjects[0]));
+        let scenario = is_complete.then(|| runs.scenario_with_warmup(&self.plan.specs[0]));
         scenario.transpose().map_err(StoreError::Refused)
     }
 
@@ -213,26 +213,26 @@ impl<'a> Task<'a> {
             traces,
             ..
         } = self;
-        let group_members = specs.flat_map(|number| &plan.subjects[number as usize].warmup_with);
+        let group_members = specs.flat_map(|number| &plan.specs[number as usize].warmup_group);
         let without_pilot = group_members.filter(|number| !runs.warmups.contains_key(number));
         let job = |number: &u32| {
-            let job = plan.subjects[*number as usize].job;
+            let job = plan.specs[*number as usize].job;
             (
                 *number,
                 Job {
                     spec: *number,
-                    replication: PILOT,
+                    replication: PILOT_REPLICATION,
                     ..job
                 },
             )
         };
         let jobs: BTreeMap<u32, Job> = without_pilot.map(job).collect();
         let execute = |job: Job, threads| {
-            let spec = &plan.subjects[job.spec as usize];
+            let spec = &plan.specs[job.spec as usize];
             let outcome = catch_panic(|| {
-                let pilot = warmup::pilot(&spec.scenario);
+                let pilot = warmup::pilot_scenario(&spec.scenario);
                 let interval_ns = pilot.engine.sample_interval_ns;
-                let run = executor.run(&job, &pilot, spec.policy, threads, traces, None);
+                let run = executor.simulate(&job, &pilot, spec.policy, threads, traces, None);
                 let run = run.map_err(|error| error.to_string())?;
                 Ok(run.map(|run| warmup::detect(&run.series, interval_ns)))
             });
@@ -241,7 +241,7 @@ impl<'a> Task<'a> {
             }
             Ok(outcome.transpose())
         };
-        executor.run_all(jobs.into_values().collect(), execute, |job, outcome| {
+        executor.run_jobs(jobs.into_values().collect(), execute, |job, outcome| {
             runs.warmups.insert(job.spec, outcome);
             Ok(())
         })
@@ -255,14 +255,14 @@ impl<'a> Task<'a> {
         journal: Option<&Journal>,
     ) -> Result<bool, StoreError> {
         let is_sweep = self.plan.inputs.sweep.is_some();
-        let settled = |job: &Job| runs.settled(&self.plan.subjects[job.spec as usize]);
+        let settled = |job: &Job| runs.scenario_with_warmup(&self.plan.specs[job.spec as usize]);
         let scenarios: BTreeMap<u32, Result<Arc<Scenario>, String>> =
             jobs.iter().map(|job| (job.spec, settled(job))).collect();
         // A sweep keeps only the metrics of a run. A single scenario also keeps the full result.
         let jobs = jobs.into_iter().map(|job| {
             let scenario = scenarios[&job.spec].as_ref().ok().filter(|_| !is_sweep);
             let kept_bytes = scenario.map_or(0, |scenario| memory::estimate(scenario).result_bytes);
-            Job { kept_bytes, ..job }
+            Job { retained_bytes: kept_bytes, ..job }
         });
         let execute = |job: Job, threads| {
             let started = Instant::now();
@@ -294,17 +294,17 @@ impl<'a> Task<'a> {
                 requests,
             };
             if let Some(journal) = journal {
-                let key = self.plan.subjects[job.spec as usize].run(run.replication);
-                journal.append(&key, &Entry::new(&run, effort))?;
+                let key = self.plan.specs[job.spec as usize].run_key(run.replication);
+                journal.append(&key, &StoredRun::new(&run, effort))?;
             }
             Ok(Some((run, effort)))
         };
         self.executor
-            .run_all(jobs.collect(), execute, |job, (run, effort)| {
+            .run_jobs(jobs.collect(), execute, |job, (run, effort)| {
                 let failed = u64::from(run.outcome.is_err());
                 self.executor.progress.failed.fetch_add(failed, Relaxed);
                 runs.effort.add(effort);
-                runs.known.insert(
+                runs.finished.insert(
                     RunId {
                         spec: job.spec,
                         replication: job.replication,
@@ -321,13 +321,13 @@ impl<'a> Task<'a> {
         job: &Job,
         scenario: &Scenario,
         threads: usize,
-    ) -> Result<Option<(Figures, RunResult)>, String> {
-        let policy = self.plan.subjects[job.spec as usize].policy;
+    ) -> Result<Option<(RunMetrics, RunResult)>, String> {
+        let policy = self.plan.specs[job.spec as usize].policy;
         let run = self
             .executor
-            .run(job, scenario, policy, threads, self.traces, None);
+            .simulate(job, scenario, policy, threads, self.traces, None);
         let run = run.map_err(|error| error.to_string())?;
-        Ok(run.map(|run| (Figures::of(scenario, &run), run)))
+        Ok(run.map(|run| (RunMetrics::from_result(scenario, &run), run)))
     }
 }
 
@@ -338,10 +338,10 @@ pub fn is_without_failures(result: &RunResult) -> bool {
     let failed = servers
         .map(|s| s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed + s.breakdowns);
     let nodes = result.nodes.iter();
-    let abandoned = nodes.map(|node| node.efforts.attempts_timed_out + node.answers_cut);
+    let abandoned = nodes.map(|node| node.extra_attempts.attempts_timed_out + node.answers_cut);
     // If no server lost a request, then `Lost` can only come from a load balancer that crashed.
     let benign =
-        [Outcome::Ok, Outcome::InFlight, Outcome::Lost].map(|outcome| result.total.of(outcome));
+        [Outcome::Ok, Outcome::InFlight, Outcome::Lost].map(|outcome| result.total.count(outcome));
     result.cut_off + failed.chain(abandoned).sum::<u64>() == 0
         && benign.iter().sum::<u64>() == result.total.arrived
 }
@@ -361,24 +361,24 @@ fn catch_panic<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fleet;
+    use crate::bench_workload;
 
     #[test]
     fn cached_runs_are_not_executed_again() {
-        let (earlier, executor) = (EarlierRuns::default(), Executor::new(Some(1)));
+        let (earlier, executor) = (RunCache::default(), Executor::new(Some(1)));
         let traces = &|_: &TraceConfig| Err(String::new());
         let reused = |replications| {
-            let mut scenario = fleet::scenario(3, 1, "random", 10);
+            let mut scenario = bench_workload::scenario(3, 1, "random", 10);
             scenario.replications = replications;
             let scenarios = vec![("calm".to_owned(), scenario)];
-            let plan = Plan::of_scenarios("accident", scenarios, Inputs::default(), Path::new(""));
+            let plan = Plan::for_scenarios("accident", scenarios, Inputs::default(), Path::new(""));
             let plan = plan.expect("no trace");
             let task = Task {
-                earlier: Some(&earlier),
-                ..Task::whole(&plan, &executor, traces)
+                cache: Some(&earlier),
+                ..Task::new(&plan, &executor, traces)
             };
             let runs = task.run().expect("no folder");
-            (runs.reused, runs.known.len())
+            (runs.reused, runs.finished.len())
         };
         assert_eq!([reused(1), reused(3), reused(2)], [(0, 1), (1, 3), (2, 2)]);
     }
@@ -389,7 +389,7 @@ mod tests {
         let executor = Executor::new(Some(1));
         let traces = &|_: &TraceConfig| Err(String::new());
         for (backlog, is_reused) in [("unbounded", true), ("0", false)] {
-            let earlier = EarlierRuns::default();
+            let earlier = RunCache::default();
             let simulated = |changes: &[(&str, &str)], earlier| {
                 let set = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
                 let mut changes: Vec<_> = changes.iter().map(set).collect();
@@ -403,15 +403,15 @@ mod tests {
                     workload.arrivals.poisson.rate = '70%'";
                 let scenario = Scenario::parse(text, &changes, &|_| unreachable!());
                 let scenarios = vec![("x".to_owned(), scenario.expect("valid"))];
-                let plan = Plan::of_scenarios("x", scenarios, Inputs::default(), Path::new(""));
+                let plan = Plan::for_scenarios("x", scenarios, Inputs::default(), Path::new(""));
                 let plan = plan.expect("no trace");
                 let runs = Task {
-                    earlier,
-                    ..Task::whole(&plan, &executor, traces)
+                    cache: earlier,
+                    ..Task::new(&plan, &executor, traces)
                 }
                 .run();
                 let runs = runs.expect("no folder");
-                let result = runs.known[&RunId {
+                let result = runs.finished[&RunId {
                     spec: 0,
                     replication: 0,
                 }]

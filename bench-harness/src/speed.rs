@@ -7,12 +7,12 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use bench_harness::error::failed;
+use bench_harness::error::io_error;
 use clap::Args;
 
 use crate::Failure;
 use crate::grid::{Defaults, Grid};
-use crate::measure::Cell;
+use crate::measure::GridCell;
 
 #[derive(Debug, Args)]
 #[command(after_help = format!("Default grid:\n{}", default_grid().options()))]
@@ -44,12 +44,12 @@ pub fn run(args: &SpeedArgs) -> Result<(), Failure> {
     let cells = args.grid.cells(&default_grid())?;
     let is_single = cells.len() == 1;
     let out: Box<dyn Write> = match &args.out {
-        Some(file) => Box::new(File::create(file).map_err(failed("write", file))?),
+        Some(file) => Box::new(File::create(file).map_err(io_error("write", file))?),
         None => Box::new(io::stdout()),
     };
     let mut table = csv::Writer::from_writer(out);
     for cell in cells {
-        let cell = Cell {
+        let cell = GridCell {
             general: args.general,
             ..cell
         };

@@ -10,13 +10,13 @@
 //! relaxation times. The bias in mean latency is -4.1% without a warmup and -1.6% with this one.
 
 use serde::{Deserialize, Serialize};
-use sim_core::base::time::Nanos;
+use sim_core::util::time::Nanos;
 use sim_core::config::Scenario;
-use sim_core::model::result::Bin;
-use sim_core::report::warmup::mser5;
+use sim_core::model::result::SeriesBin;
+use sim_core::metrics::warmup::mser5;
 
 /// The replication number of pilot runs. Measured runs have lower numbers.
-pub const PILOT: u32 = u32::MAX;
+pub const PILOT_REPLICATION: u32 = u32::MAX;
 /// The approximate number of sample intervals in a pilot run, which gives MSER-5 200 batches.
 const PILOT_INTERVALS: u64 = 1_000;
 /// Adjacent intervals are merged until they have at least this many responses on average.
@@ -24,14 +24,14 @@ const MIN_RESPONSES: u64 = 10;
 
 /// The warmup that a pilot run has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WarmUp {
+pub struct Warmup {
     /// Requests that arrive before this time are not measured. It is at most half of the duration.
     pub warmup_ns: Nanos,
     /// Whether the run failed to reach a steady state in its first half.
     pub too_short: bool,
 }
 
-impl WarmUp {
+impl Warmup {
     /// Returns a warmup that satisfies both `self` and `other`.
     #[must_use]
     pub fn max(self, other: Self) -> Self {
@@ -49,7 +49,7 @@ impl WarmUp {
             warmup_auto: false,
             ..scenario.clone()
         };
-        for fleet in &mut scenario.behind {
+        for fleet in &mut scenario.dependencies {
             fleet.scenario = self.applied_to(&fleet.scenario);
         }
         scenario
@@ -57,8 +57,8 @@ impl WarmUp {
 }
 
 /// Returns the scenario of the pilot run: no warmup, no faults, and its own sample interval.
-pub fn pilot(scenario: &Scenario) -> Scenario {
-    let mut pilot = WarmUp::default().applied_to(scenario);
+pub fn pilot_scenario(scenario: &Scenario) -> Scenario {
+    let mut pilot = Warmup::default().applied_to(scenario);
     // The time series ends with the measurement window, so there is no need to drain.
     pilot.drain_ns = 0;
     pilot.faults.clear();
@@ -70,7 +70,7 @@ pub fn pilot(scenario: &Scenario) -> Scenario {
 }
 
 /// Finds the warmup in the time series of a pilot run, whose bins are `interval_ns` long.
-pub fn detect(series: &[Bin], interval_ns: Nanos) -> WarmUp {
+pub fn detect(series: &[SeriesBin], interval_ns: Nanos) -> Warmup {
     let responses: u64 = series.iter().map(|bin| bin.counts.with_latency()).sum();
     let merged = (series.len() as u64 * MIN_RESPONSES)
         .div_ceil(responses.max(1))
@@ -81,12 +81,12 @@ pub fn detect(series: &[Bin], interval_ns: Nanos) -> WarmUp {
     let apply_mser5 = |observations: Vec<f64>| {
         let cut = mser5(&observations);
         let intervals = (cut.observations * merged) as u64;
-        WarmUp {
+        Warmup {
             warmup_ns: intervals * interval_ns,
             too_short: cut.too_short,
         }
     };
-    let at_servers = |bins: &[Bin]| {
+    let at_servers = |bins: &[SeriesBin]| {
         bins.iter().map(|bin| bin.active + bin.waiting).sum::<u64>() as f64 / merged as f64
     };
     apply_mser5(series.chunks_exact(merged).map(at_servers).collect())
@@ -95,8 +95,8 @@ pub fn detect(series: &[Bin], interval_ns: Nanos) -> WarmUp {
 
 /// Returns the mean latency of each group of `merged` intervals. A group without responses repeats
 /// the previous value.
-fn latency_ns(series: &[Bin], merged: usize) -> Vec<f64> {
-    let mean = |bins: &[Bin]| {
+fn latency_ns(series: &[SeriesBin], merged: usize) -> Vec<f64> {
+    let mean = |bins: &[SeriesBin]| {
         let responses: u64 = bins.iter().map(|bin| bin.counts.with_latency()).sum();
         let sum_ns: u128 = bins.iter().map(|bin| bin.latency_sum_ns).sum();
         (responses > 0).then(|| sum_ns as f64 / responses as f64)
@@ -112,18 +112,18 @@ fn latency_ns(series: &[Bin], merged: usize) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::base::time::{MILLISECOND, SECOND};
+    use sim_core::util::time::{MILLISECOND, SECOND};
     use sim_core::config::{Fault, FaultKind, PolicyConfig, Targets};
     use sim_core::model::result::Counts;
 
     use super::*;
     use crate::execute::Executor;
-    use crate::fleet;
+    use crate::bench_workload;
     use crate::simulate::simulate;
 
     /// Returns a scenario with an automatic warmup. Its 10 servers fill up within about 100 ms.
     fn auto_warmup_scenario(requests: u64) -> Scenario {
-        let mut scenario = fleet::scenario(10, 1, "two_choices", requests);
+        let mut scenario = bench_workload::scenario(10, 1, "two_choices", requests);
         scenario.warmup_auto = true;
         scenario
             .policies
@@ -171,15 +171,15 @@ mod tests {
     }
 
     /// Builds a time series from (requests at the servers, responses, latency in milliseconds).
-    fn series(intervals: impl Iterator<Item = (u64, u64, u64)>) -> Vec<Bin> {
-        let bin = |(active, responses, latency_ms): (u64, u64, u64)| Bin {
+    fn series(intervals: impl Iterator<Item = (u64, u64, u64)>) -> Vec<SeriesBin> {
+        let bin = |(active, responses, latency_ms): (u64, u64, u64)| SeriesBin {
             active,
             counts: Counts {
                 arrived: responses,
                 by_outcome: [responses, 0, 0, 0, 0, 0, 0, 0],
             },
             latency_sum_ns: u128::from(responses * latency_ms * MILLISECOND),
-            ..Bin::default()
+            ..SeriesBin::default()
         };
         intervals.map(bin).collect()
     }

@@ -9,14 +9,14 @@ settings! {
     pub struct MemoryConfig {
         /// Number of servers drawn for each request. More samples balance better if load data is
         /// fresh, but cause herding if it is stale.
-        "samples" => samples: u32 = 2, count(2..=100).of("servers");
+        "samples" => samples: u32 = 2, count(2..=100).with_unit("servers");
         /// How long a server is ranked last after it returns an error.
         "avoid" => avoid_ns: Nanos = SECOND, TIME;
     }
 }
 
 impl Parameters for MemoryConfig {
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let avoided_until_ns = vec![0; context.servers as usize];
         boxed(Memory {
             config: self.clone(),
@@ -37,7 +37,7 @@ struct Memory {
 }
 
 impl Policy for Memory {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let remembered = self
             .runner_up
             .filter(|&server| candidates.is_eligible(server, false));

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use bench_harness::error::Checked;
+use bench_harness::error::ConfigResult;
 use bench_harness::execute::Executor;
-use bench_harness::files::{NamedFiles, SCENARIOS, SWEEPS};
-use bench_harness::film::{self, Film};
+use bench_harness::files::{ReferencedFiles, SCENARIOS, SWEEPS};
+use bench_harness::animation::{self, Film};
 use bench_harness::sweep::plan::Plan;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use lbsim_analysis::scenario::{
-    Overrides, find, is_sweep, measured, name, parse, parse_override, read,
+    Overrides, find, is_sweep, with_trace_statistics, display_name, parse, parse_override, read,
 };
 use lbsim_import::trace::Traces;
 use lbsim_render::error::CliError;
 use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
-use sim_core::report::Inputs;
+use sim_core::metrics::Inputs;
 
 #[derive(clap::Args)]
 pub struct ScenarioArgs {
@@ -31,7 +31,7 @@ pub struct ScenarioArgs {
 }
 
 /// The unparsed text of a scenario or sweep file, and access to its traces.
-pub struct Given {
+pub struct ScenarioInput {
     /// The path of the file, which may refer to an embedded sample.
     pub file: PathBuf,
     /// The content of the file.
@@ -42,12 +42,12 @@ pub struct Given {
 
 impl ScenarioArgs {
     /// Reads the scenario or sweep that the arguments name.
-    pub fn open(&self) -> Result<Given, String> {
-        Given::find(&self.file, &[SCENARIOS, SWEEPS])
+    pub fn open(&self) -> Result<ScenarioInput, String> {
+        ScenarioInput::find(&self.file, &[SCENARIOS, SWEEPS])
     }
 }
 
-impl Given {
+impl ScenarioInput {
     /// Reads a file or, if there is none at `path`, the sample of that name in
     /// `sample_directories`.
     pub fn find(path: &Path, sample_directories: &[&str]) -> Result<Self, String> {
@@ -66,62 +66,62 @@ impl Given {
 
     /// Parses the scenario with overrides applied. Also returns the content of the files that it
     /// refers to, by name.
-    pub fn read(&self, overrides: &Overrides) -> Checked<(Scenario, BTreeMap<String, String>)> {
-        let files = NamedFiles {
+    pub fn parse(&self, overrides: &Overrides) -> ConfigResult<(Scenario, BTreeMap<String, String>)> {
+        let files = ReferencedFiles {
             path: self.file.clone(),
-            ..NamedFiles::default()
+            ..ReferencedFiles::default()
         };
         let parsed = parse(&self.text, overrides, &|name| files.read(name), &|_| None);
         let scenario = parsed.map_err(|errors| {
             if !is_sweep(&self.text) {
                 return errors;
             }
-            let fix = format!("run it with `lbsim sweep {}`", name(&self.file));
+            let fix = format!("run it with `lbsim sweep {}`", display_name(&self.file));
             vec![ConfigError::new("", "this is a sweep file, not a scenario").fix(fix)]
         });
-        let scenario = measured(scenario?, &self.file, &self.traces)?;
+        let scenario = with_trace_statistics(scenario?, &self.file, &self.traces)?;
         Ok((scenario, files.texts.into_inner()))
     }
 
     /// Parses the scenario with overrides applied, and plans its runs.
     pub fn plan(&self, overrides: &Overrides) -> Result<Plan, CliError> {
-        let plan = self.read(overrides).and_then(|(scenario, files)| {
+        let plan = self.parse(overrides).and_then(|(scenario, files)| {
             let inputs = Inputs {
                 scenario: self.text.clone(),
                 overrides: overrides.to_vec(),
                 files,
                 ..Inputs::default()
             };
-            Plan::of_scenario(scenario, inputs, &self.file)
+            Plan::for_scenario(scenario, inputs, &self.file)
         });
-        plan.map_err(|errors| self.wrong(&errors))
+        plan.map_err(|errors| self.error(&errors))
     }
 
     /// Formats errors in the scenario as a failure that quotes the affected lines.
-    pub fn wrong(&self, errors: &[ConfigError]) -> CliError {
+    pub fn error(&self, errors: &[ConfigError]) -> CliError {
         let file = (&*self.file, &*self.text);
-        errors::failure(file, file, errors)
+        errors::to_cli_error(file, file, errors)
     }
 
     /// Records an animation of `scenario`, which was parsed from this file, and compresses it with
     /// gzip. Returns `None` if it would be too long or cannot be written.
-    pub fn film(&self, scenario: &Scenario, threads: Option<usize>) -> Option<Vec<u8>> {
-        let traces = |config: &TraceConfig| self.trace(config);
+    pub fn record_animation(&self, scenario: &Scenario, threads: Option<usize>) -> Option<Vec<u8>> {
+        let traces = |config: &TraceConfig| self.open_trace(config);
         let animation = Film {
             scenario,
             toml: &self.text,
             traces: &traces,
-            run: None,
+            only_policy: None,
             summarize: lbsim_render::json::point::with_all_metrics,
         };
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        let written = film::error(scenario).is_none()
-            && film::write(&animation, &Executor::new(threads), &mut encoder).is_ok();
+        let written = animation::size_error(scenario).is_none()
+            && animation::write(&animation, &Executor::new(threads), &mut encoder).is_ok();
         encoder.finish().ok().filter(|_| written)
     }
 
     /// Opens a trace, whose path is relative to the scenario file.
-    pub fn trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
+    pub fn open_trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, String> {
         self.traces
             .open(&self.file.with_file_name(&config.file), config)
     }

@@ -7,9 +7,9 @@ use std::io::Cursor;
 use std::process::Command;
 
 use lbsim_import::proxy::{self, yaml};
-use lbsim_import::{Files, Input, kubernetes_resources, programs, queries_by_exporter};
+use lbsim_import::{Inputs, Input, kubernetes_resources, exporter_names, queries_by_exporter};
 use serde_json::Value;
-use sim_core::base::text::listed;
+use sim_core::util::format::join_truncated;
 
 /// The timeout of one Prometheus query, in seconds, as an argument for curl.
 const QUERY_TIMEOUT_S: &str = "60";
@@ -64,7 +64,7 @@ impl<'a> Cluster<'a> {
         let namespace = yaml::read(&objects, |lists| {
             let first = lists.iter().find_map(|list| list.items("items").next());
             first
-                .map_or("", |first| first.text_of("metadata.namespace"))
+                .map_or("", |first| first.text_at("metadata.namespace"))
                 .to_owned()
         })?;
         let deployments = fleets.into_iter().map(|fleet| fleet.name).collect();
@@ -114,9 +114,9 @@ impl<'a> Cluster<'a> {
     /// # Errors
     /// The outer error ends the command: the Deployment does not exist, or a query failed. The
     /// inner error affects this Deployment only: Prometheus has no usable metrics for it.
-    pub fn files(&self, name: &str) -> Result<Result<Files, String>, String> {
+    pub fn files(&self, name: &str) -> Result<Result<Inputs, String>, String> {
         if self.deployments.iter().all(|deployment| deployment != name) {
-            let (namespace, all) = (&self.namespace, listed(&self.deployments));
+            let (namespace, all) = (&self.namespace, join_truncated(&self.deployments));
             return Err(format!("--cluster {name}: namespace {namespace} has {all}"));
         }
         let input = |name: &str, text: String| Input {
@@ -125,7 +125,7 @@ impl<'a> Cluster<'a> {
         };
         let namespace = Some(self.namespace.as_str()).filter(|name| !name.is_empty());
         'exporters: for queries in queries_by_exporter(name, namespace) {
-            let mut files = Files::default();
+            let mut files = Inputs::default();
             for query in queries {
                 let response = self.query(&query.promql)?;
                 if query.required && !response.has_series {
@@ -142,7 +142,7 @@ impl<'a> Cluster<'a> {
         }
         Ok(Err(format!(
             "Prometheus has no requests of it from {}; `lbsim import --queries http` prints queries to adapt",
-            programs().join(", ")
+            exporter_names().join(", ")
         )))
     }
 }

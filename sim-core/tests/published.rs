@@ -4,22 +4,22 @@
 //! Each test drives one node whose view is set by hand. Seeds are fixed, and observed fractions
 //! must be within five standard deviations of the expected value.
 
-use sim_core::base::ids::{NodeId, ServerId};
-use sim_core::base::rng::{Purpose, Stream, stream};
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::util::ids::{NodeId, ServerId};
+use sim_core::util::rng::{Purpose, SimRng, stream};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::Scenario;
-use sim_core::config::setup::Setup;
+use sim_core::config::setup::RunParams;
 use sim_core::messages::attempt_result::{AttemptResult, Status};
-use sim_core::policy::SelectionIndex;
-use sim_core::policy::view::barred::Reasons;
+use sim_core::policy::PolicyState;
+use sim_core::policy::view::blocklist::BlockReasons;
 use sim_core::policy::view::{Candidates, Freshness, View};
 
 /// A single node, driven directly by the test.
 struct Node {
-    setup: Setup,
+    setup: RunParams,
     view: View,
-    policy: SelectionIndex,
-    stream: Stream,
+    policy: PolicyState,
+    stream: SimRng,
     at_ns: Nanos,
 }
 
@@ -36,10 +36,10 @@ impl Node {
             servers.join(", ")
         );
         let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).unwrap();
-        let setup = Setup::new(&scenario, 0, 0);
+        let setup = RunParams::new(&scenario, 0, 0);
         let mut stream = stream(1, 0, Purpose::Policy, 0);
-        let policy = SelectionIndex::new(&setup, NodeId(0), &mut stream);
-        let view = View::new(&setup, setup.policy.corrects_own_sends());
+        let policy = PolicyState::new(&setup, NodeId(0), &mut stream);
+        let view = View::new(&setup, setup.policy.corrects_reported_load());
         Self {
             setup,
             view,
@@ -50,7 +50,7 @@ impl Node {
     }
 
     fn try_choose(&mut self) -> Option<u32> {
-        let freshness = Freshness::new(&self.setup.ticks, 0, self.setup.silence_ns);
+        let freshness = Freshness::new(&self.setup.ticks, 0, self.setup.heartbeat_timeout_ns);
         let candidates = Candidates::new(&self.view, &freshness, self.at_ns, None);
         self.policy
             .choose(&candidates, &mut self.stream)
@@ -67,13 +67,13 @@ impl Node {
 
     fn send(&mut self, server: u32) {
         let state = &mut self.view.states[ServerId(server)];
-        state.own += 1;
+        state.local_in_flight += 1;
         self.policy.on_send(ServerId(server), state, self.at_ns);
     }
 
     fn response(&mut self, server: u32, latency_ns: Nanos, status: Status) {
         let state = &mut self.view.states[ServerId(server)];
-        state.own -= 1;
+        state.local_in_flight -= 1;
         let (at_ns, sent_ns) = (self.at_ns, self.at_ns - latency_ns);
         let response = AttemptResult {
             at_ns,
@@ -85,8 +85,8 @@ impl Node {
 
     fn set_in_flight(&mut self, in_flight: &[u32]) {
         for (server, &count) in (0..).map(ServerId).zip(in_flight) {
-            self.view.states[server].own = count;
-            self.policy.on_report(server, &self.view.states[server]);
+            self.view.states[server].local_in_flight = count;
+            self.policy.on_heartbeat(server, &self.view.states[server]);
         }
     }
 
@@ -294,10 +294,10 @@ fn pick_first_keeps_its_server() {
     let mut node = Node::new("\"pick_first\"", &[1.0; 10]);
     let first = node.choose();
     assert_eq!(node.choices(50), [first; 50]);
-    node.view.bar(ServerId(first), Reasons::EJECTED);
+    node.view.block(ServerId(first), BlockReasons::EJECTED);
     let second = node.choose();
     assert!(second != first);
-    node.view.unbar(ServerId(first), Reasons::EJECTED);
+    node.view.unblock(ServerId(first), BlockReasons::EJECTED);
     assert_eq!(node.choices(50), [second; 50]);
 }
 

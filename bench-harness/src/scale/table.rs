@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 
 use super::{Problem, Trial, megabytes};
-use crate::measure::{Cell, Measurement};
+use crate::measure::{GridCell, Measurement};
 
 /// `data/README.md` describes the columns. `None` becomes an empty field.
 #[derive(Debug, Serialize)]
@@ -50,7 +50,7 @@ fn row<'a>(trial: &'a Trial, all: &[Trial]) -> Row<'a> {
     let times = || runs.iter().map(|run| run.ns_per_request);
     let median_ns = |runs: &[Measurement]| median(runs.iter().map(|run| run.ns_per_request));
     let ns_per_request = median_ns(runs);
-    let on_one_thread = Cell {
+    let on_one_thread = GridCell {
         threads: 1,
         ..cell.clone()
     };

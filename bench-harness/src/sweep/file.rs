@@ -5,18 +5,18 @@
 
 use std::sync::LazyLock;
 
-use sim_core::base::text::distinct;
-use sim_core::config::keys::Key;
-use sim_core::config::{ConfigError, ErrorMessage, Origin, is_name};
-use sim_core::document::settings::KeyDescription;
-use sim_core::document::tables::built_in;
-use sim_core::document::{
-    Entry, Item, Node, Place, Section, SettingsReader, Text, Texts, Value, covers, did_you_mean,
-    join, list, parse_file, segments, text, with_policy,
+use sim_core::util::format::disambiguate;
+use sim_core::config::keys::KeyDoc;
+use sim_core::config::{ConfigError, ErrorMessage, Origin, is_valid_name};
+use sim_core::settings::schema::KeyDescription;
+use sim_core::settings::tables::built_in;
+use sim_core::settings::{
+    Entry, Item, TomlNode, Location, Section, SettingsReader, SourceLayer, SourceTexts, Value, path_covers, did_you_mean,
+    join, list, parse_file, split_key, text, resolve_policy_alias,
 };
-use sim_core::report::columns::{METRICS, Metric, metric};
+use sim_core::metrics::columns::{METRICS, Metric, metric};
 
-use crate::error::Checked;
+use crate::error::ConfigResult;
 
 /// The key of the policy axis. Rules can use it to select a policy even if there is no such axis.
 pub const POLICY: &str = "policy";
@@ -27,20 +27,20 @@ pub struct SweepFile {
     /// The name of the sweep, which is also the default name of its results directory.
     pub name: String,
     /// The path of the base scenario, relative to the sweep file, and where the file states it.
-    pub base: Option<(String, Place)>,
+    pub base: Option<(String, Location)>,
     /// Keys with one value each that override the base scenario in every point: the top-level keys
     /// such as `seed`, followed by those of `[set]`.
     pub settings: Vec<KeyValues>,
     /// One axis for each key of `[axes]`, then one for each `[[zip]]`. The first varies slowest.
     pub axes: Vec<Axis>,
     /// If there are any, a point is kept only if it matches at least one of these rules.
-    pub include: Vec<Rule>,
+    pub include: Vec<PointRule>,
     /// A point is dropped if it matches any of these rules.
-    pub exclude: Vec<Rule>,
+    pub exclude: Vec<PointRule>,
     /// Selects the points with which the others are compared.
-    pub baseline: Option<Rule>,
+    pub baseline: Option<PointRule>,
     /// The metrics for `points.csv` and `paired.csv`, in the order of the file. Empty means all.
-    pub metrics: Vec<(&'static Metric, Place)>,
+    pub metrics: Vec<(&'static Metric, Location)>,
 }
 
 /// One dimension of a sweep.
@@ -58,20 +58,20 @@ pub struct KeyValues {
     /// The dotted path of the key, such as `servers.0.capacity`.
     pub key: String,
     /// The location of the key in the sweep file.
-    pub key_place: Place,
+    pub key_location: Location,
     /// The values, in the order of the file.
-    pub values: Vec<Node>,
+    pub values: Vec<TomlNode>,
     /// The canonical text of each value, without quotes. Rules match values by this text.
     pub texts: Vec<String>,
 }
 
 /// An `include`, `exclude` or `baseline` rule. A point matches if it meets all conditions.
 #[derive(Clone, Debug)]
-pub struct Rule {
+pub struct PointRule {
     /// The path of the rule in error messages, such as `include.0`.
     pub path: String,
     /// The location of the rule in the sweep file.
-    pub place: Place,
+    pub location: Location,
     /// A point meets a condition if its value for the key is one of the listed values.
     pub conditions: Vec<KeyValues>,
 }
@@ -100,13 +100,13 @@ const FORBIDDEN_KEYS: [(&str, &str); 6] = [
 
 impl Axis {
     /// Creates an axis whose values are only labels, for scenarios that were built in code.
-    pub(super) fn named(key: &str, names: impl Iterator<Item = String>) -> Self {
-        let place = Place {
-            text: Text::BuiltIn,
+    pub(super) fn from_labels(key: &str, names: impl Iterator<Item = String>) -> Self {
+        let place = Location {
+            layer: SourceLayer::BuiltIn,
             span: 0..0,
         };
-        let node = |name| Node {
-            place: place.clone(),
+        let node = |name| TomlNode {
+            location: place.clone(),
             value: Value::Text(name),
         };
         let values = names.map(node).collect();
@@ -119,12 +119,12 @@ impl Axis {
 }
 
 impl KeyValues {
-    fn new(key: String, key_place: Place, values: Vec<Node>) -> Self {
+    fn new(key: String, key_place: Location, values: Vec<TomlNode>) -> Self {
         let texts = values.iter().map(canonical_text).collect();
-        let key = with_policy(&key);
+        let key = resolve_policy_alias(&key);
         Self {
             key,
-            key_place,
+            key_location: key_place,
             values,
             texts,
         }
@@ -133,7 +133,7 @@ impl KeyValues {
     /// If the single value is a list, replaces it with the elements of the list.
     fn expand_list(self) -> Self {
         match self.values[0].value.clone() {
-            Value::List(values) => Self::new(self.key, self.key_place, values),
+            Value::List(values) => Self::new(self.key, self.key_location, values),
             _ => self,
         }
     }
@@ -144,13 +144,13 @@ impl SweepFile {
     ///
     /// Other errors are returned together with the readable part of the file, so that the caller
     /// can report the errors of the points in the same pass.
-    pub fn parse(source: &str) -> Checked<(Self, Vec<ConfigError>)> {
-        let root = parse_file(source, Text::Overlay)?;
+    pub fn parse(source: &str) -> ConfigResult<(Self, Vec<ConfigError>)> {
+        let root = parse_file(source, SourceLayer::Overlay)?;
         let mut reader = SettingsReader::new(
             None,
-            Texts {
+            SourceTexts {
                 overlay: source,
-                ..Texts::default()
+                ..SourceTexts::default()
             },
         );
         let file = read_sweep(&mut reader, &root, source);
@@ -169,14 +169,14 @@ impl SweepFile {
 }
 
 /// Returns the documentation of the keys of a sweep file.
-pub fn documented() -> Vec<Key> {
+pub fn key_reference() -> Vec<KeyDoc> {
     static KEYS: LazyLock<Vec<KeyDescription>> =
         LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
     KEYS.iter().map(KeyDescription::key).collect()
 }
 
 /// Creates an error for `key` that points at `place` in the sweep file.
-pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: ErrorMessage) -> ConfigError {
+pub(super) fn sweep_error(key: &str, place: Option<&Location>, message: ErrorMessage) -> ConfigError {
     let span = place.map(|place| place.span.clone());
     ConfigError {
         origin: Origin::Overlay,
@@ -185,18 +185,18 @@ pub(super) fn sweep_error(key: &str, place: Option<&Place>, message: ErrorMessag
     }
 }
 
-fn read_sweep(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> SweepFile {
+fn read_sweep(reader: &mut SettingsReader<'_>, root: &TomlNode, source: &str) -> SweepFile {
     let mut top = Section::root(root);
     let name = top
-        .need(reader, "name", "\"my-sweep\"", read_name)
+        .require(reader, "name", "\"my-sweep\"", read_name)
         .unwrap_or_default();
-    let base = top.need(reader, "base", "\"scenario.toml\"", |reader, item| {
-        Some((text(reader, item)?, item.node.place.clone()))
+    let base = top.require(reader, "base", "\"scenario.toml\"", |reader, item| {
+        Some((text(reader, item)?, item.node.location.clone()))
     });
     let mut settings = Vec::new();
     for key in TOP_LEVEL_KEYS {
         let item = top.get(reader, key);
-        if let (Some(item), Some(key_place)) = (item, reader.key_place(key)) {
+        if let (Some(item), Some(key_place)) = (item, reader.key_location(key)) {
             settings.push(KeyValues::new(
                 key.to_owned(),
                 key_place,
@@ -257,12 +257,12 @@ fn read_sweep(reader: &mut SettingsReader<'_>, root: &Node, source: &str) -> Swe
 fn read_name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
     let name = text(reader, item)?;
     // The name becomes a directory: `out/NAME`.
-    if !is_name(&name) || name.starts_with('.') {
+    if !is_valid_name(&name) || name.starts_with('.') {
         let message = ErrorMessage::new("is no name")
             .allowed("1 to 100 letters, digits, - _ ., not starting with a dot");
         reader
             .errors
-            .push(sweep_error(&item.path, Some(&item.node.place), message));
+            .push(sweep_error(&item.path, Some(&item.node.location), message));
     }
     Some(name)
 }
@@ -274,13 +274,13 @@ fn read_dotted_keys(
     source: &str,
 ) -> Option<Vec<KeyValues>> {
     let Value::Table(entries) = &item.node.value else {
-        reader.refuse_type(item, "a table of keys of the scenario");
+        reader.reject_type(item, "a table of keys of the scenario");
         return None;
     };
     let mut keys = Vec::new();
     flatten("", entries, source, &mut keys);
-    keys.retain(|KeyValues { key, key_place, .. }| {
-        let usable = segments(key).is_some();
+    keys.retain(|KeyValues { key, key_location: key_place, .. }| {
+        let usable = split_key(key).is_some();
         if !usable {
             let message = ErrorMessage::new("not a key")
                 .allowed("names and numbers joined by dots: servers.0.capacity");
@@ -300,12 +300,12 @@ fn read_dotted_keys(
 fn flatten(path: &str, entries: &[Entry], source: &str, keys: &mut Vec<KeyValues>) {
     for Entry {
         key,
-        key_place,
+        key_location: key_place,
         node,
     } in entries
     {
         let key = join(path, key);
-        let start = node.place.span.start.min(source.len());
+        let start = node.location.span.start.min(source.len());
         match &node.value {
             Value::Table(children) if !source[start..].starts_with('{') => {
                 flatten(&key, children, source, keys);
@@ -322,10 +322,10 @@ fn read_settable_keys(
     source: &str,
 ) -> Vec<KeyValues> {
     let mut entries = read_dotted_keys(reader, item, source).unwrap_or_default();
-    entries.retain(|KeyValues { key, key_place, .. }| {
+    entries.retain(|KeyValues { key, key_location: key_place, .. }| {
         let forbidden = FORBIDDEN_KEYS
             .iter()
-            .find(|(forbidden, _)| covers(forbidden, key));
+            .find(|(forbidden, _)| path_covers(forbidden, key));
         reader
             .errors
             .extend(forbidden.map(|(_, message)| {
@@ -357,13 +357,13 @@ fn read_axis_keys(
                         .help("write at least one value, or leave the axis out");
                     reader
                         .errors
-                        .push(sweep_error(key, Some(&item.node.place), message));
+                        .push(sweep_error(key, Some(&item.node.location), message));
                     false
                 }
                 Value::List(_) => true,
                 _ => {
                     let fix = format!("write [{}]", texts[0]);
-                    reader.refuse_type(&item, "a list of values").fix = Some(fix);
+                    reader.reject_type(&item, "a list of values").fix = Some(fix);
                     false
                 }
             }
@@ -390,7 +390,7 @@ fn equalize_lengths(reader: &mut SettingsReader<'_>, mut keys: Vec<KeyValues>) -
             .allowed("lists of equal length: their values belong together one by one");
             reader
                 .errors
-                .push(sweep_error(&key.key, Some(&key.key_place), message));
+                .push(sweep_error(&key.key, Some(&key.key_location), message));
         }
     }
     for key in &mut keys {
@@ -400,8 +400,8 @@ fn equalize_lengths(reader: &mut SettingsReader<'_>, mut keys: Vec<KeyValues>) -
     keys
 }
 
-fn read_rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Option<Rule> {
-    let (path, place) = (item.path.clone(), item.node.place.clone());
+fn read_rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> Option<PointRule> {
+    let (path, place) = (item.path.clone(), item.node.location.clone());
     let entries = read_dotted_keys(reader, item, source)?;
     if entries.is_empty() {
         let message =
@@ -412,9 +412,9 @@ fn read_rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> 
         return None;
     }
     let conditions = entries.into_iter().map(KeyValues::expand_list).collect();
-    Some(Rule {
+    Some(PointRule {
         path,
-        place,
+        location: place,
         conditions,
     })
 }
@@ -422,13 +422,13 @@ fn read_rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> 
 fn read_metrics(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
-) -> Option<Vec<(&'static Metric, Place)>> {
+) -> Option<Vec<(&'static Metric, Location)>> {
     let Value::List(nodes) = &item.node.value else {
-        reader.refuse_type(item, "a list of names of metrics");
+        reader.reject_type(item, "a list of names of metrics");
         return None;
     };
     let names: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let mut chosen: Vec<(&Metric, Place)> = Vec::new();
+    let mut chosen: Vec<(&Metric, Location)> = Vec::new();
     for node in nodes {
         let Some(name) = text(
             reader,
@@ -441,13 +441,13 @@ fn read_metrics(
         };
         match metric(&name) {
             Some(metric) if chosen.iter().all(|(other, _)| other.name != name) => {
-                chosen.push((metric, node.place.clone()));
+                chosen.push((metric, node.location.clone()));
             }
             Some(_) => {}
             None => {
                 let message = ErrorMessage::new("there is no such metric")
                     .allowed("a metric of `lbsim list metrics`");
-                let error = sweep_error(&item.path, Some(&node.place), message);
+                let error = sweep_error(&item.path, Some(&node.location), message);
                 reader.errors.push(ConfigError {
                     fix: did_you_mean(&name, &names),
                     ..error
@@ -460,14 +460,14 @@ fn read_metrics(
             .help("name at least one, or leave `metrics` out for all");
         reader
             .errors
-            .push(sweep_error(&item.path, Some(&item.node.place), message));
+            .push(sweep_error(&item.path, Some(&item.node.location), message));
     }
     Some(chosen)
 }
 
 /// Reports axes that override each other or a fixed setting, and values that are listed twice.
 fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: &[KeyValues]) {
-    let mut report = |key: &KeyValues, place: &Place, problem: &str, fix: &str| {
+    let mut report = |key: &KeyValues, place: &Location, problem: &str, fix: &str| {
         errors.push(
             sweep_error(&key.key, Some(place), ErrorMessage::new(problem.to_owned())).fix(fix),
         );
@@ -485,14 +485,14 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: 
             };
             let fix = "an axis over whole tables says it all: \"policy\" = [\"random\", \
                        { two_choices = { choices = 3 } }]";
-            report(key, &key.key_place, &problem, fix);
+            report(key, &key.key_location, &problem, fix);
         }
     }
     for key in settings {
-        if let Some(axis) = keys.iter().find(|axis| covers(&axis.key, &key.key)) {
+        if let Some(axis) = keys.iter().find(|axis| path_covers(&axis.key, &key.key)) {
             let problem = format!("has no effect: the axis `{}` replaces it", axis.key);
             let fix = "leave it out, or write it into the values of the axis";
-            report(key, &key.key_place, &problem, fix);
+            report(key, &key.key_location, &problem, fix);
         }
     }
     for axis in axes {
@@ -500,7 +500,7 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: 
         for (i, value) in axis[0].values.iter().enumerate() {
             if (0..i).any(|earlier| texts(earlier).eq(texts(i))) {
                 let fix = "leave it out: it would give the same points again";
-                report(&axis[0], &value.place, "is listed twice", fix);
+                report(&axis[0], &value.location, "is listed twice", fix);
             }
         }
     }
@@ -508,11 +508,11 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: 
 
 /// Returns whether two dotted keys are equal, or one contains the other.
 pub(super) fn overlap(a: &str, b: &str) -> bool {
-    covers(a, b) || covers(b, a)
+    path_covers(a, b) || path_covers(b, a)
 }
 
 /// Returns the canonical text of a value, which is the same for all spellings of the value.
-fn canonical_text(node: &Node) -> String {
+fn canonical_text(node: &TomlNode) -> String {
     match &node.value {
         Value::Text(text) => text.clone(),
         value => value.to_string(),
@@ -524,7 +524,7 @@ fn canonical_text(node: &Node) -> String {
 fn policy_labels(keys: &[KeyValues]) -> Option<Vec<Vec<String>>> {
     let axis = keys.iter().find(|key| key.key == POLICY)?;
     let names_by_value: Vec<Vec<&str>> = axis.values.iter().map(policy_names).collect();
-    let mut labels = distinct(names_by_value.iter().flatten().copied()).into_iter();
+    let mut labels = disambiguate(names_by_value.iter().flatten().copied()).into_iter();
     Some(
         names_by_value
             .iter()
@@ -534,7 +534,7 @@ fn policy_labels(keys: &[KeyValues]) -> Option<Vec<Vec<String>>> {
 }
 
 /// Returns the names of the policies in one value of the policy axis.
-fn policy_names(node: &Node) -> Vec<&str> {
+fn policy_names(node: &TomlNode) -> Vec<&str> {
     match &node.value {
         Value::Text(name) => vec![name],
         Value::List(nodes) => nodes.iter().flat_map(policy_names).collect(),
@@ -567,7 +567,7 @@ mod tests {
             ),
             ("{ a = \"x\\\"y\" }", "{ a = \"x\\\"y\" }"),
         ] {
-            let root = parse_file(&format!("k = {written}"), Text::Overlay).expect(written);
+            let root = parse_file(&format!("k = {written}"), SourceLayer::Overlay).expect(written);
             let Value::Table(entries) = root.value else {
                 panic!("a table")
             };
@@ -595,7 +595,7 @@ mod tests {
         let accepted = unknown
             .and_then(|error| error.allowed)
             .expect("the keys that there are");
-        let documented: Vec<&str> = documented().iter().map(|key| key.path).collect();
+        let documented: Vec<&str> = key_reference().iter().map(|key| key.path).collect();
         assert_eq!(accepted, documented.join(", "));
     }
 }

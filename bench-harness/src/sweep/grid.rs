@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sim_core::base::text::unique;
+use sim_core::util::format::unique;
 use sim_core::config::{ConfigError, ErrorMessage, Origin};
-use sim_core::document::{Node, did_you_mean, with_policy};
+use sim_core::settings::{TomlNode, did_you_mean, resolve_policy_alias};
 
-use super::file::{KeyValues, POLICY, Rule, SweepFile, overlap, sweep_error};
-use crate::error::Checked;
+use super::file::{KeyValues, POLICY, PointRule, SweepFile, overlap, sweep_error};
+use crate::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
 const MAX_COMBINATIONS: u64 = 1_000_000;
@@ -47,7 +47,7 @@ enum PolicyMatch<'a> {
 
 impl SweepFile {
     /// Returns the number of combinations, or an error if there are too many.
-    pub(super) fn combinations(&self) -> Checked<u64> {
+    pub(super) fn combination_count(&self) -> ConfigResult<u64> {
         let lengths = self
             .axes
             .iter()
@@ -61,13 +61,13 @@ impl SweepFile {
                     ErrorMessage::new(format!("{} combinations are too many", lengths.join(" x ")))
                         .allowed(format!("up to {MAX_COMBINATIONS}"))
                         .help("let keys move together with [[zip]], or make several sweeps");
-                let place = self.keys().next().map(|key| &key.key_place);
+                let place = self.keys().next().map(|key| &key.key_location);
                 vec![sweep_error("axes", place, message)]
             })
     }
 
     /// Returns, for each axis, the index of its value in a combination.
-    pub fn values(&self, combination: u64) -> Vec<usize> {
+    pub fn value_indices(&self, combination: u64) -> Vec<usize> {
         let mut rest = combination as usize;
         let mut values = vec![0; self.axes.len()];
         for (value, axis) in values.iter_mut().zip(&self.axes).rev() {
@@ -81,7 +81,7 @@ impl SweepFile {
     pub fn coordinates(&self, combination: u64) -> impl Iterator<Item = (&str, &str)> {
         self.axes
             .iter()
-            .zip(self.values(combination))
+            .zip(self.value_indices(combination))
             .flat_map(|(axis, value)| {
                 axis.keys
                     .iter()
@@ -96,7 +96,7 @@ impl SweepFile {
     }
 
     /// Returns whether a rule matches the point with these value indices and this policy.
-    fn matches(&self, rule: &Rule, values: &[usize], policy: PolicyMatch<'_>) -> bool {
+    fn matches(&self, rule: &PointRule, values: &[usize], policy: PolicyMatch<'_>) -> bool {
         rule.conditions.iter().all(|KeyValues { key, texts, .. }| {
             let has = |text: &str| texts.iter().any(|wanted| wanted == text);
             let has_policy = match policy {
@@ -116,7 +116,7 @@ impl SweepFile {
     /// Returns whether the rules keep a point. Without a policy, returns whether they may keep any
     /// point of the combination.
     pub(super) fn keeps(&self, values: &[usize], policy: Option<&str>) -> bool {
-        let any_matches = |rules: &[Rule], if_unknown| {
+        let any_matches = |rules: &[PointRule], if_unknown| {
             let policy = policy.map_or(if_unknown, PolicyMatch::Label);
             rules.iter().any(|rule| self.matches(rule, values, policy))
         };
@@ -126,7 +126,7 @@ impl SweepFile {
 
     /// Assigns each point its baseline: the point that matches the `baseline` rule and is equal in
     /// all keys that the rule does not name.
-    pub(super) fn set_baselines(&self, points: &mut [PlannedPoint]) -> Checked<()> {
+    pub(super) fn set_baselines(&self, points: &mut [PlannedPoint]) -> ConfigResult<()> {
         let Some(rule) = &self.baseline else {
             return Ok(());
         };
@@ -139,7 +139,7 @@ impl SweepFile {
             .is_some_and(|condition| points.iter().any(|p| condition.texts.contains(&p.label)));
         // A point and its baseline have the same group key.
         let group_key = |point: &PlannedPoint| {
-            let axes = self.axes.iter().zip(self.values(point.combination));
+            let axes = self.axes.iter().zip(self.value_indices(point.combination));
             let free =
                 axes.filter(|(axis, _)| axis.keys.iter().all(|k| condition_on(&k.key).is_none()));
             let free: Vec<usize> = free.map(|(_, value)| value).collect();
@@ -147,13 +147,13 @@ impl SweepFile {
         };
         let mut baselines = BTreeMap::new();
         for (number, point) in (0..).zip(points.iter()) {
-            let values = self.values(point.combination);
+            let values = self.value_indices(point.combination);
             if self.matches(rule, &values, PolicyMatch::Label(&point.label))
                 && baselines.insert(group_key(point), number).is_some()
             {
                 let message = ErrorMessage::new("fits several points")
                     .help("name the other keys of its [[zip]] too");
-                return Err(vec![sweep_error("baseline", Some(&rule.place), message)]);
+                return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
             }
         }
         if baselines.is_empty() {
@@ -172,7 +172,7 @@ impl SweepFile {
             let examples: Vec<String> = examples.into_iter().take(MAX_EXAMPLES).collect();
             let message = ErrorMessage::new("matches no point")
                 .allowed(format!("for example {}", examples.join(", or ")));
-            return Err(vec![sweep_error("baseline", Some(&rule.place), message)]);
+            return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
         }
         for point in points {
             point.baseline = baselines.get(&group_key(point)).copied();
@@ -189,7 +189,7 @@ pub(super) fn check_overrides(
     let clash = |(key, value): &(String, String)| {
         let axis = file
             .keys()
-            .find(|axis| overlap(&axis.key, &with_policy(key)))?;
+            .find(|axis| overlap(&axis.key, &resolve_policy_alias(key)))?;
         let problem = format!("the axis `{}` varies it", axis.key);
         let (origin, span) = (
             Origin::Override(format!("{key}={value}")),
@@ -301,7 +301,7 @@ impl<'f> ErrorList<'f> {
             if condition_errors.is_empty() && !used {
                 let message = ErrorMessage::new("matches no point")
                     .help("each value exists, but no point has all of them: leave the rule out");
-                errors.push(sweep_error(&rule.path, Some(&rule.place), message));
+                errors.push(sweep_error(&rule.path, Some(&rule.location), message));
             }
             errors.extend(condition_errors);
         }
@@ -309,7 +309,7 @@ impl<'f> ErrorList<'f> {
             errors.extend(self.check_condition("baseline", condition));
             if condition.values.len() > 1 {
                 let message = ErrorMessage::new("names several points").allowed("one value a key");
-                errors.push(sweep_error("baseline", Some(&condition.key_place), message));
+                errors.push(sweep_error("baseline", Some(&condition.key_location), message));
             }
         }
         if errors.is_empty() && points == 0 {
@@ -320,7 +320,7 @@ impl<'f> ErrorList<'f> {
             };
             let message =
                 ErrorMessage::new("the rules leave no point").help("exclude less, or include more");
-            errors.push(sweep_error(key, rule.map(|rule| &rule.place), message));
+            errors.push(sweep_error(key, rule.map(|rule| &rule.location), message));
         }
         errors
     }
@@ -341,18 +341,18 @@ impl<'f> ErrorList<'f> {
         let culprit = span.and_then(|span| {
             axes().find_map(|(i, axis)| {
                 let within = |value: &usize| {
-                    let mut places = axis.keys.iter().map(|key| &key.values[*value].place.span);
+                    let mut places = axis.keys.iter().map(|key| &key.values[*value].location.span);
                     places.any(|place| place.start <= span.start && span.end <= place.end)
                 };
                 Some((i, (0..axis.keys[0].values.len()).find(within)?))
             })
         });
         let has_value = |combination: &&u64| {
-            culprit.is_none_or(|(axis, value)| self.file.values(**combination)[axis] == value)
+            culprit.is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
         };
         if repeated.count < self.visited.iter().filter(has_value).count() {
             let varied = axes()
-                .zip(self.file.values(repeated.first_combination))
+                .zip(self.file.value_indices(repeated.first_combination))
                 .filter(|((i, axis), _)| {
                     culprit.is_none_or(|(culprit_axis, _)| culprit_axis != *i)
                         && axis.keys[0].values.len() > 1
@@ -372,7 +372,7 @@ impl<'f> ErrorList<'f> {
     fn check_condition(&self, rule: &str, condition: &KeyValues) -> Vec<ConfigError> {
         let KeyValues {
             key,
-            key_place,
+            key_location: key_place,
             values,
             texts,
         } = condition;
@@ -405,10 +405,10 @@ impl<'f> ErrorList<'f> {
             .iter()
             .zip(values)
             .filter(|(text, _)| is_unknown(text));
-        let error = |(text, node): (&String, &Node)| {
+        let error = |(text, node): (&String, &TomlNode)| {
             let error = sweep_error(
                 &path,
-                Some(&node.place),
+                Some(&node.location),
                 ErrorMessage::new("no point has this value"),
             );
             let allowed = format!("a value of the axis as written there: {}", known.join(", "));
@@ -440,8 +440,8 @@ mod tests {
                 }
             }
         }
-        let actual: Vec<String> = (0..file.combinations().expect("few"))
-            .filter(|combination| file.keeps(&file.values(*combination), None))
+        let actual: Vec<String> = (0..file.combination_count().expect("few"))
+            .filter(|combination| file.keeps(&file.value_indices(*combination), None))
             .map(|combination| {
                 let keys = file
                     .coordinates(combination)

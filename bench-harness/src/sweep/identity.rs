@@ -6,7 +6,7 @@
 use std::sync::LazyLock;
 
 use sim_core::config::{Arrivals, DrillConfig, FaultKind, PolicyConfig, Scenario};
-use sim_core::report::columns::METRICS;
+use sim_core::metrics::columns::METRICS;
 
 use crate::digest::{digest, file_digest};
 
@@ -31,16 +31,16 @@ static BINARY_DIGEST: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Returns the ID of a scenario that has one policy. `trace` is the digest of its trace file.
-pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
+pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
     let mut canonical = scenario.clone();
     // These settings do not affect the result of a run.
     "run".clone_into(&mut canonical.name);
     (canonical.replications, canonical.replications_max) = (1, 1);
     canonical.target.clear();
     canonical.expect.clear();
-    canonical.objective.clear();
+    canonical.slo.clear();
     canonical.drill = DrillConfig::default();
-    canonical.guessed.clear();
+    canonical.assumptions.clear();
     let checks = |policy| scenario.balancer(policy).health.health_checks;
     let checks_send_requests = (0..scenario.policies.len())
         .filter_map(checks)
@@ -55,12 +55,12 @@ pub fn of_scenario(scenario: &Scenario, trace: Option<&str>) -> String {
         // The content of the trace matters, but its path does not.
         "trace.csv".clone_into(&mut trace.file);
         trace.rate = None;
-        if trace.states_tokens() {
+        if trace.has_token_counts() {
             canonical.workload.tokens = None;
         }
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let is_custom = |policy: &PolicyConfig| matches!(policy.plain(), PolicyConfig::Custom(_));
+    let is_custom = |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Custom(_));
     let binary = scenario
         .policies
         .iter()
@@ -75,7 +75,7 @@ mod tests {
     use sim_core::model::distribution::ServiceDistribution;
 
     use super::*;
-    use crate::fleet;
+    use crate::bench_workload;
 
     #[test]
     fn passing_health_checks_changes_the_id_only_if_checks_send_requests() {
@@ -88,7 +88,7 @@ mod tests {
                 workload.arrivals.poisson.rate = '70%'
                 faults = [{{ at = '1s', fail_fast = {{ servers = '0..1', checks = '{checks}' }} }}]"
             );
-            of_scenario(
+            scenario_id(
                 &Scenario::parse(&text, &[], &|_| unreachable!()).expect("valid"),
                 None,
             )
@@ -99,12 +99,12 @@ mod tests {
 
     #[test]
     fn an_id_depends_on_what_changes_results_and_on_nothing_else() {
-        let scenario = fleet::scenario(10, 2, "two_choices", 1_000);
-        let id = of_scenario(&scenario, None);
+        let scenario = bench_workload::scenario(10, 2, "two_choices", 1_000);
+        let id = scenario_id(&scenario, None);
         let changed = |change: fn(&mut Scenario)| {
             let mut scenario = scenario.clone();
             change(&mut scenario);
-            of_scenario(&scenario, None)
+            scenario_id(&scenario, None)
         };
         assert_eq!(changed(|s| s.name = "other".to_owned()), id);
         assert_eq!(changed(|s| s.replications = 9), id);
@@ -120,6 +120,6 @@ mod tests {
             };
         };
         assert_ne!(changed(service), id);
-        assert_ne!(of_scenario(&scenario, Some("00")), id);
+        assert_ne!(scenario_id(&scenario, Some("00")), id);
     }
 }

@@ -12,22 +12,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use sim_core::config::{
-    Arrivals, ConfigError, CustomPolicy, ErrorMessage, Fault, FaultKind, Retries, Scenario, Source,
-    TraceConfig, sort_by_place,
+    Arrivals, ConfigError, CustomPolicy, ErrorMessage, Fault, FaultKind, Retries, Scenario, ScenarioSource,
+    TraceConfig, sort_by_location,
 };
-use sim_core::document::{Node, Overlay, Text, parse_file};
+use sim_core::settings::{TomlNode, Overlay, SourceLayer, parse_file};
 use sim_core::model::distribution::DelayDistribution;
-use sim_core::report::columns::{METRICS, policy_labels};
-use sim_core::report::results::{Inputs, Place};
+use sim_core::metrics::columns::{METRICS, policy_labels};
+use sim_core::metrics::results::{Inputs, MetricIndex};
 
 use super::file::{Axis, POLICY, SweepFile, sweep_error};
 use super::grid::{ErrorList, PlannedPoint, check_overrides};
 use super::identity;
 use super::replications::Replications;
 use crate::digest::{digest, file_digest};
-use crate::error::Checked;
+use crate::error::ConfigResult;
 use crate::execute::{Job, series_interval_ns};
-use crate::files::{self, NamedFiles, cannot_read};
+use crate::files::{self, ReferencedFiles, read_error_message};
 
 /// The estimated time to read the scenario of a run and to write its result, in seconds.
 const RUN_OVERHEAD_S: f64 = 3e-3;
@@ -42,7 +42,7 @@ pub struct Plan {
     /// How many replications each run spec gets.
     pub replications: Replications,
     /// The run specs, sorted by estimated run time with the longest first.
-    pub subjects: Vec<Subject>,
+    pub specs: Vec<RunSpec>,
     /// The points, in the order of their combinations.
     pub points: Vec<PlannedPoint>,
     /// The path of the scenario. The files that it names are relative to its directory.
@@ -51,7 +51,7 @@ pub struct Plan {
 
 /// A scenario and one of its policies. Each replication of it is a run.
 #[derive(Clone, Debug)]
-pub struct Subject {
+pub struct RunSpec {
     /// A digest of everything that the results depend on. The runs are called `ID-0`, `ID-1`, ...
     pub id: String,
     /// A digest of the scenario and the policy alone, regardless of `warmup_group`. It identifies
@@ -67,7 +67,7 @@ pub struct Subject {
     pub job: Job,
     /// With `warmup = "auto"`, the run specs that differ from this one only in the policy,
     /// including this one. They share one warmup. Otherwise empty.
-    pub warmup_with: Vec<u32>,
+    pub warmup_group: Vec<u32>,
 }
 
 /// The errors of a sweep. Those in the base scenario have the origin `File`, and those in the sweep
@@ -82,9 +82,9 @@ pub struct PlanErrors {
     pub errors: Vec<ConfigError>,
 }
 
-impl Subject {
+impl RunSpec {
     /// Returns the key under which a replication is stored in journals and in the run cache.
-    pub fn run(&self, replication: u32) -> String {
+    pub fn run_key(&self, replication: u32) -> String {
         format!("{}-{replication}", self.id)
     }
 }
@@ -92,7 +92,7 @@ impl Subject {
 impl Plan {
     /// Plans a scenario, with one point per policy. `path` is its file, and `inputs` holds the
     /// texts from which it was parsed.
-    pub fn of_scenario(scenario: Scenario, inputs: Inputs, path: &Path) -> Checked<Self> {
+    pub fn for_scenario(scenario: Scenario, inputs: Inputs, path: &Path) -> ConfigResult<Self> {
         let file = SweepFile {
             name: scenario.name.clone(),
             ..SweepFile::default()
@@ -103,7 +103,7 @@ impl Plan {
         let interval_ns = series_interval_ns(&scenario);
         builder.add_scenario(0, scenario, trace.as_deref(), labels);
         let mut plan = builder.finish(file);
-        for spec in &mut plan.subjects {
+        for spec in &mut plan.specs {
             // The interval of the per-server time series depends on the number of runs.
             spec.id = digest(format!("{} {interval_ns}", spec.id).as_bytes());
         }
@@ -114,14 +114,14 @@ impl Plan {
     ///
     /// The scenarios may differ in ways that a sweep file cannot express. The first scenario
     /// determines the number of replications.
-    pub fn of_scenarios(
+    pub fn for_scenarios(
         key: &str,
         scenarios: Vec<(String, Scenario)>,
         inputs: Inputs,
         path: &Path,
-    ) -> Checked<Self> {
+    ) -> ConfigResult<Self> {
         let names = scenarios.iter().map(|(name, _)| name.clone());
-        let axes = vec![Axis::named(key, names)];
+        let axes = vec![Axis::from_labels(key, names)];
         let mut builder = PlanBuilder::new(inputs, path, &[]);
         for (combination, (_, scenario)) in (0..).zip(scenarios) {
             let trace = builder.trace(&scenario)?;
@@ -140,7 +140,7 @@ impl Plan {
     /// # Errors
     /// Returns all errors of the sweep file, of its base scenario and of the scenarios of its
     /// points.
-    pub fn of_sweep(
+    pub fn for_sweep(
         inputs: Inputs,
         directory: &Path,
         custom: &[CustomPolicy],
@@ -149,7 +149,7 @@ impl Plan {
         match builder.add_points(directory) {
             Ok(file) => Ok(builder.finish(file)),
             Err(mut errors) => {
-                sort_by_place(&mut errors);
+                sort_by_location(&mut errors);
                 Err(PlanErrors {
                     base_path: builder.files.path,
                     base: builder.inputs.scenario,
@@ -160,25 +160,25 @@ impl Plan {
     }
 
     /// Rebuilds the plan of a results directory from the inputs in its manifest.
-    pub fn again(inputs: Inputs, custom: &[CustomPolicy]) -> Checked<Self> {
+    pub fn from_inputs(inputs: Inputs, custom: &[CustomPolicy]) -> ConfigResult<Self> {
         if inputs.sweep.is_some() {
-            return Self::of_sweep(inputs, Path::new(""), custom)
+            return Self::for_sweep(inputs, Path::new(""), custom)
                 .map_err(|plan_errors| plan_errors.errors);
         }
-        Self::of_scenario(scenario(&inputs, custom)?, inputs, Path::new(""))
+        Self::for_scenario(parse_scenario(&inputs, custom)?, inputs, Path::new(""))
     }
 
     /// Returns a cache key for a run that ignores how load balancers react to failed attempts.
     ///
     /// Runs that differ only in retries or outlier detection have the same result as long as no
     /// attempt fails. A run without failures can therefore be reused for all runs with this key.
-    pub fn run_without_failures(&self, spec: &Subject, replication: u32) -> String {
-        let mut scenario = spec.scenario.nameless(spec.policy);
-        scenario.health.outlier_ejection = None;
+    pub fn failure_free_run_key(&self, spec: &RunSpec, replication: u32) -> String {
+        let mut scenario = spec.scenario.canonical_for(spec.policy);
+        scenario.health.outlier_detection = None;
         let is_reachable = is_always_reachable(&scenario);
         if let Some(checks) = &mut scenario.health.health_checks {
             checks.end_ejections = true;
-            if is_reachable && checks.only_connect() {
+            if is_reachable && checks.are_connect_only() {
                 (checks.fast_interval_ns, checks.down_interval_ns) = (None, None);
             }
         }
@@ -196,25 +196,25 @@ impl Plan {
             Arrivals::Trace(TraceConfig { file, .. }) => self.inputs.traces.get(file),
             _ => None,
         };
-        let id = identity::of_scenario(&scenario, trace.map(String::as_str));
+        let id = identity::scenario_id(&scenario, trace.map(String::as_str));
         // An automatic warmup also depends on the other policies.
         let warmup_id = if scenario.warmup_auto { &spec.id } else { "" };
         format!("{id}-{warmup_id}-without-failures-{replication}")
     }
 
     /// Returns the number of runs. With precision targets, this is the minimum.
-    pub fn runs(&self) -> u64 {
-        self.subjects.len() as u64 * u64::from(self.replications.least)
+    pub fn run_count(&self) -> u64 {
+        self.specs.len() as u64 * u64::from(self.replications.min)
     }
 
     /// Returns the estimated time of [`Self::run_count`] runs on one core, in seconds.
-    pub fn time_s(&self) -> f64 {
-        let run_s = |spec: &Subject| spec.job.cost_ns as f64 / 1e9 + RUN_OVERHEAD_S;
-        self.subjects.iter().map(run_s).sum::<f64>() * f64::from(self.replications.least)
+    pub fn estimated_time_s(&self) -> f64 {
+        let run_s = |spec: &RunSpec| spec.job.cost_ns as f64 / 1e9 + RUN_OVERHEAD_S;
+        self.specs.iter().map(run_s).sum::<f64>() * f64::from(self.replications.min)
     }
 
     /// Returns the path of a file that the scenario names.
-    pub fn beside(&self, name: &str) -> PathBuf {
+    pub fn resolve_path(&self, name: &str) -> PathBuf {
         self.path.with_file_name(name)
     }
 
@@ -245,7 +245,7 @@ fn is_always_reachable(scenario: &Scenario) -> bool {
     };
     faults.iter().all(keeps_servers_up)
         && chaos.is_none()
-        && !scenario.is_scaled()
+        && !scenario.is_autoscaled()
         && network.between_zones.is_none()
         && delays
             .iter()
@@ -253,7 +253,7 @@ fn is_always_reachable(scenario: &Scenario) -> bool {
 }
 
 /// Parses the scenario in `inputs`. For a sweep, this is the base scenario.
-pub fn scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> Checked<Scenario> {
+pub fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Scenario> {
     let Inputs {
         scenario: text,
         overrides,
@@ -261,7 +261,7 @@ pub fn scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> Checked<Scenario> {
         ..
     } = inputs;
     let read = |name: &str| files.get(name).cloned().ok_or_else(String::new);
-    Source {
+    ScenarioSource {
         text,
         overrides,
         read: &read,
@@ -278,10 +278,10 @@ struct PlanBuilder<'c> {
     /// The policies that scenarios may use in addition to the built-in ones.
     custom: &'c [CustomPolicy],
     inputs: Inputs,
-    files: NamedFiles,
+    files: ReferencedFiles,
     replications: Replications,
     points: Vec<PlannedPoint>,
-    specs: Vec<Subject>,
+    specs: Vec<RunSpec>,
     /// The index in `specs` for each ID.
     spec_by_id: BTreeMap<String, u32>,
     /// The run specs that share an automatic warmup, by the ID of their scenario without policies.
@@ -291,7 +291,7 @@ struct PlanBuilder<'c> {
 impl<'c> PlanBuilder<'c> {
     fn new(mut inputs: Inputs, path: &Path, custom: &'c [CustomPolicy]) -> Self {
         let texts = RefCell::new(std::mem::take(&mut inputs.files));
-        let files = NamedFiles {
+        let files = ReferencedFiles {
             path: path.to_owned(),
             texts,
         };
@@ -304,7 +304,7 @@ impl<'c> PlanBuilder<'c> {
     }
 
     /// Reads the sweep file and its base scenario, and adds all points.
-    fn add_points(&mut self, directory: &Path) -> Checked<SweepFile> {
+    fn add_points(&mut self, directory: &Path) -> ConfigResult<SweepFile> {
         let (file, mut errors) =
             SweepFile::parse(self.inputs.sweep.as_deref().unwrap_or_default())?;
         let Some((name, place)) = &file.base else {
@@ -317,15 +317,15 @@ impl<'c> PlanBuilder<'c> {
                 sweep_error(
                     "base",
                     Some(place),
-                    ErrorMessage::new(cannot_read(&self.files.path, &error)),
+                    ErrorMessage::new(read_error_message(&self.files.path, &error)),
                 )
             };
             self.inputs.scenario =
                 text.map_err(|error| [&errors[..], &[read_error(error)]].concat())?;
         }
-        let base = parse_file(&self.inputs.scenario, Text::File)?;
+        let base = parse_file(&self.inputs.scenario, SourceLayer::File)?;
         errors.extend(check_overrides(&file, &self.inputs.overrides));
-        let combinations = file.combinations();
+        let combinations = file.combination_count();
         let combinations = combinations.map_err(|error| [&errors[..], &error].concat())?;
         let mut error_list = ErrorList::new(&file);
         for combination in 0..combinations {
@@ -334,7 +334,7 @@ impl<'c> PlanBuilder<'c> {
         errors.extend(error_list.errors(self.points.len()));
         let scenario = self.specs.first().map(|spec| &spec.scenario);
         let is_unknown =
-            |name| scenario.is_some_and(|scenario| Place::of(scenario, name).is_none());
+            |name| scenario.is_some_and(|scenario| MetricIndex::from_name(scenario, name).is_none());
         let unknown = file
             .metrics
             .iter()
@@ -357,11 +357,11 @@ impl<'c> PlanBuilder<'c> {
     fn add_combination(
         &mut self,
         file: &SweepFile,
-        base: &Node,
+        base: &TomlNode,
         combination: u64,
         errors: &mut ErrorList<'_>,
     ) {
-        let values = file.values(combination);
+        let values = file.value_indices(combination);
         let axis_labels = file.policies(&values);
         let is_kept = match axis_labels {
             Some(labels) => {
@@ -394,13 +394,13 @@ impl<'c> PlanBuilder<'c> {
 
     /// Parses the base scenario with the sweep's settings, the values of a combination and the
     /// command-line overrides applied, in that order.
-    fn scenario(&self, file: &SweepFile, base: &Node, combination: u64) -> Checked<Scenario> {
+    fn scenario(&self, file: &SweepFile, base: &TomlNode, combination: u64) -> ConfigResult<Scenario> {
         let settings = file.settings.iter().map(|setting| (setting, 0));
-        let axes = file.axes.iter().zip(file.values(combination));
+        let axes = file.axes.iter().zip(file.value_indices(combination));
         let varied = axes.flat_map(|(axis, value)| axis.keys.iter().map(move |key| (key, value)));
         let overlays = settings.chain(varied).map(|(key, value)| Overlay {
             key: &key.key,
-            key_place: &key.key_place,
+            key_location: &key.key_location,
             value: &key.values[value],
         });
         let overlays: Vec<Overlay<'_>> = overlays.collect();
@@ -414,7 +414,7 @@ impl<'c> PlanBuilder<'c> {
         } = &self.inputs;
         let metrics = Some(&metrics[..]);
         let (check, custom) = (None, self.custom);
-        let source = Source {
+        let source = ScenarioSource {
             text,
             overrides,
             read: &read,
@@ -422,7 +422,7 @@ impl<'c> PlanBuilder<'c> {
             check,
             custom,
         };
-        source.parse_over(
+        source.parse_with_overlays(
             base.clone(),
             sweep.as_deref().unwrap_or_default(),
             &overlays,
@@ -438,7 +438,7 @@ impl<'c> PlanBuilder<'c> {
         policies: Vec<(usize, String)>,
     ) {
         if self.points.is_empty() {
-            self.replications = Replications::of(&scenario);
+            self.replications = Replications::for_scenario(&scenario);
         }
         let scenario = Arc::new(scenario);
         for (index, label) in policies {
@@ -456,26 +456,26 @@ impl<'c> PlanBuilder<'c> {
 
     /// Returns the index of the run spec for a policy of `scenario`, and adds it if it is new.
     fn intern_spec(&mut self, scenario: &Arc<Scenario>, policy: usize, trace: Option<&str>) -> u32 {
-        let alone = scenario.alone(policy);
-        let id = identity::of_scenario(&alone, trace);
+        let alone = scenario.with_only_policy(policy);
+        let id = identity::scenario_id(&alone, trace);
         let next = self.specs.len() as u32;
         let number = *self.spec_by_id.entry(id.clone()).or_insert(next);
         if number == next {
-            self.specs.push(Subject {
+            self.specs.push(RunSpec {
                 scenario_id: id.clone(),
                 id,
                 scenario: Arc::clone(scenario),
                 policy,
                 point: self.points.len(),
-                job: Job::new(&alone),
-                warmup_with: Vec::new(),
+                job: Job::estimate(&alone),
+                warmup_group: Vec::new(),
             });
             if scenario.warmup_auto {
                 let without_policies = Scenario {
                     policies: Vec::new(),
                     ..alone
                 };
-                let group = identity::of_scenario(&without_policies, trace);
+                let group = identity::scenario_id(&without_policies, trace);
                 self.warmup_groups.entry(group).or_default().push(number);
             }
         }
@@ -483,7 +483,7 @@ impl<'c> PlanBuilder<'c> {
     }
 
     /// Returns the digest of the scenario's trace file, or `None` if it has no trace.
-    fn trace(&mut self, scenario: &Scenario) -> Checked<Option<String>> {
+    fn trace(&mut self, scenario: &Scenario) -> ConfigResult<Option<String>> {
         let Arrivals::Trace(TraceConfig { file: name, .. }) = &scenario.workload.arrivals else {
             return Ok(None);
         };
@@ -493,7 +493,7 @@ impl<'c> PlanBuilder<'c> {
         let path = self.files.path.with_file_name(name);
         let digest = file_digest(&path).map_err(|error| {
             let key = "workload.arrivals.trace.file";
-            vec![ConfigError::new(key, cannot_read(&path, &error)).found(name)]
+            vec![ConfigError::new(key, read_error_message(&path, &error)).found(name)]
         })?;
         self.inputs.traces.insert(name.clone(), digest.clone());
         Ok(Some(digest))
@@ -508,14 +508,14 @@ impl<'c> PlanBuilder<'c> {
             for number in group {
                 let spec = &mut self.specs[*number as usize];
                 spec.id = digest(format!("{} {ids:?}", spec.scenario_id).as_bytes());
-                spec.warmup_with.clone_from(group);
+                spec.warmup_group.clone_from(group);
             }
         }
         let Self {
             replications,
             specs,
             points,
-            files: NamedFiles { path, texts },
+            files: ReferencedFiles { path, texts },
             ..
         } = self;
         let inputs = Inputs {
@@ -526,7 +526,7 @@ impl<'c> PlanBuilder<'c> {
             file,
             inputs,
             replications,
-            subjects: specs,
+            specs: specs,
             points,
             path,
         }

@@ -1,19 +1,19 @@
 //! Decides how many replications each run spec gets, and which shard executes them.
 
-use sim_core::base::statistics::target::{Target, counts};
+use sim_core::util::statistics::stopping_rule::{PrecisionTarget, checkpoints};
 use sim_core::config::Scenario;
-use sim_core::report::results::{Place, Run};
+use sim_core::metrics::results::{MetricIndex, Run};
 
 /// The rule for the number of replications: a fixed number, or as many as the precision targets
 /// need. The number depends only on the results, never on the order in which runs finish.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replications {
     /// The number of replications that every run spec gets.
-    pub least: u32,
+    pub min: u32,
     /// The upper limit. Without targets it equals `min`.
-    pub most: u32,
+    pub max: u32,
     /// The precision targets, each with the location of its metric in the results of a run.
-    pub targets: Vec<(Place, Target)>,
+    pub targets: Vec<(MetricIndex, PrecisionTarget)>,
 }
 
 /// One of several disjoint parts of a plan, each of which a separate process executes.
@@ -27,13 +27,13 @@ pub struct Shard {
 
 impl Shard {
     /// The single shard that contains all runs.
-    pub const WHOLE: Self = Self { index: 0, count: 1 };
+    pub const ALL: Self = Self { index: 0, count: 1 };
 }
 
 impl Replications {
     /// Returns the rule that a scenario configures.
-    pub fn of(scenario: &Scenario) -> Self {
-        let locate = |target: &Target| Some((Place::of(scenario, &target.metric)?, target.clone()));
+    pub fn for_scenario(scenario: &Scenario) -> Self {
+        let locate = |target: &PrecisionTarget| Some((MetricIndex::from_name(scenario, &target.metric)?, target.clone()));
         let targets: Vec<_> = scenario.target.iter().filter_map(locate).collect();
         let min = scenario.replications;
         let max = if targets.is_empty() {
@@ -42,8 +42,8 @@ impl Replications {
             scenario.replications_max.max(min)
         };
         Self {
-            least: min,
-            most: max,
+            min: min,
+            max: max,
             targets,
         }
     }
@@ -52,10 +52,10 @@ impl Replications {
     ///
     /// With targets, all replications of a run spec go to the same shard, because their results
     /// decide whether more are needed.
-    pub fn shard(&self, spec: u32, replication: u32, count: u32) -> u32 {
+    pub fn shard_index(&self, spec: u32, replication: u32, count: u32) -> u32 {
         let (spec, replication) = (u64::from(spec), u64::from(replication));
         let position = if self.targets.is_empty() {
-            spec * u64::from(self.least) + replication
+            spec * u64::from(self.min) + replication
         } else {
             spec
         };
@@ -67,20 +67,20 @@ impl Replications {
     /// `read` returns the result of a replication, or `None` if it is missing. A missing result
     /// ends the iteration after the current batch, because it is not yet known whether more are
     /// needed.
-    pub fn each<'r>(&self, mut read: impl FnMut(u32) -> Option<&'r Run>) {
+    pub fn for_each_needed<'r>(&self, mut read: impl FnMut(u32) -> Option<&'r Run>) {
         let mut finished: Vec<&Run> = Vec::new();
-        for count in counts(self.least, self.most) {
+        for count in checkpoints(self.min, self.max) {
             for replication in finished.len() as u32..count {
                 finished.extend(read(replication));
             }
-            if finished.len() < count as usize || self.are_met(finished.iter().copied()) {
+            if finished.len() < count as usize || self.are_targets_met(finished.iter().copied()) {
                 break;
             }
         }
     }
 
     /// Returns whether these runs of one run spec meet all targets. Failed runs are ignored.
-    pub fn are_met<'r>(&self, runs: impl Iterator<Item = &'r Run> + Clone) -> bool {
+    pub fn are_targets_met<'r>(&self, runs: impl Iterator<Item = &'r Run> + Clone) -> bool {
         self.targets.iter().all(|(location, target)| {
             let value = |run: &Run| run.outcome.as_ref().ok()?.value_at(*location);
             target.is_met(&runs.clone().filter_map(value).collect::<Vec<f64>>())
@@ -90,10 +90,10 @@ impl Replications {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::base::statistics::target::HalfWidth;
+    use sim_core::util::statistics::stopping_rule::HalfWidth;
 
-    use sim_core::report::columns::METRICS;
-    use sim_core::report::results::Figures;
+    use sim_core::metrics::columns::METRICS;
+    use sim_core::metrics::results::RunMetrics;
 
     use super::*;
 
@@ -101,24 +101,24 @@ mod tests {
     /// later ones are missing.
     fn needed(targets: usize, values: &[f64]) -> u32 {
         let metric = METRICS[0].name.to_owned();
-        let location = Place::of(&Scenario::default(), &metric).expect("a metric");
+        let location = MetricIndex::from_name(&Scenario::default(), &metric).expect("a metric");
         let target = (
             location,
-            Target {
+            PrecisionTarget {
                 metric,
                 half_width: HalfWidth::Absolute(1.0),
             },
         );
         let max = if targets > 0 { 10 } else { 2 };
         let rule = Replications {
-            least: 2,
-            most: max,
+            min: 2,
+            max: max,
             targets: vec![target; targets],
         };
         let run = |(replication, value): (u32, &f64)| {
-            let figures = Figures {
+            let figures = RunMetrics {
                 metrics: vec![Some(*value); METRICS.len()],
-                ..Figures::default()
+                ..RunMetrics::default()
             };
             Run {
                 replication,
@@ -128,7 +128,7 @@ mod tests {
         };
         let runs: Vec<Run> = (0..).zip(values).map(run).collect();
         let mut requested = 0;
-        rule.each(|replication| {
+        rule.for_each_needed(|replication| {
             requested = replication + 1;
             runs.get(replication as usize)
         });

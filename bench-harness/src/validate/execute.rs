@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rayon::prelude::*;
-use sim_core::base::rng::mix;
+use sim_core::util::rng::mix;
 use sim_core::engine::simulation::{Options, Simulation};
 
 use super::experiment::RunView;
 use super::invariants;
-use super::record::Comparison;
-use super::rule::{REPLICATIONS, Verdict};
-use super::table::{Case, Target};
+use super::record::TargetResult;
+use super::rule::{REPLICATIONS, Agreement};
+use super::table::{Case, KnownValue};
 use crate::digest::digest;
 
 /// The measurement is longer than the pilot run suggests by this factor, because the pilot run
@@ -20,29 +20,29 @@ const PILOT_MARGIN: f64 = 2.0;
 const MIN_REPEAT_FACTOR: f64 = 4.0;
 
 /// The settings with which cases are run.
-pub struct RunSettings<'a> {
+pub struct ValidationSettings<'a> {
     /// The seed from which the seeds of all cases are derived.
     pub seed: u64,
     /// The maximum number of events in the first measurement of a case, over all replications.
-    pub events_max: f64,
+    pub max_events: f64,
     /// Once this is set, the current case is abandoned.
     pub stop: &'a AtomicBool,
     /// Identifies the binary and its options. It is copied into every result.
     pub measured_by: &'a str,
 }
 
-impl RunSettings<'_> {
+impl ValidationSettings<'_> {
     /// Measures all targets of a case, with repeats where needed. Returns `None` if it was stopped.
-    pub fn run(&self, case: &Case) -> Option<Vec<Comparison>> {
+    pub fn run(&self, case: &Case) -> Option<Vec<TargetResult>> {
         let mut results = self.first_measurement(case)?;
         let window = results[0].window;
         // The largest factor by which a repeat may be longer. A target that would need more is not
         // repeated.
         let limit = (MIN_REPEAT_FACTOR * self.max_window(case) / window).max(MIN_REPEAT_FACTOR);
-        let factor = |result: &Comparison| match result.verdict {
-            Verdict::Pass => None,
-            Verdict::Miss | Verdict::NoValue => Some(MIN_REPEAT_FACTOR),
-            Verdict::TooWide => {
+        let factor = |result: &TargetResult| match result.verdict {
+            Agreement::Pass => None,
+            Agreement::Miss | Agreement::NoValue => Some(MIN_REPEAT_FACTOR),
+            Agreement::TooWide => {
                 Some(required_length_factor(result)).filter(|factor| *factor <= limit)
             }
         };
@@ -59,22 +59,22 @@ impl RunSettings<'_> {
             .fold(0.0, f64::max)
             * MIN_REPEAT_FACTOR;
         self.measure_again(case, &mut results, 3, window, |result| {
-            result.round == 2 && result.first != Verdict::Miss && result.verdict == Verdict::Miss
+            result.round == 2 && result.first != Agreement::Miss && result.verdict == Agreement::Miss
         })?;
         Some(results)
     }
 
     /// Measures all targets of a case once, after a pilot run. Returns `None` if it was stopped.
-    pub fn first_measurement(&self, case: &Case) -> Option<Vec<Comparison>> {
+    pub fn first_measurement(&self, case: &Case) -> Option<Vec<TargetResult>> {
         let experiment = &case.experiment;
-        let mut window = experiment.pilot;
+        let mut window = experiment.pilot_window;
         if experiment.is_scalable {
             let longest = self.max_window(case);
             let pilot = self.measure(case, window.min(longest), 0)?;
             let factors = pilot.iter().map(|result| {
                 // The event is too rare to have occurred in the pilot run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
-                let is_unknown = result.verdict == Verdict::NoValue || is_unseen;
+                let is_unknown = result.verdict == Agreement::NoValue || is_unseen;
                 if is_unknown {
                     f64::INFINITY
                 } else {
@@ -89,30 +89,30 @@ impl RunSettings<'_> {
     /// Returns the longest window of a first measurement, in mean service times.
     fn max_window(&self, case: &Case) -> f64 {
         let experiment = &case.experiment;
-        (self.events_max / f64::from(REPLICATIONS) / experiment.events).min(experiment.longest)
+        (self.max_events / f64::from(REPLICATIONS) / experiment.events_per_service).min(experiment.max_window)
     }
 
     /// Measures the case again and replaces the chosen results. Returns `None` if it was stopped.
     fn measure_again(
         &self,
         case: &Case,
-        results: &mut [Comparison],
+        results: &mut [TargetResult],
         round: u64,
         window: f64,
-        is_chosen: impl Fn(&Comparison) -> bool,
+        is_chosen: impl Fn(&TargetResult) -> bool,
     ) -> Option<()> {
         if !results.iter().any(&is_chosen) {
             return Some(());
         }
         let experiment = &case.experiment;
         let window = if experiment.is_scalable {
-            window.min(experiment.longest)
+            window.min(experiment.max_window)
         } else {
-            experiment.pilot
+            experiment.pilot_window
         };
         for (result, repeat) in results.iter_mut().zip(self.measure(case, window, round)?) {
             if is_chosen(result) {
-                *result = Comparison {
+                *result = TargetResult {
                     first: result.verdict,
                     ..repeat
                 };
@@ -123,7 +123,7 @@ impl RunSettings<'_> {
 
     /// Runs all replications with the given window and judges each target. Round 0 is the pilot
     /// run.
-    fn measure(&self, case: &Case, window: f64, round: u64) -> Option<Vec<Comparison>> {
+    fn measure(&self, case: &Case, window: f64, round: u64) -> Option<Vec<TargetResult>> {
         // Every case and round has its own seed, so that misses are independent.
         let name = &digest(case.name.as_bytes())[..16];
         let name = u64::from_str_radix(name, 16).expect("hexadecimal digits");
@@ -142,7 +142,7 @@ impl RunSettings<'_> {
                 result: &simulation.finish(),
             };
             invariants::check(&run);
-            let measured = |target: &Target| (target.measure)(&run, target.at) / target.per;
+            let measured = |target: &KnownValue| (target.measure)(&run, target.parameter) / target.divisor;
             Some(case.targets.iter().map(measured).collect())
         };
         let values: Option<Vec<Vec<f64>>> = (0..REPLICATIONS)
@@ -154,17 +154,17 @@ impl RunSettings<'_> {
             let values: Vec<f64> = values.iter().map(|run_values| run_values[index]).collect();
             let judgment = target
                 .rule
-                .judge(target.known, target.error, target.range, &values);
-            Comparison {
+                .judge(target.value, target.standard_error, target.range, &values);
+            TargetResult {
                 case: target.case.clone(),
                 table: case.table.to_owned(),
                 metric: target.column.to_owned(),
                 rule: target.rule_name.to_owned(),
-                theory: target.known,
-                theory_se: target.error + target.range,
+                theory: target.value,
+                theory_se: target.standard_error + target.range,
                 simulated: judgment.mean,
                 half_width: judgment.half_width,
-                widest: target.rule.widest(target.known),
+                widest: target.rule.widest(target.value),
                 allowed: judgment.allowed,
                 window,
                 seed,
@@ -180,6 +180,6 @@ impl RunSettings<'_> {
 
 /// Returns the factor by which a run must be longer for its confidence interval to be narrow
 /// enough. The width shrinks with the square root of the length.
-fn required_length_factor(result: &Comparison) -> f64 {
+fn required_length_factor(result: &TargetResult) -> f64 {
     (result.half_width / result.widest).powi(2)
 }

@@ -1,9 +1,9 @@
 //! The scenario template of a case, and a view of one finished run of it.
 
-use sim_core::base::time::Nanos;
+use sim_core::util::time::Nanos;
 use sim_core::config::Scenario;
-use sim_core::model::result::{Bin, Outcome, RunResult};
-use sim_core::report::MetricId;
+use sim_core::model::result::{SeriesBin, Outcome, RunResult};
+use sim_core::metrics::MetricId;
 
 /// The mean service time, which is the unit of time in the tables.
 pub const SERVICE_NS: Nanos = 10_000_000;
@@ -21,17 +21,17 @@ pub struct Experiment {
     /// The time at the start that is not measured.
     pub warmup: f64,
     /// The measurement window of the pilot run.
-    pub pilot: f64,
+    pub pilot_window: f64,
     /// Whether a longer run gives a more precise result. If not, the window is always `pilot`.
     pub is_scalable: bool,
     /// The maximum number of samples in the measurement window.
-    pub samples: u64,
+    pub max_samples: u64,
     /// The exact time between samples, or 0 to derive it from `samples`.
-    pub sample: f64,
+    pub sample_interval: f64,
     /// The longest possible measurement window.
-    pub longest: f64,
+    pub max_window: f64,
     /// The number of requests or other costly events per mean service time.
-    pub events: f64,
+    pub events_per_service: f64,
 }
 
 impl Experiment {
@@ -41,10 +41,10 @@ impl Experiment {
             ((services * SERVICE_NS as f64 / self.quantum_ns as f64).ceil() as u64).max(1)
         };
         let all = quanta(self.warmup) + quanta(window);
-        let sample = if self.sample > 0.0 {
-            quanta(self.sample)
+        let sample = if self.sample_interval > 0.0 {
+            quanta(self.sample_interval)
         } else {
-            (quanta(window) / self.samples)
+            (quanta(window) / self.max_samples)
                 .max(quanta(0.5))
                 .max(all.div_ceil(MAX_SAMPLES))
         };
@@ -79,7 +79,7 @@ pub struct RunView<'a> {
 impl RunView<'_> {
     /// Returns the network round-trip time in mean service times. It is constant in all
     /// experiments.
-    pub fn delay(&self) -> f64 {
+    pub fn round_trip_time(&self) -> f64 {
         let network = &self.scenario.network;
         network.node_server.mean_ns() / SERVICE_NS as f64
             + network.server_node.mean_ns() / SERVICE_NS as f64
@@ -97,13 +97,13 @@ impl RunView<'_> {
     }
 
     /// Returns the fraction of the measured requests that had this outcome.
-    pub fn share(&self, outcome: Outcome) -> f64 {
+    pub fn fraction(&self, outcome: Outcome) -> f64 {
         let counts = &self.result.measured;
-        counts.of(outcome) as f64 / counts.arrived as f64
+        counts.count(outcome) as f64 / counts.arrived as f64
     }
 
     /// Returns the samples that lie in the measurement window.
-    pub fn bins(&self) -> &[Bin] {
+    pub fn bins(&self) -> &[SeriesBin] {
         let Scenario {
             warmup_ns,
             duration_ns,
@@ -115,7 +115,7 @@ impl RunView<'_> {
     }
 
     /// Returns the mean of a value over the samples in the measurement window.
-    pub fn sampled(&self, value: impl Fn(&Bin) -> f64) -> f64 {
+    pub fn sample_mean(&self, value: impl Fn(&SeriesBin) -> f64) -> f64 {
         self.bins().iter().map(value).sum::<f64>() / self.bins().len() as f64
     }
 }
@@ -131,7 +131,7 @@ mod tests {
         for (warmup, samples, window) in [(40.3, 20_000, 333.3), (2e5, 900_000, 9e5)] {
             let experiment = Experiment {
                 warmup,
-                samples,
+                max_samples: samples,
                 ..case.experiment.clone()
             };
             let scenario = experiment.scenario("a-b=1@c", window, 9);

@@ -15,7 +15,7 @@ pub fn check(run: &RunView<'_>) {
     let responses = result.measured.with_latency();
     // A histogram bucket is narrower than 0.1% of its value.
     let exact_ns = result.latency_sum_ns as f64 / responses as f64;
-    let error_ns = (result.latency.to_histogram().mean() - exact_ns).abs();
+    let error_ns = (result.latency.to_hdr().mean() - exact_ns).abs();
     let is_mean_near = responses == 0 || error_ns <= 1e-3 * exact_ns + 1.0;
     let busy_ns: u128 = result.servers.iter().map(|server| server.busy_ns).sum();
     let window = scenario.window();

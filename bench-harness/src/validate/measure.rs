@@ -2,10 +2,10 @@
 //!
 //! Times are in mean service times unless the name of the measurement has a unit.
 
-use sim_core::base::latency_table::{bucket_of, highest_of};
-use sim_core::base::time::{SECOND, seconds};
+use sim_core::util::histogram::{bucket_index, bucket_upper_bound};
+use sim_core::util::time::{SECOND, seconds};
 use sim_core::model::result::{Outcome, ServerResult};
-use sim_core::report::MetricId;
+use sim_core::metrics::MetricId;
 
 use super::experiment::{RunView, SERVICE_NS};
 
@@ -23,10 +23,10 @@ pub const MEASURES: &[(&str, Measure)] = &[
         run.metric(MetricId::LatencyMsMean) / UNIT_MS
     }),
     ("mean_sojourn", |run, _| {
-        run.metric(MetricId::LatencyMsMean) / UNIT_MS - run.delay()
+        run.metric(MetricId::LatencyMsMean) / UNIT_MS - run.round_trip_time()
     }),
     ("sd_sojourn", |run, _| {
-        run.result.latency.to_histogram().stdev() / UNIT
+        run.result.latency.to_hdr().stdev() / UNIT
     }),
     ("sojourn_p50", |run, _| sojourn(run, 0.5)),
     ("sojourn_p90", |run, _| sojourn(run, 0.9)),
@@ -38,30 +38,30 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("waited", |run, _| {
         run.result.waited as f64 / run.result.served as f64
     }),
-    ("answered", |run, _| run.share(Outcome::Ok)),
-    ("unanswered", |run, _| 1.0 - run.share(Outcome::Ok)),
+    ("answered", |run, _| run.fraction(Outcome::Ok)),
+    ("unanswered", |run, _| 1.0 - run.fraction(Outcome::Ok)),
     ("answered_within", answered_within_s),
     ("refused", |run, _| refused(run)),
-    ("accounted", |run, _| run.share(Outcome::Ok) + refused(run)),
+    ("accounted", |run, _| run.fraction(Outcome::Ok) + refused(run)),
     ("throughput", |run, _| throughput(run)),
     // Servers. These are averages of samples, so they are not derived from the sojourn times by
     // Little's law.
     ("in_system", |run, _| {
-        run.sampled(|bin| (bin.active + bin.waiting) as f64)
+        run.sample_mean(|bin| (bin.active + bin.waiting) as f64)
     }),
-    ("waiting", |run, _| run.sampled(|bin| bin.waiting as f64)),
+    ("waiting", |run, _| run.sample_mean(|bin| bin.waiting as f64)),
     // Poisson arrivals see time averages. If requests wait only when all slots are in use, this is
     // therefore the probability of waiting.
     ("all_busy", |run, _| {
-        run.sampled(|bin| f64::from(bin.active >= run.scenario.slots()))
+        run.sample_mean(|bin| f64::from(bin.active >= run.scenario.slots()))
     }),
     ("busy", |run, _| busy(run)),
     // Slots in use as the load balancer counts them: from the selection to the response.
-    ("taken", |run, _| busy(run) + throughput(run) * run.delay()),
+    ("taken", |run, _| busy(run) + throughput(run) * run.round_trip_time()),
     // `taken` for a single server. Servers are numbered from 1.
     ("taken_of", |run, server| {
         let busy_ns = run.result.servers[server as usize - 1].busy_ns as f64;
-        busy_ns / UNIT / run.window() * (1.0 / (1.0 - run.delay()))
+        busy_ns / UNIT / run.window() * (1.0 / (1.0 - run.round_trip_time()))
     }),
     ("share_away", |run, _| {
         sum(run, |server| server.paused_ns + server.slowed_ns) / UNIT / run.window()
@@ -105,10 +105,10 @@ pub const MEASURES: &[(&str, Measure)] = &[
     }),
     // Gossip
     ("convergence_mean", |run, _| {
-        run.result.consistency.convergence.to_histogram().mean() / UNIT
+        run.result.consistency.convergence.to_hdr().mean() / UNIT
     }),
     ("convergence_sd", |run, _| {
-        run.result.consistency.convergence.to_histogram().stdev() / UNIT
+        run.result.consistency.convergence.to_hdr().stdev() / UNIT
     }),
     ("mean_rounds", |run, _| mean_of_rounds(run, |rounds| rounds)),
     ("sd_rounds", |run, _| {
@@ -126,15 +126,15 @@ fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
     let Some(highest_ns) = run.result.latency.quantile_ns(quantile) else {
         return f64::NAN;
     };
-    let bucket = bucket_of(highest_ns);
-    let below_ns = bucket.checked_sub(1).map_or(0, highest_of);
-    f64::midpoint(below_ns as f64, highest_of(bucket) as f64) / UNIT - run.delay()
+    let bucket = bucket_index(highest_ns);
+    let below_ns = bucket.checked_sub(1).map_or(0, bucket_upper_bound);
+    f64::midpoint(below_ns as f64, bucket_upper_bound(bucket) as f64) / UNIT - run.round_trip_time()
 }
 
 /// Returns the fraction of the measured requests that got a response within `limit_s` seconds.
 fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
     let limit_ns = (limit_s * SECOND as f64) as u64;
-    let histogram = run.result.latency.to_histogram();
+    let histogram = run.result.latency.to_hdr();
     let within = histogram
         .iter_recorded()
         .take_while(|step| step.value_iterated_to() <= limit_ns);
@@ -145,11 +145,11 @@ fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
 /// Returns the fraction of requests that were refused, either by a full server or by a load
 /// balancer that considers all servers full.
 fn refused(run: &RunView<'_>) -> f64 {
-    run.share(Outcome::Full) + run.share(Outcome::Rejected)
+    run.fraction(Outcome::Full) + run.fraction(Outcome::Rejected)
 }
 
 fn throughput(run: &RunView<'_>) -> f64 {
-    run.result.measured.of(Outcome::Ok) as f64 / run.window()
+    run.result.measured.count(Outcome::Ok) as f64 / run.window()
 }
 
 fn sum(run: &RunView<'_>, count: impl Fn(&ServerResult) -> u64) -> f64 {
@@ -228,7 +228,7 @@ fn share(values: &[f64], is_counted: impl Fn(f64) -> bool) -> f64 {
 /// heartbeat one quantum later.
 fn mean_of_rounds(run: &RunView<'_>, value: impl Fn(f64) -> f64) -> f64 {
     let round_in_quanta = (SERVICE_NS / run.scenario.engine.quantum_ns) as f64;
-    let histogram = run.result.consistency.convergence.to_histogram();
+    let histogram = run.result.consistency.convergence.to_hdr();
     let (mut sum, mut count) = (0.0, 0.0);
     for step in histogram.iter_recorded() {
         // Times are whole quanta, but bucket boundaries are not, so round.

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::rule::Verdict;
+use super::rule::Agreement;
 use crate::error::StoreError;
-use crate::files::write_whole;
+use crate::files::write_atomically;
 
 /// The result for one target: a row of `validation.csv`. Values are in the units of its table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Comparison {
+pub struct TargetResult {
     /// The ID of the table row, followed by `@` and the variant if there is one.
     pub case: String,
     /// The name of the table in `data/oracles`.
@@ -39,15 +39,15 @@ pub struct Comparison {
     /// 1 for the first measurement, and 2 or 3 for a repeat.
     pub round: u64,
     /// The verdict before the last repeat. Without a repeat it equals `verdict`.
-    pub first: Verdict,
+    pub first: Agreement,
     /// The final verdict.
-    pub verdict: Verdict,
+    pub verdict: Agreement,
     /// Identifies the binary and the options that produced the result.
     pub measured_by: String,
 }
 
 /// Reads the results from a CSV file.
-pub fn read(file: &Path) -> io::Result<Vec<Comparison>> {
+pub fn read(file: &Path) -> io::Result<Vec<TargetResult>> {
     let mut reader = csv::Reader::from_path(file)?;
     Ok(reader.deserialize().collect::<Result<_, _>>()?)
 }
@@ -55,9 +55,9 @@ pub fn read(file: &Path) -> io::Result<Vec<Comparison>> {
 /// Writes the results to a CSV file atomically.
 pub fn write<'a>(
     file: &Path,
-    results: impl Iterator<Item = &'a Comparison> + Clone,
+    results: impl Iterator<Item = &'a TargetResult> + Clone,
 ) -> Result<(), StoreError> {
-    write_whole(file, |file| {
+    write_atomically(file, |file| {
         let mut writer = csv::Writer::from_writer(file);
         results
             .clone()

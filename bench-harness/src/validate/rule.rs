@@ -1,14 +1,14 @@
 //! The statistical test that decides whether a simulated value agrees with a known one.
 
 use serde::{Deserialize, Serialize};
-use sim_core::base::statistics::{mean_interval, student_t};
+use sim_core::util::statistics::{mean_interval, student_t};
 
 /// The number of replications in every measurement.
 pub const REPLICATIONS: u32 = 20;
 /// The confidence level of the interval of one target.
 pub const CONFIDENCE: f64 = 0.99;
 /// The probability with which a correct simulator stays within [`misses_allowed`].
-pub const CONFIDENCE_OF_ALL: f64 = 0.999;
+pub const OVERALL_CONFIDENCE: f64 = 0.999;
 
 /// The relative rounding error of the values in the tables, which have 12 digits.
 const ROUNDING: f64 = 1e-11;
@@ -16,7 +16,7 @@ const ROUNDING: f64 = 1e-11;
 /// The precision that a target requires. `data/oracles/tables.toml` defines the rules.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Rule {
+pub struct PrecisionRule {
     /// The maximum half-width of the confidence interval, as a fraction of the known value.
     widest: f64,
     /// An absolute half-width that is always narrow enough, for known values near zero.
@@ -30,7 +30,7 @@ pub struct Rule {
 /// The outcome of comparing a simulated value with a known one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verdict {
+pub enum Agreement {
     /// The values agree.
     Pass,
     /// The values differ by more than is allowed.
@@ -51,10 +51,10 @@ pub struct Judgment {
     /// The largest difference between the mean and the known value that counts as agreement.
     pub allowed: f64,
     /// The outcome of the comparison.
-    pub verdict: Verdict,
+    pub verdict: Agreement,
 }
 
-impl Rule {
+impl PrecisionRule {
     /// Returns the largest half-width that is precise enough for a verdict on this known value.
     pub fn widest(&self, known: f64) -> f64 {
         f64::max(self.widest * known.abs(), self.least)
@@ -73,13 +73,13 @@ impl Rule {
             + ROUNDING * known.abs()
             + range;
         let verdict = if values.len() < 2 || values.iter().any(|value| !value.is_finite()) {
-            Verdict::NoValue
+            Agreement::NoValue
         } else if half_width > self.widest(known) {
-            Verdict::TooWide
+            Agreement::TooWide
         } else if (mean - known).abs() > allowed {
-            Verdict::Miss
+            Agreement::Miss
         } else {
-            Verdict::Pass
+            Agreement::Pass
         };
         Judgment {
             mean,
@@ -97,7 +97,7 @@ pub fn misses_allowed(targets: usize) -> usize {
     let mut probability = libm::pow(CONFIDENCE, n);
     let mut sum = probability;
     let mut allowed = 0;
-    while sum < CONFIDENCE_OF_ALL && allowed < targets {
+    while sum < OVERALL_CONFIDENCE && allowed < targets {
         allowed += 1;
         probability *= (n - allowed as f64 + 1.0) / allowed as f64 * miss / CONFIDENCE;
         sum += probability;
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn only_a_close_mean_with_a_narrow_interval_passes() {
-        let rule = |widest| Rule {
+        let rule = |widest| PrecisionRule {
             widest,
             least: 0.0,
             tolerance: 0.0,
@@ -123,13 +123,13 @@ mod tests {
             rule(widest).judge(10.0, error, 0.0, &values).verdict
         };
         // 20 values 10 +- 0.1: the half width is 2.861 x 0.1026 / sqrt(20) = 0.0656.
-        assert_eq!(verdict_for(0.01, 0.0, 10.06, 0.1), Verdict::Pass);
-        assert_eq!(verdict_for(0.01, 0.0, 10.07, 0.1), Verdict::Miss);
-        assert_eq!(verdict_for(0.01, 0.0, 10.0, 0.2), Verdict::TooWide);
-        assert_eq!(verdict_for(0.02, 0.0, 10.0, 0.2), Verdict::Pass);
+        assert_eq!(verdict_for(0.01, 0.0, 10.06, 0.1), Agreement::Pass);
+        assert_eq!(verdict_for(0.01, 0.0, 10.07, 0.1), Agreement::Miss);
+        assert_eq!(verdict_for(0.01, 0.0, 10.0, 0.2), Agreement::TooWide);
+        assert_eq!(verdict_for(0.02, 0.0, 10.0, 0.2), Agreement::Pass);
         // The known value has its own error, which adds 2.861 x 0.01 in quadrature.
-        assert_eq!(verdict_for(0.01, 0.01, 10.07, 0.1), Verdict::Pass);
-        assert_eq!(verdict_for(0.01, 0.0, f64::NAN, 0.1), Verdict::NoValue);
+        assert_eq!(verdict_for(0.01, 0.01, 10.07, 0.1), Agreement::Pass);
+        assert_eq!(verdict_for(0.01, 0.0, f64::NAN, 0.1), Agreement::NoValue);
     }
 
     #[test]

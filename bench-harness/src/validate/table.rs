@@ -8,11 +8,11 @@ use serde::Deserialize;
 use super::experiment::Experiment;
 use super::formula;
 use super::measure::{MEASURES, Measure};
-use super::rule::Rule;
+use super::rule::PrecisionRule;
 use crate::files;
 
 static TABLES: LazyLock<Tables> = LazyLock::new(|| {
-    toml::from_str(files::text("oracles/tables.toml"))
+    toml::from_str(files::embedded_text("oracles/tables.toml"))
         .unwrap_or_else(|error| panic!("data/oracles/tables.toml: {error}"))
 });
 
@@ -21,7 +21,7 @@ static TABLES: LazyLock<Tables> = LazyLock::new(|| {
 #[serde(deny_unknown_fields)]
 struct Tables {
     quick: Vec<String>,
-    rules: BTreeMap<String, Rule>,
+    rules: BTreeMap<String, PrecisionRule>,
     common: BTreeMap<String, Template>,
     table: Vec<Table>,
 }
@@ -84,12 +84,12 @@ pub struct Case {
     /// The scenario.
     pub experiment: Experiment,
     /// The known values.
-    pub targets: Vec<Target>,
+    pub targets: Vec<KnownValue>,
 }
 
 /// A known value and the measurement that should agree with it.
 #[derive(Clone)]
-pub struct Target {
+pub struct KnownValue {
     /// The ID of the table row, followed by `@` and the variant if there is one.
     pub case: String,
     /// The column of the table.
@@ -97,19 +97,19 @@ pub struct Target {
     /// The name of `rule` in `tables.toml`.
     pub rule_name: &'static str,
     /// The required precision.
-    pub rule: &'static Rule,
+    pub rule: &'static PrecisionRule,
     /// The known value.
-    pub known: f64,
+    pub value: f64,
     /// The standard error of the known value.
-    pub error: f64,
+    pub standard_error: f64,
     /// The maximum deviation of the known value, if its source states a range instead of an error.
     pub range: f64,
     /// Extracts the simulated value from a run.
     pub measure: Measure,
     /// The parameter of `measure`.
-    pub at: f64,
+    pub parameter: f64,
     /// The divisor that is applied to the simulated value.
-    pub per: f64,
+    pub divisor: f64,
 }
 
 /// Returns the cases. `quick` keeps only those of `--quick`. `only` keeps those whose name contains
@@ -138,7 +138,7 @@ pub fn table_names() -> Vec<&'static str> {
 
 impl Table {
     fn add_cases(&'static self, cases: &mut Vec<Case>) {
-        let text = files::text(&format!("oracles/{}.csv", self.name));
+        let text = files::embedded_text(&format!("oracles/{}.csv", self.name));
         for cells in csv::Reader::from_reader(text.as_bytes()).deserialize() {
             let cells: BTreeMap<String, String> = cells.expect("a whole row");
             for way in &self.ways {
@@ -182,7 +182,7 @@ impl Row {
         format!("{}{separator}{}", self.text(key), self.way)
     }
 
-    fn targets(&self) -> Vec<Target> {
+    fn targets(&self) -> Vec<KnownValue> {
         let holds = |when: &Option<String>| when.iter().all(|when| self.holds(when));
         let or_one = |formula: &Option<String>| self.number(formula.as_deref().unwrap_or("1"));
         let Table { compare, when, .. } = self.table;
@@ -194,21 +194,21 @@ impl Row {
             let cell = |suffix| self.cells.get(&format!("{name}_{suffix}"));
             let measure = column.measure.as_deref().unwrap_or(name);
             let entry = MEASURES.iter().find(|(name, _)| *name == measure);
-            Target {
+            KnownValue {
                 case: self.name("case_id"),
                 column: name,
                 rule_name: &column.rule,
                 rule: &TABLES.rules[&column.rule],
-                known: self.number(column.known.as_deref().unwrap_or(name)),
-                error: cell("se").map_or(0.0, |cell| number(cell)),
+                value: self.number(column.known.as_deref().unwrap_or(name)),
+                standard_error: cell("se").map_or(0.0, |cell| number(cell)),
                 range: cell("range").map_or(0.0, |cell| number(cell)),
                 measure: entry.unwrap_or_else(|| panic!("no measure `{measure}`")).1,
-                at: or_one(&column.at),
-                per: or_one(&column.per),
+                parameter: or_one(&column.at),
+                divisor: or_one(&column.per),
             }
         });
         // An empty cell has no known value.
-        targets.filter(|target| !target.known.is_nan()).collect()
+        targets.filter(|target| !target.value.is_nan()).collect()
     }
 
     fn experiment(&self) -> Experiment {
@@ -216,12 +216,12 @@ impl Row {
             body: self.text("scenario"),
             quantum_ns: self.number("hop") as u64,
             warmup: self.number("warmup"),
-            pilot: self.number("pilot"),
+            pilot_window: self.number("pilot"),
             is_scalable: self.holds("scalable"),
-            samples: self.number("samples") as u64,
-            sample: self.number("sample"),
-            longest: self.number("longest"),
-            events: self.number("events"),
+            max_samples: self.number("samples") as u64,
+            sample_interval: self.number("sample"),
+            max_window: self.number("longest"),
+            events_per_service: self.number("events"),
         }
     }
 
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!(names.len(), cases.len());
         for case in &cases {
             case.experiment
-                .scenario(&case.name, case.experiment.pilot, 1);
+                .scenario(&case.name, case.experiment.pilot_window, 1);
         }
         assert_eq!(super::cases(true, None).len(), TABLES.quick.len());
     }

@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use rayon::prelude::*;
-use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Scenario, TokenCounts};
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
-use sim_core::model::key_parts::{BLOCK, RecordedPrompt};
+use sim_core::model::key_parts::{BLOCK_TOKENS, RecordedPrompt};
 use sim_core::model::result::Outcome;
-use sim_core::report::columns::metric;
+use sim_core::metrics::columns::metric;
 
 use crate::real::{self, REAL};
 
@@ -218,7 +218,7 @@ fn conversations(mut rng: Schedule, length_s: f64) -> Vec<(f64, RecordedPrompt)>
         for _ in 0..6 {
             history.extend(new_blocks.next());
             if (0.0..length_s).contains(&at_s) {
-                let tokens = [history.len() as u32 * BLOCK, 300];
+                let tokens = [history.len() as u32 * BLOCK_TOKENS, 300];
                 let blocks = history.clone().into();
                 prompts.push((at_s, RecordedPrompt { tokens, blocks }));
             }
@@ -409,7 +409,7 @@ fn failure_tests_match_real_proxies() {
             };
             let result =
                 simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
-            100.0 * result.measured.failed_share()
+            100.0 * result.measured.error_rate()
         });
         let measured = failed_percent.sum::<f64>() / 2.0;
         let is_close = (measured - real).abs() <= 0.3 + 0.15 * real;
@@ -463,7 +463,7 @@ fn proxy_chains_match_real_proxies() {
                 return real::measure(cell, &scenario, &[], &metrics);
             }
             let run = simulate(&scenario, 0, run, Options::default(), &|_| {}).expect("no trace");
-            let [ok, picks] = [run.measured.of(Outcome::Ok), run.behind[0].picks]
+            let [ok, picks] = [run.measured.count(Outcome::Ok), run.dependencies[0].picks]
                 .map(|count| count as f64 / run.measured.arrived as f64);
             vec![100.0 * (1.0 - ok), picks]
         };
@@ -522,7 +522,7 @@ fn prompt_routing_matches_real_routers() {
             number(seed),
             number(length_s).into(),
         );
-        scenario.workload.tokens = Some(TokenCounts::mean_of(&prompts.prompts));
+        scenario.workload.tokens = Some(TokenCounts::from_prompts(&prompts.prompts));
         let options = Options {
             trace: Some(Box::new(prompts)),
             ..Options::default()

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::sync::atomic::AtomicBool;
 
-use lbsim_import::proxy::Fleet;
-use lbsim_prove::{Copied, File, Places, Program, Proof, Run, System, Trial, system, version};
-use sim_core::base::time::{MILLISECOND, Nanos};
+use lbsim_import::proxy::Upstream;
+use lbsim_prove::{RewrittenConfig, SourceConfig, RewriteTarget, Proxy, Experiment, TrialResult, ProxyKind, Trial, system, version};
+use sim_core::util::time::{MILLISECOND, Nanos};
 use sim_core::config::Scenario;
-use sim_core::config::fault_schedule::Change;
-use sim_core::config::setup::Setup;
+use sim_core::config::fault_schedule::ServerChange;
+use sim_core::config::setup::RunParams;
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::Outcome;
 use toml::{Table, Value};
@@ -68,14 +68,14 @@ pub fn measure(
         return vec![f64::NAN; metrics.len()];
     }
     let mut scenario = scenario.clone();
-    if let Some(behind) = scenario.behind.pop() {
+    if let Some(behind) = scenario.dependencies.pop() {
         (scenario.servers, scenario.faults) = (behind.scenario.servers, behind.scenario.faults);
     }
     // The scenario models each thread of the proxy as a load balancer, but only one process runs.
     if cell.get("threads").is_some() || cell.get("front").is_some() {
         scenario.nodes.count = 1;
     }
-    let setup = Setup::new(&scenario.under(0), 0, 0);
+    let setup = RunParams::new(&scenario.resolved_for(0), 0, 0);
     let weights = scenario
         .servers
         .iter()
@@ -96,17 +96,17 @@ pub fn measure(
     let path = proxy
         .get("path")
         .map(|_| directory.join(text(proxy, "path")));
-    let (path, fleet) = (path.as_deref(), &Fleet::default());
-    let programs = proxies.iter().map(|(system, text)| Program {
+    let (path, fleet) = (path.as_deref(), &Upstream::default());
+    let programs = proxies.iter().map(|(system, text)| Proxy {
         system,
         path,
-        file: File { text, fleet },
+        file: SourceConfig { text, upstream: fleet },
     });
-    let proof = Proof {
+    let proof = Experiment {
         programs: &programs.collect::<Vec<_>>(),
         trials: vec![Trial::new(&scenario, 0, trace, Vec::new())],
         stop: &AtomicBool::new(false),
-        told: &|_| {},
+        on_progress: &|_| {},
     };
     let run = lbsim_prove::run(&proof).expect(label).runs.remove(0);
     let values: Vec<f64> = metrics
@@ -131,7 +131,7 @@ pub fn measure(
     ];
     println!(
         "{label},{row},{versions}  # requests came {:.1} ms late",
-        run.late_ms()
+        run.send_lag_p99_ms()
     );
     values
 }
@@ -142,7 +142,7 @@ fn text<'t>(table: &'t Value, key: &str) -> &'t str {
 
 /// Returns the proxy of a cell and its configuration text. Each server is a host, a port and a
 /// weight.
-fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (System, String) {
+fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (ProxyKind, String) {
     let name = text(cell, "proxy");
     let proxy = &PROGRAMS[name];
     let each = servers.iter().map(|(ip, port, weight)| {
@@ -167,16 +167,16 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
         let indent = format!("\n{}", &line[..line.len() - line.trim_start().len()]);
         configuration = configuration.replace(&placeholder, &value.replace('\n', &indent));
     }
-    let grpc = System {
+    let grpc = ProxyKind {
         name: "grpc",
         title: "gRPC",
         file: "grpc",
         version: "grpc --version",
         run: "",
-        copy,
+        rewrite: copy,
     };
-    let mut system = System {
-        copy,
+    let mut system = ProxyKind {
+        rewrite: copy,
         ..*system(name).unwrap_or(&grpc)
     };
     if proxy.get("run").is_some() {
@@ -190,7 +190,7 @@ fn program(file: &Table, cell: &Value, servers: &[(String, &str, f64)]) -> (Syst
 
 /// Fills the actual addresses into a configuration.
 #[expect(clippy::unnecessary_wraps, reason = "other copies can fail")]
-fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+fn copy(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
     let mut text = file
         .text
         .replace("<host>", &places.balancer.ip().to_string());
@@ -199,26 +199,26 @@ fn copy(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         text = text.replace(&format!("<{i}>"), &server.ip().to_string());
         text = text.replace("<theirs>", &server.port().to_string());
     }
-    Ok(Copied {
+    Ok(RewrittenConfig {
         text,
-        ..Copied::default()
+        ..RewrittenConfig::default()
     })
 }
 
 /// Computes a metric of a real run, as lbsim or the calibration files define it.
-fn metric(name: &str, run: &Run, program: &Value, setup: &Setup) -> f64 {
+fn metric(name: &str, run: &TrialResult, program: &Value, setup: &RunParams) -> f64 {
     let ms = |ns: Nanos| ns as f64 / MILLISECOND as f64;
-    let count = |outcome| run.counts.of(outcome) as f64;
+    let count = |outcome| run.counts.count(outcome) as f64;
     if let Some(percent) = name.strip_prefix("latency_ms_p") {
-        return ms(run.took_ns[run.took_ns.len() * percent.parse::<usize>().expect(name) / 100]);
+        return ms(run.latencies_ns[run.latencies_ns.len() * percent.parse::<usize>().expect(name) / 100]);
     }
     match name {
-        "latency_ms_mean" => ms(run.took_ns.iter().sum()) / run.took_ns.len() as f64,
+        "latency_ms_mean" => ms(run.latencies_ns.iter().sum()) / run.latencies_ns.len() as f64,
         "lost" => count(Outcome::Lost),
         "refused" => count(Outcome::Refused),
         "timed_out" => count(Outcome::TimedOut),
         "failed" => count(Outcome::Failed),
-        "failed_percent" => 100.0 * run.failed(),
+        "failed_percent" => 100.0 * run.error_rate(),
         "requests" => run.served as f64 / run.counts.arrived as f64,
         "retried_total" => run
             .log
@@ -229,13 +229,13 @@ fn metric(name: &str, run: &Run, program: &Value, setup: &Setup) -> f64 {
             run,
             program.get("out"),
             setup,
-            |change| matches!(change, Change::Crash(_)),
+            |change| matches!(change, ServerChange::Crash(_)),
         )),
         "recovery_ms_max" => ms(detection_time_ns(
             run,
             program.get("back"),
             setup,
-            |change| change == Change::Recover,
+            |change| change == ServerChange::Recover,
         )),
         _ => panic!("{name} cannot be measured"),
     }
@@ -254,10 +254,10 @@ fn retries(line: &str) -> Option<usize> {
 /// Returns the longest time that the proxy took to notice a selected change of a server. A change
 /// counts as noticed at the first log line about that server that contains one of `words`.
 fn detection_time_ns(
-    run: &Run,
+    run: &TrialResult,
     words: Option<&Value>,
-    setup: &Setup,
-    is_selected: fn(Change) -> bool,
+    setup: &RunParams,
+    is_selected: fn(ServerChange) -> bool,
 ) -> Nanos {
     let words = words
         .and_then(Value::as_array)

@@ -5,8 +5,8 @@
 
 use std::sync::atomic::AtomicBool;
 
-use bench_harness::validate::execute::RunSettings;
-use bench_harness::validate::rule::Verdict;
+use bench_harness::validate::execute::ValidationSettings;
+use bench_harness::validate::rule::Agreement;
 use bench_harness::validate::table::{Case, cases};
 
 fn case(name: &str) -> Case {
@@ -17,9 +17,9 @@ fn case(name: &str) -> Case {
 }
 
 static NO_STOP: AtomicBool = AtomicBool::new(false);
-static SETTINGS: RunSettings<'_> = RunSettings {
+static SETTINGS: ValidationSettings<'_> = ValidationSettings {
     seed: 1,
-    events_max: 4e6,
+    max_events: 4e6,
     stop: &NO_STOP,
     measured_by: "test",
 };
@@ -89,7 +89,7 @@ fn small_errors_are_detected() {
             .expect(metric);
         assert_ne!(
             comparison.verdict,
-            Verdict::Pass,
+            Agreement::Pass,
             "{name} with `{to}`: {comparison:?}"
         );
     }

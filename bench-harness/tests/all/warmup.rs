@@ -4,10 +4,10 @@
 //! on the same seeds.
 
 use bench_harness::execute::Executor;
-use bench_harness::fleet;
+use bench_harness::bench_workload;
 use bench_harness::simulate::simulate;
-use sim_core::base::statistics::{mean_interval, paired_difference};
-use sim_core::base::time::SECOND;
+use sim_core::util::statistics::{mean_interval, paired_difference};
+use sim_core::util::time::SECOND;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::model::distribution::ServiceDistribution;
 use sim_core::model::result::Outcome;
@@ -20,7 +20,7 @@ const SERVICE_NS: f64 = 1e7;
 /// Returns 100 independent M/M/1 queues: servers with a concurrency of 1, selected at random. The
 /// run lasts 7 relaxation times.
 fn queue(seed: u64, warmup_auto: bool) -> Scenario {
-    let mut scenario = fleet::scenario(SERVERS, 1, "random", 1_500);
+    let mut scenario = bench_workload::scenario(SERVERS, 1, "random", 1_500);
     (scenario.seed, scenario.warmup_ns, scenario.warmup_auto) = (seed, 0, warmup_auto);
     scenario.servers[0].capacity = 1;
     scenario.servers[0].service = ServiceDistribution::Exponential {
@@ -37,7 +37,7 @@ fn relative_error(scenario: &Scenario) -> f64 {
     let results = simulate(scenario.clone(), &Executor::new(Some(1)));
     let results = results.expect("no trace").expect("not stopped");
     let result = results.points[0].details().next().expect("a run");
-    let latency_ns = result.latency_sum_ns as f64 / result.measured.of(Outcome::Ok) as f64;
+    let latency_ns = result.latency_sum_ns as f64 / result.measured.count(Outcome::Ok) as f64;
     let delay_ns = 2.0 * scenario.network.node_server.mean_ns();
     (latency_ns - delay_ns) / (SERVICE_NS / (1.0 - LOAD)) - 1.0
 }

@@ -1,7 +1,7 @@
 //! Predicts the load on each dependency from the scenario alone, without simulating it.
 
 use serde::Serialize;
-use sim_core::config::{Avoid, Discipline, FleetBehind, Scenario, ServerGroup};
+use sim_core::config::{Avoid, Discipline, Dependency, Scenario, ServerGroup};
 use sim_core::model::failure::FailureKind;
 
 /// The expected load on a dependency.
@@ -29,7 +29,7 @@ impl DependencyLoad {
         // Indexed by tier number. A caller always precedes its dependencies.
         let mut amplifications = vec![max_attempts(front)];
         let mut loads = Vec::new();
-        for dependency in &front.behind {
+        for dependency in &front.dependencies {
             let scenario = &dependency.scenario;
             let max_amplification = amplifications[dependency.caller] * max_attempts(scenario);
             amplifications.push(max_amplification);
@@ -81,20 +81,20 @@ pub struct PoolOversubscription {
 impl PoolOversubscription {
     /// Checks a dependency of `front`. Returns `None` if the pools fit, or if a pool or a backlog
     /// is unbounded.
-    pub(crate) fn check(front: &Scenario, dependency: &FleetBehind) -> Option<Self> {
+    pub(crate) fn check(front: &Scenario, dependency: &Dependency) -> Option<Self> {
         let caller = dependency
             .caller
             .checked_sub(1)
-            .map(|index| &front.behind[index]);
+            .map(|index| &front.dependencies[index]);
         let groups = &caller.map_or(front, |caller| &caller.scenario).servers;
         let (mut max_open, mut calling_servers, mut caller_groups) = (0, 0, Vec::new());
         for (index, group) in groups.iter().enumerate() {
-            let calls = group.conduct.calls.as_ref();
+            let calls = group.behavior.calls.as_ref();
             let Some(calls) = calls.filter(|calls| calls.fleet == dependency.name) else {
                 continue;
             };
             // A request holds its slot during a call, so the concurrency also limits the calls.
-            let pool_size = match group.conduct.discipline {
+            let pool_size = match group.behavior.discipline {
                 Discipline::ProcessorSharing => calls.limit?,
                 _ => calls.limit?.min(group.capacity),
             };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use sim_core::config::PolicyConfig;
-use sim_core::report::{MetricId, Results};
+use sim_core::metrics::{MetricId, Results};
 use toml::Value;
 
 /// An event that shows that a run hit a limit or a fault.

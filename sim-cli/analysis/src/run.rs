@@ -5,11 +5,11 @@ use std::ops::{Range, RangeInclusive};
 
 use bench_harness::sweep::replications::Replications;
 use serde::Serialize;
-use sim_core::base::time::{Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario};
-use sim_core::report::stability::BUSY;
-use sim_core::report::worst::worst;
-use sim_core::report::{MetricId, Point, Results};
+use sim_core::metrics::stability::SATURATED_UTILIZATION;
+use sim_core::metrics::worst_period::find_worst_period;
+use sim_core::metrics::{MetricId, Point, Results};
 
 use crate::comparison::LATE_RATIO_LIMIT;
 use crate::diagnosis::{Diagnosis, ScalingLimit, TierDiagnosis};
@@ -63,12 +63,12 @@ impl Problem {
         if let Some(diagnosis) = TierDiagnosis::for_point(point) {
             return Some(Self::InTier(diagnosis));
         }
-        let period = worst(&point.scenario, &point.details().collect::<Vec<_>>());
+        let period = find_worst_period(&point.scenario, &point.details().collect::<Vec<_>>());
         let diagnosis =
             Diagnosis::with_worst_period(point, period.as_ref().map(|period| &period.counts));
         let worst_period = period.map(|period| BadPeriod {
-            time_ns: period.time,
-            error_rate: period.counts.failed_share(),
+            time_ns: period.time_ns,
+            error_rate: period.counts.error_rate(),
             p99_ns: period.p99_ns,
         });
         (worst_period.is_some() || diagnosis.is_some()).then_some(Self::Local {
@@ -101,7 +101,7 @@ impl GoalResult {
 /// Returns the mean number of LLM servers that get no requests because the policy routes by key.
 /// Returns `None` if that is less than one, or for other workloads and policies.
 pub fn idle_llm_servers(point: &Point) -> Option<f64> {
-    let applies = point.scenario.workload.tokens.is_some() && point.config().needs().keys;
+    let applies = point.scenario.workload.tokens.is_some() && point.config().requirements().keys;
     point
         .mean(MetricId::IdleServers)
         .filter(|idle| applies && *idle >= 1.0)
@@ -146,7 +146,7 @@ impl Scaling {
     /// Evaluates the autoscaler of a point. Returns `None` if there is none, or if the metrics are
     /// unknown.
     pub fn for_point(point: &Point) -> Option<Self> {
-        if !point.scenario.is_scaled() {
+        if !point.scenario.is_autoscaled() {
             return None;
         }
         let peak_servers = point.mean(MetricId::ServersMax)?;
@@ -154,7 +154,7 @@ impl Scaling {
         let outcome = if duration_s > 0.0 {
             let limit = ScalingLimit::from_peak(&point.scenario, peak_servers);
             ScalingOutcome::Shortage { duration_s, limit }
-        } else if point.mean(MetricId::ZoneUtilizationMax) > Some(BUSY) {
+        } else if point.mean(MetricId::ZoneUtilizationMax) > Some(SATURATED_UTILIZATION) {
             ScalingOutcome::FullZone
         } else {
             ScalingOutcome::Sufficient
@@ -212,10 +212,10 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
     if !policies.is_empty() {
         warnings.push(Warning::NoSteadyState { policies });
     }
-    let targets = Replications::of(scenario);
+    let targets = Replications::for_scenario(scenario);
     if !points
         .iter()
-        .all(|point| targets.are_met(point.runs.iter()))
+        .all(|point| targets.are_targets_met(point.runs.iter()))
     {
         warnings.push(Warning::TargetNotMet {
             replications: results.replications(),
@@ -244,7 +244,7 @@ fn check_restarts(scenario: &Scenario) -> Option<Warning> {
         else {
             return None;
         };
-        let (_, targets) = fault.whom(scenario, index);
+        let (_, targets) = fault.labeled_targets(scenario, index);
         let servers = targets.iter().map(Range::len).sum::<usize>() as u64;
         let last_offset_ns = every_ns.saturating_mul(servers.saturating_sub(1));
         Some(
@@ -295,11 +295,11 @@ fn check_littles_law(point: &Point) -> Option<Warning> {
             .engine
             .sample_interval_ns
             .is_multiple_of(scenario.heartbeat.interval_ns);
-    let is_fault_free = scenario.is_calm()
+    let is_fault_free = scenario.is_fault_free()
         && scenario
-            .behind
+            .dependencies
             .iter()
-            .all(|dependency| dependency.scenario.is_calm());
+            .all(|dependency| dependency.scenario.is_fault_free());
     let is_checkable = is_fault_free
         && !samples_follow_heartbeats
         && point.is_steady()

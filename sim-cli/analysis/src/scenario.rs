@@ -3,14 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bench_harness::error::Checked;
-use bench_harness::files::{self, cannot_read};
-use bench_harness::memory::Memory;
+use bench_harness::error::ConfigResult;
+use bench_harness::files::{self, read_error_message};
+use bench_harness::memory::AvailableMemory;
 use lbsim_import::trace::Traces;
-use sim_core::config::{Arrivals, Check, ConfigError, Scenario, Source, TokenCounts};
-use sim_core::document::nearest;
-use sim_core::report::METRICS;
-use sim_core::report::memory;
+use sim_core::config::{Arrivals, ExtraCheck, ConfigError, Scenario, ScenarioSource, TokenCounts};
+use sim_core::settings::nearest;
+use sim_core::metrics::METRICS;
+use sim_core::metrics::memory;
 
 use crate::custom_policies;
 
@@ -27,7 +27,7 @@ pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, String> {
     let name = named.to_str().unwrap_or_default();
     folders
         .iter()
-        .find_map(|folder| files::sample(folder, name))
+        .find_map(|folder| files::sample_path(folder, name))
         .ok_or_else(|| {
             let samples = folders.iter().flat_map(|folder| files::samples(folder));
             let names: Vec<&str> = samples.map(|sample| sample.name).collect();
@@ -55,22 +55,22 @@ pub fn read(file: &Path) -> Result<String, String> {
     } else {
         files::read(file)
     };
-    text.map_err(|error| cannot_read(file, &error))
+    text.map_err(|error| read_error_message(file, &error))
 }
 
 /// Returns the name by which the user knows a file: the bare name of a sample, or else the path.
-pub fn name(file: &Path) -> String {
-    let sample = file.file_stem().filter(|_| files::is_inside(file));
+pub fn display_name(file: &Path) -> String {
+    let sample = file.file_stem().filter(|_| files::is_embedded(file));
     sample.map_or(file, Path::new).display().to_string()
 }
 
 /// Returns whether a TOML text is a sweep rather than a scenario.
 pub fn is_sweep(text: &str) -> bool {
-    has_any(text, &["base", "axes"])
+    has_any_key(text, &["base", "axes"])
 }
 
 /// Returns whether a TOML text has any of these top-level keys.
-pub fn has_any(text: &str, keys: &[&str]) -> bool {
+pub fn has_any_key(text: &str, keys: &[&str]) -> bool {
     let table = text.parse::<toml::Table>().unwrap_or_default();
     keys.iter().any(|key| table.contains_key(*key))
 }
@@ -83,16 +83,16 @@ pub fn parse(
     text: &str,
     overrides: &Overrides,
     read: &dyn Fn(&str) -> Result<String, String>,
-    check: &Check<'_>,
-) -> Checked<Scenario> {
+    check: &ExtraCheck<'_>,
+) -> ConfigResult<Scenario> {
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    let memory = Memory::now();
+    let memory = AvailableMemory::now();
     let fits = |scenario: &Scenario| {
-        let shortage = memory.and_then(|memory| memory::error(scenario, memory.total_bytes));
+        let shortage = memory.and_then(|memory| memory::check_fits(scenario, memory.total_bytes));
         shortage.or_else(|| check(scenario))
     };
     let (metrics, check, custom) = (Some(&metrics[..]), Some(&fits as _), custom_policies());
-    Source {
+    ScenarioSource {
         text,
         overrides,
         read,
@@ -107,7 +107,7 @@ pub fn parse(
 /// load and the memory use are known before the run.
 ///
 /// The trace is looked up next to `file`. The memory check is repeated with the new values.
-pub fn measured(mut scenario: Scenario, file: &Path, traces: &Traces) -> Checked<Scenario> {
+pub fn with_trace_statistics(mut scenario: Scenario, file: &Path, traces: &Traces) -> ConfigResult<Scenario> {
     if let Arrivals::Trace(trace) = &mut scenario.workload.arrivals {
         let path = file.with_file_name(&trace.file);
         let rate = traces.rate(&path, trace, scenario.duration_ns);
@@ -116,12 +116,12 @@ pub fn measured(mut scenario: Scenario, file: &Path, traces: &Traces) -> Checked
             vec![ConfigError::new("workload.arrivals.trace", problem)]
         };
         trace.rate = trace.rate.or(rate.map_err(unreadable)?);
-        if trace.states_tokens() {
+        if trace.has_token_counts() {
             let prompts = traces.open(&path, trace).map_err(unreadable)?.prompts();
-            scenario.workload.tokens = Some(TokenCounts::mean_of(&prompts));
+            scenario.workload.tokens = Some(TokenCounts::from_prompts(&prompts));
         }
-        scenario.expect_calls();
+        scenario.update_dependency_load();
     }
-    let error = Memory::now().and_then(|memory| memory::error(&scenario, memory.total_bytes));
+    let error = AvailableMemory::now().and_then(|memory| memory::check_fits(&scenario, memory.total_bytes));
     error.map_or(Ok(scenario), |error| Err(vec![error]))
 }

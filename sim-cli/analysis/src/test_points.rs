@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sim_core::config::Scenario;
-use sim_core::report::results::{Figures, Run};
-use sim_core::report::{MetricId, Point, Results};
+use sim_core::metrics::results::{RunMetrics, Run};
+use sim_core::metrics::{MetricId, Point, Results};
 
 use crate::scenario::parse_override;
 
@@ -32,7 +32,7 @@ pub fn scenario(changes: &str) -> Scenario {
 }
 
 /// Returns the metrics of a run with 1,000 successful requests, overridden by `values`.
-pub fn metrics(values: Values<'_>) -> Figures {
+pub fn metrics(values: Values<'_>) -> RunMetrics {
     let healthy = [
         (MetricId::Arrived, 1000.0),
         (MetricId::Ok, 1000.0),
@@ -40,7 +40,7 @@ pub fn metrics(values: Values<'_>) -> Figures {
         (MetricId::Amplification, 1.0),
         (MetricId::ServiceMsMean, 10.0),
     ];
-    Figures::from_values(healthy.iter().chain(values).copied())
+    RunMetrics::from_values(healthy.iter().chain(values).copied())
 }
 
 /// Returns the metrics of a run in which `count` of 1,000 requests end with `outcome`.
@@ -59,7 +59,7 @@ pub fn point(changes: &str, values: Values<'_>) -> Point {
 }
 
 /// Returns a point with one run that has exactly the given metrics.
-pub fn point_with(changes: &str, metrics: Figures) -> Point {
+pub fn point_with(changes: &str, metrics: RunMetrics) -> Point {
     let run = Run {
         replication: 0,
         outcome: Ok(metrics),

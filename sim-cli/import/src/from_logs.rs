@@ -3,19 +3,19 @@
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use sim_core::base::latency_table::LatencyTable;
-use sim_core::base::rng::mix;
-use sim_core::base::text::{counted, rounded};
-use sim_core::base::time::{MICROSECOND, Nanos, SECOND, seconds};
-use sim_core::document::tables::set;
-use sim_core::document::units::format_duration;
+use sim_core::util::histogram::LatencyHistogram;
+use sim_core::util::rng::mix;
+use sim_core::util::format::{pluralize, format_rounded_duration};
+use sim_core::util::time::{MICROSECOND, Nanos, SECOND, seconds};
+use sim_core::settings::tables::set;
+use sim_core::settings::units::format_duration;
 use toml::Table;
 
 use super::external_sort::ExternalSorter;
 use super::logs::{Logs, NETWORK_NS};
 use super::service_time::{ConcurrencyEstimate, ServiceTime, Span};
 use super::{
-    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, Imported, POLICY_HINT, UTILIZATION_HINT,
+    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, ImportedScenario, POLICY_HINT, UTILIZATION_HINT,
     is_default_speed,
 };
 
@@ -58,8 +58,8 @@ pub struct Requests {
     longest_pause: Pause,
     failed: u64,
     /// The response times of successful requests.
-    response_times: LatencyTable,
-    service_times: LatencyTable,
+    response_times: LatencyHistogram,
+    service_times: LatencyHistogram,
     rows: ExternalSorter<Row>,
 }
 
@@ -82,9 +82,9 @@ struct Row {
 }
 
 /// Formats the mean, the median and the p99 of `times`.
-fn describe_times(times: &LatencyTable) -> String {
+fn describe_times(times: &LatencyHistogram) -> String {
     let [median, p99] = [0.5, 0.99].map(|q| times.quantile_ns(q).unwrap_or(0) as f64);
-    let [mean, median, p99] = [times.to_histogram().mean(), median, p99].map(rounded);
+    let [mean, median, p99] = [times.to_hdr().mean(), median, p99].map(format_rounded_duration);
     format!("mean {mean}, median {median}, p99 {p99}")
 }
 
@@ -135,7 +135,7 @@ impl Requests {
     /// Returns `None` if the logged times are missing, zero, or shorter than the network round
     /// trip.
     fn service_mean_and_cv(&self) -> Option<(f64, f64)> {
-        let histogram = self.service_times.to_histogram();
+        let histogram = self.service_times.to_hdr();
         let mean_ns = histogram.mean();
         (mean_ns >= MICROSECOND as f64).then(|| (mean_ns, histogram.stdev() / mean_ns))
     }
@@ -276,7 +276,7 @@ impl LogSummary {
 
     /// Builds the scenario of the logs. It replays the requests in the file `trace` if there is
     /// one, and otherwise has Poisson arrivals at their mean rate.
-    pub fn into_scenario(self, trace: Option<&str>) -> Imported {
+    pub fn into_scenario(self, trace: Option<&str>) -> ImportedScenario {
         let settings = self.settings(trace);
         let Self {
             logs,
@@ -295,7 +295,7 @@ impl LogSummary {
         notes.push(format!(
             "{:.1} requests/s over {}, {} of them failed ({})",
             count as f64 / seconds(span_ns),
-            rounded(span_ns as f64),
+            format_rounded_duration(span_ns as f64),
             requests.failed,
             percent(requests.failed as f64 / count as f64)
         ));
@@ -311,7 +311,7 @@ impl LogSummary {
         } = requests.longest_pause;
         if pause_ns.cast_unsigned() > span_ns / 2 && count > 100 {
             let [after, pause] =
-                [from_ns - requests.first_ns, pause_ns].map(|ns| rounded(ns as f64));
+                [from_ns - requests.first_ns, pause_ns].map(|ns| format_rounded_duration(ns as f64));
             warnings.push(format!(
                 "duration: no request for {pause}, {after} after the first one; import one of the two parts alone"
             ));
@@ -331,14 +331,14 @@ impl LogSummary {
                 let busy = percent(per_server / f64::from(slots) / speed);
                 format!(
                     "with {}{shared}, busy {busy} of the time",
-                    counted(slots.into(), "slot")
+                    pluralize(slots.into(), "slot")
                 )
             } else {
                 format!("with {per_server:.2} requests inside on the mean and {slots} at most")
             };
             notes.push(format!(
                 "{} {load}; work on a request: {}",
-                counted(servers as u64, "server"),
+                pluralize(servers as u64, "server"),
                 describe_times(&requests.service_times)
             ));
         } else {
@@ -398,11 +398,11 @@ impl LogSummary {
                 "{count} requests are few: their p99 is that of the slowest ones"
             ));
         }
-        Imported {
+        ImportedScenario {
             settings,
-            found: notes.into_iter().map(Into::into).collect(),
-            open: warnings.into_iter().map(Into::into).collect(),
-            guessed: assumptions,
+            notes: notes.into_iter().map(Into::into).collect(),
+            warnings: warnings.into_iter().map(Into::into).collect(),
+            assumptions: assumptions,
             fitted: None,
         }
     }

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::io::{Cursor, Read};
 
-use sim_core::base::text::listed;
+use sim_core::util::format::join_truncated;
 use sim_core::config::Scenario;
-use sim_core::document::tables::at;
+use sim_core::settings::tables::at;
 
 use crate::diagnostic::Location;
 use crate::load_fit::FittedServer;
@@ -14,7 +14,7 @@ use crate::metrics::{self, Metrics};
 use crate::proxy::{self, Configuration};
 use crate::trace::log::NamedField;
 use crate::trace::reader::{Source, decompress};
-use crate::{Diagnostic, Imported, Rate, Requests, Slots, server_count};
+use crate::{Diagnostic, ImportedScenario, Rate, Requests, ConcurrencyHint, server_count};
 
 /// Maximum size of a configuration or metrics file. A larger file is treated as a log.
 const MAX_CONFIGURATION_BYTES: u64 = 1 << 24;
@@ -37,11 +37,11 @@ pub struct Input {
 
 /// The options of an import: what the user knows beyond the files.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct ImportOptions {
     /// Log fields that the user names because they are not detected.
     pub fields: Vec<NamedField>,
     /// The concurrency or the utilization of the servers.
-    pub slots: Option<Slots>,
+    pub slots: Option<ConcurrencyHint>,
     /// The request rate, if no file provides it.
     pub rate: Option<Rate>,
     /// The server model of an earlier import, for the same servers under another configuration.
@@ -52,15 +52,15 @@ pub struct Known {
     pub bad_lines_max: f64,
 }
 
-impl Known {
+impl ImportOptions {
     /// Returns the options for importing a changed configuration of the fleet `old`.
     ///
     /// The servers keep their concurrency and service time, so removing servers raises the
     /// utilization.
     #[must_use]
-    pub fn after(self, old: &Imported) -> Self {
+    pub fn for_changed_config(self, old: &ImportedScenario) -> Self {
         Self {
-            slots: old.slots().map(Slots::Number).or(self.slots),
+            slots: old.slots().map(ConcurrencyHint::Slots).or(self.slots),
             fitted: old.fitted,
             ..self
         }
@@ -72,7 +72,7 @@ impl Known {
 /// There can be any number of logs and metrics files. There can be one configuration, or two if one
 /// proxy forwards to the other. All Kubernetes manifests together count as one configuration.
 #[derive(Default)]
-pub struct Files {
+pub struct Inputs {
     configurations: Vec<Configuration>,
     manifests: Manifests,
     metrics: Option<Metrics>,
@@ -99,7 +99,7 @@ impl Manifests {
     /// Parses the manifests. Returns `None` if there are none.
     fn parse(&self) -> Option<Result<Configuration, Diagnostic>> {
         let names: Vec<String> = self.files.iter().map(|(name, _)| name.clone()).collect();
-        let name = listed(&names);
+        let name = join_truncated(&names);
         Some(match proxy::read(&self.text)? {
             Ok(upstreams) => Ok(Configuration::new(name, upstreams, &self.text)),
             Err(error) => Err(self.in_file(&name, error)),
@@ -132,7 +132,7 @@ fn decode(bytes: &[u8]) -> Cow<'_, str> {
     str::from_utf8(bytes).map_or_else(|_| latin_1().into(), Cow::from)
 }
 
-impl Files {
+impl Inputs {
     /// Detects the kind of a file and adds it. A log is only read later, by [`Self::import`].
     ///
     /// # Errors
@@ -186,9 +186,9 @@ impl Files {
     /// Returns a message with the file, the line and the fix if the files do not describe a fleet.
     pub fn import(
         self,
-        options: &Known,
+        options: &ImportOptions,
         save_trace: Option<&mut SaveTrace<'_>>,
-    ) -> Result<Imported, String> {
+    ) -> Result<ImportedScenario, String> {
         let Self {
             mut configurations,
             manifests,
@@ -212,7 +212,7 @@ impl Files {
             && upstreams.iter().all(|fleet| fleet.name != *name)
         {
             let names: Vec<String> = upstreams.iter().map(|fleet| fleet.name.clone()).collect();
-            return Err(format!("--backend {name}: {file} has {}", listed(&names)));
+            return Err(format!("--backend {name}: {file} has {}", join_truncated(&names)));
         }
         let has_logs = !logs.is_empty();
         let has_rate = has_logs
@@ -221,7 +221,7 @@ impl Files {
                 .is_some_and(|metrics| metrics.rate().is_some());
         match (has_rate, options.rate, options.slots) {
             (true, Some(_), _) => return Err(RATE_CONFLICT_ERROR.to_owned()),
-            (false, None, Some(Slots::Busy(_))) => return Err(RATE_MISSING_ERROR.to_owned()),
+            (false, None, Some(ConcurrencyHint::Utilization(_))) => return Err(RATE_MISSING_ERROR.to_owned()),
             _ => {}
         }
         let logs = has_logs
@@ -243,18 +243,18 @@ impl Files {
                     .or(metrics_backend);
                 let in_file = |error| manifests.in_file(file, error);
                 front_tier = proxy::import_front_tier(upstreams, name).map_err(in_file)?;
-                let mut imported = proxy::imported(upstreams, name).map_err(in_file)?;
+                let mut imported = proxy::import_upstream(upstreams, name).map_err(in_file)?;
                 for tier in front_tier.iter_mut().chain([&mut imported]) {
-                    for diagnostic in tier.found.iter_mut().chain(&mut tier.open) {
+                    for diagnostic in tier.notes.iter_mut().chain(&mut tier.warnings) {
                         diagnostic.resolve_lines(|line| manifests.locate(line));
                     }
                 }
                 imported
             }
             None if metrics.is_some() => proxy::default_scenario(),
-            None => Imported::default(),
+            None => ImportedScenario::default(),
         };
-        if let Some(Slots::Number(slots)) = options.slots {
+        if let Some(ConcurrencyHint::Slots(slots)) = options.slots {
             imported.set_slots(slots);
         }
         let target = at(&imported.settings, "servers.0.autoscale.target");
@@ -274,7 +274,7 @@ impl Files {
         }
         if let Some(logs) = logs {
             let mut summary =
-                logs.summarize(imported.slots().map(Slots::Number).or(options.slots))?;
+                logs.summarize(imported.slots().map(ConcurrencyHint::Slots).or(options.slots))?;
             let trace = save_trace
                 .map(|save| save(&mut summary.requests))
                 .transpose()?;
@@ -284,10 +284,10 @@ impl Files {
             imported = imported.with_front_tier(front_tier);
         }
         // A newline in a file name or a value would end the TOML comment that holds the message.
-        for diagnostic in imported.found.iter_mut().chain(&mut imported.open) {
+        for diagnostic in imported.notes.iter_mut().chain(&mut imported.warnings) {
             diagnostic.replace_control_characters();
         }
-        Scenario::parse(&imported.scenario(), &[], &|_| Err(String::new()))
+        Scenario::parse(&imported.to_toml(), &[], &|_| Err(String::new()))
             .map_err(|errors| format!("the files lead to an impossible scenario: {}", errors[0]))?;
         Ok(imported)
     }

@@ -21,9 +21,9 @@ pub mod trace;
 
 pub use diagnostic::Diagnostic;
 pub use from_logs::{REQUESTS_HEADER, Requests};
-pub use inputs::{Files, Input, Known};
+pub use inputs::{Inputs, Input, ImportOptions};
 pub use load_fit::Rate;
-pub use metrics::programs;
+pub use metrics::exporter_names;
 pub use queries::{
     KubernetesResources, PrometheusQuery, kubernetes_resources, queries, queries_by_exporter,
 };
@@ -31,28 +31,28 @@ pub use trace::log::NamedField;
 
 use std::str::FromStr;
 
-use sim_core::document::tables::{at, lay, set, take};
-use sim_core::document::units::{RawRate, parse_rate};
+use sim_core::settings::tables::{at, merge_into, set, take};
+use sim_core::settings::units::{RawRate, parse_rate};
 use toml::{Table, Value};
 
 /// What is known about the concurrency of a server. This is the value of `--slots`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Slots {
+pub enum ConcurrencyHint {
     /// The number of requests that a server processes concurrently.
-    Number(u32),
+    Slots(u32),
     /// The utilization of the servers, from 0 to 1. The concurrency follows from it, the request
     /// rate and the service time.
-    Busy(f64),
+    Utilization(f64),
 }
 
-impl FromStr for Slots {
+impl FromStr for ConcurrencyHint {
     type Err = String;
 
     /// Parses a concurrency such as `12`, or a utilization such as `55%`.
     fn from_str(text: &str) -> Result<Self, String> {
         match (parse_rate(text), text.trim().parse()) {
-            (Ok(RawRate::Percent(share)), _) if share <= 100.0 => Ok(Self::Busy(share / 100.0)),
-            (_, Ok(number @ 1..=65_535)) => Ok(Self::Number(number)),
+            (Ok(RawRate::Percent(share)), _) if share <= 100.0 => Ok(Self::Utilization(share / 100.0)),
+            (_, Ok(number @ 1..=65_535)) => Ok(Self::Slots(number)),
             _ => Err("write how many, 12, or how busy servers are, 55%".to_owned()),
         }
     }
@@ -115,15 +115,15 @@ impl Assumption {
 
 /// The result of an import: a scenario, and what the user should know about it.
 #[derive(Debug, Default)]
-pub struct Imported {
+pub struct ImportedScenario {
     /// The scenario as a TOML table, without the assumptions.
     pub settings: Table,
     /// What was read from the files, one sentence each.
-    pub found: Vec<Diagnostic>,
+    pub notes: Vec<Diagnostic>,
     /// What lbsim does not model or what looks wrong. Each names the line or the key to edit.
-    pub open: Vec<Diagnostic>,
+    pub warnings: Vec<Diagnostic>,
     /// The values that had to be assumed.
-    pub guessed: Vec<Assumption>,
+    pub assumptions: Vec<Assumption>,
     fitted: Option<load_fit::FittedServer>,
 }
 
@@ -169,13 +169,13 @@ fn server_groups(settings: &mut Table) -> impl Iterator<Item = &mut Table> {
     groups.into_iter().flatten().filter_map(Value::as_table_mut)
 }
 
-impl Imported {
+impl ImportedScenario {
     fn is_assumed(&self, key: &str) -> bool {
-        self.guessed.iter().any(|assumption| assumption.key == key)
+        self.assumptions.iter().any(|assumption| assumption.key == key)
     }
 
     fn remove_assumption(&mut self, key: &str) {
-        self.guessed.retain(|assumption| assumption.key != key);
+        self.assumptions.retain(|assumption| assumption.key != key);
     }
 
     /// Returns the concurrency of the first server group, or `None` if it is only assumed.
@@ -204,10 +204,10 @@ impl Imported {
     /// The measurements provide the arrivals and the service times. The configuration, which is
     /// `self`, keeps its name, its policy and its server groups.
     pub fn merge_measured(&mut self, mut measured: Self) {
-        self.found.append(&mut measured.found);
+        self.notes.append(&mut measured.notes);
         if self.settings.is_empty() {
-            self.open.append(&mut measured.open);
-            (self.settings, self.guessed) = (measured.settings, measured.guessed);
+            self.warnings.append(&mut measured.warnings);
+            (self.settings, self.assumptions) = (measured.settings, measured.assumptions);
             return;
         }
         let has_slots = self.slots().is_some();
@@ -219,7 +219,7 @@ impl Imported {
                 }
                 self.remove_assumption(COUNT_KEY);
             } else {
-                self.open.push(format!(
+                self.warnings.push(format!(
                     "servers: the configuration has {configured}, and the logs name {named}; do they belong together?"
                 ).into());
             }
@@ -246,9 +246,9 @@ impl Imported {
             }
         }
         // Warnings and assumptions about a value are obsolete once it is measured.
-        self.open
+        self.warnings
             .retain(|warning| !measured_keys.iter().any(|key| warning.is_about(key)));
-        self.guessed.retain(|assumption| {
+        self.assumptions.retain(|assumption| {
             !measured_keys
                 .iter()
                 .any(|key| assumption.key.starts_with(key))
@@ -256,8 +256,8 @@ impl Imported {
         // The configuration provides the policy and the server count.
         measured.remove_assumption("policy");
         measured.remove_assumption(COUNT_KEY);
-        self.open.append(&mut measured.open);
-        self.guessed.append(&mut measured.guessed);
+        self.warnings.append(&mut measured.warnings);
+        self.assumptions.append(&mut measured.assumptions);
         for group in server_groups(&mut self.settings) {
             group.extend(measured_group.clone());
         }
@@ -269,7 +269,7 @@ impl Imported {
         measured
             .settings
             .retain(|key, _| !matches!(key, "name" | "policy" | "servers"));
-        lay(&mut self.settings, measured.settings);
+        merge_into(&mut self.settings, measured.settings);
         self.settings
             .extend(nodes.map(|nodes| ("nodes".to_owned(), nodes)));
     }
@@ -280,8 +280,8 @@ impl Imported {
         if self.is_assumed(NODES_KEY) && at(&settings, NODES_KEY).is_none() {
             set(&mut settings, NODES_KEY, "1");
         }
-        let rows = self.guessed.iter().flat_map(|Assumption { key, hint }| {
-            let key = self.key(key);
+        let rows = self.assumptions.iter().flat_map(|Assumption { key, hint }| {
+            let key = self.full_key(key);
             let groups = key
                 .split_once(".N.")
                 .and_then(|(groups, _)| at(&settings, groups));
@@ -310,10 +310,10 @@ impl Imported {
     }
 
     /// Formats the scenario as a TOML file. The notes and warnings are comments at the top.
-    pub fn scenario(&self) -> String {
-        let notes = self.found.iter().map(ToString::to_string);
+    pub fn to_toml(&self) -> String {
+        let notes = self.notes.iter().map(ToString::to_string);
         let warnings = self
-            .open
+            .warnings
             .iter()
             .map(|warning| format!("to check: {warning}"));
         let comments: Vec<_> = notes

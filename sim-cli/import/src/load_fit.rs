@@ -3,13 +3,13 @@
 
 use std::str::FromStr;
 
-use sim_core::base::text::{counted, rounded};
-use sim_core::document::tables::{at, set};
-use sim_core::document::units::{RawRate, parse_rate};
+use sim_core::util::format::{pluralize, format_rounded_duration};
+use sim_core::settings::tables::{at, set};
+use sim_core::settings::units::{RawRate, parse_rate};
 use toml::{Table, Value};
 
 use crate::{
-    CAPACITY_KEY, DEFAULT_UTILIZATION, Imported, Known, RATE_KEY, SERVICE_KEY, Slots, group_size,
+    CAPACITY_KEY, DEFAULT_UTILIZATION, ImportedScenario, ImportOptions, RATE_KEY, SERVICE_KEY, ConcurrencyHint, group_size,
     server_groups,
 };
 
@@ -39,7 +39,7 @@ pub struct FittedServer {
     service_s: f64,
 }
 
-impl Imported {
+impl ImportedScenario {
     /// Sets the request rate and marks it as known.
     pub(crate) fn set_rate(&mut self, Rate(rate): Rate) {
         let rate = format!("{rate:.4}");
@@ -50,7 +50,7 @@ impl Imported {
 
     /// Adjusts the assumed concurrency and service time to `rate` and the utilization. `target` is
     /// the target utilization of an autoscaler, if there is one.
-    pub(crate) fn fit(&mut self, Rate(rate): Rate, options: &Known, target: Option<Slots>) {
+    pub(crate) fn fit(&mut self, Rate(rate): Rate, options: &ImportOptions, target: Option<ConcurrencyHint>) {
         // Backup servers receive no requests.
         let in_use =
             server_groups(&mut self.settings).filter(|group| !group.contains_key("priority"));
@@ -69,12 +69,12 @@ impl Imported {
             .reduce(f64::min)
             .unwrap_or(1.0);
         let (utilization, is_stated) = match (options.slots, target) {
-            (Some(Slots::Busy(utilization)), _) => (utilization, true),
-            (_, Some(Slots::Busy(utilization))) => (utilization.min(DEFAULT_UTILIZATION), false),
+            (Some(ConcurrencyHint::Utilization(utilization)), _) => (utilization, true),
+            (_, Some(ConcurrencyHint::Utilization(utilization))) => (utilization.min(DEFAULT_UTILIZATION), false),
             _ => (DEFAULT_UTILIZATION, false),
         };
         let slots = match options.slots {
-            Some(Slots::Number(slots)) => f64::from(slots),
+            Some(ConcurrencyHint::Slots(slots)) => f64::from(slots),
             _ => (rate * DEFAULT_SERVICE_S / servers / utilization)
                 .round()
                 .clamp(1.0, max_slots),
@@ -100,11 +100,11 @@ impl Imported {
         if is_stated {
             self.remove_assumption(CAPACITY_KEY);
         }
-        self.found.push(format!(
+        self.notes.push(format!(
             "{rate:.0} requests/s keep servers {:.0} % busy if each has {} and works {} on a request",
             100.0 * rate * service_s / servers / slots,
-            counted(slots as u64, "slot"),
-            rounded(service_s * 1e9)
+            pluralize(slots as u64, "slot"),
+            format_rounded_duration(service_s * 1e9)
         ).into());
     }
 
@@ -115,7 +115,7 @@ impl Imported {
     }
 
     /// Returns whether the request rate and the concurrency, in this order, are only assumed.
-    pub fn lacks(&self) -> [bool; 2] {
+    pub fn is_rate_and_concurrency_assumed(&self) -> [bool; 2] {
         [RATE_KEY, CAPACITY_KEY].map(|key| self.is_assumed(key))
     }
 }

@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::base::text::{counted, listed};
-use sim_core::base::time::{MICROSECOND, Nanos, show};
+use sim_core::util::format::{pluralize, join_truncated};
+use sim_core::util::time::{MICROSECOND, Nanos, format_duration};
 use sim_core::model::trace::Stamp;
 
 use super::external_sort::ExternalSorter;
 use super::from_logs::{LogSummary, Requests};
 use super::service_time::{self, ServiceTimeSolver, Span};
 use super::{
-    BACKGROUND_LOAD_HINT, CAPACITY_KEY, Input, Known, MIN_SLOTS, Slots, round_slots, sanitize_name,
+    BACKGROUND_LOAD_HINT, CAPACITY_KEY, Input, ImportOptions, MIN_SLOTS, ConcurrencyHint, round_slots, sanitize_name,
 };
 use crate::proxy;
 use crate::trace::log::{Entry, LogFormat, Part};
@@ -35,7 +35,7 @@ const SAMPLE_SIZE: usize = 1 << 18;
 #[derive(Default)]
 struct Destinations {
     /// The backends of the configuration.
-    configured: Vec<proxy::Fleet>,
+    configured: Vec<proxy::Upstream>,
     /// Indices into `all`, by `backend/server`.
     indices: BTreeMap<String, usize>,
     all: Vec<Destination>,
@@ -116,7 +116,7 @@ impl Destinations {
         if self.last == self.all.len() {
             // Some lines name only the server, and the configuration knows its backend.
             let has_server =
-                |upstream: &&proxy::Fleet| backend.is_empty() && upstream.has_server(server);
+                |upstream: &&proxy::Upstream| backend.is_empty() && upstream.has_server(server);
             let backend = self
                 .configured
                 .iter()
@@ -157,7 +157,7 @@ impl Destinations {
             } else {
                 name
             };
-            format!("{name} ({})", counted(*count, "request"))
+            format!("{name} ({})", pluralize(*count, "request"))
         };
         let others = backends.iter().filter(|other| *other != selected);
         let others: Vec<String> = others.map(describe).collect();
@@ -165,7 +165,7 @@ impl Destinations {
             format!(
                 "the logs are of several backends, and the scenario is of {}; left out: {}; for another one: --backend NAME",
                 describe(selected),
-                listed(&others)
+                join_truncated(&others)
             )
         });
         Some(((*selected.0).to_owned(), left_out))
@@ -178,8 +178,8 @@ impl Logs {
     /// Malformed lines are counted and skipped. Fails if there are more than `options` allows.
     pub fn read(
         files: Vec<Input>,
-        options: &Known,
-        upstreams: &[proxy::Fleet],
+        options: &ImportOptions,
+        upstreams: &[proxy::Upstream],
     ) -> Result<Self, String> {
         let destinations = Destinations {
             configured: upstreams.to_vec(),
@@ -204,7 +204,7 @@ impl Logs {
         Ok(logs)
     }
 
-    fn add(&mut self, Input { name, bytes }: Input, options: &Known) -> Result<(), String> {
+    fn add(&mut self, Input { name, bytes }: Input, options: &ImportOptions) -> Result<(), String> {
         let recognize = |head: &str| LogFormat::recognize(head, &options.fields);
         let mut reader = Reader::new(bytes, &name, options.bad_lines_max, recognize)?;
         let (mut count, mut period) = (0, (i64::MAX, i64::MIN));
@@ -244,8 +244,8 @@ impl Logs {
         self.notes.push(format!(
             "{name}: {}, {}, with the time of their {stamp} to {}; {}",
             log.name,
-            counted(count, "request"),
-            show(log.resolution_ns),
+            pluralize(count, "request"),
+            format_duration(log.resolution_ns),
             log.describe_response_time_field()
         ));
         let SkippedLines {
@@ -258,7 +258,7 @@ impl Logs {
             self.warnings.extend(reader.skipped.details());
         }
         if other_lines > 0 {
-            let others = counted(other_lines, "line");
+            let others = pluralize(other_lines, "line");
             self.notes.push(format!(
                 "{name}: {others} left out: answered without a server, or about something else than a request"
             ));
@@ -315,7 +315,7 @@ impl Logs {
     }
 
     /// Estimates the concurrency of the servers and the service time of each request.
-    pub fn summarize(mut self, hint: Option<Slots>) -> Result<LogSummary, String> {
+    pub fn summarize(mut self, hint: Option<ConcurrencyHint>) -> Result<LogSummary, String> {
         let is_selected = |destination: &&Destination| destination.backend == self.backend;
         let selected = self.destinations.all.iter().filter(is_selected);
         let count = selected
@@ -361,7 +361,7 @@ impl Logs {
             ));
         }
         let valid_ns = from_ns.saturating_sub(bulk_ns)..=to_ns.saturating_add(bulk_ns);
-        let slots = if let Some(Slots::Number(slots)) = hint {
+        let slots = if let Some(ConcurrencyHint::Slots(slots)) = hint {
             Some(slots)
         } else {
             None
@@ -386,13 +386,13 @@ impl Logs {
         solver.finish(&mut done);
         done.iter().try_for_each(|request| requests.add(request))?;
         if requests.count < count {
-            let strays = counted(count - requests.count, "request");
+            let strays = pluralize(count - requests.count, "request");
             self.warnings.push(format!(
                 "{strays} far from all others left out: was a clock wrong?"
             ));
         }
         let mut speed = 1.0;
-        if let (Some(Slots::Busy(busy)), Some(in_service)) = (hint, requests.mean_in_service()) {
+        if let (Some(ConcurrencyHint::Utilization(busy)), Some(in_service)) = (hint, requests.mean_in_service()) {
             let slots = in_service / servers as f64 / busy;
             if slots < MIN_SLOTS {
                 return Err(format!(

@@ -6,16 +6,16 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value;
-use sim_core::base::text::rounded;
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::document::tables::{built_in, set};
-use sim_core::document::units::parse_duration;
+use sim_core::util::format::format_rounded_duration;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::settings::tables::{built_in, set};
+use sim_core::settings::units::parse_duration;
 use toml::Table;
 
 use crate::trace::log::{field_text, split, unit};
 use crate::{
-    Assumption, BACKGROUND_LOAD_HINT, CAPACITY_KEY, DEFAULT_UTILIZATION, Diagnostic, Imported,
-    Known, MIN_SLOTS, Rate, Slots, UTILIZATION_HINT, is_default_speed, round_slots,
+    Assumption, BACKGROUND_LOAD_HINT, CAPACITY_KEY, DEFAULT_UTILIZATION, Diagnostic, ImportedScenario,
+    ImportOptions, MIN_SLOTS, Rate, ConcurrencyHint, UTILIZATION_HINT, is_default_speed, round_slots,
 };
 
 pub(crate) static EXPORTERS: LazyLock<Vec<Exporter>> =
@@ -88,7 +88,7 @@ struct ReportFormat {
 }
 
 /// Returns the names of the programs whose Prometheus metrics lbsim can query.
-pub fn programs() -> Vec<&'static str> {
+pub fn exporter_names() -> Vec<&'static str> {
     EXPORTERS
         .iter()
         .map(|program| program.name.as_str())
@@ -418,7 +418,7 @@ impl Metrics {
 
     /// Builds the measured part of a scenario with `servers` servers. `target` is the target
     /// utilization of an autoscaler, if there is one.
-    pub fn to_scenario(&self, servers: i64, options: &Known, target: Option<Slots>) -> Imported {
+    pub fn to_scenario(&self, servers: i64, options: &ImportOptions, target: Option<ConcurrencyHint>) -> ImportedScenario {
         let (mut settings, mut notes) = (Table::new(), Vec::new());
         let (mut warnings, mut assumptions) = (self.warnings.clone(), Vec::new());
         let mut server = Table::from_iter([("count".to_owned(), servers.into())]);
@@ -468,24 +468,24 @@ impl Metrics {
             set(&mut server, "service", &format!("{{ {service} }}"));
             let highest = percentiles
                 .first()
-                .map(|(percent, _, ns)| format!(", p{percent} {}", rounded(*ns)));
+                .map(|(percent, _, ns)| format!(", p{percent} {}", format_rounded_duration(*ns)));
             let highest = highest.unwrap_or_default();
             notes.push(format!(
                 "response times: mean {}{highest}",
-                rounded(mean_ns)
+                format_rounded_duration(mean_ns)
             ));
         }
         let rate = self.rate().map(|(rate, _)| Rate(rate)).or(options.rate);
         if let (Some(Rate(rate)), Some((_, mean_ns))) = (rate, times) {
             let in_flight = rate * mean_ns / 1e9 / servers as f64;
             let busy = self.busy.iter().sum::<f64>() / self.busy.len() as f64;
-            let stated = options.slots.or((busy > 0.0).then_some(Slots::Busy(busy)));
+            let stated = options.slots.or((busy > 0.0).then_some(ConcurrencyHint::Utilization(busy)));
             let (slots, speed) = match stated
                 .or(target)
-                .unwrap_or(Slots::Busy(DEFAULT_UTILIZATION))
+                .unwrap_or(ConcurrencyHint::Utilization(DEFAULT_UTILIZATION))
             {
-                Slots::Number(slots) => (slots, 1.0),
-                Slots::Busy(busy) => {
+                ConcurrencyHint::Slots(slots) => (slots, 1.0),
+                ConcurrencyHint::Utilization(busy) => {
                     let (percent, slots) = ((100.0 * busy).round(), in_flight / busy);
                     notes.push(format!("a server that is {percent} % busy with {in_flight:.2} requests inside has {slots:.1} slots"));
                     if stated.is_none() {
@@ -520,11 +520,11 @@ impl Metrics {
             }
         }
         settings.insert("servers".to_owned(), vec![toml::Value::from(server)].into());
-        Imported {
+        ImportedScenario {
             settings,
-            found: notes.into_iter().map(Into::into).collect(),
-            open: warnings,
-            guessed: assumptions,
+            notes: notes.into_iter().map(Into::into).collect(),
+            warnings: warnings,
+            assumptions: assumptions,
             fitted: None,
         }
     }

@@ -7,9 +7,9 @@ use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use sim_core::base::time::SECOND;
+use sim_core::util::time::SECOND;
 
-use crate::metrics::{EXPORTERS, Exporter, programs, unit_ns};
+use crate::metrics::{EXPORTERS, Exporter, exporter_names, unit_ns};
 
 /// The name that stands for the user's Deployment in `metrics.toml` and in the printed script.
 const EXAMPLE_DEPLOYMENT: &str = "web";
@@ -112,7 +112,7 @@ fn prometheus_queries(
 /// The exporter is unknown. The message lists the known ones.
 pub fn queries(exporter: &str) -> Result<String, String> {
     let exporter = EXPORTERS.iter().find(|known| known.name == exporter);
-    let exporter = exporter.ok_or_else(|| format!("write one of {}", programs().join(", ")))?;
+    let exporter = exporter.ok_or_else(|| format!("write one of {}", exporter_names().join(", ")))?;
     // `queries.sh` holds the instructions for the user and defines the shell function `ask`.
     let mut script = include_str!("queries.sh").to_owned();
     let mut files = vec![OBJECTS_FILE.to_owned()];

@@ -17,7 +17,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use serde::{Deserialize, Serialize};
-use sim_core::base::time::{Nanos, SECOND};
+use sim_core::util::time::{Nanos, SECOND};
 
 /// The highest concurrency that a scenario allows.
 const MAX_SLOTS: usize = 65_535;

@@ -1,7 +1,7 @@
 //! Tests of service time inference and of whole imports. Most cases are in `tests.toml`.
 
 use proptest::prelude::*;
-use sim_core::base::time::{MILLISECOND, Nanos};
+use sim_core::util::time::{MILLISECOND, Nanos};
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, Simulation};
 
@@ -189,7 +189,7 @@ fn more_rows_than_fit_in_memory_are_sorted() {
 /// - `found`, `open` and `guessed` list strings that must occur in exactly one note, warning or
 ///   assumption. A string that starts with `!` must occur in none.
 /// - Every other key is a scenario key with its expected value. `none` means that it is absent.
-pub fn assert_import(result: Result<Imported, String>, expected: &Table) {
+pub fn assert_import(result: Result<ImportedScenario, String>, expected: &Table) {
     let error = expected.get("error").and_then(Value::as_str);
     let imported = match result {
         Ok(imported) => imported,
@@ -202,9 +202,9 @@ pub fn assert_import(result: Result<Imported, String>, expected: &Table) {
     };
     let settings = &imported.settings;
     assert_eq!(error, None, "{settings}");
-    let (notes, warnings) = (texts(&imported.found), texts(&imported.open));
+    let (notes, warnings) = (texts(&imported.notes), texts(&imported.warnings));
     let assumptions = imported
-        .guessed
+        .assumptions
         .iter()
         .map(|Assumption { key, hint }| format!("{key}: {hint}"))
         .collect();
@@ -261,14 +261,14 @@ pub struct Sample {
 
 /// Returns the entries of `samples.toml`.
 pub fn samples() -> Vec<Sample> {
-    sim_core::document::tables::built_in(include_str!("trace/log/samples.toml"), "sample")
+    sim_core::settings::tables::built_in(include_str!("trace/log/samples.toml"), "sample")
 }
 
 fn try_read(
     text: &str,
-    configured: &[proxy::Fleet],
+    configured: &[proxy::Upstream],
     bad_lines_max: f64,
-) -> Result<Imported, String> {
+) -> Result<ImportedScenario, String> {
     let bytes = Box::new(std::io::Cursor::new(text.to_owned().into_bytes()));
     let input = Input {
         name: "a.log".to_owned(),
@@ -276,30 +276,30 @@ fn try_read(
     };
     let logs = Logs::read(
         vec![input],
-        &Known {
+        &ImportOptions {
             bad_lines_max,
-            ..Known::default()
+            ..ImportOptions::default()
         },
         configured,
     )?;
     Ok(logs.summarize(None)?.into_scenario(Some("a.csv")))
 }
 
-fn read(text: &str, configured: &[proxy::Fleet]) -> Imported {
+fn read(text: &str, configured: &[proxy::Upstream]) -> ImportedScenario {
     try_read(text, configured, 0.01).expect("a log")
 }
 
 /// The configuration provides servers and policy. The logs provide arrivals and service times.
 #[test]
 fn logs_complete_a_configuration() {
-    let imported = |text: &str, warnings: &[&str], assumed: &[&'static str]| Imported {
+    let imported = |text: &str, warnings: &[&str], assumed: &[&'static str]| ImportedScenario {
         settings: text.parse().expect("TOML"),
-        open: warnings.iter().map(|warning| (*warning).into()).collect(),
-        guessed: assumed
+        warnings: warnings.iter().map(|warning| (*warning).into()).collect(),
+        assumptions: assumed
             .iter()
             .map(|key| Assumption::new(key, "?"))
             .collect(),
-        ..Imported::default()
+        ..ImportedScenario::default()
     };
     let log = "name = 'log'\nduration = '9s'\npolicy = 'nginx'\nworkload.arrivals.trace.file = 'a'\n\
                [[servers]]\ncount = 3\ncapacity = 4\nservice.lognormal.mean = '7ms'\n";
@@ -315,15 +315,15 @@ fn logs_complete_a_configuration() {
     let mismatch =
         "servers: the configuration has 1, and the logs name 3; do they belong together?";
     assert_eq!(
-        texts(&merged.open),
+        texts(&merged.warnings),
         ["web.cfg:7: not modelled", mismatch, "duration: a pause"]
     );
-    assert_eq!(merged.guessed, [Assumption::new(NODES_KEY, "?")]);
+    assert_eq!(merged.assumptions, [Assumption::new(NODES_KEY, "?")]);
     let mut assumed = imported(proxy, &[], &[CAPACITY_KEY]);
     assert_eq!(assumed.slots(), None);
     assumed.merge_measured(imported(log, &[], &[]));
     assert_eq!(assumed.slots(), Some(4));
-    let mut alone = Imported::default();
+    let mut alone = ImportedScenario::default();
     alone.merge_measured(imported(log, &[], &["policy"]));
     assert_eq!(alone.settings, imported(log, &[], &[]).settings);
     assert!(alone.is_assumed("policy"));
@@ -363,7 +363,7 @@ fn logs_are_imported_as_in_the_table() {
         }
         expected.remove("text");
         let imported = try_read(&text, &[], 1.0).expect("a log");
-        let scenario = Scenario::parse(&imported.scenario(), &[], &|_| Err(String::new()));
+        let scenario = Scenario::parse(&imported.to_toml(), &[], &|_| Err(String::new()));
         assert!(scenario.is_ok(), "{:?}", scenario.err());
         assert_import(Ok(imported), &expected);
     }
@@ -376,7 +376,7 @@ fn file_sets_are_imported_as_in_the_table() {
     for case in cases["files"].as_array().expect("a list") {
         let mut expected = case.as_table().expect("a table").clone();
         let texts = take(&mut expected, "texts").expect("texts");
-        let mut files = Files::default();
+        let mut files = Inputs::default();
         let texts = texts
             .as_array()
             .expect("a list")
@@ -397,11 +397,11 @@ fn file_sets_are_imported_as_in_the_table() {
         let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("slots"));
         let rate = take(&mut expected, "rate");
         let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
-        let known = Known {
+        let known = ImportOptions {
             slots,
             rate,
             bad_lines_max: 0.01,
-            ..Known::default()
+            ..ImportOptions::default()
         };
         let imported =
             added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
@@ -466,10 +466,10 @@ fn one_of_several_backends_is_imported() {
     ] {
         let imported = read(&log(has_names), &configured);
         assert_eq!(server_count(&imported.settings), count, "{left_out}");
-        let is_reported = texts(&imported.open)
+        let is_reported = texts(&imported.warnings)
             .iter()
             .any(|line| line.contains(left_out));
-        assert!(is_reported, "{left_out}: {:?}", imported.open);
+        assert!(is_reported, "{left_out}: {:?}", imported.warnings);
     }
 }
 

@@ -23,28 +23,28 @@ mod proxy_process {
     use std::path::Path;
 
     /// Always fails, because experiments run on Linux only.
-    pub fn version(_: &crate::System, _: Option<&Path>) -> Result<String, String> {
+    pub fn version(_: &crate::ProxyKind, _: Option<&Path>) -> Result<String, String> {
         Err("`lbsim prove` runs on Linux only".to_owned())
     }
 
     /// Always panics. Callers must check [`version`] first.
-    pub fn run(_: &crate::Proof<'_>) -> Result<crate::Proved, String> {
+    pub fn run(_: &crate::Experiment<'_>) -> Result<crate::ExperimentResult, String> {
         unreachable!("`version` fails on this system")
     }
 }
 #[cfg(target_os = "linux")]
 mod testbed;
 
-pub use config_rewrite::{Copied, File, Line, Places, System, system};
+pub use config_rewrite::{RewrittenConfig, SourceConfig, AddedDirective, RewriteTarget, ProxyKind, system};
 pub use proxy_process::{run, version};
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
-use sim_core::base::ids::NodeId;
-use sim_core::base::time::{MILLISECOND, Nanos};
-use sim_core::config::fault_schedule::{Change, Planned};
-use sim_core::config::setup::Setup;
+use sim_core::util::ids::NodeId;
+use sim_core::util::time::{MILLISECOND, Nanos};
+use sim_core::config::fault_schedule::{ServerChange, Planned};
+use sim_core::config::setup::RunParams;
 use sim_core::config::{Arrivals, Scenario, ZoneRule};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::{Counts, Outcome};
@@ -52,42 +52,42 @@ use sim_core::node::traffic::{Arrival, Traffic};
 
 /// A proxy to start, with its configuration.
 #[derive(Clone, Copy)]
-pub struct Program<'a> {
+pub struct Proxy<'a> {
     /// The kind of proxy.
-    pub system: &'a System,
+    pub system: &'a ProxyKind,
     /// The executable to use instead of the installed one.
     pub path: Option<&'a Path>,
     /// The user's configuration.
-    pub file: File<'a>,
+    pub file: SourceConfig<'a>,
 }
 
 /// A set of trials that run concurrently, each with its own proxy processes.
-pub struct Proof<'a> {
+pub struct Experiment<'a> {
     /// The proxy under test, or each proxy of a chain.
-    pub programs: &'a [Program<'a>],
+    pub programs: &'a [Proxy<'a>],
     /// The trials to run.
     pub trials: Vec<Trial>,
     /// Set this to cancel the experiment.
     pub stop: &'a AtomicBool,
     /// Receives the completed fraction, from 0 to 1.
-    pub told: &'a (dyn Fn(f64) + Sync),
+    pub on_progress: &'a (dyn Fn(f64) + Sync),
 }
 
 /// The outcome of an [`Experiment`].
 #[derive(Debug, Default)]
-pub struct Proved {
+pub struct ExperimentResult {
     /// The result of each trial, in order.
-    pub runs: Vec<Run>,
+    pub runs: Vec<TrialResult>,
     /// The directives of the upstream that the rewritten configuration omits.
-    pub left_out: Vec<String>,
+    pub omitted: Vec<String>,
 }
 
 /// One simulation run, prepared for replay against a real proxy.
 pub struct Trial {
-    setup: Setup,
+    setup: RunParams,
     requests: Vec<Request>,
     /// The directives to add to the configuration.
-    lines: Vec<Line>,
+    lines: Vec<AddedDirective>,
 }
 
 /// A request that the simulation generated.
@@ -102,34 +102,34 @@ struct Request {
 
 /// What the clients observed for the requests in the measurement window.
 #[derive(Clone, Debug, Default)]
-pub struct Run {
+pub struct TrialResult {
     /// The number of requests, in total and by outcome.
     pub counts: Counts,
     /// The number of attempts that reached a server.
     pub served: u64,
     /// The times until a response or a timeout, in ascending order.
-    pub took_ns: Vec<Nanos>,
+    pub latencies_ns: Vec<Nanos>,
     /// The lines that the proxies printed, each with its time since the start of the trial.
     pub log: Vec<(Nanos, String)>,
     /// How much later than planned each request was sent, in ascending order.
-    late_ns: Vec<Nanos>,
+    send_lags_ns: Vec<Nanos>,
 }
 
-impl Run {
+impl TrialResult {
     /// Returns the fraction of requests that did not succeed.
-    pub fn failed(&self) -> f64 {
-        1.0 - self.counts.of(Outcome::Ok) as f64 / self.counts.arrived.max(1) as f64
+    pub fn error_rate(&self) -> f64 {
+        1.0 - self.counts.count(Outcome::Ok) as f64 / self.counts.arrived.max(1) as f64
     }
 
     /// Returns the p99 latency.
     pub fn p99_ms(&self) -> f64 {
-        p99_ms(&self.took_ns)
+        p99_ms(&self.latencies_ns)
     }
 
     /// Returns the p99 of how late requests were sent. A high value means that the machine was too
     /// busy for a reliable result.
-    pub fn late_ms(&self) -> f64 {
-        p99_ms(&self.late_ns)
+    pub fn send_lag_p99_ms(&self) -> f64 {
+        p99_ms(&self.send_lags_ns)
     }
 }
 
@@ -145,18 +145,18 @@ fn p99_ms(sorted: &[Nanos]) -> f64 {
 /// # Errors
 ///
 /// Returns the first feature of the scenario that is not supported.
-pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
-    let setup = Setup::new(&scenario.under(0), 0, 0);
-    let changes_membership = |planned: &Planned<Change>| {
-        matches!(planned.change, Change::Close | Change::Join | Change::Leave)
+pub fn check_supported(scenario: &Scenario) -> Result<(), &'static str> {
+    let setup = RunParams::new(&scenario.resolved_for(0), 0, 0);
+    let changes_membership = |planned: &Planned<ServerChange>| {
+        matches!(planned.change, ServerChange::Close | ServerChange::Join | ServerChange::Leave)
     };
     let reasons = [
         (
-            !scenario.behind.is_empty(),
+            !scenario.dependencies.is_empty(),
             "emulated servers call no other fleet",
         ),
         (
-            setup.groups.iter().any(|group| group.conduct.is_some()),
+            setup.groups.iter().any(|group| group.behavior.is_some()),
             "emulated servers have slots and a queue, and nothing else",
         ),
         (
@@ -168,11 +168,11 @@ pub fn is_possible(scenario: &Scenario) -> Result<(), &'static str> {
             "emulated clients need a rate, not a trace",
         ),
         (
-            scenario.nodes_state_work(),
+            scenario.nodes_compute_service_time(),
             "emulated servers know neither kinds of requests nor handshakes",
         ),
         (
-            scenario.under(0).zones != ZoneRule::All,
+            scenario.resolved_for(0).zones != ZoneRule::All,
             "a copy of the file knows no zones",
         ),
         (
@@ -199,10 +199,10 @@ impl Trial {
         scenario: &Scenario,
         replication: u32,
         trace: &[TraceRecord],
-        lines: Vec<Line>,
+        lines: Vec<AddedDirective>,
     ) -> Self {
-        let scenario = scenario.under(0);
-        let setup = Setup::new(&scenario, 0, replication);
+        let scenario = scenario.resolved_for(0);
+        let setup = RunParams::new(&scenario, 0, replication);
         Self {
             requests: requests(&scenario, &setup, trace),
             setup,
@@ -212,7 +212,7 @@ impl Trial {
 }
 
 /// Returns the requests of a run in order of arrival.
-fn requests(scenario: &Scenario, setup: &Setup, trace: &[TraceRecord]) -> Vec<Request> {
+fn requests(scenario: &Scenario, setup: &RunParams, trace: &[TraceRecord]) -> Vec<Request> {
     let arrivals = &scenario.workload.arrivals;
     let traffic = (0..setup.nodes).map(|node| Traffic::new(setup, arrivals, NodeId(node)));
     let mut requests = Vec::new();

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use sim_core::base::ids::ServerId;
-use sim_core::base::rng::{Purpose, Stream, below};
-use sim_core::base::time::Nanos;
+use sim_core::util::ids::ServerId;
+use sim_core::util::rng::{Purpose, SimRng, uniform_below};
+use sim_core::util::time::Nanos;
 use sim_core::config::Slowdown;
-use sim_core::config::fault_schedule::{Change, End};
-use sim_core::config::setup::{GroupSetup, Setup};
+use sim_core::config::fault_schedule::{ServerChange, CrashMode};
+use sim_core::config::setup::{GroupParams, RunParams};
 
 use crate::poller::Token;
 
@@ -25,13 +25,13 @@ pub enum Job {
 
 /// An emulated server, without its sockets.
 pub struct MockBackend<'a> {
-    group: &'a GroupSetup,
+    group: &'a GroupParams,
     /// Whether a request's demand is its service time.
     demand_is_service: bool,
     /// Increases with each crash and recovery. Connections of an earlier generation get no
     /// response.
     pub generation: u32,
-    down: Option<End>,
+    down: Option<CrashMode>,
     slots: u32,
     slow: Option<Slowdown>,
     /// The error rate, and whether health checks still pass.
@@ -40,12 +40,12 @@ pub struct MockBackend<'a> {
     is_stopping: bool,
     busy: u32,
     waiting: VecDeque<(Token, Job)>,
-    rng: Stream,
+    rng: SimRng,
 }
 
 impl<'a> MockBackend<'a> {
     /// Creates a healthy, idle server.
-    pub fn new(setup: &Setup, group: &'a GroupSetup, id: ServerId) -> Self {
+    pub fn new(setup: &RunParams, group: &'a GroupParams, id: ServerId) -> Self {
         Self {
             group,
             demand_is_service: setup.demand_is_service,
@@ -62,29 +62,29 @@ impl<'a> MockBackend<'a> {
     }
 
     /// Applies a fault or a recovery.
-    pub fn change(&mut self, change: Change) {
+    pub fn change(&mut self, change: ServerChange) {
         match change {
-            Change::Crash(end) => self.reset(Some(end)),
-            Change::Recover | Change::Open | Change::Join => self.reset(None),
-            Change::Slow(slowdown) => self.slow = Some(slowdown),
-            Change::Heal => self.slow = None,
-            Change::FailFast {
+            ServerChange::Crash(end) => self.reset(Some(end)),
+            ServerChange::Recover | ServerChange::Open | ServerChange::Join => self.reset(None),
+            ServerChange::Slow(slowdown) => self.slow = Some(slowdown),
+            ServerChange::EndSlow => self.slow = None,
+            ServerChange::FailFast {
                 share,
                 passes_checks,
             } => {
                 self.failing = Some((share, passes_checks));
             }
-            Change::Sound => self.failing = None,
-            Change::Slots(slots) => self.slots = slots,
-            Change::AllSlots => self.slots = self.group.capacity,
-            Change::Stop => self.is_stopping = true,
+            ServerChange::EndFailFast => self.failing = None,
+            ServerChange::SetCapacity(slots) => self.slots = slots,
+            ServerChange::RestoreCapacity => self.slots = self.group.capacity,
+            ServerChange::Stop => self.is_stopping = true,
             // These changes would have to be signaled to the proxy, which is not emulated.
-            Change::Drain | Change::Resume | Change::Leave | Change::Close => {}
+            ServerChange::Drain | ServerChange::Resume | ServerChange::Leave | ServerChange::Close => {}
         }
     }
 
     /// Drops all work and starts a new generation.
-    fn reset(&mut self, down: Option<End>) {
+    fn reset(&mut self, down: Option<CrashMode>) {
         (self.down, self.is_stopping) = (down, false);
         self.generation += 1;
         self.busy = 0;
@@ -102,11 +102,11 @@ impl<'a> MockBackend<'a> {
         }
         if let Some((share, spares_checks)) = self.failing
             && !(spares_checks && matches!(job, Job::Check))
-            && f64::from(below(&mut self.rng, RANDOM_RANGE)) < share * f64::from(RANDOM_RANGE)
+            && f64::from(uniform_below(&mut self.rng, RANDOM_RANGE)) < share * f64::from(RANDOM_RANGE)
         {
             return Some(500);
         }
-        if self.busy + self.waiting.len() as u32 >= self.group.room_with(self.slots) {
+        if self.busy + self.waiting.len() as u32 >= self.group.max_in_system_with(self.slots) {
             return Some(503);
         }
         self.waiting.push_back((from, job));

@@ -15,7 +15,7 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
 };
-use sim_core::base::time::Nanos;
+use sim_core::util::time::Nanos;
 
 /// Maximum number of events that one wait returns.
 const MAX_EVENTS: usize = 128;

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use rustix::process::{Resource, getrlimit, setrlimit};
-use sim_core::base::time::{Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 
-use crate::config_rewrite::{Copied, Places, System};
+use crate::config_rewrite::{RewrittenConfig, RewriteTarget, ProxyKind};
 use crate::testbed::{Testbed, free_proxy_address, timer_phase};
-use crate::{Program, Proof, Proved};
+use crate::{Proxy, Experiment, ExperimentResult};
 
 /// How long a proxy may take to forward its first request.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,13 +31,13 @@ const EXPECTED_DESCRIPTORS: i32 = 4_000;
 
 /// A proxy process, which is killed when this value is dropped.
 struct ProxyProcess<'a> {
-    system: &'a System,
+    system: &'a ProxyKind,
     /// The index of its trial.
     trial: usize,
     child: Child,
     /// The lines that it prints, each with its time.
     log: Receiver<(Instant, String)>,
-    copied: Copied,
+    copied: RewrittenConfig,
 }
 
 impl ProxyProcess<'_> {
@@ -60,19 +60,19 @@ impl Drop for ProxyProcess<'_> {
 /// # Errors
 ///
 /// Fails if a configuration cannot be rewritten, a proxy does not start, or a socket fails.
-pub fn run(experiment: &Proof<'_>) -> Result<Proved, String> {
-    let Proof {
+pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
+    let Experiment {
         programs,
         trials,
         stop,
-        told,
+        on_progress: told,
     } = experiment;
     raise_descriptor_limit();
     let temp_dir = tempfile::Builder::new().prefix("lbsim-prove-").tempdir();
     let temp_dir = temp_dir.map_err(|error| format!("cannot make a folder for copies: {error}"))?;
     let failed = |error: io::Error| format!("cannot emulate the servers: {error}");
     let (mut testbeds, mut running, mut balancers) = (Vec::new(), Vec::new(), Vec::new());
-    let mut result = Proved::default();
+    let mut result = ExperimentResult::default();
     for (number, trial) in trials.iter().enumerate() {
         let numbers = balancers.len()..balancers.len() + trial.setup.nodes as usize;
         let addresses = numbers
@@ -82,14 +82,14 @@ pub fn run(experiment: &Proof<'_>) -> Result<Proved, String> {
         let testbed =
             Testbed::new(&trial.setup, &trial.requests, addresses.clone()).map_err(failed)?;
         for balancer in &addresses {
-            let places = Places {
+            let places = RewriteTarget {
                 balancer: *balancer,
                 servers: &testbed.servers,
                 lines: &trial.lines,
             };
             for program in *programs {
-                let copied = (program.system.copy)(program.file, &places)?;
-                result.left_out.clone_from(&copied.left_out);
+                let copied = (program.system.rewrite)(program.file, &places)?;
+                result.omitted.clone_from(&copied.omitted);
                 let folder = temp_dir.path().join(running.len().to_string());
                 running.push(start(program, &folder, copied, number)?);
             }
@@ -152,7 +152,7 @@ fn raise_descriptor_limit() {
 }
 
 /// Builds a command from one of the command lines of `system`. `program` overrides the executable.
-fn command(line: &str, system: &System, program: Option<&Path>) -> Command {
+fn command(line: &str, system: &ProxyKind, program: Option<&Path>) -> Command {
     let mut words = line.split(' ');
     let name = words.next().unwrap_or_default();
     // Debian installs servers in /usr/sbin, which is not in a normal user's PATH.
@@ -181,7 +181,7 @@ fn command(line: &str, system: &System, program: Option<&Path>) -> Command {
 /// # Errors
 ///
 /// Fails if the proxy cannot be started.
-pub fn version(system: &System, program: Option<&Path>) -> Result<String, String> {
+pub fn version(system: &ProxyKind, program: Option<&Path>) -> Result<String, String> {
     let output = command(system.version, system, program).output();
     let output = output.map_err(|error| describe_spawn_error(system, program, &error))?;
     let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -203,9 +203,9 @@ pub fn version(system: &System, program: Option<&Path>) -> Result<String, String
 
 /// Writes the configuration to the new directory `folder` and starts the proxy there.
 fn start<'a>(
-    &Program { system, path, .. }: &Program<'a>,
+    &Proxy { system, path, .. }: &Proxy<'a>,
     folder: &Path,
-    copied: Copied,
+    copied: RewrittenConfig,
     trial: usize,
 ) -> Result<ProxyProcess<'a>, String> {
     let failed = |error| format!("cannot write a copy of the file: {error}");
@@ -234,7 +234,7 @@ fn start<'a>(
     })
 }
 
-fn describe_spawn_error(system: &System, program: Option<&Path>, error: &io::Error) -> String {
+fn describe_spawn_error(system: &ProxyKind, program: Option<&Path>, error: &io::Error) -> String {
     match program {
         None if error.kind() == ErrorKind::NotFound => {
             format!(

@@ -12,16 +12,16 @@ use std::time::{Duration, Instant};
 
 use rustix::fd::OwnedFd;
 use rustix::net::getsockname;
-use sim_core::base::ids::{NodeId, ServerId};
-use sim_core::base::rng::{Purpose, RngExt};
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::config::fault_schedule::{Change, End};
-use sim_core::config::setup::Setup;
+use sim_core::util::ids::{NodeId, ServerId};
+use sim_core::util::rng::{Purpose, RngExt};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::config::fault_schedule::{ServerChange, CrashMode};
+use sim_core::config::setup::RunParams;
 use sim_core::model::result::Outcome;
 
 use crate::mock_backend::{Job, MockBackend};
 use crate::poller::{Poller, Token, black_hole, connect_to, listen_on};
-use crate::{Request, Run};
+use crate::{Request, TrialResult};
 
 /// The first two bytes of the loopback network in which each emulated server has its own address.
 /// Other programs do not use it by default.
@@ -62,7 +62,7 @@ enum Timer {
 
 /// The emulated servers and clients of one trial.
 pub struct Testbed<'a> {
-    setup: &'a Setup,
+    setup: &'a RunParams,
     requests: &'a [Request],
     /// The addresses on which the proxies listen.
     balancers: Vec<SocketAddrV4>,
@@ -80,7 +80,7 @@ pub struct Testbed<'a> {
     /// When the first server last received a health check, or else when the first request was
     /// forwarded.
     last_check: Option<Instant>,
-    run: Run,
+    run: TrialResult,
 }
 
 /// Returns a free address for the proxy with index `number`.
@@ -103,14 +103,14 @@ pub struct TimerPhase {
 
 /// Returns the health check timer of the simulation's first load balancer, or else its outlier
 /// detection timer. Without a timer to align with, the interval is 1 ns.
-pub fn timer_phase(setup: &Setup) -> TimerPhase {
+pub fn timer_phase(setup: &RunParams) -> TimerPhase {
     let checks = setup
         .health
         .health_checks
         .map(|checks| (checks.interval_ns, Purpose::HealthChecks));
     let sweeps = setup
         .health
-        .outlier_ejection
+        .outlier_detection
         .map(|detection| (detection.interval_ns, Purpose::Ejection));
     let timer = checks
         .or(sweeps)
@@ -133,7 +133,7 @@ fn port(listener: &OwnedFd) -> io::Result<u16> {
 impl<'a> Testbed<'a> {
     /// Creates a testbed whose servers are already listening.
     pub fn new(
-        setup: &'a Setup,
+        setup: &'a RunParams,
         requests: &'a [Request],
         balancers: Vec<SocketAddrV4>,
     ) -> io::Result<Self> {
@@ -163,7 +163,7 @@ impl<'a> Testbed<'a> {
             due: BinaryHeap::new(),
             in_flight: vec![None; requests.len()],
             last_check: None,
-            run: Run::default(),
+            run: TrialResult::default(),
         };
         let mut port = 0;
         for i in 0..testbed.backends.len() {
@@ -230,7 +230,7 @@ impl<'a> Testbed<'a> {
 
     /// Runs the trial until all measured requests have ended. Returns the result and the start
     /// time.
-    pub fn run(mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<(Run, Instant)> {
+    pub fn run(mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<(TrialResult, Instant)> {
         let begin = self.wait(ready, stop)?;
         let now = || begin.elapsed().as_nanos() as Nanos;
         let window = self.setup.window();
@@ -247,7 +247,7 @@ impl<'a> Testbed<'a> {
                 .filter(|request| request.at_ns <= now())
             {
                 if window.contains(&request.at_ns) {
-                    self.run.late_ns.push(now() - request.at_ns);
+                    self.run.send_lags_ns.push(now() - request.at_ns);
                     counted = next + 1;
                 }
                 self.send(next)?;
@@ -268,14 +268,14 @@ impl<'a> Testbed<'a> {
     }
 
     /// Records the requests that are still in flight, with their latency so far.
-    fn finish(mut self) -> Run {
+    fn finish(mut self) -> TrialResult {
         for request in 0..self.requests.len() {
             if self.in_flight[request].is_some() {
                 self.record_outcome(request, Outcome::InFlight, self.setup.limit_ns);
             }
         }
-        self.run.took_ns.sort_unstable();
-        self.run.late_ns.sort_unstable();
+        self.run.latencies_ns.sort_unstable();
+        self.run.send_lags_ns.sort_unstable();
         self.run
     }
 
@@ -320,7 +320,7 @@ impl<'a> Testbed<'a> {
         self.run.counts.arrived += 1;
         self.run.counts.by_outcome[outcome as usize] += 1;
         if outcome.has_latency() {
-            self.run.took_ns.push(at_ns.saturating_sub(arrived_ns));
+            self.run.latencies_ns.push(at_ns.saturating_sub(arrived_ns));
         }
     }
 
@@ -372,7 +372,7 @@ impl<'a> Testbed<'a> {
     }
 
     /// Applies a fault or a recovery to server `id` and its sockets.
-    fn change(&mut self, id: usize, change: Change) -> io::Result<()> {
+    fn change(&mut self, id: usize, change: ServerChange) -> io::Result<()> {
         self.backends[id].change(change);
         let is_listener = |role| role == Role::Listener(id);
         let listener = |sockets: &mut Poller<Role>| {
@@ -380,7 +380,7 @@ impl<'a> Testbed<'a> {
             tokens.into_iter().find_map(|token| sockets.remove(token))
         };
         match change {
-            Change::Crash(End::Refusing) => {
+            ServerChange::Crash(CrashMode::Refusing) => {
                 let belongs_to_server = |role| {
                     is_listener(role)
                         || matches!(role, Role::Server { id: server, .. } if server == id)
@@ -389,12 +389,12 @@ impl<'a> Testbed<'a> {
                     self.sockets.remove(token);
                 }
             }
-            Change::Crash(End::Vanished) => {
+            ServerChange::Crash(CrashMode::Unreachable) => {
                 if let Some(listener) = listener(&mut self.sockets) {
                     self.black_holes[id] = black_hole(listener, self.servers[id])?;
                 }
             }
-            Change::Recover | Change::Open | Change::Join => {
+            ServerChange::Recover | ServerChange::Open | ServerChange::Join => {
                 drop(listener(&mut self.sockets));
                 self.black_holes[id].clear();
                 self.sockets

@@ -10,14 +10,14 @@ use bench_harness::sweep::plan::Plan;
 use lbsim_analysis::scenario::is_sweep;
 use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
 use lbsim_render::format::number;
-use lbsim_render::format::{errors, listed};
+use lbsim_render::format::{errors, join_truncated};
 use lbsim_render::{json, text};
 use serde::Serialize;
-use sim_core::base::time::seconds;
+use sim_core::util::time::seconds;
 use sim_core::config::{ConfigError, PolicyConfig, Scenario};
-use sim_core::report::memory;
+use sim_core::metrics::memory;
 
-use crate::input::{Given, ScenarioArgs};
+use crate::input::{ScenarioInput, ScenarioArgs};
 use crate::simulate::parse_sweep;
 use crate::terminal::print;
 
@@ -77,7 +77,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
     let ScenarioArgs { file: path, set } = &args.scenario;
     let report_errors = |base: errors::Source, file: errors::Source, errors: &[ConfigError]| {
         if !args.json {
-            return Err(errors::failure(base, file, errors));
+            return Err(errors::to_cli_error(base, file, errors));
         }
         print(&format!("{}\n", json::errors::document(base, file, errors)))?;
         Ok(ExitCode::from(EXIT_BAD_INPUT))
@@ -89,7 +89,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
         }
         opened => opened?,
     };
-    let Given { file, text, .. } = &input;
+    let ScenarioInput { file, text, .. } = &input;
     if is_sweep(text) {
         match parse_sweep(file, text, set) {
             Ok(plan) if args.json => print(&sweep_json(&plan)),
@@ -101,7 +101,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
             ),
         }
     } else {
-        match input.read(set) {
+        match input.parse(set) {
             Ok((scenario, _)) if args.json => print(&scenario_json(&scenario)),
             Ok((scenario, _)) => print(&text::scenario::summary(&scenario)),
             Err(errors) => report_errors((file, text), (file, text), &errors),
@@ -116,17 +116,17 @@ fn sweep_text(plan: &Plan) -> String {
         points,
         ..
     } = plan;
-    let [points, runs] = [(points.len() as u64, "point"), (plan.runs(), "run")]
-        .map(|(count, noun)| number::counted(count, noun));
+    let [points, runs] = [(points.len() as u64, "point"), (plan.run_count(), "run")]
+        .map(|(count, noun)| number::pluralize(count, noun));
     let at_least = if replications.targets.is_empty() {
         ""
     } else {
         " at least"
     };
-    let time = number::span(plan.time_s());
+    let time = number::rough_duration(plan.estimated_time_s());
     let axes = file
         .keys()
-        .map(|key| format!("  {} = {}\n", key.key, listed(&key.texts)));
+        .map(|key| format!("  {} = {}\n", key.key, join_truncated(&key.texts)));
     format!(
         "sweep {}: {points}, {runs}{at_least}, about {time} of one core\n{}",
         file.name,
@@ -142,10 +142,10 @@ fn sweep_json(plan: &Plan) -> String {
     to_line(&SweepSummary {
         name: &plan.file.name,
         points: plan.points.len(),
-        runs: plan.runs(),
+        runs: plan.run_count(),
         axes: axes.collect(),
         policies: Runs::default().results(plan).policies(),
-        time_s: plan.time_s(),
+        time_s: plan.estimated_time_s(),
     })
 }
 
@@ -169,7 +169,7 @@ fn scenario_json(scenario: &Scenario) -> String {
             .map(|(rate, _)| rate / scenario.capacity_per_s()),
         policies: scenario.policies.iter().map(PolicyConfig::name).collect(),
         faults: scenario.describe_faults(),
-        memory_bytes: memory::estimate(scenario).bytes,
-        time_s: runs * Job::new(scenario).cost_ns as f64 / 1e9,
+        memory_bytes: memory::estimate(scenario).total_bytes,
+        time_s: runs * Job::estimate(scenario).cost_ns as f64 / 1e9,
     })
 }

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
-use bench_harness::folder;
+use bench_harness::results_dir;
 use bench_harness::json::to_line;
-use bench_harness::simulate::{EarlierRuns, Task};
+use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use lbsim_analysis::comparison::{
@@ -23,12 +23,12 @@ use lbsim_render::json::comparison::ComparisonsJson;
 use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
 use lbsim_render::text::run;
 use sim_core::config::{Scenario, TraceConfig};
-use sim_core::document::with_policy;
-use sim_core::report::Results;
+use sim_core::settings::resolve_policy_alias;
+use sim_core::metrics::Results;
 
 use super::drill::DrillContext;
-use crate::input::Given;
-use crate::simulate::{failed, planned_sweep, simulate};
+use crate::input::ScenarioInput;
+use crate::simulate::{store_error, plan_sweep, simulate};
 use crate::terminal::print;
 
 #[derive(clap::Args)]
@@ -89,7 +89,7 @@ impl From<String> for By {
 /// What is needed to simulate further variants of a scenario or sweep file.
 struct PlannedFile {
     plan: Plan,
-    input: Given,
+    input: ScenarioInput,
 }
 
 /// Resolves a source argument. A results directory takes precedence over a sample of the same name.
@@ -111,13 +111,13 @@ fn parse_multiplier(text: &str) -> Result<f64, String> {
 /// Rejects a comparison of server counts or traffic levels if the utilization of the servers is
 /// only an assumption. The outcome would depend entirely on that assumption.
 fn check_utilization_is_known(by: &str, scenario: &Scenario) -> Result<(), CliError> {
-    let assumptions = scenario.guesses_of_load();
+    let assumptions = scenario.load_assumptions();
     if assumptions.is_empty() || CapacityAxis::from_key(by).is_none() {
         return Ok(());
     }
     let hints = assumptions
         .iter()
-        .map(|assumption| format!("\n  {assumption}: {}", assumption.ask));
+        .map(|assumption| format!("\n  {assumption}: {}", assumption.hint));
     let hints = hints.collect::<String>();
     Err(format!("it is a guess how busy the servers are{hints}").into())
 }
@@ -135,7 +135,7 @@ fn requested_metrics(
 
 /// Runs `lbsim compare`.
 pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
-    args.html.as_deref().map_or(Ok(()), html::check)?;
+    args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
     let directories: Vec<&Path> = args.sources.iter().map(PathBuf::as_path).collect();
     let (results, planned) = match &directories[..] {
         directories if directories.iter().all(|path| path.is_dir()) => {
@@ -144,7 +144,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
                 return Err(problem.to_owned().into());
             }
             (
-                folder::read(directories, custom_policies()).map_err(failed)?,
+                results_dir::read(directories, custom_policies()).map_err(store_error)?,
                 None,
             )
         }
@@ -161,7 +161,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     } else {
         requested
     };
-    let by = args.by.as_ref().map(|by| with_policy(&by.key));
+    let by = args.by.as_ref().map(|by| resolve_policy_alias(&by.key));
     let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC_KEY.to_owned()));
     let by = comparison_key(&results, by.as_deref())?;
     check_utilization_is_known(by, &results.points[0].scenario)?;
@@ -176,23 +176,23 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         planned.filter(|_| !args.json || args.html.is_some())
     {
         let executor = Executor::new(args.threads);
-        let open = |config: &TraceConfig| given.traces.open(&plan.beside(&config.file), config);
-        let task = Task::whole(&plan, &executor, &open);
+        let open = |config: &TraceConfig| given.traces.open(&plan.resolve_path(&config.file), config);
+        let task = Task::new(&plan, &executor, &open);
         overload_note = headroom::overload_note(&task, &results, by)?;
         if !is_sweep(&given.text) {
             let context = DrillContext {
                 given,
                 threads: args.threads,
                 is_quiet: args.json,
-                earlier: EarlierRuns::default(),
+                earlier: RunCache::default(),
             };
             for setting in &comparisons[0].settings {
                 sizing_notes.push(headroom::sizing_note(&context, &args.set, by, setting)?);
             }
         }
     }
-    let has_no_faults = results.points.iter().all(|point| point.scenario.is_calm());
-    let no_faults_note = if has_no_faults { run::CALM } else { "" };
+    let has_no_faults = results.points.iter().all(|point| point.scenario.is_fault_free());
+    let no_faults_note = if has_no_faults { run::NO_FAULTS_NOTE } else { "" };
     if let Some(html) = &args.html {
         let notes = results
             .scenario()
@@ -202,7 +202,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
             + &comparison::sizing_lines(&comparisons[0], &sizing_notes)
             + &overload_note
             + no_faults_note;
-        html::write(html, &results, &notes, metrics[0], Some(by), None)?;
+        html::write_report(html, &results, &notes, metrics[0], Some(by), None)?;
     }
     if args.json {
         return print(&to_line(&ComparisonsJson::new(by, &comparisons)));
@@ -225,7 +225,7 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
         threads,
         ..
     } = args;
-    let input = Given::new(file.to_owned())?;
+    let input = ScenarioInput::new(file.to_owned())?;
     let is_sweep = is_sweep(&input.text);
     let has_values = by.as_ref().is_some_and(|by| by.values.is_some());
     let plan = match by {
@@ -246,18 +246,18 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
             // Overrides normally apply after the axis. An override of an enclosing table, such as
             // `policy=nginx` for the axis `policy.nginx.max_fails`, would undo the axis, so it goes
             // first.
-            let prefix = |set: &str| with_policy(set) + ".";
+            let prefix = |set: &str| resolve_policy_alias(set) + ".";
             let (before, after): (Vec<_>, Vec<_>) = set
                 .iter()
                 .cloned()
-                .partition(|(set, _)| with_policy(key).starts_with(&prefix(set)));
-            planned_sweep(
+                .partition(|(set, _)| resolve_policy_alias(key).starts_with(&prefix(set)));
+            plan_sweep(
                 Path::new("--by"),
                 &sweep_file_for(file, &before, key, values),
                 &after,
             )?
         }
-        _ if is_sweep => planned_sweep(file, &input.text, set)?,
+        _ if is_sweep => plan_sweep(file, &input.text, set)?,
         _ if !traffic.is_empty() => plan_traffic_levels(&input.plan(set)?, traffic)?,
         _ => input.plan(set)?,
     };
@@ -267,11 +267,11 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
         None => TRAFFIC_KEY,
     };
     // Report invalid arguments before spending time on the simulation.
-    check_utilization_is_known(key, &plan.subjects[0].scenario)?;
-    requested_metrics(args, &plan.subjects[0].scenario)?;
+    check_utilization_is_known(key, &plan.specs[0].scenario)?;
+    requested_metrics(args, &plan.specs[0].scenario)?;
     let executor = Executor::new(*threads);
-    let open = |config: &TraceConfig| input.traces.open(&plan.beside(&config.file), config);
-    let runs = simulate(&Task::whole(&plan, &executor, &open), args.json)?;
+    let open = |config: &TraceConfig| input.traces.open(&plan.resolve_path(&config.file), config);
+    let runs = simulate(&Task::new(&plan, &executor, &open), args.json)?;
     if let Some(failure) = runs.failures(&plan).next() {
         return Err(failure.error.to_owned().into());
     }
@@ -281,7 +281,7 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
 /// Plans the scenario at its current traffic and at each of the multiples in `traffic`.
 fn plan_traffic_levels(base: &Plan, traffic: &[f64]) -> Result<Plan, CliError> {
     let scenario = |factor: &f64| {
-        let mut scenario = Scenario::clone(&base.subjects[0].scenario);
+        let mut scenario = Scenario::clone(&base.specs[0].scenario);
         scenario.scale_load(*factor);
         let problem = scenario.validate().err();
         let problem = problem.map(|errors| format!("--traffic {factor}x: {}", errors[0]));
@@ -295,7 +295,7 @@ fn plan_traffic_levels(base: &Plan, traffic: &[f64]) -> Result<Plan, CliError> {
         .chain(others)
         .map(scenario)
         .collect::<Result<_, _>>()?;
-    let plan = Plan::of_scenarios(TRAFFIC_KEY, scenarios, base.inputs.clone(), &base.path);
+    let plan = Plan::for_scenarios(TRAFFIC_KEY, scenarios, base.inputs.clone(), &base.path);
     plan.map_err(|errors| errors[0].to_string().into())
 }
 

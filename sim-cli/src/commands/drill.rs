@@ -16,12 +16,12 @@ use std::time::Instant;
 
 use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
-use bench_harness::simulate::{EarlierRuns, Task};
+use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::plan::Plan;
 use lbsim_analysis::drill::{self, ChangedLine, DrillTarget, FleetVersion, Progress, Simulate};
-use lbsim_analysis::scenario::{self, Overrides, has_any, parse_override};
-use lbsim_import::proxy::edit::Configured;
-use lbsim_import::{Files, Imported, Known};
+use lbsim_analysis::scenario::{self, Overrides, has_any_key, parse_override};
+use lbsim_import::proxy::patch::ConfigFile;
+use lbsim_import::{Inputs, ImportedScenario, ImportOptions};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::number;
 use lbsim_render::html::{self, DrillPage};
@@ -31,14 +31,14 @@ use lbsim_render::text::drill::cli::{DeploymentReport, SkippedDeployment};
 use lbsim_render::text::drill::regression::RegressionText;
 use serde::Serialize;
 use sim_core::config::{Scenario, TraceConfig};
-use sim_core::report::{Inputs, Results};
+use sim_core::metrics::{Inputs, Results};
 use tempfile::TempDir;
 
-use super::import::{self, Reading};
-use crate::input::Given;
+use super::import::{self, ImportFlags};
+use crate::input::ScenarioInput;
 use crate::kubernetes::Cluster;
 use crate::simulate::simulate;
-use crate::terminal::{self, say};
+use crate::terminal::{self, print_status};
 
 /// The remaining time is announced if it is longer than this, in seconds.
 const MIN_ANNOUNCED_S: f64 = 60.0;
@@ -78,7 +78,7 @@ pub struct DrillArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten, next_help_heading = "Of logs and configurations")]
-    reading: Reading,
+    reading: ImportFlags,
     /// Import this Deployment through kubectl and Prometheus. Without a name, drill every
     /// Deployment of the namespace and list the worst first
     #[arg(long, value_name = "DEPLOYMENT", requires = "prometheus")]
@@ -103,7 +103,7 @@ struct Outcome {
 
 /// Runs `lbsim drill`. Exits with 1 if a required test fails, or if `--against` finds a regression.
 pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
-    args.html.as_deref().map_or(Ok(()), html::check)?;
+    args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
     let outcome = match args.cluster.as_deref().zip(args.prometheus.as_deref()) {
         Some(("", prometheus)) => drill_namespace(args, prometheus)?,
         Some((name, prometheus)) => {
@@ -125,7 +125,7 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
 fn drill_or_compare(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliError> {
     match &args.against {
         Some(path) => {
-            let old = LoadedFleet::from_scenario(args, Given::find(path, &[SCENARIOS])?);
+            let old = LoadedFleet::from_scenario(args, ScenarioInput::find(path, &[SCENARIOS])?);
             compare_fleets(args, &old, fleet, &[])
         }
         None => drill_fleet(args, fleet),
@@ -146,7 +146,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
                 scenario_toml: &context.given.text,
                 config_file: fleet.config_file(),
             };
-            page.write(path, &|scenario| context.given.film(scenario, args.threads))?;
+            page.write(path, &|scenario| context.given.record_animation(scenario, args.threads))?;
         }
         let output = if args.json {
             json_line(&DrillJson::new(&report, fleet.config_file(), fleet.notes()))
@@ -214,9 +214,9 @@ fn compare_fleets(
 fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliError> {
     let old_name = old_config.display().to_string();
     let new_files = if find_scenario_file(&args.files).is_some() {
-        Files::default()
+        Inputs::default()
     } else {
-        import::opened(&args.files)?
+        import::open_inputs(&args.files)?
     };
     let Some((new_name, _)) = new_files.texts.last().cloned() else {
         return Err(CliError::from(format!(
@@ -227,13 +227,13 @@ fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliEr
     let mut old_paths = args.files.clone();
     old_paths.retain(|path| path.display().to_string() != new_name);
     old_paths.push(old_config.to_owned());
-    let old_files = import::opened(&old_paths)?;
+    let old_files = import::open_inputs(&old_paths)?;
     if old_files.texts.len() < new_files.texts.len() {
         return Err(format!("--against {old_name} is no configuration that lbsim knows").into());
     }
 
-    let (old_given, old_import) = Import::new(old_files, &args.reading.known())?;
-    let known = args.reading.known().after(&old_import.imported);
+    let (old_given, old_import) = Import::new(old_files, &args.reading.to_options())?;
+    let known = args.reading.to_options().for_changed_config(&old_import.imported);
     let (new_given, new_import) = Import::new(new_files, &known)?;
     let unsimulated_lines = match old_import.version().zip(new_import.version()) {
         Some((old, new)) => drill::unsimulated_lines(old, new),
@@ -288,9 +288,9 @@ fn import_deployment(
     cluster: &Cluster<'_>,
     name: &str,
 ) -> Result<Result<LoadedFleet, String>, String> {
-    let known = Known {
+    let known = ImportOptions {
         backend: Some(name.to_owned()),
-        ..args.reading.known()
+        ..args.reading.to_options()
     };
     let files = cluster.files(name)?;
     Ok(files.and_then(|files| LoadedFleet::from_import(args, files, &known)))
@@ -298,7 +298,7 @@ fn import_deployment(
 
 /// Loads the files on the command line: either one scenario, or logs and configuration files.
 fn load_files(args: &DrillArgs) -> Result<LoadedFleet, String> {
-    let known = args.reading.known();
+    let known = args.reading.to_options();
     if let [file] = &args.files[..]
         && is_scenario(file)
     {
@@ -307,14 +307,14 @@ fn load_files(args: &DrillArgs) -> Result<LoadedFleet, String> {
             let problem = "--slots, --rate, --backend and --field are for logs and configurations";
             return Err(format!("{problem}: in a scenario, --set replaces a value"));
         }
-        let given = Given::find(file, &[SCENARIOS, SWEEPS])?;
+        let given = ScenarioInput::find(file, &[SCENARIOS, SWEEPS])?;
         return Ok(LoadedFleet::from_scenario(args, given));
     }
     if let Some(file) = find_scenario_file(&args.files) {
         let hint = "drill it alone, or the logs and the configuration without it";
         return Err(format!("{} is a scenario: {hint}", file.display()));
     }
-    LoadedFleet::from_import(args, import::opened(&args.files)?, &known)
+    LoadedFleet::from_import(args, import::open_inputs(&args.files)?, &known)
 }
 
 /// Returns the first of `paths` that is a regular file with a scenario.
@@ -340,7 +340,7 @@ fn is_scenario(path: &Path) -> bool {
     };
     // Traefik's configuration can be TOML too. It has an `http` table.
     let is_toml = path.extension().is_some_and(|suffix| suffix == "toml");
-    is_toml && !has_any(&text, &["http"]) || has_any(&text, &["servers"])
+    is_toml && !has_any_key(&text, &["http"]) || has_any_key(&text, &["servers"])
 }
 
 /// A fleet from the command line, ready to be drilled.
@@ -353,12 +353,12 @@ struct LoadedFleet {
 }
 
 impl LoadedFleet {
-    fn new(args: &DrillArgs, name: String, given: Given, import: Option<Import>) -> Self {
+    fn new(args: &DrillArgs, name: String, given: ScenarioInput, import: Option<Import>) -> Self {
         let context = DrillContext {
             given,
             threads: args.threads,
             is_quiet: args.json,
-            earlier: EarlierRuns::default(),
+            earlier: RunCache::default(),
         };
         Self {
             name,
@@ -367,21 +367,21 @@ impl LoadedFleet {
         }
     }
 
-    fn from_scenario(args: &DrillArgs, given: Given) -> Self {
+    fn from_scenario(args: &DrillArgs, given: ScenarioInput) -> Self {
         let name = if given.file == Path::new("-") {
             "standard input".to_owned()
         } else {
-            scenario::name(&given.file)
+            scenario::display_name(&given.file)
         };
         Self::new(args, name, given, None)
     }
 
-    fn from_import(args: &DrillArgs, files: Files, known: &Known) -> Result<Self, String> {
+    fn from_import(args: &DrillArgs, files: Inputs, known: &ImportOptions) -> Result<Self, String> {
         let (given, import) = Import::new(files, known)?;
         Ok(Self::new(args, IMPORTED_NAME.into(), given, Some(import)))
     }
 
-    fn config_file(&self) -> Option<&Configured> {
+    fn config_file(&self) -> Option<&ConfigFile> {
         self.import.as_ref()?.config_file.as_ref()
     }
 
@@ -392,9 +392,9 @@ impl LoadedFleet {
 
 /// What an import yields besides the scenario.
 struct Import {
-    imported: Imported,
+    imported: ImportedScenario,
     /// The proxy configuration that recommendations edit. `None` unless there is exactly one.
-    config_file: Option<Configured>,
+    config_file: Option<ConfigFile>,
     /// What was read and what the user should check, ready to print.
     notes: String,
     /// Holds the requests of the logs, and deletes them when it is dropped.
@@ -403,7 +403,7 @@ struct Import {
 
 impl Import {
     /// Imports `files` without leaving anything on disk, and returns the scenario with the import.
-    fn new(mut files: Files, known: &Known) -> Result<(Given, Self), String> {
+    fn new(mut files: Inputs, known: &ImportOptions) -> Result<(ScenarioInput, Self), String> {
         let trace_dir =
             tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
         let mut config_texts = std::mem::take(&mut files.texts);
@@ -418,10 +418,10 @@ impl Import {
         // With several configurations, the directives of one change can belong in different files.
         let only_config = config_texts.pop().filter(|_| config_texts.is_empty());
         let config_file = only_config
-            .and_then(|(name, text)| Configured::new(name, &text, fleet_name.unwrap_or_default()));
-        let given = Given {
+            .and_then(|(name, text)| ConfigFile::new(name, &text, fleet_name.unwrap_or_default()));
+        let given = ScenarioInput {
             file: trace_dir.path().join(IMPORTED_NAME),
-            text: imported.scenario(),
+            text: imported.to_toml(),
             traces: lbsim_analysis::traces(),
         };
         let import = Self {
@@ -444,13 +444,13 @@ impl Import {
 /// A scenario, and the means to simulate the scenarios that a drill derives from it.
 pub struct DrillContext {
     /// The user's scenario.
-    pub given: Given,
+    pub given: ScenarioInput,
     /// The number of threads. `None` uses all cores.
     pub threads: Option<usize>,
     /// Whether progress messages are suppressed.
     pub is_quiet: bool,
     /// The finished runs, which are reused when the drill asks for a scenario again.
-    pub earlier: EarlierRuns,
+    pub earlier: RunCache,
 }
 
 impl DrillContext {
@@ -476,8 +476,8 @@ impl DrillContext {
             let results = self.simulate(scenarios)?;
             let remaining_s = REMAINING_TIME_FACTOR * start.elapsed().as_secs_f64();
             if is_first_batch.replace(false) && !self.is_quiet && remaining_s > MIN_ANNOUNCED_S {
-                let remaining = number::span(remaining_s);
-                say(format_args!("this takes about {remaining} more"));
+                let remaining = number::rough_duration(remaining_s);
+                print_status(format_args!("this takes about {remaining} more"));
             }
             Ok(results)
         };
@@ -490,9 +490,9 @@ impl DrillContext {
         simulate: &Simulate<'_>,
         work: impl FnOnce(&DrillTarget<'_>) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
-        let read = |overrides: &Overrides| self.given.read(overrides).map(|(scenario, _)| scenario);
+        let read = |overrides: &Overrides| self.given.parse(overrides).map(|(scenario, _)| scenario);
         let target = DrillTarget::new(&self.given.text, overrides, &read, simulate);
-        work(&target.map_err(|errors| self.given.wrong(&errors))?)
+        work(&target.map_err(|errors| self.given.error(&errors))?)
     }
 
     fn simulate(&self, scenarios: Vec<(String, Scenario)>) -> Result<Results, CliError> {
@@ -500,13 +500,13 @@ impl DrillContext {
             scenario: self.given.text.clone(),
             ..Inputs::default()
         };
-        let plan = Plan::of_scenarios("accident", scenarios, inputs, &self.given.file)
-            .map_err(|errors| self.given.wrong(&errors))?;
+        let plan = Plan::for_scenarios("accident", scenarios, inputs, &self.given.file)
+            .map_err(|errors| self.given.error(&errors))?;
         let executor = Executor::new(self.threads);
-        let open_trace = |config: &TraceConfig| self.given.trace(config);
+        let open_trace = |config: &TraceConfig| self.given.open_trace(config);
         let task = Task {
-            earlier: Some(&self.earlier),
-            ..Task::whole(&plan, &executor, &open_trace)
+            cache: Some(&self.earlier),
+            ..Task::new(&plan, &executor, &open_trace)
         };
         Ok(simulate(&task, self.is_quiet)?.results(&plan))
     }
@@ -514,12 +514,12 @@ impl DrillContext {
     /// Prints `event` to standard error, after `prefix`.
     pub fn show_progress(&self, prefix: &str, event: &Progress<'_>) {
         if !self.is_quiet {
-            say(format_args!("{prefix}{}", text::cli::progress(event)));
+            print_status(format_args!("{prefix}{}", text::cli::progress(event)));
         }
     }
 
     fn validate_required_tests(&self, target: &DrillTarget<'_>) -> Result<(), CliError> {
         let validated = target.validate_required_tests();
-        validated.map_err(|errors| self.given.wrong(&errors))
+        validated.map_err(|errors| self.given.error(&errors))
     }
 }

@@ -6,15 +6,15 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use bench_harness::files::{check_replaceable, write_whole};
+use bench_harness::files::{check_replaceable, write_atomically};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_import::trace::Source;
 use lbsim_import::{
-    Assumption, Files, Input, Known, NamedField, REQUESTS_HEADER, Rate, Requests, Slots,
+    Assumption, Inputs, Input, ImportOptions, NamedField, REQUESTS_HEADER, Rate, Requests, ConcurrencyHint,
 };
 use lbsim_render::error::CliError;
 
-use crate::terminal::{print, say};
+use crate::terminal::{print, print_status};
 
 /// The arguments of `lbsim import`.
 #[derive(clap::Args)]
@@ -29,7 +29,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "PROGRAM", conflicts_with = "files", value_parser = lbsim_import::queries)]
     queries: Option<String>,
     #[command(flatten)]
-    reading: Reading,
+    reading: ImportFlags,
     /// Where to write the requests that the scenario replays [default: a file in the current
     /// directory, named after the first log and its content]
     #[arg(long, value_name = "CSV")]
@@ -38,7 +38,7 @@ pub struct ImportArgs {
 
 /// Import options that `lbsim import` and `lbsim drill` share.
 #[derive(clap::Args)]
-pub struct Reading {
+pub struct ImportFlags {
     /// The backend, upstream, cluster, service or Deployment to import if the files have several
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
@@ -49,7 +49,7 @@ pub struct Reading {
     /// Concurrent requests per server, such as its threads or workers (12), or the utilization of
     /// the servers (55%)
     #[arg(long, value_name = "N")]
-    slots: Option<Slots>,
+    slots: Option<ConcurrencyHint>,
     /// Total request rate, if there is no log (1200/s)
     #[arg(long, value_name = "RATE")]
     rate: Option<Rate>,
@@ -58,11 +58,11 @@ pub struct Reading {
     bad_lines_max: f64,
 }
 
-impl Reading {
+impl ImportFlags {
     /// Converts the arguments into the options of the importer.
-    pub fn known(&self) -> Known {
+    pub fn to_options(&self) -> ImportOptions {
         let (fields, backend) = (self.fields.clone(), self.backend.clone());
-        Known {
+        ImportOptions {
             fields,
             slots: self.slots,
             rate: self.rate,
@@ -86,32 +86,32 @@ pub fn import(args: &ImportArgs) -> Result<ExitCode, CliError> {
     if let Some(queries) = &args.queries {
         return print(queries);
     }
-    let files = opened(&args.files)?;
+    let files = open_inputs(&args.files)?;
     args.requests
         .as_deref()
         .map_or(Ok(()), check_requests_file)?;
     let imported = files.import(
-        &args.reading.known(),
+        &args.reading.to_options(),
         Some(&mut |requests| save(requests, args.requests.clone())),
     )?;
-    imported.found.iter().for_each(say);
+    imported.notes.iter().for_each(print_status);
     imported
-        .open
+        .warnings
         .iter()
-        .for_each(|line| say(format_args!("to check: {line}")));
-    for Assumption { key, hint } in &imported.guessed {
+        .for_each(|line| print_status(format_args!("to check: {line}")));
+    for Assumption { key, hint } in &imported.assumptions {
         // Spell the key as `--set` accepts it.
-        say(format_args!(
+        print_status(format_args!(
             "{} is a guess: {hint}",
-            imported.key(key).replace(".N.", ".0.")
+            imported.full_key(key).replace(".N.", ".0.")
         ));
     }
-    print(&imported.scenario())
+    print(&imported.to_toml())
 }
 
 /// Opens the files at `paths` and detects their kinds. Fails if a file is listed twice.
-pub fn opened(paths: &[PathBuf]) -> Result<Files, String> {
-    let (mut files, mut seen) = (Files::default(), BTreeSet::new());
+pub fn open_inputs(paths: &[PathBuf]) -> Result<Inputs, String> {
+    let (mut files, mut seen) = (Inputs::default(), BTreeSet::new());
     for file in paths {
         if !seen.insert(file.canonicalize().unwrap_or_else(|_| file.clone())) {
             return Err(format!("{} is there twice", file.display()));
@@ -176,7 +176,7 @@ fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, Stri
     if is_default_name {
         check_requests_file(path)?;
     } else if path.exists() {
-        say(format_args!(
+        print_status(format_args!(
             "{} is replaced: scenarios that name it change",
             path.display()
         ));
@@ -190,7 +190,7 @@ fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, Stri
 
 /// Writes `requests` to `path` as a CSV trace.
 pub fn write(requests: &mut Requests, path: &Path) -> Result<(), String> {
-    write_whole(path, |file| requests.write(file).map_err(io::Error::other))
+    write_atomically(path, |file| requests.write(file).map_err(io::Error::other))
         .map_err(|error| error.to_string())
 }
 

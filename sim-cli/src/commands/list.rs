@@ -9,9 +9,9 @@ use clap::ValueEnum;
 use comfy_table::ContentArrangement;
 use lbsim_render::error::CliError;
 use lbsim_render::format::table;
-use sim_core::config::keys::{KEYS, Key};
-use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, SYSTEMS, Setting, System};
-use sim_core::report::{METRICS, Metric};
+use sim_core::config::keys::{KEYS, KeyDoc};
+use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, SYSTEMS, PresetSetting, System};
+use sim_core::metrics::{METRICS, Metric};
 
 use crate::terminal::print;
 
@@ -143,7 +143,7 @@ fn listing(topic: Topic) -> Listing {
     let mut intro = String::new();
     let entries = match topic {
         Topic::Samples => {
-            let scenarios = files::questions()
+            let scenarios = files::samples_by_question()
                 .into_iter()
                 .flat_map(|(question, samples)| {
                     sample_section(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
@@ -162,14 +162,14 @@ fn listing(topic: Topic) -> Listing {
         Topic::Keys => {
             let custom =
                 lbsim_analysis::policies().filter(|p| matches!(p, PolicyConfig::Custom(_)));
-            let custom: Vec<Key> = custom.flat_map(|policy| policy.listed()).collect();
+            let custom: Vec<KeyDoc> = custom.flat_map(|policy| policy.key_docs()).collect();
             keys(&KEYS, "").chain(keys(&custom, "")).collect()
         }
-        Topic::SweepKeys => keys(&sweep::file::documented(), "").collect(),
+        Topic::SweepKeys => keys(&sweep::file::key_reference(), "").collect(),
         Topic::Policies => {
             let policy = |policy: PolicyConfig| {
-                let (name, about) = (policy.name(), policy.about());
-                let (listed, prefix) = (policy.listed(), format!("policy.{name}."));
+                let (name, about) = (policy.name(), policy.description());
+                let (listed, prefix) = (policy.key_docs(), format!("policy.{name}."));
                 let keys: String = keys(&listed, &prefix).map(|entry| entry.text).collect();
                 Entry::new(name, format!("{name}\n{about}\n{keys}\n"))
             };
@@ -216,7 +216,7 @@ fn sample_section(
         .max()
         .unwrap_or(0);
     let samples = samples.map(|sample| {
-        let text = format!("  {:width$}  {}\n", sample.name, files::about(sample.text));
+        let text = format!("  {:width$}  {}\n", sample.name, files::description(sample.text));
         Entry::new(sample.name, text)
     });
     std::iter::once(Entry::heading(heading))
@@ -232,7 +232,7 @@ fn system(system: &System) -> Entry {
         name,
         title,
         version,
-        usual,
+        typical_description: usual,
         settings,
         typical_settings,
         plain_settings,
@@ -252,9 +252,9 @@ fn system(system: &System) -> Entry {
 }
 
 /// Formats settings as a table of key, value and source.
-fn settings_table(settings: &[Setting]) -> String {
+fn settings_table(settings: &[PresetSetting]) -> String {
     let rows = settings.iter().map(
-        |Setting {
+        |PresetSetting {
              key,
              since,
              value,
@@ -284,7 +284,7 @@ fn preset(
         system,
         policy,
         settings,
-        beside,
+        note: beside,
         ..
     }: &Preset,
 ) -> Entry {
@@ -316,9 +316,9 @@ fn metric(
 }
 
 /// Returns an entry for each key that starts with `prefix`, named by the rest of its path.
-fn keys<'k>(keys: &'k [Key], prefix: &'k str) -> impl Iterator<Item = Entry> + 'k {
+fn keys<'k>(keys: &'k [KeyDoc], prefix: &'k str) -> impl Iterator<Item = Entry> + 'k {
     keys.iter().filter_map(
-        move |Key {
+        move |KeyDoc {
                   path,
                   unit,
                   default,

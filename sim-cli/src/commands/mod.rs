@@ -22,7 +22,7 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
 use serde::Deserialize;
 
-use crate::terminal::tell;
+use crate::terminal::report_error;
 
 /// A simulator of distributed load balancers, each of which selects servers from its own stale view
 #[derive(Parser)]
@@ -83,7 +83,7 @@ pub fn run() -> ExitCode {
     };
     #[cfg(feature = "mcp")]
     let result = result.inspect_err(mcp::record_error);
-    result.unwrap_or_else(tell)
+    result.unwrap_or_else(report_error)
 }
 
 /// The text below the options in `--help`: the content of `help.toml`.
@@ -120,7 +120,7 @@ fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
 /// Prints the requested help or the usage error, and returns the exit code.
 fn print_usage(usage: &clap::Error) -> ExitCode {
     match usage.print() {
-        Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => tell(
+        Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => report_error(
             CliError::new(1, &format!("cannot write to standard output: {error}")),
         ),
         _ => ExitCode::from(u8::try_from(usage.exit_code()).unwrap_or(EXIT_BAD_INPUT)),

@@ -9,7 +9,7 @@ use lbsim_render::error::CliError;
 use lbsim_render::wizard::fleet::{self, FORM};
 use lbsim_render::wizard::{Form, Question, gpu_estimate, llm};
 use sim_core::config::Scenario;
-use sim_core::document::tables::at;
+use sim_core::settings::tables::at;
 
 use crate::terminal::print;
 

@@ -10,25 +10,25 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
 use bench_harness::execute::Progress;
-use bench_harness::files::{self, SCENARIOS, cannot_read};
-use bench_harness::simulate::EarlierRuns;
+use bench_harness::files::{self, SCENARIOS, read_error_message};
+use bench_harness::simulate::RunCache;
 use comfy_table::{LineStyle, Table, TableStyle};
 use lbsim_analysis::drill::{
     self, Change, DrillReport, DrillTarget, Placeholder, TestResult, p99_ms,
 };
-use lbsim_analysis::scenario::{Overrides, name, parse_override};
-use lbsim_import::proxy::{self, chosen};
-use lbsim_prove::{File, Line, Program, Proof, Run, System, Trial, is_possible, system, version};
+use lbsim_analysis::scenario::{Overrides, display_name, parse_override};
+use lbsim_import::proxy::{self, select_upstream};
+use lbsim_prove::{SourceConfig, AddedDirective, Proxy, Experiment, TrialResult, ProxyKind, Trial, check_supported, system, version};
 use lbsim_render::error::CliError;
 use lbsim_render::text::drill::changes::short_name;
 use lbsim_render::text::drill::format::{millis, percent};
 use lbsim_render::text::drill::steps::labeled_steps;
-use sim_core::config::{Accident, Scenario};
-use sim_core::document::nearest;
-use sim_core::report::Point;
+use sim_core::config::{FailureTest, Scenario};
+use sim_core::settings::nearest;
+use sim_core::metrics::Point;
 
 use super::drill::DrillContext;
-use crate::input::Given;
+use crate::input::ScenarioInput;
 use crate::terminal::progress::while_running;
 use crate::terminal::{self, signals};
 
@@ -82,25 +82,25 @@ pub struct ProveArgs {
 struct Configuration {
     name: String,
     text: String,
-    fleet: proxy::Fleet,
-    system: &'static System,
+    fleet: proxy::Upstream,
+    system: &'static ProxyKind,
 }
 
 /// One failure test with one configuration, and its simulated and real results.
 struct Case<'a> {
-    accident: &'a Accident,
+    accident: &'a FailureTest,
     /// The recommended change, or the empty change for the current configuration.
     change: &'a Change,
     simulated: Point,
-    real: Vec<Run>,
+    real: Vec<TrialResult>,
 }
 
 /// Runs `lbsim prove`.
 pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
-    let given = Given::find(&args.scenario, &[SCENARIOS])?;
+    let given = ScenarioInput::find(&args.scenario, &[SCENARIOS])?;
     let (scenario, _) = given
-        .read(&args.set)
-        .map_err(|errors| given.wrong(&errors))?;
+        .parse(&args.set)
+        .map_err(|errors| given.error(&errors))?;
     let configuration = Configuration::new(&args.configuration, &scenario.name)?;
     let version = version(configuration.system, args.program.as_deref())?;
     let (set, scaling_note) = scale_down(&scenario, &args.set);
@@ -108,14 +108,14 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
         given,
         threads: None,
         is_quiet: false,
-        earlier: EarlierRuns::default(),
+        earlier: RunCache::default(),
     };
     let text = context.with_target(&set, |target| {
         configuration.check_matches(target)?;
         let current = &target.builder.current;
         let baseline = target.builder.build(target.baseline(), current);
-        let baseline = baseline.map_err(|errors| context.given.wrong(&errors))?;
-        is_possible(&baseline)
+        let baseline = baseline.map_err(|errors| context.given.error(&errors))?;
+        check_supported(&baseline)
             .map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
         let named = args
             .accident
@@ -142,12 +142,12 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
 impl Configuration {
     /// Reads a configuration file and selects the fleet that best matches the name `fleet`.
     fn new(path: &Path, fleet: &str) -> Result<Self, CliError> {
-        let name = name(path);
-        let text = files::read(path).map_err(|error| cannot_read(path, &error))?;
+        let name = display_name(path);
+        let text = files::read(path).map_err(|error| read_error_message(path, &error))?;
         let fleets = proxy::read(&text);
         let fleets = fleets.ok_or_else(|| format!("{name} configures no load balancer"))?;
         let fleets = fleets.map_err(|error| format!("{name}, {error}"))?;
-        let selected = chosen(&fleets, Some(fleet)).filter(|selected| !selected.servers.is_empty());
+        let selected = select_upstream(&fleets, Some(fleet)).filter(|selected| !selected.servers.is_empty());
         let selected = selected.ok_or_else(|| format!("{name} lists no servers"))?;
         let system = system(selected.system);
         let system =
@@ -182,13 +182,13 @@ impl Configuration {
     ) -> Result<Vec<String>, CliError> {
         let (mut left_out, file) = (
             Vec::new(),
-            File {
+            SourceConfig {
                 text: &self.text,
-                fleet: &self.fleet,
+                upstream: &self.fleet,
             },
         );
         let stop = Arc::new(AtomicBool::new(false));
-        let interruption = signals::catch_all(&stop)?;
+        let interruption = signals::install_handlers_without_force_exit(&stop)?;
         // All cases have the same number of runs and about the same request rate.
         let Case {
             simulated: Point { scenario, runs, .. },
@@ -203,15 +203,15 @@ impl Configuration {
             progress.runs.store(trials.len() as u64, Relaxed);
             progress.running.store(trials.len() as u64, Relaxed);
             progress.cost_ns.store(PROGRESS_STEPS, Relaxed);
-            let proof = Proof {
-                programs: &[Program {
+            let proof = Experiment {
+                programs: &[Proxy {
                     system: self.system,
                     path: program,
                     file,
                 }],
                 trials,
                 stop: &stop,
-                told: &|share| {
+                on_progress: &|share| {
                     progress
                         .done_ns
                         .store((share * PROGRESS_STEPS as f64) as u64, Relaxed);
@@ -226,7 +226,7 @@ impl Configuration {
             for case in cases {
                 case.real = runs.by_ref().take(case.simulated.runs.len()).collect();
             }
-            left_out = proved.left_out;
+            left_out = proved.omitted;
         }
         Ok(left_out)
     }
@@ -241,7 +241,7 @@ impl Configuration {
             [] => String::new(),
             all => format!("; the copy lacks {}", all.join(", ")),
         };
-        let proxy::Fleet { kind, name, .. } = &self.fleet;
+        let proxy::Upstream { kind, name, .. } = &self.fleet;
         format!(
             "\n{lines}\nOf {} only {kind} {name} was copied{lacks}.\n",
             self.name
@@ -254,11 +254,11 @@ impl Case<'_> {
     fn trials(&self) -> impl Iterator<Item = Trial> {
         let lines = self.change.directives.iter();
         // Emulated servers respond to a health check at any path.
-        let lines = lines.map(|line| Line {
-            place: line.section.clone(),
+        let lines = lines.map(|line| AddedDirective {
+            section: line.section.clone(),
             text: line.text.replace(Placeholder::HealthCheckPath.token(), "/"),
         });
-        let lines: Vec<Line> = lines.collect();
+        let lines: Vec<AddedDirective> = lines.collect();
         let runs = self.simulated.runs.iter();
         runs.map(move |run| {
             Trial::new(
@@ -327,7 +327,7 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
     );
     let remaining = smaller.slots() as f64 / scenario.slots() as f64;
     smaller.scale_load(remaining);
-    change("workload.arrivals".to_owned(), smaller.busier(1.0, 0, 0));
+    change("workload.arrivals".to_owned(), smaller.scaled_arrivals_toml(1.0, 0, 0));
     let text = format!(
         "\nThe fleet is too large for this computer. Both real and simulated are {nodes} of {} load balancers and {} of {servers} servers, with {} of the slots and of the {rate:.0} requests/s.\n",
         scenario.nodes.count,
@@ -338,7 +338,7 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
 }
 
 /// Finds the failure test with this name, and checks that it can be emulated.
-fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a Accident, String> {
+fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a FailureTest, String> {
     let names: Vec<&str> = target.tests().map(|test| test.name.as_str()).collect();
     let matching = target.tests().find(|test| test.name == name);
     let accident = matching.ok_or_else(|| match nearest(name, &names) {
@@ -352,7 +352,7 @@ fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a Accident
 }
 
 /// Returns the failure tests that can be emulated: all of them, or the one with the worst impact.
-fn select_tests(report: &DrillReport, all: bool) -> Vec<&Accident> {
+fn select_tests(report: &DrillReport, all: bool) -> Vec<&FailureTest> {
     let emulable = report
         .tests
         .iter()
@@ -377,7 +377,7 @@ fn check_result(result: &TestResult) -> Result<(), String> {
 }
 
 /// Checks that the emulated clients and servers can reproduce a failure test.
-fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
+fn check_emulable(accident: &FailureTest, scenario: &Scenario) -> Result<(), String> {
     let has_client_retries = accident
         .settings
         .iter()
@@ -385,7 +385,7 @@ fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String
     let reason = if has_client_retries {
         Err("emulated clients ask once")
     } else {
-        is_possible(scenario)
+        check_supported(scenario)
     };
     reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", accident.name))
 }
@@ -393,7 +393,7 @@ fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String
 /// Builds the scenario of a failure test under the conditions of the emulation.
 fn emulated_scenario(
     target: &DrillTarget<'_>,
-    accident: &Accident,
+    accident: &FailureTest,
     change: &Change,
 ) -> Result<Scenario, String> {
     let mut emulated = accident.clone();
@@ -412,14 +412,14 @@ fn emulated_scenario(
 /// Simulates each failure test with each configuration. The real runs are still missing.
 fn simulate_cases<'a>(
     target: &DrillTarget<'_>,
-    accidents: &[&'a Accident],
+    accidents: &[&'a FailureTest],
     changes: &[&'a Change],
 ) -> Result<Vec<Case<'a>>, CliError> {
     let runs = if accidents.len() > 1 { 1 } else { RUNS };
     let cases = accidents
         .iter()
         .flat_map(|test| changes.iter().map(move |change| (*test, *change)));
-    let named = |(accident, change): (&Accident, &Change)| {
+    let named = |(accident, change): (&FailureTest, &Change)| {
         let scenario = emulated_scenario(target, accident, change)?;
         Ok((accident.name.clone(), scenario))
     };
@@ -449,15 +449,15 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
         let FormattedMean {
             plain: mean,
             with_range: failed,
-        } = format_mean(case.real.iter().map(Run::failed), percent);
-        let p99 = format_mean(case.real.iter().map(Run::p99_ms), millis).with_range;
-        let p99 = if case.real.iter().all(|run| run.took_ns.is_empty()) {
+        } = format_mean(case.real.iter().map(TrialResult::error_rate), percent);
+        let p99 = format_mean(case.real.iter().map(TrialResult::p99_ms), millis).with_range;
+        let p99 = if case.real.iter().all(|run| run.latencies_ns.is_empty()) {
             String::new()
         } else {
             p99
         };
         let simulated = drill::error_rate(&case.simulated);
-        let real = case.real.iter().map(Run::failed).sum::<f64>() / case.real.len() as f64;
+        let real = case.real.iter().map(TrialResult::error_rate).sum::<f64>() / case.real.len() as f64;
         let differs =
             (real - simulated).abs() > ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * simulated;
         disagreements += usize::from(differs);
@@ -495,7 +495,7 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
     let late_ms = cases
         .iter()
         .flat_map(|case| &case.real)
-        .map(Run::late_ms)
+        .map(TrialResult::send_lag_p99_ms)
         .fold(0.0, f64::max);
     let late = if late_ms > MAX_LATENESS_MS {
         format!(

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
-use bench_harness::{files, folder};
+use bench_harness::{files, results_dir};
 use lbsim_analysis::assertions;
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_import::trace::SkippedLines;
@@ -21,12 +21,12 @@ use sim_core::config::{Scenario, TraceConfig};
 
 use super::sweep;
 use crate::input::ScenarioArgs;
-use crate::simulate::{failed, simulate, simulate_like};
+use crate::simulate::{store_error, simulate, simulate_variant};
 use crate::terminal;
 
 /// Alternative versions of a scenario are simulated only if the scenario itself takes at most this
 /// many seconds on one core.
-pub const OTHERWISE_MAX_S: f64 = 60.0;
+pub const MAX_VARIANT_TIME_S: f64 = 60.0;
 
 #[derive(clap::Args)]
 pub struct RunArgs {
@@ -90,23 +90,23 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     let requested_metrics = args
         .metric
         .iter()
-        .map(|name| metrics::named(name, &plan.subjects[0].scenario));
+        .map(|name| metrics::resolve(name, &plan.specs[0].scenario));
     let requested_metrics = requested_metrics.collect::<Result<Vec<_>, _>>()?;
-    html.as_deref().map_or(Ok(()), html::check)?;
+    html.as_deref().map_or(Ok(()), html::prepare_output)?;
     args.log.as_ref().map_or(Ok(()), |file| {
         files::check_replaceable(file, request_log::HEADER)
     })?;
     // The load of each server over time appears only in the results directory.
     let server_series = out.is_some();
     let executor = Executor {
-        server_series,
+        record_server_series: server_series,
         ..Executor::new(args.threads)
     };
     let (out, is_quiet) = (out.as_deref(), *quiet || *json);
-    let open = |config: &TraceConfig| input.trace(config);
+    let open = |config: &TraceConfig| input.open_trace(config);
     let task = Task {
-        folder: out,
-        ..Task::whole(&plan, &executor, &open)
+        results_dir: out,
+        ..Task::new(&plan, &executor, &open)
     };
     let runs = simulate(&task, is_quiet)?;
     let (results, skipped) = (runs.results(&plan), input.traces.skipped());
@@ -115,7 +115,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     }
     let checks = assertions::evaluate(&results);
     let ranking_metric = RankingMetric::for_results(&results, &requested_metrics);
-    let headline = text::run::answer(&results, ranking_metric);
+    let headline = text::run::headline(&results, ranking_metric);
     let variants = if is_quiet && html.is_none() {
         String::new()
     } else {
@@ -127,12 +127,12 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
             notes: text::run::notes(&results, &skipped),
             traces: &skipped,
         };
-        folder::write(out, &results, &runs, extras).map_err(failed)?;
+        results_dir::write(out, &results, &runs, extras).map_err(store_error)?;
     }
     if let Some(html) = html {
         let notes = text::run::notes(&results, &skipped) + &variants;
-        let animation = |scenario: &Scenario| input.film(scenario, args.threads);
-        html::write(
+        let animation = |scenario: &Scenario| input.record_animation(scenario, args.threads);
+        html::write_report(
             html,
             &results,
             &notes,
@@ -147,7 +147,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         named => MetricSelection::Named(named),
     };
     let text = if *json {
-        format!("{}\n", json::run::result_json(&results, &checks, &skipped))
+        format!("{}\n", json::run::document(&results, &checks, &skipped))
     } else if *quiet {
         checks
             .iter()
@@ -163,14 +163,14 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
         let written: Vec<String> = written.into_iter().flatten().collect();
         let end = if !written.is_empty() {
             &written.join(", ")
-        } else if files::is_inside(&input.file) {
+        } else if files::is_embedded(&input.file) {
             "this was a sample: `lbsim list samples` has more, `lbsim new` describes your fleet"
         } else {
             "add --html FILE for a report to send, --out DIR for CSV files, HDR histograms and a manifest"
         };
         headline
             + &variants
-            + &text::run::text(&results, &checks, &skipped, selection)
+            + &text::run::details(&results, &checks, &skipped, selection)
             + &format!("\n{end}\n")
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
@@ -185,16 +185,16 @@ fn compare_fault_variants(
     task: &Task<'_>,
     ranking_metric: RankingMetric,
 ) -> Result<String, CliError> {
-    let scenario = &*task.plan.subjects[0].scenario;
-    if scenario.policies.len() > 1 && scenario.is_calm() {
-        return Ok(text::run::CALM.to_owned());
+    let scenario = &*task.plan.specs[0].scenario;
+    if scenario.policies.len() > 1 && scenario.is_fault_free() {
+        return Ok(text::run::NO_FAULTS_NOTE.to_owned());
     }
     let mut text = String::new();
-    for (description, variant) in scenario.otherwise() {
-        let headline = if task.plan.time_s() > OTHERWISE_MAX_S {
+    for (description, variant) in scenario.fault_variants() {
+        let headline = if task.plan.estimated_time_s() > MAX_VARIANT_TIME_S {
             "not simulated here, for it takes long\n".to_owned()
         } else {
-            text::run::answer(&simulate_like(task, variant)?, ranking_metric)
+            text::run::headline(&simulate_variant(task, variant)?, ranking_metric)
         };
         text += &[description, ": ", &headline].concat();
     }

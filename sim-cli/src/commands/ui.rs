@@ -13,7 +13,7 @@ use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_web::api::Session;
 
 use crate::server::Server;
-use crate::terminal::{self, say};
+use crate::terminal::{self, print_status};
 
 /// How long the redirect file is kept, which gives the browser time to start and read it.
 const REDIRECT_FILE_LIFETIME: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ pub fn ui(args: &UiArgs) -> Result<ExitCode, CliError> {
     if !args.no_open
         && let Err(error) = open_page(&address)
     {
-        say(format_args!(
+        print_status(format_args!(
             "no browser was found, open the address yourself: {error}"
         ));
     }

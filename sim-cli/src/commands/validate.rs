@@ -7,16 +7,16 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bench_harness::digest::digest;
-use bench_harness::validate::execute::RunSettings;
-use bench_harness::validate::record::{Comparison, read, write};
-use bench_harness::validate::rule::{CONFIDENCE, CONFIDENCE_OF_ALL, Verdict, misses_allowed};
-use bench_harness::validate::table::{Case, Target, cases, table_names};
+use bench_harness::validate::execute::ValidationSettings;
+use bench_harness::validate::record::{TargetResult, read, write};
+use bench_harness::validate::rule::{CONFIDENCE, OVERALL_CONFIDENCE, Agreement, misses_allowed};
+use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_render::error::CliError;
 use lbsim_render::format::table;
 use rayon::prelude::*;
 
-use crate::terminal::{self, say, signals};
+use crate::terminal::{self, print_status, signals};
 
 /// The maximum number of requests in the first measurement of a case. A queue at 95% utilization
 /// needs 10^8 for a mean within 1%.
@@ -54,12 +54,12 @@ pub fn validate(args: &ValidateArgs) -> Result<ExitCode, CliError> {
         return Err(format!("no case contains `{only}`; tables: {tables}").into());
     }
     let stop = Arc::default();
-    let interruption = signals::catch(&stop)?;
+    let interruption = signals::install_handlers(&stop)?;
     if let Some(results) = measure(args, &cases, &stop)? {
         return show(args, &results);
     }
     if args.out.is_some() {
-        say("stopped: the same command continues from here");
+        print_status("stopped: the same command continues from here");
     }
     Err(interruption())
 }
@@ -69,7 +69,7 @@ fn measure(
     args: &ValidateArgs,
     cases: &[Case],
     stop: &AtomicBool,
-) -> Result<Option<Vec<Comparison>>, CliError> {
+) -> Result<Option<Vec<TargetResult>>, CliError> {
     let binary = digest(&fs::read(std::env::current_exe()?)?);
     let measured_by = format!("{} seed {} quick {}", &binary[..12], args.seed, args.quick);
     let events_max = if args.quick {
@@ -77,9 +77,9 @@ fn measure(
     } else {
         MAX_EVENTS
     };
-    let settings = RunSettings {
+    let settings = ValidationSettings {
         seed: args.seed,
-        events_max,
+        max_events: events_max,
         stop,
         measured_by: &measured_by,
     };
@@ -90,11 +90,11 @@ fn measure(
     let old = file.as_ref().filter(|file| file.exists());
     let mut earlier = old.map_or(Ok(Vec::new()), |file| read(file))?;
     earlier.retain(|result| result.measured_by == measured_by);
-    let result = |target: &Target| {
-        let is_match = |r: &&Comparison| r.case == target.case && r.metric == target.column;
+    let result = |target: &KnownValue| {
+        let is_match = |r: &&TargetResult| r.case == target.case && r.metric == target.column;
         earlier.iter().find(is_match).cloned()
     };
-    let done: Vec<Option<Vec<Comparison>>> = cases
+    let done: Vec<Option<Vec<TargetResult>>> = cases
         .iter()
         .map(|case| case.targets.iter().map(result).collect())
         .collect();
@@ -132,17 +132,17 @@ fn measure(
 }
 
 /// Prints the table and the overall verdict, and returns the exit code.
-fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliError> {
+fn show(args: &ValidateArgs, results: &[TargetResult]) -> Result<ExitCode, CliError> {
     let shown = results
         .iter()
-        .filter(|result| !args.quiet || result.verdict != Verdict::Pass);
+        .filter(|result| !args.quiet || result.verdict != Agreement::Pass);
     let rows = shown.map(|result| {
         let deviation = format!("{:+.2} %", 100.0 * (result.simulated / result.theory - 1.0));
         let verdict = match result.verdict {
-            Verdict::Pass => "pass",
-            Verdict::Miss => "miss",
-            Verdict::TooWide => "too wide",
-            Verdict::NoValue => "no value",
+            Agreement::Pass => "pass",
+            Agreement::Miss => "miss",
+            Agreement::TooWide => "too wide",
+            Agreement::NoValue => "no value",
         };
         [
             result.case.clone(),
@@ -177,14 +177,14 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliErro
         "rule",
         "verdict",
     ]);
-    let count = |predicate: fn(&Comparison) -> bool| {
+    let count = |predicate: fn(&TargetResult) -> bool| {
         results.iter().filter(|result| predicate(result)).count()
     };
     let (targets, passed) = (
         results.len(),
-        count(|result| result.verdict == Verdict::Pass),
+        count(|result| result.verdict == Agreement::Pass),
     );
-    let (missed, repeated) = (count(|r| r.first == Verdict::Miss), count(|r| r.round > 1));
+    let (missed, repeated) = (count(|r| r.first == Agreement::Miss), count(|r| r.round > 1));
     let is_valid = passed == targets && missed <= misses_allowed(targets);
     let text = format!(
         "{table}\n\n{}: {passed} of {targets} targets agree, {} do not; {missed} missed \
@@ -194,7 +194,7 @@ fn show(args: &ValidateArgs, results: &[Comparison]) -> Result<ExitCode, CliErro
         targets - passed,
         100.0 * CONFIDENCE,
         misses_allowed(targets),
-        100.0 * CONFIDENCE_OF_ALL,
+        100.0 * OVERALL_CONFIDENCE,
     );
     terminal::print(&text)?;
     Ok(ExitCode::from(u8::from(!is_valid)))

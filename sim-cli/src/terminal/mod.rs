@@ -1,6 +1,6 @@
 //! Terminal input and output for commands: text, progress displays and signals.
 
-mod colour;
+mod color;
 pub mod progress;
 pub mod signals;
 
@@ -14,13 +14,13 @@ use lbsim_render::error::CliError;
 
 /// Writes a line to standard error, and ignores write errors. Color codes are removed unless the
 /// terminal supports them.
-pub fn say(line: impl Display) {
+pub fn print_status(line: impl Display) {
     let _ = writeln!(anstream::stderr(), "{line}");
 }
 
 /// Prints a failure to standard error and returns its exit code.
-pub fn tell(CliError { code, text }: CliError) -> ExitCode {
-    let _ = write!(anstream::stderr(), "{}", colour::paint_error(&text));
+pub fn report_error(CliError { code, text }: CliError) -> ExitCode {
+    let _ = write!(anstream::stderr(), "{}", color::paint_error(&text));
     ExitCode::from(code)
 }
 
@@ -32,7 +32,7 @@ pub fn write(text: &str) -> Result<(), String> {
     let text = if is_plain {
         Cow::from(text)
     } else {
-        colour::paint(text).into()
+        color::paint(text).into()
     };
     match stdout
         .write_all(text.as_bytes())

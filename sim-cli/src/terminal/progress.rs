@@ -104,7 +104,7 @@ fn show_bar(progress: &Progress, ended: &Receiver<()>) {
             &progress.failed,
         ]
         .map(|count| count.load(Relaxed));
-        let remaining = number::span(remaining_s);
+        let remaining = number::rough_duration(remaining_s);
         let message = format!(
             "runs {finished} of {runs}, {running} running, {failed} failed; {remaining} left"
         );

@@ -20,7 +20,7 @@ static FORCE_EXIT_HANDLERS: OnceLock<Vec<SigId>> = OnceLock::new();
 /// the process.
 ///
 /// Returns a function that builds the failure, with the exit code for the signal that arrived.
-pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
+pub fn install_handlers(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
     FORCE_EXIT_HANDLERS.get_or_init(|| {
         let was_signaled = Arc::new(AtomicBool::new(false));
         let register_force_exit = |signal| {
@@ -45,8 +45,8 @@ pub fn catch(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
 
 /// Installs handlers that set `stop` on Ctrl-C or SIGTERM but never terminate the process. Use it
 /// while child processes run, which would otherwise be left behind.
-pub fn catch_all(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
-    let interruption = catch(stop)?;
+pub fn install_handlers_without_force_exit(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
+    let interruption = install_handlers(stop)?;
     for id in FORCE_EXIT_HANDLERS.get().into_iter().flatten() {
         low_level::unregister(*id);
     }

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use bench_harness::execute::Job;
 use sim_core::config::Scenario;
 
-use crate::room::{ROOT, Room, SWEEP, command, files, lbsim, run};
+use crate::sandbox::{ROOT, Sandbox, SWEEP, command, files, lbsim, run};
 
 #[test]
 fn every_error_in_a_file_is_shown_with_its_line() {
@@ -47,7 +47,7 @@ fn every_scenario_is_valid_and_every_expectation_holds() {
         };
         let scenario = Scenario::parse(&text, &[], &read).expect("a scenario");
         let runs = scenario.policies.len() as u64 * u64::from(scenario.replications);
-        let is_short = Job::new(&scenario).cost_ns * runs < MAX_QUICK_COST_NS;
+        let is_short = Job::estimate(&scenario).cost_ns * runs < MAX_QUICK_COST_NS;
         let should_run = !scenario.expect.is_empty() && (is_short || is_campaign);
         run_count += u32::from(should_run);
         let mut lbsim = command(ROOT, if should_run { "run --quiet" } else { "check" });
@@ -65,7 +65,7 @@ fn every_scenario_is_valid_and_every_expectation_holds() {
 
 #[test]
 fn scenarios_can_come_from_stdin_and_results_be_json() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     let check = |file: &str, arguments: &str| {
         let file = std::fs::File::open(sandbox.path(file)).expect("there");
         let (code, stdout, stderr) = run(sandbox.command(arguments).stdin(file));

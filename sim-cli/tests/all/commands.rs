@@ -2,12 +2,12 @@
 
 use toml::{Table, Value};
 
-use crate::room::{Room, SMALL, SWEEP};
+use crate::sandbox::{Sandbox, SMALL, SWEEP};
 
 #[test]
 fn commands_print_the_expected_output() {
     let cases: Table = include_str!("../commands.toml").parse().expect("TOML");
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.write("small.toml", SMALL);
     for (name, text) in cases["files"].as_table().expect("a table") {
         sandbox.write(name, text.as_str().expect("a text"));

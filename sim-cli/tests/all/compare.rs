@@ -1,12 +1,12 @@
 //! Tests `lbsim compare` on scenario files, sweep files and result directories.
 
-use crate::room::{Room, SMALL, has};
+use crate::sandbox::{Sandbox, SMALL, assert_contains};
 
 #[test]
 fn invalid_input_exits_with_code_2() {
-    let room = Room::small(SMALL);
+    let room = Sandbox::with_scenario(SMALL);
     std::fs::create_dir(room.path("empty")).expect("made");
-    room.quietly("run small.toml --set policy=random --out one");
+    room.run_quietly("run small.toml --set policy=random --out one");
     for (arguments, message) in [
         ("small.toml --metric speed", "there is no metric `speed`"),
         ("small.toml --metric p99", "do you mean latency_ms_p99"),
@@ -21,7 +21,7 @@ fn invalid_input_exits_with_code_2() {
         ("empty", "holds no results"),
         ("none", "no such file, nor a sample"),
     ] {
-        room.refuses(&format!("compare {arguments}"), message);
+        room.assert_rejects(&format!("compare {arguments}"), message);
     }
 }
 
@@ -30,9 +30,9 @@ fn invalid_input_exits_with_code_2() {
 fn a_file_and_its_saved_results_give_the_same_comparison() {
     let target = "warmup = \"auto\"\nreplications_max = 3\ntarget.latency_ms_mean = \"0.001%\"";
     let scenario = SMALL.replace("warmup = \"200ms\"", target);
-    let room = Room::small(&scenario);
-    let text = room.prints("run small.toml --out out");
-    has(
+    let room = Sandbox::with_scenario(&scenario);
+    let text = room.stdout("run small.toml --out out");
+    assert_contains(
         &text,
         &[
             "warm-up was found",
@@ -45,9 +45,9 @@ fn a_file_and_its_saved_results_give_the_same_comparison() {
     room.write("sweep.toml", sweep);
     room.sweep("swept");
     for (file, results) in [("small.toml", "out"), ("sweep.toml", "swept")] {
-        let from_results = room.prints(&format!("compare {results}"));
+        let from_results = room.stdout(&format!("compare {results}"));
         assert_eq!(
-            room.prints(&format!("compare {file} --threads 1")),
+            room.stdout(&format!("compare {file} --threads 1")),
             from_results
         );
     }

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::room::ROOT;
+use crate::sandbox::ROOT;
 
 /// A word with one of these extensions is a file name.
 const EXTENSIONS: [&str; 19] = [

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 
-use crate::room::{Room, has, lbsim, run};
+use crate::sandbox::{Sandbox, assert_contains, lbsim, run};
 
 const SHOP: &str = r#"
 name = "shop"
@@ -55,7 +55,7 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
         "{text}"
     );
     assert!(text.contains("─\n two answer errors "), "{text}");
-    has(
+    assert_contains(
         &text,
         &[
             "✓ ",
@@ -76,7 +76,7 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
     let page = std::fs::read_to_string(room.path().join("page.html")).expect("a page");
     let (before_changes, _) = page.split_once("<h2>What helps").expect("lines");
     let (_, introduction) = before_changes.split_once("<h1>").expect("a title");
-    has(
+    assert_contains(
         introduction,
         &[
             "Your worst accident: two answer errors. ",
@@ -87,7 +87,7 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
         !introduction.contains("p99") && !page.contains("<code>nodes."),
         "{introduction}"
     );
-    has(
+    assert_contains(
         &page,
         &[
             "<td class=\"breaks\">✗ ",
@@ -108,7 +108,7 @@ fn two_fleets_are_compared_test_by_test() {
     let better = "drill new.toml --against shop.toml";
     let (code, text, errors) = lbsim(&room, better);
     assert_eq!(code, 1, "{text}{errors}");
-    has(
+    assert_contains(
         &text,
         &[
             "FAIL  must do no harm: two answer errors\n",
@@ -130,7 +130,7 @@ fn two_fleets_are_compared_test_by_test() {
     let slower = "drill zones.toml --set servers.0.speed=0.95 --against new.toml";
     let (code, text, errors) = lbsim(&room, slower);
     assert_eq!(code, 1, "{text}{errors}");
-    has(
+    assert_contains(
         &text,
         &[
             "zones.toml with servers.0.speed=0.95 breaks the objective in ",
@@ -151,12 +151,12 @@ fn two_fleets_are_compared_test_by_test() {
         &room,
         "drill renamed.toml --against zones.toml --set drill.must=[]",
     );
-    has(&text, &["No accident is better or worse.\n"]);
+    assert_contains(&text, &["No accident is better or worse.\n"]);
 }
 
 /// Creates a configuration with ten servers under `leastconn`, and their log: 50 req/s that take 200
 /// to 400 ms.
-fn shop() -> Room {
+fn shop() -> Sandbox {
     let mut file = "defaults\n  mode http\n  timeout connect 5s\nbackend app\n  balance leastconn\n  option httpchk\n  default-server inter 2s\n".to_owned();
     for server in 0..10 {
         let _ = writeln!(file, "  server app{server} 10.0.0.{server}:80 check");
@@ -175,7 +175,7 @@ fn shop() -> Room {
              200 300 - - ---- 1/1/1/1/0 0/0 \"GET / HTTP/1.1\""
         );
     }
-    Room::with(&[("haproxy.cfg", &file), ("access.log", &log)])
+    Sandbox::with_files(&[("haproxy.cfg", &file), ("access.log", &log)])
 }
 
 /// The results of `lbsim run`, averaged over the replications.
@@ -191,7 +191,7 @@ struct RunMetrics {
 fn the_claims_of_the_summary_hold_in_independent_runs() {
     let room = shop();
     let json = |arguments: &str| -> Value {
-        serde_json::from_str(&room.prints(&format!("{arguments} --json"))).expect("JSON")
+        serde_json::from_str(&room.stdout(&format!("{arguments} --json"))).expect("JSON")
     };
     let number = |value: &Value| {
         value
@@ -200,7 +200,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     };
     let drill = json("drill access.log haproxy.cfg --slots 4");
     assert_eq!(
-        crate::room::files(&room.path("")).len(),
+        crate::sandbox::files(&room.path("")).len(),
         2,
         "it leaves no file behind"
     );
@@ -208,7 +208,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         .as_str()
         .expect("sentences")
         .replace('\n', " ");
-    let assert_says = |part: &str| has(&text, &[part]);
+    let assert_says = |part: &str| assert_contains(&text, &[part]);
     let import = |name: &str| {
         room.write(
             name,
@@ -315,7 +315,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     .mean_ms;
     assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
     let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;
-    has(
+    assert_contains(
         &compared,
         &[&format!("; {required} of your 10 servers survive all")],
     );
@@ -350,7 +350,7 @@ esac
 
 #[test]
 fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
-    let room = Room::with(&[("kubectl", KUBECTL), ("curl", CURL)]);
+    let room = Sandbox::with_files(&[("kubectl", KUBECTL), ("curl", CURL)]);
     for program in ["kubectl", "curl"] {
         std::fs::set_permissions(room.path(program), PermissionsExt::from_mode(0o755))
             .expect(program);
@@ -373,7 +373,7 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
         .filter(|line| line.len() <= 5 && !line.is_empty())
         .collect();
     assert_eq!(names.len(), 3, "{text}");
-    has(
+    assert_contains(
         &text,
         &[
             "shop\n  Your worst accident: ",
@@ -394,6 +394,6 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
             "the answer is none of Prometheus: `<html>`",
         ),
     ] {
-        has(&drill(options).2, &[error]);
+        assert_contains(&drill(options).2, &[error]);
     }
 }

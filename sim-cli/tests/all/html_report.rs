@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
-use crate::room::{Room, SMALL};
+use crate::sandbox::{Sandbox, SMALL};
 
 /// Returns every part of `text` that lies between `start` and the next `end`.
 fn between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {
@@ -24,13 +24,13 @@ fn a_report_matches_the_terminal_output() {
     let hostile = "# </pre></script><script>alert(1)</script><img src=x onerror=alert(1)>\n";
     let zones = SMALL.replace("count = 10", "count = { a = 5, b = 5 }");
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
-    let room = Room::small(&(hostile.to_owned() + &zones));
-    let text = room.prints("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
+    let room = Sandbox::with_scenario(&(hostile.to_owned() + &zones));
+    let text = room.stdout("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
     assert!(
         text.ends_with("files are in out, the report is in new/run.html\n"),
         "{text}"
     );
-    room.prints("compare out --html again.html");
+    room.stdout("compare out --html again.html");
     let [page, again] = ["new/run.html", "again.html"].map(|name| room.read(name));
 
     // The report has the headline of the terminal, and the p99 with its confidence interval.
@@ -106,7 +106,7 @@ fn a_report_matches_the_terminal_output() {
 
 #[test]
 fn a_sweep_report_has_chart_data_for_each_metric() {
-    let room = Room::new(
+    let room = Sandbox::new(
         "name = \"small-sweep\"\nbase = \"base.toml\"\nreplications = 3\n\
          metrics = [\"latency_ms_mean\", \"utilisation\", \"herd_index\"]\n[axes]\n\
          policy = [\"two_choices\", \"random\"]\nheartbeat.interval = [\"10ms\", \"20ms\"]\n",
@@ -137,7 +137,7 @@ fn a_sweep_report_has_chart_data_for_each_metric() {
 
 #[test]
 fn an_unwritable_report_path_is_rejected_before_simulating() {
-    let room = Room::small(SMALL);
+    let room = Sandbox::with_scenario(SMALL);
     for (html, reason) in [
         (".", "it is a folder"),
         ("small.toml", "holds something else"),
@@ -148,11 +148,11 @@ fn an_unwritable_report_path_is_rejected_before_simulating() {
             "compare small.toml",
             "sweep small.toml --out out",
         ] {
-            room.refuses(&format!("{command} --html {html}"), reason);
+            room.assert_rejects(&format!("{command} --html {html}"), reason);
         }
     }
     // The request log must not overwrite the scenario either.
-    room.refuses("run small.toml --log small.toml", "holds something else");
+    room.assert_rejects("run small.toml --log small.toml", "holds something else");
     assert_eq!(room.read("small.toml"), SMALL);
     assert_eq!(fs::read_dir(room.path("")).expect("a folder").count(), 1);
 }

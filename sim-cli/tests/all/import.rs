@@ -1,6 +1,6 @@
 //! Tests `lbsim import`, mostly by importing the log of a simulation and simulating the result.
 
-use crate::room::{Room, has};
+use crate::sandbox::{Sandbox, assert_contains};
 
 const FLEET: &str = "name = 'circle'\nduration = '100s'\nwarmup = '0s'\nreplications = 1\npolicy = 'round_robin'\n\
     network.node_server.constant.mean = '100us'\nworkload.arrivals.poisson.rate = 'LOAD'\n\
@@ -15,11 +15,11 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
         ("60%", "fifo"),
         ("85%", "processor_sharing"),
     ] {
-        let room = Room::new("");
+        let room = Sandbox::new("");
         let fleet = FLEET.replace("LOAD", load) + &format!("discipline = '{discipline}'\n");
         room.write("fleet.toml", &fleet);
         let run = |arguments: &str| {
-            let out = room.prints(arguments);
+            let out = room.stdout(arguments);
             serde_json::from_str::<serde_json::Value>(&out).expect("JSON")["metrics"].clone()
         };
         let original = run("run fleet.toml --log log.csv --json");
@@ -33,7 +33,7 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
             "{scenario}"
         );
         room.write("again.toml", &scenario);
-        has(&room.prints("check again.toml"), &["4 servers, 8 slots"]);
+        assert_contains(&room.stdout("check again.toml"), &["4 servers, 8 slots"]);
         let again = run("run again.toml --json");
         for (metric, error) in [
             ("latency_ms_mean", 0.016),
@@ -48,8 +48,8 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
                 "{load}: {metric} {ratio}\n{scenario}"
             );
         }
-        has(
-            &room.prints("run again.toml"),
+        assert_contains(
+            &room.stdout("run again.toml"),
             &["p99 of the latency: measured"],
         );
     }
@@ -59,7 +59,7 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
 /// says. Without the utilization, the import asks for it.
 #[test]
 fn a_connection_limit_is_not_taken_as_the_concurrency() {
-    let room = Room::new("");
+    let room = Sandbox::new("");
     let fleet = FLEET.replace("count = 4\ncapacity = 2", "count = 40\ncapacity = 8");
     let fleet = fleet.replace("'100s'", "'6s'").replace("LOAD", "45%");
     let fleet = fleet.replace(
@@ -67,7 +67,7 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
         "lognormal = { mean = '120ms', cv = 1.3 }",
     );
     room.write("shop.toml", &fleet);
-    room.quietly("run shop.toml --log log.csv");
+    room.run_quietly("run shop.toml --log log.csv");
     let servers = (0..40).map(|server| format!(" server s{server} 10.0.0.{server}:80 check\n"));
     let backend = "backend b\n balance leastconn\n default-server maxconn 100\n".to_owned();
     room.write("haproxy.cfg", &(backend + &servers.collect::<String>()));
@@ -79,21 +79,21 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
     };
     let compare = "compare fleet.toml --by servers.0.capacity=3,5,8";
     let question = "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
-    has(&import(""), &[question]);
-    room.refuses("compare fleet.toml --by servers.0.count=15,20,40", question);
-    has(
+    assert_contains(&import(""), &[question]);
+    room.assert_rejects("compare fleet.toml --by servers.0.count=15,20,40", question);
+    assert_contains(
         &import(" --slots 45%"),
         &["40 servers with 8 slots, busy 4"],
     );
-    has(
-        &room.prints(compare),
+    assert_contains(
+        &room.stdout(compare),
         &["servers.0.capacity = 5 is enough while nothing fails: "],
     );
 }
 
 #[test]
 fn files_are_not_overwritten_and_bad_lines_are_counted() {
-    let room = Room::new("");
+    let room = Sandbox::new("");
     let line = |second: u32, rest: &str| {
         format!(
             "192.0.2.7 - - [24/Nov/2026:10:{:02}:{:02} +0000] {rest}\n",
@@ -125,9 +125,9 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
         "web.log:303: has no time",
         "policy = \"nginx\"",
     ];
-    has(&(stderr + &scenario), &parts);
+    assert_contains(&(stderr + &scenario), &parts);
     room.write("web.toml", &scenario);
-    room.quietly("run web.toml");
+    room.run_quietly("run web.toml");
     // An import overwrites only files that an import wrote.
     let (code, _, stderr) = room.lbsim("import web.log");
     assert!(code == 0 && !stderr.contains("replaced"), "{stderr}");
@@ -141,9 +141,9 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
         "{requests}"
     );
     room.write(&requests, "mine\n");
-    room.refuses("import web.log", &format!("`{requests}`: it exists"));
+    room.assert_rejects("import web.log", &format!("`{requests}`: it exists"));
     assert_eq!(room.read(&requests), "mine\n");
-    room.refuses("import web.log --requests .", "it is a folder");
+    room.assert_rejects("import web.log --requests .", "it is a folder");
     // Different requests get a different file, even if the log has the same name.
     std::fs::create_dir(room.path("eu")).expect("made");
     room.write("eu/web.log", &(good(299) + &log));
@@ -163,15 +163,15 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
     );
     // More than 1% of bad lines is an error.
     room.write("bad.log", &(log + &"half a li\n".repeat(9)));
-    room.refuses("import bad.log", "bad.log:303: has no time");
-    room.refuses("import base.toml", "no log that lbsim knows");
+    room.assert_rejects("import bad.log", "bad.log:303: has no time");
+    room.assert_rejects("import base.toml", "no log that lbsim knows");
 }
 
 /// A scenario finds its trace in whichever directory it is written. The log comes from standard
 /// input.
 #[test]
 fn scenarios_in_other_folders_find_their_requests() {
-    let room = Room::new("");
+    let room = Sandbox::new("");
     let lines = (0..300).map(|i| format!("{}.5,{},a\n", 1_795_514_400 + i, 5 + i % 7));
     room.write(
         "a.csv",
@@ -189,6 +189,6 @@ fn scenarios_in_other_folders_find_their_requests() {
         assert!(status.expect("started").success());
         let is_found = room.read(file).contains("file = \"standard-input-");
         assert_eq!(is_found, is_relative, "{}", room.read(file));
-        room.quietly(&format!("run {file}"));
+        room.run_quietly(&format!("run {file}"));
     }
 }

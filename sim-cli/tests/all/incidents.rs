@@ -1,23 +1,23 @@
 //! Reproduces incidents that users have reported from production, and checks lbsim's diagnosis.
 
-use crate::room::{ROOT, Room, has};
+use crate::sandbox::{ROOT, Sandbox, assert_contains};
 
 /// A long network delay lets the simulation take larger steps, which makes the tests faster.
 const QUICK: &str = "--set network.node_server.constant.mean=50ms";
 
 /// Writes `a.toml`, a scenario with one policy, one group of servers and `rate` requests per
 /// second.
-fn fleet(policy: &str, servers: &str, rate: u32) -> Room {
+fn fleet(policy: &str, servers: &str, rate: u32) -> Sandbox {
     let text = format!(
         "name = 'a'\nduration = '10m'\nreplications = 1\npolicy.{policy}\nworkload.arrivals.poisson.rate = '{rate}/s'\n\
          servers = [{{ backlog = 'unbounded', {servers} }}]"
     );
-    Room::with(&[("a.toml", &text)])
+    Sandbox::with_files(&[("a.toml", &text)])
 }
 
 /// Runs a drill on `a.toml`. Returns the first line of its output, or the error, and the full
 /// output.
-fn run_drill(room: &Room) -> (String, String) {
+fn run_drill(room: &Sandbox) -> (String, String) {
     let (_, text, errors) = room.lbsim(&format!("drill a.toml {QUICK}"));
     (text.lines().next().unwrap_or(&errors).to_owned(), text)
 }
@@ -36,7 +36,7 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
         sample("s_mean", 0.7),
     ]
     .join(",");
-    let room = Room::with(&[
+    let room = Sandbox::with_files(&[
         ("fleet.yaml", &manifests),
         ("answers.json", &format!("[{samples}]")),
     ]);
@@ -44,8 +44,8 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
     let words = "preStop terminationGracePeriodSeconds livenessProbe.timeoutSeconds readinessProbe.periodSeconds \
                  initialDelaySeconds scaleUp.pods scaleUp.every stabilizationWindowSeconds scaleDown maxReplicas minReplicas \
                  proxy-read-timeout limit-rpm";
-    has(&messages, &words.split(' ').collect::<Vec<_>>());
-    has(
+    assert_contains(&messages, &words.split(' ').collect::<Vec<_>>());
+    assert_contains(
         &messages,
         &[
             "NGINX: Deployment web has 8 servers",
@@ -55,7 +55,7 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
     );
     room.write("a.toml", &scenario);
     let (_, text) = run_drill(&room);
-    has(
+    assert_contains(
         &text,
         &[
             "traffic has doubled: busy servers are restarted by their liveness probe",
@@ -76,19 +76,19 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
         50,
     ));
     let (first, _) = text.split_once("\n\n").expect("paragraphs");
-    has(first, &["max_fails=0\n", "proxy_connect_timeout 1s;\n"]);
+    assert_contains(first, &["max_fails=0\n", "proxy_connect_timeout 1s;\n"]);
 }
 
 #[test]
 fn a_fleet_with_enough_capacity_can_crash_in_waves() {
     let servers = "count = 6, capacity = 8, service.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
     let room = fleet("kubernetes = {}", servers, 100);
-    has(
-        &room.prints(&format!("run a.toml {QUICK}")),
+    assert_contains(
+        &room.stdout(&format!("run a.toml {QUICK}")),
         &["crashes in waves"],
     );
-    let text = room.prints(&format!("run a.toml {QUICK} --set policy=nginx_least_conn"));
-    has(&text, &["answers 100 %"]);
+    let text = room.stdout(&format!("run a.toml {QUICK} --set policy=nginx_least_conn"));
+    assert_contains(&text, &["answers 100 %"]);
 }
 
 /// With only two connections, most servers stay idle.
@@ -123,13 +123,13 @@ fn diagnoses_name_connection_limits_and_request_kinds() {
         ))
         .1
     };
-    has(
+    assert_contains(
         &run("max_connections=20"),
         &["all 20 connections of a load balancer are in use while servers have room; others wait"],
     );
     let wave = "servers.0.handshake=400ms --set workload.connections.per_node=3000 --set workload.timeout=2s \
                 --set faults=[{at=\"9s\",reconnect.clients=3000}]";
-    has(
+    assert_contains(
         &run(wave),
         &[
             "servers are busy with new connections",
@@ -137,7 +137,7 @@ fn diagnoses_name_connection_limits_and_request_kinds() {
         ],
     );
     let export = "requests=[{name=\"export\",share=0.01,service.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";
-    has(
+    assert_contains(
         &run(export),
         &[
             "export: 1 % of the load",
@@ -155,8 +155,8 @@ fn responses_that_end_together_make_requests_pile_up_at_one_engine() {
         workload = { arrivals.closed_loop = { clients = 512, think.constant.mean = '10ms' }, tokens = { prompt = 2000, output = 6000 } }
         [[servers]]\ncount = 8\ncapacity = 64\nbacklog = 'unbounded'\nmemory.size = 400_000
         tokens = { prefill = '20000/s', step = '15ms', context = '20us' }";
-    let room = Room::with(&[("a.toml", text)]);
-    room.prints("run a.toml --out out");
+    let room = Sandbox::with_files(&[("a.toml", text)]);
+    room.stdout("run a.toml --out out");
     let series = std::fs::read_to_string(room.path("out/server_series.csv")).expect("a file");
     let mut rows = series.lines().map(|row| row.split(','));
     let column = rows

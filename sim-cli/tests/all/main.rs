@@ -13,7 +13,7 @@ mod my_policy;
 mod odd_inputs;
 mod prove;
 mod readme;
-mod room;
+mod sandbox;
 mod run;
 mod safety;
 mod start;

@@ -1,10 +1,10 @@
 //! Compares memory estimates with actual use, and checks that oversized runs are rejected.
 
-use bench_harness::memory::Memory;
+use bench_harness::memory::AvailableMemory;
 use sim_core::config::Scenario;
-use sim_core::report::memory::{self, MemoryEstimate};
+use sim_core::metrics::memory::{self, MemoryEstimate};
 
-use crate::room::{Room, SILENT, has, run};
+use crate::sandbox::{Sandbox, SILENT, assert_contains, run};
 
 /// Returns the TOML of a scenario of the given size, with `lines` appended.
 fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {
@@ -25,7 +25,7 @@ fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {
 const NORMAL_LOAD: &str = "[workload]\narrivals.poisson = { rate = \"70%\" }\n";
 
 /// Runs the scenario and returns the peak memory of the process, if the platform reports it.
-fn peak_bytes(sandbox: &Room, text: &str) -> Option<f64> {
+fn peak_bytes(sandbox: &Sandbox, text: &str) -> Option<f64> {
     sandbox.write("s.toml", text);
     // A fixed threshold keeps glibc from retaining freed memory based on earlier allocations.
     let mut command = sandbox.command("run s.toml --threads 1 --out out --quiet");
@@ -44,12 +44,12 @@ fn estimate(text: &str) -> MemoryEstimate {
 /// An estimate may be too high, but not much too low.
 #[test]
 fn peak_memory_matches_the_estimate() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     let small = scenario(1, 2, "100ms", NORMAL_LOAD);
     let Some(idle) = peak_bytes(&sandbox, &small) else {
         return;
     };
-    let idle_estimate = estimate(&small).bytes as f64;
+    let idle_estimate = estimate(&small).total_bytes as f64;
     let with = |lines: &str| format!("{NORMAL_LOAD}{lines}");
     let overload = "[workload]\narrivals.poisson = { rate = \"140%\" }\n";
     let uneven = scenario(2, 51, "5s", &with("[policy.random]"))
@@ -106,7 +106,7 @@ fn peak_memory_matches_the_estimate() {
     let mut failures = Vec::new();
     for (name, text) in &cases {
         let actual = peak_bytes(&sandbox, text).expect("peak memory is reported") - idle;
-        let ratio = (estimate(text).bytes as f64 - idle_estimate) / actual;
+        let ratio = (estimate(text).total_bytes as f64 - idle_estimate) / actual;
         println!(
             "{name}: {:.1} MiB, estimated {ratio:.2} times that",
             actual / f64::from(1 << 20)
@@ -120,16 +120,16 @@ fn peak_memory_matches_the_estimate() {
 
 #[test]
 fn runs_too_large_for_the_machine_are_refused_and_leave_nothing_behind() {
-    if Memory::now().is_none() {
+    if AvailableMemory::now().is_none() {
         return;
     }
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     sandbox.write("s.toml", &scenario(1, 1_000_000, "1s", NORMAL_LOAD));
     for command in ["check", "run --out out"] {
         let arguments = format!("{command} s.toml --set replications=1000000");
         let (code, _, stderr) = sandbox.lbsim(&arguments);
         assert_eq!(code, 2, "{stderr}");
-        has(
+        assert_contains(
             &stderr,
             &["replications: the results of all runs", "write at most"],
         );

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::room::{ROOT, Room, command_of, has, run};
+use crate::sandbox::{ROOT, Sandbox, command_for, assert_contains, run};
 
 const EXAMPLE: &str = include_str!("../../examples/my_policy.rs");
 
@@ -13,12 +13,12 @@ fn program() -> PathBuf {
 }
 
 fn output(program: &Path, folder: &Path, arguments: &str) -> (i32, String, String) {
-    run(&mut command_of(program, folder, arguments))
+    run(&mut command_for(program, folder, arguments))
 }
 
 #[test]
 fn every_command_knows_the_policy() {
-    let sandbox = Room::new(
+    let sandbox = Sandbox::new(
         "name = \"own\"\nbase = \"base.toml\"\nreplications = 3\n\
          axes.policy = [\"memory\", { memory = { samples = 3 } }, \"random\"]\n",
     );
@@ -42,7 +42,7 @@ fn every_command_knows_the_policy() {
     ] {
         let (code, stdout, stderr) = output(&program(), &sandbox.path(""), arguments);
         assert_eq!((code, stderr.as_str()), (0, ""), "{arguments}");
-        has(&stdout, expected);
+        assert_contains(&stdout, expected);
     }
 }
 
@@ -51,7 +51,7 @@ fn every_command_knows_the_policy() {
 #[cfg(target_os = "linux")]
 #[test]
 fn results_of_another_build_are_not_reused() {
-    let sandbox = Room::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
+    let sandbox = Sandbox::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
     let changed = sandbox.path("changed");
     std::fs::copy(program(), &changed).expect("copied");
     let mut file = std::fs::OpenOptions::new()
@@ -67,7 +67,7 @@ fn results_of_another_build_are_not_reused() {
         runs.push(sandbox.journal("out").len());
     }
     assert!(runs[0] == runs[1] && runs[2] == 2 * runs[0], "{runs:?}");
-    sandbox.refuses("compare out", "was written by another build");
+    sandbox.assert_rejects("compare out", "was written by another build");
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::process::{Command, Stdio};
 
-use crate::room::{Room, has, run};
+use crate::sandbox::{Sandbox, assert_contains, run};
 
 const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[servers]]\ncount = 4\n\
     capacity = 2\nservice.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
@@ -21,7 +21,7 @@ fn full_device() -> Stdio {
 
 #[test]
 fn unwritable_output_streams_are_handled() {
-    let sandbox = Room::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nnodes.count = [1, 2]\n");
+    let sandbox = Sandbox::new("name = \"s\"\nbase = \"b.toml\"\n[axes]\nnodes.count = [1, 2]\n");
     let trace = "arrivals.trace = { file = \"trace.csv\" }\n";
     sandbox.write("b.toml", &[FLEET, trace].concat());
     sandbox.write("trace.csv", "t_us\n0\n5\nx\n"); // So all runs fail.
@@ -57,7 +57,7 @@ fn unwritable_output_streams_are_handled() {
 /// Both `check` and `run` summarize or reject a trace before simulating it.
 #[test]
 fn traces_are_checked_before_a_run() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     sandbox.write("t.csv", "t_us\n500000\n1500000\n500000\n");
     for (trace, expected) in [
         (
@@ -77,8 +77,8 @@ fn traces_are_checked_before_a_run() {
         sandbox.write("s.toml", &text);
         for command in ["check s.toml", "run s.toml"] {
             match expected {
-                Ok(load) => has(&sandbox.lbsim(command).1, &[load]),
-                Err(message) => sandbox.refuses(command, message),
+                Ok(load) => assert_contains(&sandbox.lbsim(command).1, &[load]),
+                Err(message) => sandbox.assert_rejects(command, message),
             }
         }
     }
@@ -87,7 +87,7 @@ fn traces_are_checked_before_a_run() {
 /// One server receives nearly all requests, which the memory estimate does not predict.
 #[test]
 fn a_run_ends_before_the_memory_is_full() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     let heavy = "[[servers]]\ncapacity = 1\nweight = 1e6\nbacklog = \"unbounded\"\n\
                  service.constant = { mean = \"1ms\" }\n";
     let text = FLEET
@@ -109,7 +109,7 @@ fn a_run_ends_before_the_memory_is_full() {
 }
 
 /// Runs `lbsim import` with a 200 MB memory limit, and returns its exit code and stderr.
-fn run_import(sandbox: &Room, file: &str) -> (i32, String) {
+fn run_import(sandbox: &Sandbox, file: &str) -> (i32, String) {
     let script = "ulimit -d 200000; exec \"$0\" import \"$1\"";
     let mut command = Command::new("sh");
     command
@@ -121,7 +121,7 @@ fn run_import(sandbox: &Room, file: &str) -> (i32, String) {
 
 #[test]
 fn import_memory_is_proportional_to_file_size() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     let list = |count: u64, item: &dyn Fn(u64) -> String| {
         (0..count).map(item).collect::<Vec<_>>().join(",")
     };
@@ -165,7 +165,7 @@ fn import_memory_is_proportional_to_file_size() {
 /// PowerShell writes UTF-16, and old configurations and logs may be Latin-1.
 #[test]
 fn utf16_and_latin1_files_are_read() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     let write = |name: &str, bytes: &[u8]| std::fs::write(sandbox.path(name), bytes).expect(name);
     let wide = |text: &str| -> Vec<u8> {
         format!("\u{feff}{text}")
@@ -179,25 +179,25 @@ fn utf16_and_latin1_files_are_read() {
         b"# f\xfcr zwei\nupstream u { server a; server b; }",
     );
     for file in ["wide.conf", "old.conf"] {
-        has(&run_import(&sandbox, file).1, &["has 2 servers"]);
+        assert_contains(&run_import(&sandbox, file).1, &["has 2 servers"]);
     }
     let line = |second: u8| {
         let start = format!("10.0.0.1 - - [25/Dec/2026:10:00:{second:02} +0000] \"GET /caf");
         [start.as_bytes(), b"\xe9 HTTP/1.1\" 200 5 \"-\" \"curl\"\n"].concat()
     };
     write("old.log", &(0..20).flat_map(line).collect::<Vec<u8>>());
-    has(&run_import(&sandbox, "old.log").1, &["20 requests"]);
+    assert_contains(&run_import(&sandbox, "old.log").1, &["20 requests"]);
     write(
         "wide.toml",
         &wide(&format!("{FLEET}arrivals.poisson.rate = '50%'")),
     );
-    has(&sandbox.prints("check wide.toml"), &["4 servers"]);
+    assert_contains(&sandbox.stdout("check wide.toml"), &["4 servers"]);
 }
 
 #[test]
 fn untrusted_files_cannot_inject_escape_codes_or_swap_the_policy() {
     let fleet = format!("{FLEET}arrivals.poisson.rate = '50%'\n");
-    let sandbox = Room::with(&[
+    let sandbox = Sandbox::with_files(&[
         (
             "name.toml",
             &fleet.replace(
@@ -216,5 +216,5 @@ fn untrusted_files_cannot_inject_escape_codes_or_swap_the_policy() {
         output.contains("]0;a") && !output.contains(['\u{1b}', '\u{7}']),
         "{output}"
     );
-    sandbox.refuses("drill set.toml", "changes the policy");
+    sandbox.assert_rejects("drill set.toml", "changes the policy");
 }

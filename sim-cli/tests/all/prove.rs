@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::room::{ROOT, lbsim};
+use crate::sandbox::{ROOT, lbsim};
 
 /// For each proxy: its name, its configuration in `data/calibration/proxies`, and the policy that
 /// this selects.

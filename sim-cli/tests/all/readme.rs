@@ -1,6 +1,6 @@
 //! Checks that the commands in the README and `docs/` work and print the output shown there.
 
-use crate::room::{ROOT, lbsim};
+use crate::sandbox::{ROOT, lbsim};
 
 /// Each document, with its minimum number of commands and its exact number of example outputs.
 const DOCUMENTS: [(&str, usize, usize); 12] = [

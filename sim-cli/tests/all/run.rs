@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use serde_json::Value;
 
-use crate::room::{Room, SMALL, files};
+use crate::sandbox::{Sandbox, SMALL, files};
 
 /// Returns the contents of every file under `folder`, keyed by path.
 fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -29,8 +29,8 @@ fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 
 #[test]
 fn the_summary_matches_its_snapshot() {
-    let sandbox = Room::small(SMALL);
-    insta::assert_snapshot!("summary", sandbox.prints("run small.toml"));
+    let sandbox = Sandbox::with_scenario(SMALL);
+    insta::assert_snapshot!("summary", sandbox.stdout("run small.toml"));
     assert_eq!(
         contents(&sandbox.path("")).len(),
         1,
@@ -41,9 +41,9 @@ fn the_summary_matches_its_snapshot() {
 /// The per-zone latencies must be marked too.
 #[test]
 fn latencies_are_marked_if_there_is_no_steady_state() {
-    let sandbox = Room::small(SMALL);
+    let sandbox = Sandbox::with_scenario(SMALL);
     for (load, is_marked) in [("130%", true), ("60%", false)] {
-        let text = sandbox.prints(&format!(
+        let text = sandbox.stdout(&format!(
             "run small.toml --set workload.arrivals.poisson.rate={load} --set nodes.count={{a=1,b=1}} \
              --set servers.0.count={{a=5,b=5}} --set expect={{}}"
         ));
@@ -64,8 +64,8 @@ fn latencies_are_marked_if_there_is_no_steady_state() {
 
 #[test]
 fn json_is_one_object() {
-    let sandbox = Room::small(SMALL);
-    let stdout = sandbox.prints("run small.toml --json --seed 9 --replications 3");
+    let sandbox = Sandbox::with_scenario(SMALL);
+    let stdout = sandbox.stdout("run small.toml --json --seed 9 --replications 3");
     let object: Value = serde_json::from_str(&stdout).expect("one JSON object");
     assert_eq!(
         (&object["name"], &object["seed"]),
@@ -87,11 +87,11 @@ fn json_is_one_object() {
 
 #[test]
 fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
-    let sandbox = Room::small(SMALL);
+    let sandbox = Sandbox::with_scenario(SMALL);
     let out = sandbox.path("out");
     let [(first, manifest), (second, _)] = [1, 2].map(|threads| {
         let _ = fs::remove_dir_all(&out);
-        sandbox.quietly(&format!(
+        sandbox.run_quietly(&format!(
             "run small.toml --out out --threads {threads} --set nodes.count=3"
         ));
         fs::remove_dir_all(out.join("journal")).expect("removed");
@@ -125,7 +125,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
 /// files.
 #[test]
 fn a_run_resumes_from_existing_results() {
-    let sandbox = Room::small(SMALL);
+    let sandbox = Sandbox::with_scenario(SMALL);
     let journals = || files(&sandbox.path("out/journal")).len();
     for (arguments, expected) in [
         ("--replications 2", 1),
@@ -134,7 +134,7 @@ fn a_run_resumes_from_existing_results() {
         ("--replications 3 --set policy=random --seed 9", 1),
     ] {
         for out in ["out", "new"] {
-            sandbox.quietly(&format!("run small.toml {arguments} --out {out}"));
+            sandbox.run_quietly(&format!("run small.toml {arguments} --out {out}"));
         }
         assert_eq!(journals(), expected, "{arguments}");
         let [files, new] = ["out", "new"].map(|name| {
@@ -151,10 +151,10 @@ fn a_run_resumes_from_existing_results() {
 
 #[test]
 fn the_exit_code_identifies_the_kind_of_failure() {
-    let sandbox = Room::small(SMALL);
-    sandbox.refuses("run small.toml --out small.toml/out", "small.toml/out");
+    let sandbox = Sandbox::with_scenario(SMALL);
+    sandbox.assert_rejects("run small.toml --out small.toml/out", "small.toml/out");
     sandbox.write("small.toml", &SMALL.replace("success_rate", "happiness"));
-    sandbox.refuses("run small.toml", "happiness");
+    sandbox.assert_rejects("run small.toml", "happiness");
     sandbox.write("small.toml", &SMALL.replace(">= 0.5", "< 0.5"));
     let (code, stdout, _) = sandbox.lbsim("run small.toml --quiet");
     assert_eq!(
@@ -175,7 +175,7 @@ fn each_policy_gets_separate_files() {
     let scenario = "name = 'x'\nduration = '1s'\nreplications = 2\n\
                     servers = [{ capacity = 1, service.constant.mean = '9ms' }]\n\
                     workload.arrivals.poisson.rate = '50%'\n";
-    let sandbox = Room::with(&[("named.toml", &(policies.to_owned() + scenario))]);
+    let sandbox = Sandbox::with_files(&[("named.toml", &(policies.to_owned() + scenario))]);
     let (code, _, errors) = sandbox.lbsim("run named.toml --out out");
     assert_eq!(code, 0, "{errors}");
     assert_eq!(files(&sandbox.path("out/latency")).len(), 6);

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::room::{Room, has};
+use crate::sandbox::{Sandbox, assert_contains};
 
 /// A small fleet. The long network delay makes the simulation take fewer steps.
 const LOAD: &str = "--rate 40/s --slots 4 --set servers.0.service.exponential.mean=100ms \
@@ -15,23 +15,23 @@ fn haproxy(directives: &str) -> String {
     format!("backend app\n  balance leastconn\n{directives}\n{servers}")
 }
 
-fn drill_json(room: &Room, arguments: &str) -> Value {
-    serde_json::from_str(&room.prints(&format!("drill {arguments} --json"))).expect("JSON")
+fn drill_json(room: &Sandbox, arguments: &str) -> Value {
+    serde_json::from_str(&room.stdout(&format!("drill {arguments} --json"))).expect("JSON")
 }
 
 #[test]
 fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
     let file = haproxy("  mode http\n  option redispatch\n  option httpchk GET /up");
     let drill = drill_json(
-        &Room::with(&[("haproxy.cfg", &file)]),
+        &Sandbox::with_files(&[("haproxy.cfg", &file)]),
         &format!("haproxy.cfg {LOAD}"),
     );
     let change = &drill["changes"][0];
-    has(
+    assert_contains(
         change["line"].as_str().expect("a change"),
         &["retries 2", "disable-l7-retry unless"],
     );
-    has(
+    assert_contains(
         change["risks"][0].as_str().expect("a risk"),
         &["Only GET", "up to 3 times", "2.5 times"],
     );
@@ -44,7 +44,7 @@ fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
 /// The scenario carries the protocol, so the drill does not need the configuration file.
 #[test]
 fn an_imported_tcp_backend_gets_no_http_directive() {
-    let room = Room::with(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
+    let room = Sandbox::with_files(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
     room.write(
         "fleet.toml",
         &room.lbsim("import haproxy.cfg --rate 40/s --slots 4").1,
@@ -58,7 +58,7 @@ fn an_imported_tcp_backend_gets_no_http_directive() {
         !changes.contains("http") && !changes.contains("retry-on"),
         "{changes}"
     );
-    has(&drill["not_recommended"].to_string(), &["need HTTP"]);
+    assert_contains(&drill["not_recommended"].to_string(), &["need HTTP"]);
 }
 
 #[test]
@@ -96,13 +96,13 @@ fn against_names_changed_lines_without_their_values() {
         ),
     ] {
         let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));
-        let room = Room::with(&[("old", &old), ("new", &new)]);
+        let room = Sandbox::with_files(&[("old", &old), ("new", &new)]);
         for format in ["", "--json"] {
             let arguments = format!("drill new --against old --rate 20/s --slots 4 {format}");
             let (code, output, errors) = room.lbsim(&arguments);
             assert_eq!(code, 0, "{errors}");
             assert!(!(errors + &output).contains("CANARY"), "{output}");
-            has(&output.replace("\\n", "\n"), expected);
+            assert_contains(&output.replace("\\n", "\n"), expected);
         }
     }
 }

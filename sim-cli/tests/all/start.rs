@@ -6,15 +6,15 @@ use std::path::Path;
 use bench_harness::execute::Job;
 use bench_harness::files::{self, SCENARIOS};
 use sim_core::config::Scenario;
-use sim_core::report::columns::policy_labels;
+use sim_core::metrics::columns::policy_labels;
 
-use crate::room::{ROOT, Room, has, lbsim};
+use crate::sandbox::{ROOT, Sandbox, assert_contains, lbsim};
 
 const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 
 #[test]
 fn samples_have_the_results_of_their_files_in_any_folder() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     // A results directory with the same name must not shadow the sample.
     fs::create_dir(sandbox.path("herd")).expect("created");
     for (command, name, extra_arguments) in [
@@ -35,28 +35,28 @@ fn samples_have_the_results_of_their_files_in_any_folder() {
         assert_eq!(by_name.0, 0, "{}", by_name.2);
         assert_eq!(by_name, by_path);
     }
-    sandbox.quietly(&format!("sweep quickstart --out out {SHORT}"));
+    sandbox.run_quietly(&format!("sweep quickstart --out out {SHORT}"));
     assert!(sandbox.path("out/points.csv").exists());
-    assert_eq!(sandbox.prints("check"), sandbox.prints("check quickstart"));
+    assert_eq!(sandbox.stdout("check"), sandbox.stdout("check quickstart"));
 }
 
 #[test]
 fn a_file_takes_precedence_over_a_sample() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     fs::copy(
         format!("{ROOT}/data/scenarios/lying.toml"),
         sandbox.path("herd"),
     )
     .expect("a copy");
     assert!(sandbox.lbsim("check herd").1.contains("scenario   lying"));
-    sandbox.refuses("sweep herd --out out", "this is a scenario");
+    sandbox.assert_rejects("sweep herd --out out", "this is a scenario");
 }
 
 #[test]
 fn every_sample_has_a_one_line_description() {
     let (_, list, _) = lbsim(ROOT, "list samples");
     for folder in ["scenarios", "sweeps"] {
-        for file in crate::room::files(format!("{ROOT}/data/{folder}").as_ref()) {
+        for file in crate::sandbox::files(format!("{ROOT}/data/{folder}").as_ref()) {
             let name = file
                 .file_stem()
                 .expect("a name")
@@ -73,7 +73,7 @@ fn every_sample_has_a_one_line_description() {
 
 #[test]
 fn every_scenario_answers_one_question() {
-    let listed = files::questions()
+    let listed = files::samples_by_question()
         .into_iter()
         .flat_map(|(_, samples)| samples);
     let mut listed: Vec<&str> = listed.map(|sample| sample.name).collect();
@@ -88,12 +88,12 @@ fn every_scenario_answers_one_question() {
 /// Each choice must be a valid animation of its policies that is cheap enough for a browser.
 #[test]
 fn each_choice_of_the_tour_can_be_shown() {
-    let tour: toml::Table = files::text("tour.toml").parse().expect("TOML");
+    let tour: toml::Table = files::embedded_text("tour.toml").parse().expect("TOML");
     let steps = tour["step"].as_array().expect("steps");
     assert_eq!(steps.len(), 12);
     for step in steps {
         let name = step["sample"].as_str().expect("a name");
-        let path = files::sample(SCENARIOS, name).unwrap_or_else(|| panic!("no sample {name}"));
+        let path = files::sample_path(SCENARIOS, name).unwrap_or_else(|| panic!("no sample {name}"));
         let text = files::read(&path).expect("a text");
         for choice in step["choices"].as_array().expect("choices") {
             let choice_value = |key| choice.get(key);
@@ -116,7 +116,7 @@ fn each_choice_of_the_tour_can_be_shown() {
                 (1..=2).contains(&sides.len()) && sides.iter().all(is_policy),
                 "{name}: {sides:?}"
             );
-            let cost_ns = Job::new(&scenario).cost_ns;
+            let cost_ns = Job::estimate(&scenario).cost_ns;
             assert!(cost_ns < 300_000_000, "{name}, {choice}: {cost_ns} ns");
         }
         let source = step.get("source").and_then(toml::Value::as_str);
@@ -130,14 +130,14 @@ fn each_choice_of_the_tour_can_be_shown() {
 
 #[test]
 fn new_writes_a_valid_file_and_does_not_overwrite() {
-    let sandbox = Room::with(&[]);
+    let sandbox = Sandbox::with_files(&[]);
     let new = "new --servers 40 --slots 12 --service 60ms --rate 4200/s";
-    has(
-        &sandbox.prints(new),
+    assert_contains(
+        &sandbox.stdout(new),
         &["8000 requests/s", "\n  lbsim run fleet.toml "],
     );
-    has(
-        &sandbox.prints("check fleet.toml"),
+    assert_contains(
+        &sandbox.stdout("check fleet.toml"),
         &["4200 requests/s, 52.5 % of the capacity"],
     );
     insta::assert_snapshot!("new", sandbox.read("fleet.toml"));

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 )]
 use std::time::Instant;
 
-use crate::room::{Room, SWEEP, files, has};
+use crate::sandbox::{Sandbox, SWEEP, files, assert_contains};
 
 /// Compares a single-threaded sweep with parallel and sharded ones, in shared and separate
 /// directories.
 #[test]
 fn jobs_and_shards_change_nothing() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("whole --jobs 1");
     let whole = sandbox.results("whole");
     assert_eq!((whole.len(), sandbox.journal("whole").len()), (3, 18));
@@ -35,10 +35,10 @@ fn jobs_and_shards_change_nothing() {
         sandbox.shard(&format!("{i}/3"), folder);
     }
     assert_eq!(
-        sandbox.prints("compare a b c"),
-        sandbox.prints("compare whole")
+        sandbox.stdout("compare a b c"),
+        sandbox.stdout("compare whole")
     );
-    sandbox.refuses("compare a b", "`a` lacks runs");
+    sandbox.assert_rejects("compare a b", "`a` lacks runs");
 }
 
 /// The automatic warmup and the number of replications for a precision target must not depend on
@@ -46,7 +46,7 @@ fn jobs_and_shards_change_nothing() {
 #[test]
 fn targets_and_warm_ups_depend_on_results_alone() {
     let head = "replications = 3\nreplications_max = 20\ntarget = { latency_ms_mean = \"5%\" }\nset.warmup = \"auto\"\n";
-    let sandbox = Room::new(&SWEEP.replace("replications = 3\n", head));
+    let sandbox = Sandbox::new(&SWEEP.replace("replications = 3\n", head));
     sandbox.sweep("whole --jobs 1");
     let whole = sandbox.results("whole");
     let table = sandbox.read("whole/runs.csv");
@@ -80,10 +80,10 @@ fn targets_and_warm_ups_depend_on_results_alone() {
 
 #[test]
 fn the_summary_shows_results_and_their_location() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     let folder = "files are in out/small-sweep";
-    let stdout = sandbox.prints("sweep sweep.toml");
-    has(
+    let stdout = sandbox.stdout("sweep sweep.toml");
+    assert_contains(
         &stdout,
         &[
             "6 points, 18 runs",
@@ -92,7 +92,7 @@ fn the_summary_shows_results_and_their_location() {
             folder,
         ],
     );
-    let stdout = sandbox.prints("sweep sweep.toml --json");
+    let stdout = sandbox.stdout("sweep sweep.toml --json");
     assert_eq!(stdout.matches('\n').count(), 1);
     let object: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
     assert_eq!(
@@ -114,9 +114,9 @@ fn the_sweep_file_selects_the_metrics() {
     let requested = "view_error_mean latency_ms_p99 latency_ms_mean success_rate control_bytes_per_s goodput_per_s utilisation";
     let names = format!("metrics = [\"{}\"]\n", requested.replace(' ', "\", \""));
     let sandbox =
-        Room::new(&SWEEP.replace("replications = 3\n", &format!("replications = 3\n{names}")));
-    let text = sandbox.prints("sweep sweep.toml --out out");
-    let comparison = sandbox.prints("compare out");
+        Sandbox::new(&SWEEP.replace("replications = 3\n", &format!("replications = 3\n{names}")));
+    let text = sandbox.stdout("sweep sweep.toml --out out");
+    let comparison = sandbox.stdout("compare out");
     let positions = requested.split(' ').map(|name| text.find(name));
     assert!(
         positions.clone().all(|position| position.is_some()) && positions.is_sorted(),
@@ -133,7 +133,7 @@ fn the_sweep_file_selects_the_metrics() {
 /// Recomputes the means in `points.csv` and the differences in `paired.csv` from `runs.csv`.
 #[test]
 fn tables_agree_with_each_other() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("out");
     let table = |name: &str| -> Vec<BTreeMap<String, String>> {
         let text = sandbox.read(&format!("out/{name}"));
@@ -179,7 +179,7 @@ fn tables_agree_with_each_other() {
 /// An extended sweep simulates only the new points, and produces the same files as a fresh run.
 #[test]
 fn a_changed_sweep_reuses_existing_runs() {
-    let sandbox = Room::new(&SWEEP.replace(", \"20ms\"", ""));
+    let sandbox = Sandbox::new(&SWEEP.replace(", \"20ms\"", ""));
     sandbox.sweep("out");
     assert_eq!(sandbox.journal("out").len(), 9);
     sandbox.write("sweep.toml", SWEEP);
@@ -203,7 +203,7 @@ fn a_shard_of_100_000_runs_starts_soon() {
             10.0 + f64::from(i) / 10.0
         )
     };
-    let sandbox = Room::new(&format!(
+    let sandbox = Sandbox::new(&format!(
         "name = \"large\"\nbase = \"base.toml\"\nreplications = 200\nset.duration = \"60ms\"\n\
          [axes]\n\"workload.arrivals\" = [{}]\n",
         (0..500).map(load).collect::<Vec<_>>().join(", ")

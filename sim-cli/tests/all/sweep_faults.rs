@@ -10,10 +10,10 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
-use crate::room::{Room, SWEEP, files, has, run};
+use crate::sandbox::{Sandbox, SWEEP, files, assert_contains, run};
 
 /// Asserts that the sweep file `text` is rejected with the error in the snapshot `name`.
-fn assert_rejected(sandbox: &Room, name: &str, text: &str) {
+fn assert_rejected(sandbox: &Sandbox, name: &str, text: &str) {
     sandbox.write("sweep.toml", text);
     let (code, stdout, stderr) = sandbox.lbsim("sweep sweep.toml --out out");
     assert_eq!((code, stdout.as_str()), (2, ""), "{name}: {stderr}");
@@ -26,7 +26,7 @@ fn assert_rejected(sandbox: &Room, name: &str, text: &str) {
 
 #[test]
 fn every_error_in_a_sweep_file_is_shown_with_its_line() {
-    let sandbox = Room::new("");
+    let sandbox = Sandbox::new("");
     assert_rejected(&sandbox, "everything", include_str!("../faulty-sweep.toml"));
     assert_rejected(&sandbox, "nothing", "");
     assert_rejected(&sandbox, "no_toml", "name = \"x\"\n[axes\n");
@@ -35,7 +35,7 @@ fn every_error_in_a_sweep_file_is_shown_with_its_line() {
 
 #[test]
 fn errors_in_single_points_name_the_point() {
-    let sandbox = Room::new("");
+    let sandbox = Sandbox::new("");
     let assert_rejected = |name, axes| {
         assert_rejected(
             &sandbox,
@@ -67,16 +67,16 @@ fn errors_in_single_points_name_the_point() {
 fn an_override_cannot_undo_an_axis() {
     let overrides = "--set heartbeat.interval=5ms --set duration=1x";
     let (code, _, stderr) =
-        Room::new(SWEEP).lbsim(&format!("sweep sweep.toml --out out {overrides}"));
+        Sandbox::new(SWEEP).lbsim(&format!("sweep sweep.toml --out out {overrides}"));
     assert_eq!(code, 2);
     insta::assert_snapshot!("override_of_an_axis", stderr);
 }
 
 #[test]
 fn folders_with_other_content_are_left_alone() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("out");
-    sandbox.quietly("run base.toml --out run");
+    sandbox.run_quietly("run base.toml --out run");
     fs::create_dir(sandbox.path("mine")).expect("made");
     sandbox.write("mine/notes.txt", "mine");
     sandbox.write("other.toml", &SWEEP.replace("small-sweep", "other"));
@@ -99,7 +99,7 @@ fn folders_with_other_content_are_left_alone() {
         ),
     ] {
         let before = files(&sandbox.path("out"));
-        sandbox.refuses(arguments, reason);
+        sandbox.assert_rejects(arguments, reason);
         assert_eq!(files(&sandbox.path("out")), before);
     }
     assert_eq!(files(&sandbox.path("mine")).len(), 1);
@@ -113,7 +113,7 @@ fn folders_with_other_content_are_left_alone() {
 /// runs, of about 100 ms each, in one directory.
 #[test]
 fn concurrent_duplicate_shards_give_identical_results() {
-    let sandbox = Room::new(
+    let sandbox = Sandbox::new(
         "name = \"slow\"\nbase = \"base.toml\"\nreplications = 4\nset.duration = \"20s\"\n\
          [axes]\npolicy = [\"two_choices\"]\n",
     );
@@ -140,7 +140,7 @@ fn concurrent_duplicate_shards_give_identical_results() {
 
 #[test]
 fn results_that_contradict_each_other_are_refused() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("a");
     sandbox.sweep("b");
     let path = &files(&sandbox.path("b/journal"))[0];
@@ -159,13 +159,13 @@ fn results_that_contradict_each_other_are_refused() {
     let valid_sum = bench_harness::digest::digest(value.as_bytes());
     fs::write(path, other.replacen(sum, &valid_sum, 1)).expect("written");
     let name = path.file_name().expect("a name").display();
-    sandbox.refuses("compare a b", &format!("`b/journal/{name}`"));
+    sandbox.assert_rejects("compare a b", &format!("`b/journal/{name}`"));
 }
 
 /// A trace with a bad line fails the runs that need it, but not the others.
 #[test]
 fn a_failed_run_is_a_row_with_its_error() {
-    let sandbox = Room::new(
+    let sandbox = Sandbox::new(
         "name = \"x\"\nbase = \"base.toml\"\nreplications = 7\n[axes]\n\
          \"workload.arrivals\" = [{ poisson = { rate = \"50%\" } }, { trace = { file = \"t.csv\" } }]\n",
     );
@@ -178,9 +178,9 @@ fn a_failed_run_is_a_row_with_its_error() {
             (1, journal),
             "{stderr}"
         );
-        has(&stdout, &["7 of 14 runs failed", " 7 runs failed"]);
+        assert_contains(&stdout, &["7 of 14 runs failed", " 7 runs failed"]);
         let point = "failed: policy = lowest_latency, workload.arrivals = { trace";
-        has(&stderr, &[point, "failed: 2 more"]);
+        assert_contains(&stderr, &[point, "failed: 2 more"]);
     }
     let table = sandbox.read("out/runs.csv");
     for (status, count) in [(",ok,,", 7), (",failed,cannot read the trace: t.csv:4", 7)] {
@@ -197,7 +197,7 @@ fn a_failed_run_is_a_row_with_its_error() {
 #[cfg(unix)]
 #[test]
 fn a_full_disk_is_reported_and_the_sweep_can_be_resumed() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("whole");
     sandbox.shard("0/3", "out");
     let before = sandbox.journal("out");
@@ -209,7 +209,7 @@ fn a_full_disk_is_reported_and_the_sweep_can_be_resumed() {
         .current_dir(sandbox.path("."));
     let (code, _, stderr) = run(&mut limited);
     assert_eq!(code, 75, "{stderr}");
-    has(
+    assert_contains(
         &stderr,
         &[
             "cannot write `out/journal",
@@ -230,7 +230,7 @@ fn a_full_disk_is_reported_and_the_sweep_can_be_resumed() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_read_only_folder_is_reported_and_can_be_read() {
-    let sandbox = Room::new(SWEEP);
+    let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("whole");
     sandbox.shard("0/2", "out");
     let script = r#"
@@ -269,7 +269,7 @@ fn a_read_only_folder_is_reported_and_can_be_read() {
 #[test]
 fn a_repeatedly_killed_sweep_gives_identical_results() {
     const KILLS: u32 = 20;
-    let sandbox = Room::long(5, "15s");
+    let sandbox = Sandbox::with_long_sweep(5, "15s");
     sandbox.sweep("whole --jobs 2");
     let whole = sandbox.results("whole");
     let mut rng = Pcg64Mcg::seed_from_u64(20);
@@ -313,7 +313,7 @@ fn a_repeatedly_killed_sweep_gives_identical_results() {
 #[cfg(unix)]
 #[test]
 fn an_interrupted_sweep_says_how_to_resume() {
-    let sandbox = Room::long(5, "30s");
+    let sandbox = Sandbox::with_long_sweep(5, "30s");
     for (signal, code) in [("-INT", 130), ("-TERM", 75)] {
         let mut command = sandbox.command("sweep sweep.toml --out out --jobs 2");
         command.stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use lbsim_import::trace::Traces;
 use sim_core::config::{Arrivals, Scenario, TraceConfig};
-use sim_core::document::tables::built_in;
+use sim_core::settings::tables::built_in;
 
-use crate::room::ROOT;
+use crate::sandbox::ROOT;
 
 /// The scenario to which each trace is added, so that its keys are validated as in a real file.
 const SCENARIO: &str = "name = \"trace\"\nduration = \"1s\"\n[[servers]]\ncount = 1\ncapacity = 1\n\
@@ -67,7 +67,7 @@ fn requests(traces: &Traces, file: &Path, config: &TraceConfig) -> Result<String
 
 fn notes(traces: &Traces, file: &Path) -> String {
     let notes = traces.skipped();
-    let notes = notes.iter().filter(|trace| trace.is_news());
+    let notes = notes.iter().filter(|trace| trace.is_worth_reporting());
     let file = file.to_string_lossy();
     notes
         .map(|note| format!("note: {note}\n").replace(&*file, "FILE"))

@@ -11,11 +11,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::room::{Room, SMALL, has, run};
+use crate::sandbox::{Sandbox, SMALL, assert_contains, run};
 
 /// A running `lbsim ui` in its own temporary directory. Dropping it kills the process.
 struct Ui {
-    room: Room,
+    room: Sandbox,
     process: Child,
     port: u16,
     token: String,
@@ -33,7 +33,7 @@ impl Drop for Ui {
 impl Ui {
     fn new(scenario: &str) -> Self {
         let trace = "t_us\n0\n5\n600\n";
-        let room = Room::with(&[
+        let room = Sandbox::with_files(&[
             ("own.toml", scenario),
             ("own.csv", trace),
             ("other.csv", trace),
@@ -220,7 +220,7 @@ fn only_authorized_requests_are_served() {
         "frame-ancestors 'none'",
         "script-src 'sha256-",
     ];
-    has(&head, &[&policy[..], &["nosniff", "no-store"]].concat());
+    assert_contains(&head, &[&policy[..], &["nosniff", "no-store"]].concat());
     assert!(!head.contains("unsafe"), "{head}");
 }
 
@@ -254,7 +254,7 @@ fn other_local_users_cannot_get_the_token_or_block_the_server() {
     let opened = ui.room.read("opened");
     let (argument, page) = opened.split_once('\n').expect("two lines");
     assert!(!argument.contains("127.0.0.1"), "{argument}");
-    has(page, &["600\n", "url=http://127.0.0.1:"]);
+    assert_contains(page, &["600\n", "url=http://127.0.0.1:"]);
 }
 
 #[test]
@@ -380,15 +380,15 @@ fn an_animation_ends_with_the_metrics_of_lbsim_run() {
     ui.room.write("saved.toml", toml);
     for (side, policy) in ["random", "haproxy_leastconn"].iter().enumerate() {
         let arguments = format!("run saved.toml --json --replications 1 --set policy={policy}");
-        let run: Value = serde_json::from_str(&ui.room.prints(&arguments)).expect("JSON");
+        let run: Value = serde_json::from_str(&ui.room.stdout(&arguments)).expect("JSON");
         assert_eq!(last["sides"][side]["metrics"], run["metrics"], "{policy}");
         assert_eq!(last["sides"][side]["verdict"], run["verdict"], "{policy}");
     }
-    let run = ui.room.prints("run saved.toml --json");
+    let run = ui.room.stdout("run saved.toml --json");
     let run: Value = serde_json::from_str(&run).expect("JSON");
     let (status, shown) = ui.ask("POST /run", &scenario_body(toml));
     assert_eq!((status, &shown["policies"]), (200, &run["policies"]));
-    let summary = ui.room.prints("run saved.toml");
+    let summary = ui.room.stdout("run saved.toml");
     assert!(
         summary.starts_with(shown["text"].as_str().expect("a text")),
         "{summary}"
@@ -437,7 +437,7 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
         &step["lines"][0],
     ];
     let texts = texts.map(|text| text.as_str().expect("a text")).join(" ");
-    has(
+    assert_contains(
         &texts,
         &[
             "Your worst accident: ",

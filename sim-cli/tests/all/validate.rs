@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::room::lbsim;
+use crate::sandbox::lbsim;
 
 fn validate(arguments: &str) -> (i32, String, String) {
     lbsim(".", &format!("validate --quick --quiet {arguments}"))

@@ -4,10 +4,10 @@
 //! are metric names. `[workload.goals]` sets latency targets for individual LLM responses.
 
 use super::PolicyConfig;
-use crate::base::statistics::target::{HalfWidth, Target};
-use crate::base::time::Nanos;
-use crate::document::prelude::*;
-use crate::document::reader::enter;
+use crate::util::statistics::stopping_rule::{HalfWidth, PrecisionTarget};
+use crate::util::time::Nanos;
+use crate::settings::prelude::*;
+use crate::settings::reader::enter;
 
 settings! {
     /// Latency targets for an LLM response. Only responses that meet both count toward
@@ -15,9 +15,9 @@ settings! {
     #[derive(Copy, Eq)]
     pub struct TokenGoals {
         /// Maximum time to first token (TTFT) for a response to count as goodput.
-        "first_token" => first_token_ns: Option<Nanos> = None, Or("any", POSITIVE_TIME);
+        "first_token" => first_token_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
         /// Maximum mean time per output token (TPOT) for a response to count as goodput.
-        "token_gap" => token_gap_ns: Option<Nanos> = None, Or("any", POSITIVE_TIME);
+        "token_gap" => token_gap_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
     }
 }
 
@@ -57,8 +57,8 @@ fn refuse_name(
     problem: String,
     allowed: String,
 ) {
-    let place = reader.key_place(&item.path);
-    let error = reader.refuse_at(&item.path, place.as_ref(), problem);
+    let place = reader.key_location(&item.path);
+    let error = reader.reject_at(&item.path, place.as_ref(), problem);
     error.allowed = Some(allowed);
     error.fix = nearest(name, known).map(|suggestion| format!("did you mean `{suggestion}`?"));
 }
@@ -82,12 +82,12 @@ fn split_metric_name<'n>(
     }
     // Dependencies are read later, so only their names are available here.
     if prefix.is_empty()
-        || reader.calls.contains_key(prefix)
-        || reader.kinds.iter().any(|kind| kind == prefix)
+        || reader.call_costs.contains_key(prefix)
+        || reader.request_kinds.iter().any(|kind| kind == prefix)
     {
         return Some((None, name));
     }
-    let other_prefixes: Vec<String> = reader.calls.keys().chain(&reader.kinds).cloned().collect();
+    let other_prefixes: Vec<String> = reader.call_costs.keys().chain(&reader.request_kinds).cloned().collect();
     let names = policies.iter().map(|policy| -> &str { policy.name() });
     let names: Vec<&str> = names
         .chain(other_prefixes.iter().map(String::as_str))
@@ -121,8 +121,8 @@ fn entries<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Vec<(String,
 }
 
 /// Appends a single reference entry that stands for all metrics.
-fn list(unit: &'static str, range: &'static str, key: Key, keys: &mut Vec<Key>) {
-    keys.push(Key {
+fn list(unit: &'static str, range: &'static str, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+    keys.push(KeyDoc {
         path: join(key.path, "METRIC").leak(),
         unit,
         range,
@@ -130,14 +130,14 @@ fn list(unit: &'static str, range: &'static str, key: Key, keys: &mut Vec<Key>) 
     });
 }
 
-fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Written {
+fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Serialized {
     if values.is_empty() {
-        return Written::Nothing;
+        return Serialized::Omitted;
     }
     let pairs = values.iter().map(pair);
-    Written::Table(
+    Serialized::Table(
         pairs
-            .map(|(key, value)| (format!("{key:?}"), Written::text(&value)))
+            .map(|(key, value)| (format!("{key:?}"), Serialized::text(&value)))
             .collect(),
     )
 }
@@ -145,8 +145,8 @@ fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Written {
 /// The value type of `[target]`.
 pub(super) struct HalfWidths;
 
-impl Kind<Vec<Target>> for HalfWidths {
-    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Target>> {
+impl ValueType<Vec<PrecisionTarget>> for HalfWidths {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<PrecisionTarget>> {
         let mut targets = Vec::new();
         for (metric, item) in entries(reader, item) {
             if split_metric_name(reader, &item, &metric, &[]).is_none() {
@@ -154,26 +154,26 @@ impl Kind<Vec<Target>> for HalfWidths {
             }
             let read = match &item.node.value {
                 Value::Text(text) => HalfWidth::parse(text),
-                number @ (Value::Float(_) | Value::Whole(Some(_))) => {
+                number @ (Value::Float(_) | Value::Integer(Some(_))) => {
                     HalfWidth::parse(&number.to_string())
                 }
                 _ => Err("must be a half-width".to_owned()),
             };
             match read {
-                Ok(half_width) => targets.push(Target { metric, half_width }),
-                Err(reason) => reader.refuse(&item, reason).allowed = Some(HalfWidth::FORM.into()),
+                Ok(half_width) => targets.push(PrecisionTarget { metric, half_width }),
+                Err(reason) => reader.reject(&item, reason).allowed = Some(HalfWidth::FORM.into()),
             }
         }
         Some(targets)
     }
 
-    fn write(&self, targets: &mut Vec<Target>) -> Written {
+    fn write(&self, targets: &mut Vec<PrecisionTarget>) -> Serialized {
         write(targets, |target| {
             (target.metric.clone(), target.half_width.to_string())
         })
     }
 
-    fn list(&self, key: Key, keys: &mut Vec<Key>) {
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         list("metric's unit or %", "above 0", key, keys);
     }
 }
@@ -181,7 +181,7 @@ impl Kind<Vec<Target>> for HalfWidths {
 /// The value type of `[expect]` and `[objective]`. It holds the policies that a bound may name.
 pub(super) struct Bounds<'a>(pub &'a [PolicyConfig]);
 
-impl Kind<Vec<Expectation>> for Bounds<'_> {
+impl ValueType<Vec<Expectation>> for Bounds<'_> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<Expectation>> {
         let mut expectations = Vec::new();
         for (name, item) in entries(reader, item) {
@@ -200,14 +200,14 @@ impl Kind<Vec<Expectation>> for Bounds<'_> {
                     bound,
                 });
             } else {
-                reader.refuse(&item, "is no bound").allowed =
+                reader.reject(&item, "is no bound").allowed =
                     Some("<, <=, > or >= and a number: \">= 0.99\"".into());
             }
         }
         Some(expectations)
     }
 
-    fn write(&self, expectations: &mut Vec<Expectation>) -> Written {
+    fn write(&self, expectations: &mut Vec<Expectation>) -> Serialized {
         write(
             expectations,
             |Expectation {
@@ -242,7 +242,7 @@ impl Kind<Vec<Expectation>> for Bounds<'_> {
         }
     }
 
-    fn list(&self, key: Key, keys: &mut Vec<Key>) {
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         list("", "<, <=, > or >= and a number", key, keys);
     }
 }

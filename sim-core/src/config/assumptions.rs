@@ -4,26 +4,26 @@
 use std::fmt;
 
 use super::Scenario;
-use super::drill::as_written;
-use crate::document::prelude::*;
-use crate::document::toml_tree;
+use super::drill::raw_toml;
+use crate::settings::prelude::*;
+use crate::settings::toml_tree;
 
 settings! {
     /// A scenario key whose value is assumed.
-    pub struct Guess {
+    pub struct Assumption {
         /// Key whose value is assumed. Changing it in the file or setting it with `--set` removes
         /// the assumption. Does not affect results.
         "key" => key: String = "servers.0.capacity".to_owned(),
-            Text("a key of the scenario"), "required";
+            NonEmptyText("a key of the scenario"), "required";
         /// The assumed value.
-        "value" => value: String = "16".to_owned(), as_written("any value"), "required";
+        "value" => value: String = "16".to_owned(), raw_toml("any value"), "required";
         /// Hint that tells the user what to find out and how to set it.
-        "ask" => ask: String = "How busy are your servers?".to_owned(),
-            Text("a question"), "required";
+        "ask" => hint: String = "How busy are your servers?".to_owned(),
+            NonEmptyText("a question"), "required";
     }
 }
 
-impl fmt::Display for Guess {
+impl fmt::Display for Assumption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "`{}` = {}", self.key, self.value)
     }
@@ -31,8 +31,8 @@ impl fmt::Display for Guess {
 
 /// Removes the assumptions that the user has overridden: those whose key has a different value or
 /// was set outside the file.
-pub fn settle(root: &mut Node) {
-    let is_still_assumed = |row: &Node| {
+pub fn remove_overridden_assumptions(root: &mut TomlNode) {
+    let is_still_assumed = |row: &TomlNode| {
         let (Some(key), Some(value)) = (row.get("key"), row.get("value")) else {
             return true;
         };
@@ -40,7 +40,7 @@ pub fn settle(root: &mut Node) {
             return true;
         };
         root.at(key).is_some_and(|actual| {
-            actual.place.text == toml_tree::Text::File
+            actual.location.layer == toml_tree::SourceLayer::File
                 && actual.value.to_string() == value.value.to_string()
         })
     };
@@ -61,14 +61,14 @@ pub fn settle(root: &mut Node) {
 impl Scenario {
     /// Returns the assumptions that affect server utilization, without consecutive duplicates of a
     /// hint. Headroom and minimum size cannot be determined while there are any.
-    pub fn guesses_of_load(&self) -> Vec<&Guess> {
-        let affects_load = |assumption: &&Guess| {
+    pub fn load_assumptions(&self) -> Vec<&Assumption> {
+        let affects_load = |assumption: &&Assumption| {
             ["servers.", "workload.arrivals"]
                 .iter()
                 .any(|part| assumption.key.contains(part))
         };
-        let mut assumptions: Vec<&Guess> = self.guessed.iter().filter(affects_load).collect();
-        assumptions.dedup_by(|a, b| a.ask == b.ask);
+        let mut assumptions: Vec<&Assumption> = self.assumptions.iter().filter(affects_load).collect();
+        assumptions.dedup_by(|a, b| a.hint == b.hint);
         assumptions
     }
 }
@@ -98,7 +98,7 @@ mod tests {
                 Scenario::parse(text, &owned.collect::<Vec<_>>(), &|_| Err(String::new()));
             let scenario = scenario.expect("valid");
             scenario
-                .guesses_of_load()
+                .load_assumptions()
                 .iter()
                 .map(|assumption| assumption.key.clone())
                 .collect::<Vec<_>>()

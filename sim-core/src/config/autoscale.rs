@@ -1,8 +1,8 @@
 //! The `[servers.N.autoscale]` table: adjusts the number of servers in a group to its load.
 
 use super::{Scenario, ServerGroup};
-use crate::base::time::{Nanos, SECOND};
-use crate::document::prelude::*;
+use crate::util::time::{Nanos, SECOND};
+use crate::settings::prelude::*;
 
 settings! {
     /// An autoscaler with the algorithm, limits and defaults of the Kubernetes HPA. Utilization of
@@ -12,9 +12,9 @@ settings! {
         /// Target utilization of the servers' capacity, or of the KV cache on LLM servers.
         "target" => target_percent: u32 = 60, PERCENT, "required";
         /// Minimum number of servers.
-        "min" => min: Option<u32> = None, optional(count(1..).of("servers")), "servers.N.count";
+        "min" => min: Option<u32> = None, optional(count(1..).with_unit("servers")), "servers.N.count";
         /// Maximum number of servers.
-        "max" => max: u32 = 20, count(1..).of("servers"), "required";
+        "max" => max: u32 = 20, count(1..).with_unit("servers"), "required";
         /// Time from the decision to add a server until it accepts requests.
         "start" => start_ns: Nanos = 30 * SECOND, TIME;
         /// Time between scaling decisions. Each uses the mean load of the interval before the last.
@@ -34,7 +34,7 @@ settings! {
     #[derive(Copy, Eq)]
     pub struct ScaleUp {
         /// Maximum number of servers added per `every`. The larger of this and `share` applies.
-        "servers" => servers: u32 = 4, count(..).of("servers");
+        "servers" => servers: u32 = 4, count(..).with_unit("servers");
         /// Maximum growth per `every`, as a percentage of the servers at the start of that period.
         "share" => share_percent: u32 = 100, GROWTH;
         /// Period over which `servers` and `share` are measured.
@@ -46,19 +46,19 @@ settings! {
 }
 
 /// A growth percentage, which can exceed 100.
-const GROWTH: Special<u32> = Special {
+const GROWTH: CustomType<u32> = CustomType {
     unit: "",
     range_text: "0% to 10000%",
     read: percent::<0, 10_000>,
-    write: |percent| Written::text(&format!("{percent}%")),
+    write: |percent| Serialized::text(&format!("{percent}%")),
 };
 
 /// A utilization percentage.
-const PERCENT: Special<u32> = Special {
+const PERCENT: CustomType<u32> = CustomType {
     unit: "in use",
     range_text: "1% to 100%",
     read: percent::<1, 100>,
-    write: |percent| Written::text(&format!("{percent}%")),
+    write: |percent| Serialized::text(&format!("{percent}%")),
 };
 
 /// Reads a whole percentage from `MIN` to `MAX`, such as `"60%"`. Kubernetes has no fractional
@@ -72,13 +72,13 @@ fn percent<const MIN: u32, const MAX: u32>(
             text.strip_suffix('%').and_then(|n| n.trim().parse().ok()),
             None,
         ),
-        Value::Whole(number) => (None, number.and_then(|number| number.try_into().ok())),
+        Value::Integer(number) => (None, number.and_then(|number| number.try_into().ok())),
         Value::Float(share) if *share >= 0.0 => (None, Some((share * 100.0).round() as u32)),
         _ => (None, None),
     };
     let [parsed, suggestion] = [parsed, suggestion].map(|n| n.filter(|n| (MIN..=MAX).contains(n)));
     if parsed.is_none() {
-        let error = reader.refuse(item, "is no share in whole percents");
+        let error = reader.reject(item, "is no share in whole percents");
         error.allowed = Some(format!("\"{MIN}%\" to \"{MAX}%\""));
         error.fix = suggestion.map(|n| format!("write \"{n}%\""));
     }
@@ -132,7 +132,7 @@ impl ServerGroup {
 
 impl Scenario {
     /// Returns whether any group has an autoscaler.
-    pub fn is_scaled(&self) -> bool {
+    pub fn is_autoscaled(&self) -> bool {
         self.servers.iter().any(|group| group.autoscale.is_some())
     }
 
@@ -147,7 +147,7 @@ impl Scenario {
 #[derive(Clone, Debug)]
 pub struct ScaledGroup {
     /// The autoscaler's settings.
-    pub rules: Autoscale,
+    pub config: Autoscale,
     /// Minimum number of servers.
     pub min: u32,
     /// Number of servers at the start.
@@ -163,23 +163,23 @@ pub struct ScaledGroup {
 
 impl ScaledGroup {
     /// Returns the run parameters of every autoscaled group in `scenario`.
-    pub(super) fn all(scenario: &Scenario) -> Vec<Self> {
+    pub(super) fn from_scenario(scenario: &Scenario) -> Vec<Self> {
         let scaled = scenario.servers.iter().filter_map(|group| {
             let rules = group.autoscale?;
             let ranges = scenario
                 .groups_by_id()
                 .filter(|(_, other)| std::ptr::eq(*other, group));
             Some(Self {
-                rules,
+                config: rules,
                 min: rules.min.unwrap_or(group.count),
                 count: group.count,
                 ids: ranges.flat_map(|(ids, _)| ids).collect(),
-                slots: if group.conduct.tokens.is_some() {
+                slots: if group.behavior.tokens.is_some() {
                     1
                 } else {
                     group.capacity
                 },
-                grace_ns: scenario.known_after_ns().unwrap_or(0),
+                grace_ns: scenario.notification_delay_ns().unwrap_or(0),
             })
         });
         scaled.collect()

@@ -2,8 +2,8 @@
 //! ratio.
 
 use super::{CallsConfig, RequestKind, Scenario, ServerGroup, WorkloadConfig, requests};
-use crate::base::time::{Nanos, seconds};
-use crate::document::prelude::*;
+use crate::util::time::{Nanos, seconds};
+use crate::settings::prelude::*;
 use crate::model::distribution::ServiceDistribution;
 
 settings! {
@@ -11,16 +11,16 @@ settings! {
     ///
     /// The key is looked up when service starts and inserted when service ends. A crash or restart
     /// empties the cache.
-    pub struct MemoryConfig {
+    pub struct CacheConfig {
         /// Size of each server's LRU cache. A key takes 1 unit, or the size of its
         /// `workload.keys.parts`.
-        "size" => size: u64 = 1_000, count(1..).of("keys"), "required";
+        "size" => size: u64 = 1_000, count(1..).with_unit("keys"), "required";
         /// Extra service time on a cache miss, such as a fetch from the origin or a disk. The
         /// request occupies the server during this time.
         "miss" => miss: Option<ServiceDistribution> = None,
-            optional(Brief("distribution", "as servers.N.service", OneOf));
+            optional(Summarized("distribution", "as servers.N.service", OneOf));
         /// Time to live of a cache entry.
-        "keep" => keep_ns: Option<Nanos> = None, Or("for ever", POSITIVE_TIME);
+        "keep" => ttl_ns: Option<Nanos> = None, OrWord("for ever", POSITIVE_TIME);
     }
 }
 
@@ -28,8 +28,8 @@ impl ServerGroup {
     /// Returns the mean extra service time of a cache miss, or 0 without a cache.
     fn miss_ns(&self) -> f64 {
         let miss = self
-            .conduct
-            .memory
+            .behavior
+            .cache
             .as_ref()
             .and_then(|memory| memory.miss.as_ref());
         miss.map_or(0.0, ServiceDistribution::mean_ns)
@@ -37,19 +37,19 @@ impl ServerGroup {
 
     /// Estimates the requests per second that one server can serve at the given cache miss ratio.
     pub(super) fn requests_per_s(&self, kinds: &[RequestKind], miss_ratio: f64) -> f64 {
-        let calls = self.conduct.calls.as_ref();
+        let calls = self.behavior.calls.as_ref();
         let service_ns = requests::mean_ns(kinds, self.service.mean_ns()) / self.speed
             + miss_ratio * self.miss_ns();
         let busy_ns = service_ns + calls.map_or(0.0, CallsConfig::wait_ns);
         let per_s = f64::from(self.capacity) * 1e9 / busy_ns;
-        calls.map_or(per_s, |calls| calls.limited(per_s))
+        calls.map_or(per_s, |calls| calls.cap_throughput(per_s))
     }
 }
 
 impl Scenario {
     /// Estimates the time until the caches are full or hold every key.
-    pub fn memory_fills_s(&self) -> f64 {
-        if !self.has_memory() {
+    pub fn cache_fill_time_s(&self) -> f64 {
+        if !self.has_cache() {
             return 0.0;
         }
         // After three requests per key, about 5% of equally popular keys are still unseen.
@@ -59,10 +59,10 @@ impl Scenario {
     }
 
     /// Returns an upper bound on the number of entries in all caches together.
-    pub fn keys_remembered(&self) -> f64 {
+    pub fn max_cached_keys(&self) -> f64 {
         let copies = f64::from(self.server_count()) * self.key_count();
         let requests = self.arrivals_per_s() * seconds(self.duration_ns);
-        if self.has_memory() {
+        if self.has_cache() {
             self.cache_capacity_keys().min(copies).min(requests)
         } else {
             0.0
@@ -73,8 +73,8 @@ impl Scenario {
     fn cache_capacity_keys(&self) -> f64 {
         let size = |group: &ServerGroup| {
             let size = group
-                .conduct
-                .memory
+                .behavior
+                .cache
                 .as_ref()
                 .map_or(0, |memory| memory.size);
             f64::from(group.count) * size as f64
@@ -84,7 +84,7 @@ impl Scenario {
             .workload
             .keys
             .as_ref()
-            .map_or(1.0, |keys| keys.size_mean().max(1e-9))
+            .map_or(1.0, |keys| keys.size_per_key().max(1e-9))
     }
 
     /// Returns the number of distinct keys, or the number of sessions if requests have no keys.
@@ -97,25 +97,25 @@ impl Scenario {
     }
 
     /// Returns whether any server has a cache.
-    pub fn has_memory(&self) -> bool {
+    pub fn has_cache(&self) -> bool {
         self.all_groups()
-            .any(|group| group.conduct.memory.is_some())
+            .any(|group| group.behavior.cache.is_some())
     }
 
     /// Estimates the cache miss ratio under random routing.
-    pub(super) fn missing_share(&self) -> f64 {
+    pub(super) fn miss_ratio(&self) -> f64 {
         1.0 - self.hit_ratio_with_keys(
             self.cache_capacity_keys() / f64::from(self.configured_count()).max(1.0),
         )
     }
 
     /// Estimates the hit ratio of one cache of the given size.
-    pub(super) fn held_share(&self, size: u64) -> f64 {
+    pub(super) fn hit_ratio_with_size(&self, size: u64) -> f64 {
         let key_size = self
             .workload
             .keys
             .as_ref()
-            .map_or(1.0, |keys| keys.size_mean().max(1e-9));
+            .map_or(1.0, |keys| keys.size_per_key().max(1e-9));
         self.hit_ratio_with_keys(size as f64 / key_size)
     }
 
@@ -130,14 +130,14 @@ impl Scenario {
             let repeat_fraction = 1.0 - session_length.map_or(0.0, f64::recip);
             return repeat_fraction * (cached_keys / self.session_count().max(1.0)).min(1.0);
         };
-        keys.popularity.share_of(cached_keys.max(1.0)).min(1.0)
+        keys.popularity.share_of_top(cached_keys.max(1.0)).min(1.0)
     }
 
     /// Estimates the hit ratio if every request went to the server that caches its input. Returns
     /// `None` without caches, or if a trace or request kinds make it unpredictable.
-    pub fn findable_share(&self) -> Option<f64> {
+    pub fn best_hit_ratio(&self) -> Option<f64> {
         let is_known =
-            self.has_memory() && !self.workload.states_keys_or_tokens() && self.requests.is_empty();
+            self.has_cache() && !self.workload.has_traced_keys_or_tokens() && self.requests.is_empty();
         let input = self.workload.input_size();
         let cached =
             self.hit_ratio_with_keys(self.cache_capacity_keys()) * input.shared + input.history;
@@ -146,21 +146,21 @@ impl Scenario {
 
     /// Returns the time that a server takes to fetch or prefill a request's input when none of it
     /// is cached.
-    pub fn reading_ns(&self) -> f64 {
+    pub fn full_miss_ns(&self) -> f64 {
         let Some(group) = self.servers.first() else {
             return 0.0;
         };
-        group.conduct.tokens.map_or(group.miss_ns(), |tokens| {
+        group.behavior.tokens.map_or(group.miss_ns(), |tokens| {
             self.workload.input_size().total() / tokens.prefill_per_s * 1e9
         })
     }
 
     /// Returns the number of cache misses or prefills that the fleet can process concurrently.
-    pub fn readers(&self) -> f64 {
+    pub fn miss_concurrency(&self) -> f64 {
         let is_llm = self
             .servers
             .iter()
-            .any(|group| group.conduct.tokens.is_some());
+            .any(|group| group.behavior.tokens.is_some());
         match self.prefill_servers {
             0 if is_llm => self.configured_count().into(),
             0 => self.slots() as f64,
@@ -168,8 +168,8 @@ impl Scenario {
         }
     }
 
-    pub(super) fn check_memory(&self, checker: &mut Checker) {
-        if !self.has_memory() {
+    pub(super) fn check_caches(&self, checker: &mut Checker) {
+        if !self.has_cache() {
             return;
         }
         let WorkloadConfig { keys, .. } = &self.workload;
@@ -184,14 +184,14 @@ impl Scenario {
             .is_none_or(|keys| keys.popularity.count() <= 1 << 32);
         checker.check(is_valid, "workload.keys", &[], message);
         for (index, group) in self.servers.iter().enumerate() {
-            let Some(memory) = &group.conduct.memory else {
+            let Some(memory) = &group.behavior.cache else {
                 continue;
             };
             let message = ErrorMessage::new(
                 "is missing: how much longer does a request take that finds nothing? help: \
                  write miss.constant.mean = \"50ms\"",
             );
-            let is_valid = memory.miss.is_some() || group.conduct.tokens.is_some();
+            let is_valid = memory.miss.is_some() || group.behavior.tokens.is_some();
             checker.check(
                 is_valid,
                 &format!("servers.{index}.memory.miss"),
@@ -202,7 +202,7 @@ impl Scenario {
         let message =
             ErrorMessage::new("the trace states how long requests take, whatever servers remember")
                 .help("leave `service` out of the trace, or take servers.N.memory out");
-        let is_valid = !self.workload.states_service();
+        let is_valid = !self.workload.has_traced_service_times();
         checker.check(is_valid, "workload.arrivals.trace.service", &[], message);
     }
 }

@@ -10,15 +10,15 @@
 use std::collections::BTreeMap;
 
 use super::faults::{Fault, FaultKind};
-use super::proxy_profiles::{self, is_below, lay};
-use super::scenario::{Scenario, Source, one_word_for_policy};
+use super::proxy_profiles::{self, is_in_tables, merge_into};
+use super::scenario::{Scenario, ScenarioSource, rename_system_to_policy};
 use super::topology::ServerGroup;
-use crate::base::rng::mix;
-use crate::base::time::Nanos;
-use crate::document::error::ConfigError;
-use crate::document::overrides::spell_out;
-use crate::document::prelude::*;
-use crate::document::toml_tree::{self, quoted};
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
+use crate::settings::error::ConfigError;
+use crate::settings::overrides::expand_shorthand;
+use crate::settings::prelude::*;
+use crate::settings::toml_tree::{self, quoted};
 
 /// Top-level keys that every dependency inherits.
 const INHERITED_KEYS: [&str; 8] = [
@@ -45,7 +45,7 @@ pub const FRONT: &str = "front";
 
 /// A fleet that the servers of another fleet call.
 #[derive(Clone, Debug, PartialEq)]
-pub struct FleetBehind {
+pub struct Dependency {
     /// The `NAME` in `[fleet.NAME]`.
     pub name: String,
     /// The dependency's settings. Its arrival rate is the expected rate of calls.
@@ -54,19 +54,19 @@ pub struct FleetBehind {
     pub caller: usize,
 }
 
-impl FleetBehind {
+impl Dependency {
     /// Serializes the dependency's table, without inherited keys and the derived arrival rate.
     pub fn to_toml(&self) -> String {
-        let mut pairs = Keys::written(|keys| self.scenario.clone().keys(keys));
+        let mut pairs = KeyVisitor::serialize(|keys| self.scenario.clone().keys(keys));
         pairs.retain(|(key, _)| {
             !INHERITED_KEYS.contains(&&**key) && !FILE_ONLY_KEYS.contains(&&**key)
         });
         for (key, value) in &mut pairs {
-            if let ("workload", Written::Table(pairs)) = (&**key, value) {
+            if let ("workload", Serialized::Table(pairs)) = (&**key, value) {
                 pairs.retain(|(key, _)| key != "arrivals");
             }
         }
-        let path = join("fleet", &toml_tree::name(&self.name));
+        let path = join("fleet", &toml_tree::format_key(&self.name));
         format!(
             "\n[{path}]\n{}",
             self.scenario.sections(&(path.clone() + "."), pairs)
@@ -78,7 +78,7 @@ impl FleetBehind {
 pub struct DependencyTable {
     name: String,
     /// Its table merged with the defaults and the inherited keys.
-    tree: Node,
+    tree: TomlNode,
     /// Numbered as in [`Dependency::caller`].
     caller: usize,
     has_zones: bool,
@@ -86,10 +86,10 @@ pub struct DependencyTable {
 
 impl DependencyTable {
     fn new(
-        root: &Node,
+        root: &TomlNode,
         Entry {
             key,
-            key_place,
+            key_location: key_place,
             node,
         }: &Entry,
         caller: usize,
@@ -97,26 +97,26 @@ impl DependencyTable {
         // Default to round robin, because callers usually know nothing of a dependency's load.
         // The rate is a placeholder that `complete` replaces.
         let text = "policy = 'round_robin'\nworkload.arrivals.poisson.rate = '1/s'";
-        let mut tree = Node::built_in(text);
-        let name = Node {
+        let mut tree = TomlNode::built_in(text);
+        let name = TomlNode {
             value: Value::Text(key.clone()),
-            place: key_place.clone(),
+            location: key_place.clone(),
         };
         let name = Entry {
             key: "name".to_owned(),
-            key_place: key_place.clone(),
+            key_location: key_place.clone(),
             node: name,
         };
-        lay(
+        merge_into(
             &mut tree,
-            &Node {
+            &TomlNode {
                 value: Value::Table(vec![name]),
                 ..node.clone()
             },
             &|_| true,
         );
-        lay(&mut tree, root, &|key| INHERITED_KEYS.contains(&key));
-        lay(&mut tree, node, &|_| true);
+        merge_into(&mut tree, root, &|key| INHERITED_KEYS.contains(&key));
+        merge_into(&mut tree, node, &|_| true);
         complete_groups(&mut tree);
         Self {
             name: key.clone(),
@@ -127,16 +127,16 @@ impl DependencyTable {
     }
 
     fn path(&self) -> String {
-        join("fleet", &toml_tree::name(&self.name))
+        join("fleet", &toml_tree::format_key(&self.name))
     }
 
     /// Adds the settings that are derived from other fleets: the engine's time steps, the arrival
     /// rate and the default load balancers.
     fn complete(&mut self, front: &Scenario, calling: &Scenario) {
-        let engine = Written::Table(Keys::written(|keys| front.engine.clone().keys(keys)));
+        let engine = Serialized::Table(KeyVisitor::serialize(|keys| front.engine.clone().keys(keys)));
         let rate = calling.calls_per_s(&self.name);
         let derived = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");
-        lay(&mut self.tree, &Node::built_in(&derived), &|_| true);
+        merge_into(&mut self.tree, &TomlNode::built_in(&derived), &|_| true);
         if !self.tree.has("nodes.count") {
             // By default each calling server has its own load balancer, in the same zone.
             let zones = if self.has_zones {
@@ -148,14 +148,14 @@ impl DependencyTable {
             for zone in zones {
                 *by_zone.entry(zone).or_default() += 1;
             }
-            let pair = |(name, count)| format!("{} = {count}", toml_tree::name(name));
+            let pair = |(name, count)| format!("{} = {count}", toml_tree::format_key(name));
             let count = match &by_zone.into_iter().map(pair).collect::<Vec<_>>()[..] {
                 [] => calling.server_count().to_string(),
                 by_zone => format!("{{ {} }}", by_zone.join(", ")),
             };
-            lay(
+            merge_into(
                 &mut self.tree,
-                &Node::built_in(&format!("nodes.count = {count}")),
+                &TomlNode::built_in(&format!("nodes.count = {count}")),
                 &|_| true,
             );
         }
@@ -163,7 +163,7 @@ impl DependencyTable {
 }
 
 /// Returns the `[[servers]]` tables in `tree`.
-fn groups(tree: &mut Node) -> &mut [Node] {
+fn groups(tree: &mut TomlNode) -> &mut [TomlNode] {
     match tree.entry_mut("servers").map(|entry| &mut entry.node.value) {
         Some(Value::List(groups)) => groups,
         _ => &mut [],
@@ -171,18 +171,18 @@ fn groups(tree: &mut Node) -> &mut [Node] {
 }
 
 /// Expands the `calls` shorthand in each group, and gives proxy groups their defaults.
-fn complete_groups(tree: &mut Node) {
+fn complete_groups(tree: &mut TomlNode) {
     for group in groups(tree) {
         let Some(calls) = group.entry_mut("calls") else {
             continue;
         };
-        spell_out(calls);
+        expand_shorthand(calls);
         if !["capacity", "service", "tokens"]
             .iter()
             .any(|key| group.has(key))
         {
-            let mut proxy = Node::built_in(PROXY_DEFAULTS);
-            lay(&mut proxy, group, &|_| true);
+            let mut proxy = TomlNode::built_in(PROXY_DEFAULTS);
+            merge_into(&mut proxy, group, &|_| true);
             *group = proxy;
         }
     }
@@ -192,17 +192,17 @@ fn complete_groups(tree: &mut Node) {
 fn remove_forbidden_keys(
     reader: &mut SettingsReader<'_>,
     path: &str,
-    table: &mut Node,
+    table: &mut TomlNode,
     keys: &[&str],
     Rejection { problem, fix }: &Rejection,
 ) {
     let Value::Table(entries) = &mut table.value else {
         return;
     };
-    entries.retain(|Entry { key, key_place, .. }| {
+    entries.retain(|Entry { key, key_location: key_place, .. }| {
         let is_forbidden = keys.contains(&&**key);
         if is_forbidden {
-            let error = reader.refuse_at(&join(path, key), Some(key_place), problem);
+            let error = reader.reject_at(&join(path, key), Some(key_place), problem);
             error.fix = Some(fix.clone());
         }
         !is_forbidden
@@ -211,12 +211,12 @@ fn remove_forbidden_keys(
 
 /// Returns the entries of the `[fleet]` table without the keys that a dependency may not set.
 /// Returns `None` if a value is not a table.
-fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
+fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
     let Some(fleet) = root.get("fleet") else {
         return Some(Vec::new());
     };
     let Value::Table(mut entries) = fleet.value.clone() else {
-        reader.refuse_type(
+        reader.reject_type(
             &Item {
                 path: "fleet".into(),
                 node: fleet,
@@ -226,20 +226,20 @@ fn tables(root: &Node, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
         return None;
     };
     for Entry { key, node, .. } in &mut entries {
-        let path = join("fleet", &toml_tree::name(key));
+        let path = join("fleet", &toml_tree::format_key(key));
         if !matches!(node.value, Value::Table(_)) {
-            reader.refuse_type(&Item { path, node }, "a table");
+            reader.reject_type(&Item { path, node }, "a table");
             return None;
         }
         if key == FRONT {
-            let error = reader.refuse_at(
+            let error = reader.reject_at(
                 &path,
-                Some(&node.place),
+                Some(&node.location),
                 "is the name of the fleet in front",
             );
             error.fix = Some("choose another name".to_owned());
         }
-        reader.errors.extend(one_word_for_policy(node));
+        reader.errors.extend(rename_system_to_policy(node));
         let rejection = Rejection {
             problem: "is the same for all fleets".into(),
             fix: "write it for the whole file, outside of [fleet]".into(),
@@ -278,7 +278,7 @@ fn check_call(
         let suggestion =
             nearest(name, &names).map(|suggestion| format!("did you mean `{suggestion}`?"));
         let fix = suggestion
-            .unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::name(name)));
+            .unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::format_key(name)));
         return Some(Rejection {
             problem: "there is no such fleet".to_owned(),
             fix,
@@ -313,9 +313,9 @@ fn check_call(
 /// Finds all dependencies breadth-first from the front tier, and stores the cost of calling each in
 /// `reader`.
 pub fn discover(
-    root: &mut Node,
+    root: &mut TomlNode,
     reader: &mut SettingsReader<'_>,
-    source: &Source<'_>,
+    source: &ScenarioSource<'_>,
 ) -> Vec<DependencyTable> {
     complete_groups(root);
     let Some(entries) = tables(root, reader) else {
@@ -335,8 +335,8 @@ pub fn discover(
     let is_unused = |entry: &&Entry| discovered.iter().all(|table| table.name != entry.key);
     // Report an unused dependency only if there is no other error, such as a typo in `calls`.
     if let (Some(unused), true) = (entries.iter().find(is_unused), reader.errors.is_empty()) {
-        let path = join("fleet", &toml_tree::name(&unused.key));
-        let error = reader.refuse_at(&path, Some(&unused.key_place), "nobody calls this fleet");
+        let path = join("fleet", &toml_tree::format_key(&unused.key));
+        let error = reader.reject_at(&path, Some(&unused.key_location), "nobody calls this fleet");
         let name = quoted(&unused.key);
         error.fix = Some(format!(
             "add calls = {name} to the [[servers]] that need it"
@@ -344,12 +344,12 @@ pub fn discover(
     }
     // Go back to front, because a fleet's cost includes that of its own dependencies.
     for table in discovered.iter_mut().rev() {
-        let scenario = Scenario::read(&mut reader.again(), &table.tree, source.custom);
+        let scenario = Scenario::read(&mut reader.fork(), &table.tree, source.custom);
         table.has_zones = !scenario.zone_names().is_empty();
-        let cost = scenario.cost_of_calls();
+        let cost = scenario.call_cost();
         let is_usable = |value: f64| value.is_finite() && value > 0.0;
         if is_usable(cost.latency_ns) && is_usable(cost.capacity_per_s) {
-            reader.calls.insert(table.name.clone(), cost);
+            reader.call_costs.insert(table.name.clone(), cost);
         }
     }
     discovered
@@ -357,7 +357,7 @@ pub fn discover(
 
 /// Returns the dependencies that the fleet `caller` calls and that are not yet `known`.
 fn new_dependencies<'e>(
-    root: &mut Node,
+    root: &mut TomlNode,
     known: &mut [DependencyTable],
     entries: &'e [Entry],
     caller: usize,
@@ -376,7 +376,7 @@ fn new_dependencies<'e>(
         };
         if let Some(Rejection { problem, fix }) = check_call(name, caller, known, entries) {
             let path = join(&path, &format!("servers.{index}.calls.fleet"));
-            reader.refuse(&Item { path, node }, problem).fix = Some(fix);
+            reader.reject(&Item { path, node }, problem).fix = Some(fix);
         } else if !known.iter().any(|table| table.name == *name)
             && !new.iter().any(|entry| entry.key == *name)
         {
@@ -392,16 +392,16 @@ pub fn read(
     tables: Vec<DependencyTable>,
     front: &mut Scenario,
     reader: &SettingsReader<'_>,
-    source: &Source<'_>,
+    source: &ScenarioSource<'_>,
 ) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     for mut table in tables {
         let calling = table
             .caller
             .checked_sub(1)
-            .map(|index| &front.behind[index].scenario);
+            .map(|index| &front.dependencies[index].scenario);
         table.complete(front, calling.unwrap_or(front));
-        let mut reader = reader.again();
+        let mut reader = reader.fork();
         let mut scenario = Scenario::read(&mut reader, &table.tree, source.custom);
         let mut fleet_errors = proxy_profiles::errors(&mut scenario, &table.tree, &mut reader);
         if fleet_errors.is_empty() && scenario.policies.len() > 1 {
@@ -433,7 +433,7 @@ pub fn read(
         }));
         // Errors in inherited or derived keys are already reported for the front tier.
         let is_local =
-            |key: &str| !is_below(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals");
+            |key: &str| !is_in_tables(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals");
         fleet_errors.retain(|error| is_local(&error.key));
         let path = table.path();
         for error in &mut fleet_errors {
@@ -444,7 +444,7 @@ pub fn read(
         }
         errors.append(&mut fleet_errors);
         let DependencyTable { name, caller, .. } = table;
-        front.behind.push(FleetBehind {
+        front.dependencies.push(Dependency {
             name,
             scenario,
             caller,
@@ -455,13 +455,13 @@ pub fn read(
 
 /// Marks the `fleet` key as known and validates the dependencies. [`read`] and
 /// [`Scenario::to_toml`] do the actual reading and writing.
-pub fn fleet_key(dependencies: &mut Vec<FleetBehind>, keys: &mut Keys<'_, '_, '_>) {
+pub fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
-        Keys::Read(reader, section) => drop(section.get(reader, "fleet")),
+        KeyVisitor::Read(reader, section) => drop(section.get(reader, "fleet")),
         // `keys.toml` documents this key.
-        Keys::Write(_) | Keys::List(..) => {}
-        Keys::Check(checker) => {
-            for FleetBehind { name, scenario, .. } in dependencies {
+        KeyVisitor::Write(_) | KeyVisitor::List(..) => {}
+        KeyVisitor::Check(checker) => {
+            for Dependency { name, scenario, .. } in dependencies {
                 let errors = scenario.validate().err().into_iter().flatten();
                 let path = join("fleet", name);
                 checker.errors.extend(errors.map(|error| ConfigError {
@@ -477,7 +477,7 @@ impl Scenario {
     /// Returns the scenario to simulate for the dependency at `index`. It has its policy's load
     /// balancer settings, this scenario's timing and network, and a seed of its own.
     #[must_use]
-    pub fn to_run(&self, index: usize) -> Self {
+    pub fn dependency_scenario(&self, index: usize) -> Self {
         let Self {
             duration_ns,
             warmup_ns,
@@ -494,23 +494,23 @@ impl Scenario {
             seed: mix(seed ^ (index as u64 + 1)),
             network: network.clone(),
             engine: engine.clone(),
-            ..self.behind[index].scenario.under(0).into_owned()
+            ..self.dependencies[index].scenario.resolved_for(0).into_owned()
         }
     }
 
     /// Returns the index in [`Self::dependencies`] of the dependency called `fleet`.
-    pub fn place_of(&self, fleet: &str) -> Option<usize> {
-        self.behind
+    pub fn dependency_index(&self, fleet: &str) -> Option<usize> {
+        self.dependencies
             .iter()
             .position(|dependency| dependency.name == fleet)
     }
 
     /// Returns, for each fleet and each of its server groups, the fleet that the group calls.
     /// Fleets are numbered as in [`Dependency::caller`], and 0 means that the group calls none.
-    pub fn called_by_group(&self) -> Vec<Vec<usize>> {
-        let fleets = std::iter::once(self).chain(self.behind.iter().map(|fleet| &fleet.scenario));
+    pub fn callees_by_group(&self) -> Vec<Vec<usize>> {
+        let fleets = std::iter::once(self).chain(self.dependencies.iter().map(|fleet| &fleet.scenario));
         let number = |(_, group): (_, &ServerGroup)| {
-            Some(self.place_of(&group.conduct.calls.as_ref()?.fleet)? + 1)
+            Some(self.dependency_index(&group.behavior.calls.as_ref()?.fleet)? + 1)
         };
         let called = |fleet: &Self| {
             fleet

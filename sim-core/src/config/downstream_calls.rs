@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Arrivals, FleetBehind, Scenario, ServerGroup, no_keys};
-use crate::document::prelude::*;
-use crate::document::reader::CallCost;
+use super::{Arrivals, Dependency, Scenario, ServerGroup, no_keys};
+use crate::settings::prelude::*;
+use crate::settings::reader::CallCost;
 
 settings! {
     /// Calls to a dependency. A request makes them after its own work. It keeps its slot until they
@@ -14,12 +14,12 @@ settings! {
         /// The dependency, a `[fleet.NAME]`, that each request calls after its own work. `calls =
         /// "NAME"` is short for this key.
         "fleet" => fleet: String = "database".to_owned(),
-            Text("the name of a [fleet.NAME]"), "required";
+            NonEmptyText("the name of a [fleet.NAME]"), "required";
         /// Mean number of sequential calls per request. With 0.3, 30% of requests make one call.
         "each" => each: f64 = 1.0, above(0.0).to(1000.0);
         /// Maximum calls in flight per server, such as the size of its connection pool or its
         /// circuit breaker limit.
-        "limit" => limit: Option<u32> = None, Or("unlimited", count(1..).of("calls"));
+        "limit" => limit: Option<u32> = None, OrWord("unlimited", count(1..).with_unit("calls"));
         /// What a call does at the `limit`. `wait`: it queues while its request occupies the
         /// server. `fail`: its request fails immediately.
         "when_full" => when_full: WhenBusy = WhenBusy::Wait, OneOf;
@@ -45,7 +45,7 @@ settings! {
 
 impl CallsConfig {
     /// Copies the latency and capacity of the called dependency from `costs`, if it is listed.
-    pub(super) fn learn(&mut self, costs: &BTreeMap<String, CallCost>) {
+    pub(super) fn set_cost(&mut self, costs: &BTreeMap<String, CallCost>) {
         if let Some(cost) = costs.get(&self.fleet) {
             self.latency_ns = cost.latency_ns;
             self.capacity_per_s = cost.capacity_per_s;
@@ -58,7 +58,7 @@ impl CallsConfig {
     }
 
     /// Caps a server's throughput `per_s` at the rate that its limit on calls in flight allows.
-    pub(super) fn limited(&self, per_s: f64) -> f64 {
+    pub(super) fn cap_throughput(&self, per_s: f64) -> f64 {
         self.limit.map_or(per_s, |limit| {
             per_s.min(f64::from(limit) * 1e9 / self.wait_ns())
         })
@@ -78,7 +78,7 @@ pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, 
             each,
             capacity_per_s,
             ..
-        }) = &group.conduct.calls
+        }) = &group.behavior.calls
         {
             calls.entry(fleet).or_insert((0.0, *capacity_per_s)).0 += each * per_s;
         }
@@ -92,23 +92,23 @@ pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, 
 
 impl Scenario {
     /// Returns the cost of calling this fleet as a dependency.
-    pub(super) fn cost_of_calls(&self) -> CallCost {
+    pub(super) fn call_cost(&self) -> CallCost {
         let network_ns = self.network.round_trip_ns() + self.hop_ns() as f64;
         CallCost {
-            latency_ns: self.service_ns_mean() + network_ns,
+            latency_ns: self.mean_service_ns() + network_ns,
             capacity_per_s: self.capacity_per_s(),
         }
     }
 
     /// Recomputes the expected arrival rate of each dependency. Call it after changing the load.
-    pub fn expect_calls(&mut self) {
-        for index in 0..self.behind.len() {
-            let FleetBehind { name, caller, .. } = &self.behind[index];
+    pub fn update_dependency_load(&mut self) {
+        for index in 0..self.dependencies.len() {
+            let Dependency { name, caller, .. } = &self.dependencies[index];
             let calling = caller
                 .checked_sub(1)
-                .map(|index| &self.behind[index].scenario);
+                .map(|index| &self.dependencies[index].scenario);
             let rate = calling.unwrap_or(self).calls_per_s(name);
-            self.behind[index].scenario.workload.arrivals = Arrivals::Poisson { rate };
+            self.dependencies[index].scenario.workload.arrivals = Arrivals::Poisson { rate };
         }
     }
 
@@ -118,7 +118,7 @@ impl Scenario {
         let share = |group: &ServerGroup| f64::from(group.count);
         let calls = self.servers.iter().filter_map(|group| {
             let calls = group
-                .conduct
+                .behavior
                 .calls
                 .as_ref()
                 .filter(|calls| calls.fleet == fleet)?;

@@ -5,42 +5,42 @@ use std::sync::LazyLock;
 use toml::Table;
 
 use super::FaultKind;
-use crate::base::time::{Nanos, SECOND};
-use crate::document::prelude::*;
+use crate::util::time::{Nanos, SECOND};
+use crate::settings::prelude::*;
 
 settings! {
     /// Custom and required failure tests.
     pub struct DrillConfig {
         /// Names of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
         /// Does not affect results.
-        "must" => must: Vec<String> = Vec::new(),
-            Brief("", "[\"a server dies\"], names of accidents", Several(Text("a name")));
+        "must" => required: Vec<String> = Vec::new(),
+            Summarized("", "[\"a server dies\"], names of accidents", ListOf(NonEmptyText("a name")));
         /// Custom tests. One with the name of a built-in test replaces it.
-        "accidents" => accidents: Vec<Accident> = Vec::new(), Tables;
+        "accidents" => tests: Vec<FailureTest> = Vec::new(), Tables;
     }
 
     /// A failure test: faults and settings that are applied to a scenario for a limited time.
-    pub struct Accident {
+    pub struct FailureTest {
         /// Name of the test: a short description of what happens.
-        "name" => name: String = "a cache dies".to_owned(), Text("a few words"), "required";
+        "name" => name: String = "a cache dies".to_owned(), NonEmptyText("a few words"), "required";
         /// Duration of the failure. In a longer test, the time until detection has less weight.
-        "lasts" => lasts_ns: Nanos = 20 * SECOND, POSITIVE_TIME;
+        "lasts" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME;
         /// Period that is checked against the SLO. `all`: from the start of the failure. `after`:
         /// only the recovery, for the default test duration; use it for outages that no load
         /// balancer can mask.
-        "counts" => counts_after: bool = false, Words(&[("all", false), ("after", true)]);
+        "counts" => measures_recovery: bool = false, Words(&[("all", false), ("after", true)]);
         /// Factor applied to the request rate during the test. For sustained load, use `lbsim
         /// compare fleet.toml --traffic 1.5x,2x`.
         "traffic" => traffic: f64 = 1.0, above(0.0).to(1e3);
         /// Dependency whose servers the faults affect.
         "fleet" => fleet: Option<String> = None,
-            optional(Text("the name of a [fleet.NAME]")), "the one in front";
+            optional(NonEmptyText("the name of a [fleet.NAME]")), "the one in front";
         /// Faults in the format of `[[faults]]`, except that `at` counts from the start of the test
         /// and both `at` and `for` are optional.
         "faults" => faults: Vec<Table> = Vec::new(), FAULTS, "none";
         /// Other scenario keys to override in this test.
         "set" => settings: Vec<(String, String)> = Vec::new(),
-            Brief("", "{ \"workload.timeout\" = \"1s\" }", ByName(as_written(""))), "none";
+            Summarized("", "{ \"workload.timeout\" = \"1s\" }", ByName(raw_toml(""))), "none";
         => Self::check;
     }
 
@@ -68,14 +68,14 @@ settings! {
     }
 }
 
-impl Accident {
+impl FailureTest {
     /// Returns the baseline test, in which nothing fails.
-    pub fn calm(lasts_ns: Nanos) -> Self {
+    pub fn baseline(lasts_ns: Nanos) -> Self {
         let (name, faults, settings) = (String::new(), Vec::new(), Vec::new());
         Self {
             name,
-            lasts_ns,
-            counts_after: false,
+            duration_ns: lasts_ns,
+            measures_recovery: false,
             traffic: 1.0,
             fleet: None,
             faults,
@@ -100,8 +100,8 @@ impl Accident {
 }
 
 /// The built-in failure tests. Their `{placeholders}` are filled in for each fleet.
-pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
-    let root = Node::built_in(include_str!("failure_tests.toml"));
+pub static BUILT_IN_TESTS: LazyLock<Vec<FailureTest>> = LazyLock::new(|| {
+    let root = TomlNode::built_in(include_str!("failure_tests.toml"));
     let mut reader = SettingsReader::default();
     let read = |reader: &mut SettingsReader<'_>, item: &Item<'_>| Tables.read(reader, item);
     let tests = Section::root(&root).read(&mut reader, "accidents", read);
@@ -112,7 +112,7 @@ pub static ACCIDENTS: LazyLock<Vec<Accident>> = LazyLock::new(|| {
 
 /// A list of faults kept as plain TOML, because times may be missing and placeholders are not
 /// filled in yet.
-const FAULTS: Special<Vec<Table>> = Special {
+const FAULTS: CustomType<Vec<Table>> = CustomType {
     unit: "",
     range_text: "[{ crash = { servers = \"10%\" } }]",
     read: read_faults,
@@ -128,24 +128,24 @@ fn read_faults(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<T
         .ok()?
         .try_into();
     faults
-        .map_err(|_| reader.refuse(item, "is no list of faults"))
+        .map_err(|_| reader.reject(item, "is no list of faults"))
         .ok()
 }
 
-fn write_faults(faults: &[Table]) -> Written {
+fn write_faults(faults: &[Table]) -> Serialized {
     let list = toml::Value::from(faults.to_vec());
     if faults.is_empty() {
-        Written::Nothing
+        Serialized::Omitted
     } else {
-        Written::Value(list.to_string())
+        Serialized::Value(list.to_string())
     }
 }
 
 /// Returns a value type that keeps any value as TOML text. The value is validated when it is
 /// applied to a scenario.
-pub(super) fn as_written(range: &'static str) -> Special<String> {
-    let write = |value: &String| Written::Value(value.clone());
-    Special {
+pub(super) fn raw_toml(range: &'static str) -> CustomType<String> {
+    let write = |value: &String| Serialized::Value(value.clone());
+    CustomType {
         unit: "",
         range_text: range,
         read: |_, item| Some(item.node.value.to_string()),
@@ -155,17 +155,17 @@ pub(super) fn as_written(range: &'static str) -> Special<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::tests::fleet;
+    use crate::tests::base_scenario_with;
 
     /// A group named `restart` must not be mistaken for a `restart` fault.
     #[test]
     fn kinds_lists_only_the_faults_of_a_test() {
         let faults = "[{ slow = { servers = 'restart', factor = 2 } }]";
         let test = format!("[{{ name = 'x', faults = {faults} }}]");
-        let scenario = fleet(&format!(
+        let scenario = base_scenario_with(&format!(
             "servers.0.name = 'restart'\ndrill.accidents = {test}"
         ));
-        let kinds: Vec<&str> = scenario.drill.accidents[0]
+        let kinds: Vec<&str> = scenario.drill.tests[0]
             .kinds()
             .map(|kind| kind.name())
             .collect();

@@ -3,7 +3,7 @@
 //! The simple implementations use less time and memory. The general ones support every feature and
 //! give the same results where both apply.
 
-use super::{Conduct, FaultKind, OnNoServer, PolicyConfig, Scenario};
+use super::{ServerBehavior, FaultKind, OnNoServer, PolicyConfig, Scenario};
 
 impl Scenario {
     /// Returns whether load balancers need the general request loop for `policy`.
@@ -14,49 +14,49 @@ impl Scenario {
         let Self {
             workload, health, ..
         } = self;
-        let needs = policy.needs();
+        let needs = policy.requirements();
         workload.attempts.retries.max > 0
             || workload.attempts.deadline_ns().is_some()
-            || workload.has_active_clients()
+            || workload.has_advanced_clients()
             || workload.attempts.connections.is_some()
             || workload.has_keys()
             || workload.tokens.is_some()
             || self.subset.is_some()
             || health.health_checks.is_some()
-            || health.outlier_ejection.is_some()
+            || health.outlier_detection.is_some()
             || health.discovery.slow_start.is_some()
             || self.reports.trust.is_some()
-            || health.most_under_way().is_some()
-            || self.nodes_state_work()
+            || health.max_in_flight().is_some()
+            || self.nodes_compute_service_time()
             || matches!(health.on_no_server, OnNoServer::Queue { .. })
-            || needs.messages()
-            || needs.timed_answers
+            || needs.uses_load_signals()
+            || needs.response_times
             || self.has_faults(|kind| matches!(kind, FaultKind::Partition { .. }))
     }
 
     /// Returns whether any server needs the event-driven model for `policy`. That model simulates
     /// each completion as an event.
-    pub fn needs_events(&self, policy: &PolicyConfig) -> bool {
-        self.all_need_events(policy) || self.has_faults(FaultKind::changes_service)
+    pub fn needs_event_model(&self, policy: &PolicyConfig) -> bool {
+        self.all_servers_need_event_model(policy) || self.has_faults(FaultKind::changes_service)
     }
 
     /// Returns whether every server needs the event-driven model for `policy`, including servers
     /// that no fault affects.
-    pub fn all_need_events(&self, policy: &PolicyConfig) -> bool {
+    pub fn all_servers_need_event_model(&self, policy: &PolicyConfig) -> bool {
         let Self { workload, .. } = self;
         self.servers
             .iter()
-            .any(|group| group.autoscale.is_some() || group.conduct != Conduct::default())
-            || policy.needs().messages()
+            .any(|group| group.autoscale.is_some() || group.behavior != ServerBehavior::default())
+            || policy.requirements().uses_load_signals()
             || workload.attempts.can_cancel()
     }
 
     /// Returns whether the scenario tracks per-client state: sessions, connections or cached keys.
-    pub(super) fn knows_clients(&self) -> bool {
+    pub(super) fn tracks_clients(&self) -> bool {
         self.workload.sessions.is_some()
             || self.workload.attempts.connections.is_some()
             || self.has_handshakes()
-            || self.has_memory()
+            || self.has_cache()
     }
 
     /// Returns whether any scheduled fault or any kind of random fault satisfies `predicate`.

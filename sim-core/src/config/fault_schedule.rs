@@ -9,20 +9,20 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 use std::ops::Range;
 
-use self::ReportChange::{Delay, Inconsistent, Lie, Loss};
+use self::HeartbeatChange::{Delay, Inconsistent, Lie, Loss};
 use super::{FaultKind, Inconsistency, Scenario, Side, Slowdown, Targets, all_faults};
-use crate::base::time::Nanos;
-use crate::base::time_grid::Ticks;
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
 
 /// All changes that faults make during a run. Each list of changes is sorted by time.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Plan {
+pub struct FaultSchedule {
     /// Changes to servers.
-    pub servers: Vec<Planned<Change>>,
+    pub servers: Vec<Planned<ServerChange>>,
     /// `(server, time in nanoseconds)` of each graceful closing of a server's connections, sorted.
     graceful_closes: Vec<(u32, Nanos)>,
     /// Changes to the heartbeats of servers.
-    pub reports: Vec<Planned<ReportChange>>,
+    pub heartbeats: Vec<Planned<HeartbeatChange>>,
     /// Changes to load balancers.
     pub nodes: Vec<Planned<NodeChange>>,
     /// Starts and ends of partitions.
@@ -61,15 +61,15 @@ pub struct Planned<C> {
 
 /// A change to a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Change {
+pub enum ServerChange {
     /// The server crashes and loses its requests.
-    Crash(End),
+    Crash(CrashMode),
     /// The server comes back after a crash.
     Recover,
     /// Requests that start service from now on are slowed down.
     Slow(Slowdown),
     /// Ends a slowdown.
-    Heal,
+    EndSlow,
     /// The server starts returning immediate errors.
     FailFast {
         /// Fraction of the requests that fail.
@@ -78,11 +78,11 @@ pub enum Change {
         passes_checks: bool,
     },
     /// Ends the immediate errors.
-    Sound,
+    EndFailFast,
     /// Sets the number of requests that the server can serve concurrently.
-    Slots(u32),
+    SetCapacity(u32),
     /// Restores the configured capacity.
-    AllSlots,
+    RestoreCapacity,
     /// A new server starts. It can reuse the ID of one that has left.
     Join,
     /// The server announces that it wants no new requests.
@@ -101,20 +101,20 @@ pub enum Change {
 
 /// How a crashed server appears to load balancers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum End {
+pub enum CrashMode {
     /// Its connections are reset, and new ones are refused.
     #[default]
     Refusing,
     /// It accepts connections but never responds.
     Hanging,
     /// Its host is unreachable, so connection attempts hang until they time out.
-    Vanished,
+    Unreachable,
 }
 
-impl End {
+impl CrashMode {
     const fn new(is_silent: bool, vanishes: bool) -> Self {
         match (is_silent, vanishes) {
-            (_, true) => Self::Vanished,
+            (_, true) => Self::Unreachable,
             (true, _) => Self::Hanging,
             _ => Self::Refusing,
         }
@@ -123,7 +123,7 @@ impl End {
 
 /// A change to the heartbeats of a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum ReportChange {
+pub enum HeartbeatChange {
     /// Sets the probability that a heartbeat is lost.
     Loss(f64),
     /// Sets the extra delay of heartbeats, in nanoseconds.
@@ -168,23 +168,23 @@ pub(super) const OTHER_SIDE: usize = 1 << 31;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
     /// The first side.
-    pub a: Members,
+    pub a: PartitionSide,
     /// The second side.
-    pub b: Members,
+    pub b: PartitionSide,
     /// Whether only messages from `a` to `b` are dropped.
     pub one_way: bool,
 }
 
 /// The members of one side of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Members {
+pub struct PartitionSide {
     /// Load balancers, as ascending ranges of IDs.
     pub nodes: Vec<Range<u32>>,
     /// Servers, as ascending ranges of IDs.
     pub servers: Vec<Range<u32>>,
 }
 
-impl Members {
+impl PartitionSide {
     /// Returns whether the load balancer is on this side.
     pub fn has_node(&self, node: u32) -> bool {
         self.nodes.iter().any(|range| range.contains(&node))
@@ -230,7 +230,7 @@ struct Shutdown {
     /// When they stop accepting requests.
     ends_ns: Nanos,
     /// How they stop: by closing gracefully or by being killed.
-    end: Change,
+    end: ServerChange,
 }
 
 impl Shutdown {
@@ -253,12 +253,12 @@ impl Shutdown {
         let group = scenario.groups_by_id().find(|(ids, _)| is_first(ids));
         let pre_stop_ns = group.and_then(|(_, group)| group.pre_stop_ns).unwrap_or(0);
         let serves_ns = pre_stop_ns.saturating_add(grace_ns.unwrap_or(0));
-        let (after_ns, end) = match (grace_ns, scenario.known_after_ns()) {
-            (None, Some(known_ns)) => (known_ns, Change::Close),
+        let (after_ns, end) = match (grace_ns, scenario.notification_delay_ns()) {
+            (None, Some(known_ns)) => (known_ns, ServerChange::Close),
             (_, Some(known_ns)) if pre_stop_ns > 0 && serves_ns >= known_ns => {
-                (known_ns, Change::Close)
+                (known_ns, ServerChange::Close)
             }
-            _ => (serves_ns, Change::Crash(End::Refusing)),
+            _ => (serves_ns, ServerChange::Crash(CrashMode::Refusing)),
         };
         let signal_ns = grace_ns
             .filter(|ns| *ns > 0)
@@ -271,26 +271,26 @@ impl Shutdown {
     }
 
     /// Adds the shutdown's changes to `drafts`. `begin` is the change that announces it.
-    fn add_changes(&self, drafts: &mut Vec<Draft<Change>>, span: &Span<'_>, begin: Change) {
+    fn add_changes(&self, drafts: &mut Vec<Draft<ServerChange>>, span: &Span<'_>, begin: ServerChange) {
         Span {
             end_ns: Some(self.ends_ns),
             ..*span
         }
         .add_changes(drafts, begin, self.end);
         if let Some(signal_ns) = self.signal_ns.filter(|signal_ns| *signal_ns < self.ends_ns) {
-            span.start_at(drafts, signal_ns, Change::Stop);
+            span.start_at(drafts, signal_ns, ServerChange::Stop);
         }
     }
 }
 
-impl Plan {
+impl FaultSchedule {
     /// Builds the schedule for one replication of a valid scenario whose run ends by `limit_ns`.
-    pub fn new(scenario: &Scenario, ticks: &Ticks, replication: u32, limit_ns: Nanos) -> Self {
+    pub fn new(scenario: &Scenario, ticks: &TimeGrid, replication: u32, limit_ns: Nanos) -> Self {
         let (mut servers, mut reports, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
         let (mut plan, mut bad_requests) = (Self::default(), Vec::new());
 
         for (index, fault) in all_faults(scenario, replication).iter().enumerate() {
-            let target_ids = fault.hit(scenario, index);
+            let target_ids = fault.target_ids(scenario, index);
             let end_ns = fault
                 .for_ns
                 .map(|for_ns| fault.at_ns.saturating_add(for_ns));
@@ -305,12 +305,12 @@ impl Plan {
                 &FaultKind::Crash { silent, vanish, .. } => {
                     span.add_changes(
                         &mut servers,
-                        Change::Crash(End::new(silent, vanish)),
-                        Change::Recover,
+                        ServerChange::Crash(CrashMode::new(silent, vanish)),
+                        ServerChange::Recover,
                     );
                 }
                 &FaultKind::Slow { slowdown, .. } => {
-                    span.add_changes(&mut servers, Change::Slow(slowdown), Change::Heal);
+                    span.add_changes(&mut servers, ServerChange::Slow(slowdown), ServerChange::EndSlow);
                 }
                 &FaultKind::FailFast {
                     share,
@@ -319,21 +319,21 @@ impl Plan {
                 } => {
                     span.add_changes(
                         &mut servers,
-                        Change::FailFast {
+                        ServerChange::FailFast {
                             share,
                             passes_checks,
                         },
-                        Change::Sound,
+                        ServerChange::EndFailFast,
                     );
                 }
                 &FaultKind::BadRequests { requests, .. } => {
                     span.apply_at(&mut bad_requests, fault.at_ns, requests);
                 }
                 &FaultKind::Capacity { slots, .. } => {
-                    span.add_changes(&mut servers, Change::Slots(slots), Change::AllSlots);
+                    span.add_changes(&mut servers, ServerChange::SetCapacity(slots), ServerChange::RestoreCapacity);
                 }
                 FaultKind::Drain { .. } => {
-                    span.add_changes(&mut servers, Change::Drain, Change::Resume)
+                    span.add_changes(&mut servers, ServerChange::Drain, ServerChange::Resume)
                 }
                 &FaultKind::HeartbeatLoss { share, .. } => {
                     span.add_changes(&mut reports, Loss(share), Loss(0.0));
@@ -357,9 +357,9 @@ impl Plan {
                     silent,
                     ..
                 } => {
-                    let crash = Change::Crash(End::new(silent, false));
+                    let crash = ServerChange::Crash(CrashMode::new(silent, false));
                     for cycle in span.cycles(period_ns, up, limit_ns) {
-                        cycle.add_changes(&mut servers, crash, Change::Recover);
+                        cycle.add_changes(&mut servers, crash, ServerChange::Recover);
                     }
                 }
                 FaultKind::Remove { grace_ns, .. } => {
@@ -370,7 +370,7 @@ impl Plan {
                         fault.at_ns,
                         shutdown.ends_ns,
                     );
-                    shutdown.add_changes(&mut servers, &span, Change::Leave);
+                    shutdown.add_changes(&mut servers, &span, ServerChange::Leave);
                 }
                 FaultKind::Restart {
                     every_ns,
@@ -389,13 +389,13 @@ impl Plan {
                             at_ns,
                             ..span
                         };
-                        shutdown.add_changes(&mut servers, &span, Change::Drain);
+                        shutdown.add_changes(&mut servers, &span, ServerChange::Drain);
                         let back_ns = shutdown.ends_ns.saturating_add(*down_ns);
-                        span.apply_at(&mut servers, back_ns, Change::Open);
+                        span.apply_at(&mut servers, back_ns, ServerChange::Open);
                         at_ns = at_ns.saturating_add(*every_ns);
                     }
                 }
-                FaultKind::Add { .. } => span.apply_at(&mut servers, fault.at_ns, Change::Join),
+                FaultKind::Add { .. } => span.apply_at(&mut servers, fault.at_ns, ServerChange::Join),
                 FaultKind::NodeCrash { .. } => {
                     span.add_changes(&mut nodes, NodeChange::Crash, NodeChange::Recover);
                 }
@@ -414,8 +414,8 @@ impl Plan {
                 }
                 FaultKind::Partition { a, b, one_way } => {
                     let (a, b) = (
-                        Members::new(a, scenario, index),
-                        Members::new(b, scenario, index + OTHER_SIDE),
+                        PartitionSide::new(a, scenario, index),
+                        PartitionSide::new(b, scenario, index + OTHER_SIDE),
                     );
                     plan.cut(
                         Partition {
@@ -433,7 +433,7 @@ impl Plan {
         plan.reconnects.sort_unstable();
         Self {
             servers: into_sorted(servers),
-            reports: into_sorted(reports),
+            heartbeats: into_sorted(reports),
             nodes: into_sorted(nodes),
             bad_requests: into_sorted(bad_requests),
             ..plan
@@ -450,7 +450,7 @@ impl Plan {
         end: Nanos,
     ) {
         let close_ns = end
-            .saturating_sub(scenario.arrived_after_ns() as Nanos)
+            .saturating_sub(scenario.max_transit_ns() as Nanos)
             .max(at_ns);
         self.graceful_closes.extend(
             target_ids
@@ -476,7 +476,7 @@ impl Plan {
     }
 
     /// Inserts server changes, each after those already scheduled for the same quantum.
-    pub fn add(&mut self, changes: Vec<Planned<Change>>) {
+    pub fn add(&mut self, changes: Vec<Planned<ServerChange>>) {
         for change in changes {
             let at = self
                 .servers
@@ -486,22 +486,22 @@ impl Plan {
     }
 
     /// Returns whether a server's host is unreachable during `quantum`.
-    pub fn has_vanished(&self, server: u32, quantum: u64) -> bool {
+    pub fn is_unreachable(&self, server: u32, quantum: u64) -> bool {
         let past = self
             .servers
             .iter()
             .take_while(|planned| planned.quantum <= quantum);
         let server_changes = past.filter(|planned| (planned.first..planned.end).contains(&server));
         server_changes.fold(false, |is_unreachable, planned| match planned.change {
-            Change::Crash(end) => end == End::Vanished,
-            Change::Recover | Change::Join | Change::Open => false,
+            ServerChange::Crash(end) => end == CrashMode::Unreachable,
+            ServerChange::Recover | ServerChange::Join | ServerChange::Open => false,
             _ => is_unreachable,
         })
     }
 
     /// Returns the next time after `at_ns` at which a server gracefully closes its connections, or
     /// `Nanos::MAX` if it never does.
-    pub fn next_goodbye_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
+    pub fn next_graceful_close_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
         let next = self
             .graceful_closes
             .partition_point(|&close| close <= (server, at_ns));
@@ -528,7 +528,7 @@ fn into_sorted<C>(mut drafts: Vec<Draft<C>>) -> Vec<Planned<C>> {
 /// The time span and the targets of a fault.
 #[derive(Clone, Copy)]
 struct Span<'a> {
-    ticks: &'a Ticks,
+    ticks: &'a TimeGrid,
     target_ids: &'a [Range<u32>],
     at_ns: Nanos,
     end_ns: Option<Nanos>,

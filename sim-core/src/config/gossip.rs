@@ -1,7 +1,7 @@
 //! The `[gossip]` table: how load balancers share load reports with each other.
 
-use crate::base::time::{MILLISECOND, Nanos};
-use crate::document::prelude::*;
+use crate::util::time::{MILLISECOND, Nanos};
+use crate::settings::prelude::*;
 
 settings! {
     /// Timing and content of the gossip between load balancers.
@@ -15,7 +15,7 @@ settings! {
         /// start at the same moment. `poisson`: gaps are exponentially distributed.
         "rounds" => rounds: GossipRounds = GossipRounds::Spread, OneOf;
         /// Number of peers contacted per round, chosen at random each time.
-        "fanout" => fanout: u32 = 1, Within("1 to nodes.count - 1", count(..).of("nodes"));
+        "fanout" => fanout: u32 = 1, WithRangeText("1 to nodes.count - 1", count(..).with_unit("nodes"));
         /// Direction of an exchange: to the peer (`push`), from it (`pull`), or both (`push_pull`).
         /// `push_pull` needs the fewest rounds but more messages per round.
         "mode" => mode: GossipMode = GossipMode::PushPull, OneOf;
@@ -23,7 +23,7 @@ settings! {
         /// whose size grows with the number of servers.
         "payload" => payload: GossipPayload = GossipPayload::Delta, OneOf;
         /// Maximum message size. A larger delta is truncated and continues in the next exchange.
-        "mtu_bytes" => mtu_bytes: u32 = 65_507, count(200..=65_507).of("bytes");
+        "mtu_bytes" => mtu_bytes: u32 = 65_507, count(200..=65_507).with_unit("bytes");
         /// Probability that a packet is lost. A message is lost if any of its packets is.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
         => Self::check;

@@ -3,10 +3,10 @@
 //! `on_no_server`.
 
 use super::Backoff;
-use crate::base::rng::Stream;
-use crate::base::time::{Nanos, SECOND};
-use crate::document::prelude::*;
-use crate::policy::view::inspector::TrustConfig;
+use crate::util::rng::SimRng;
+use crate::util::time::{Nanos, SECOND};
+use crate::settings::prelude::*;
+use crate::policy::view::plausibility::TrustConfig;
 
 settings! {
     /// Service discovery, health checking and circuit breaking in a load balancer.
@@ -16,22 +16,22 @@ settings! {
         /// Active health checks, if enabled.
         "health_checks" => health_checks: Option<HealthChecks> = None, optional(Table);
         /// Passive health checks, if enabled.
-        "outlier_ejection" => outlier_ejection: Option<OutlierEjection> = None, optional(Table);
+        "outlier_ejection" => outlier_detection: Option<OutlierDetection> = None, optional(Table);
         /// Fraction of healthy servers below which a load balancer panics. It then ignores health
         /// checks, ejections and missing heartbeats. 0 disables panic; 0.000001 panics only when no
         /// server is healthy, as AWS does.
         "panic_threshold" => panic_threshold: f64 = 0.5, at_least(0.0).to(1.0);
         /// Maximum requests in flight at one load balancer. Further requests fail immediately.
         "max_requests" => max_requests: Option<u32> = None,
-            Or("unlimited", count(1..).of("requests"));
+            OrWord("unlimited", count(1..).with_unit("requests"));
         /// Maximum connections from one load balancer to all servers, each carrying one request as
         /// in HTTP/1. Further requests wait for a connection, so slow or hung servers can block all
         /// traffic.
         "max_connections" => max_connections: Option<u32> = None,
-            Or("unlimited", count(1..).of("connections"));
+            OrWord("unlimited", count(1..).with_unit("connections"));
         /// Maximum requests that wait for one of `max_connections`. Further requests fail
         /// immediately.
-        "max_pending" => max_pending: Option<u32> = None, Or("unlimited", count(..).of("requests"));
+        "max_pending" => max_pending: Option<u32> = None, OrWord("unlimited", count(..).with_unit("requests"));
         /// What to do with a request when no server is eligible. `reject`: fail it. `least_bad`:
         /// send it to the least loaded of the servers that are closest to being eligible.
         "on_no_server" => on_no_server: OnNoServer = OnNoServer::Reject, OneOf;
@@ -40,7 +40,7 @@ settings! {
 
     /// How load balancers treat the load reports that they receive.
     #[derive(Copy)]
-    pub struct Reports {
+    pub struct ReportHandling {
         /// Plausibility checks on load reports, if enabled.
         "trust" => trust: Option<TrustConfig> = None, optional(Table);
         /// Whether every view is replaced with the true server state at each quantum boundary.
@@ -51,18 +51,18 @@ settings! {
     pub struct DiscoveryConfig {
         /// Servers that a load balancer knows at the start. `configured`: all initial servers.
         /// `empty`: none until their first heartbeats arrive.
-        "initial" => configured: bool = true, Words(&[("configured", true), ("empty", false)]);
+        "initial" => starts_configured: bool = true, Words(&[("configured", true), ("empty", false)]);
         /// A gradual ramp-up of traffic to a server that has become available.
         "slow_start" => slow_start: Option<SlowStart> = None, optional(Table);
         /// Time until load balancers learn that a server was added, is draining or was removed.
         /// Applies only without heartbeats. `never` models a static server list.
-        "delay" => delay_ns: Option<Nanos> = Some(SECOND), Or("never", TIME);
+        "delay" => delay_ns: Option<Nanos> = Some(SECOND), OrWord("never", TIME);
         /// Whether service discovery also reports crashes and recoveries, as Kubernetes does when a
         /// container exits. Silent crashes are never reported. Applies only without heartbeats.
-        "crashes" => tells_crashes: bool = false, Flag;
+        "crashes" => reports_crashes: bool = false, Flag;
         /// After health checks or ejections change the set of available servers, further changes
         /// are batched for this long. Failed servers stay in use in the meantime.
-        "merge_window" => merge_window_ns: Option<Nanos> = None, Or("off", POSITIVE_TIME);
+        "merge_window" => merge_window_ns: Option<Nanos> = None, OrWord("off", POSITIVE_TIME);
         /// Time for which a load balancer remembers that a server was removed. If an older message
         /// arrives after this time, the server reappears in the view.
         "tombstone_ttl" => tombstone_ttl_ns: Nanos = 60 * SECOND, POSITIVE_TIME;
@@ -82,7 +82,7 @@ settings! {
         /// Shape of the ramp. 1 is linear, and higher values rise faster at first.
         "aggression" => aggression: f64 = 1.0, above(0.0).to(100.0), "1";
         /// Number of equal steps in the ramp. The first is taken immediately. HAProxy uses 16.
-        "steps" => steps: Option<u32> = None, optional(count(1..=1000).of("steps"));
+        "steps" => steps: Option<u32> = None, optional(count(1..=1000).with_unit("steps"));
         /// Minimum fraction of the weight during the ramp.
         "floor" => floor: f64 = steps.map_or(0.1, |steps| 1.0 / f64::from(steps)),
             above(0.0).to(1.0), "0.1, or one step";
@@ -114,15 +114,15 @@ settings! {
             optional(INTERVAL), "the interval";
         /// Time after which a check without a response fails.
         "timeout" => timeout_ns: Nanos = *interval_ns,
-            Within("at least a round trip; with next = \"beat\" to the interval", POSITIVE_TIME),
+            WithRangeText("at least a round trip; with next = \"beat\" to the interval", POSITIVE_TIME),
             "the interval";
         /// Consecutive failed checks before a server is marked down.
-        "fall" => fall: u32 = 3, count(1..).of("checks");
+        "fall" => fall: u32 = 3, count(1..).with_unit("checks");
         /// Replaces `fall` when the last check got an error or was rejected by a full server. Envoy
         /// uses 1.
-        "fall_on_errors" => fall_on_errors: u32 = *fall, count(1..).of("checks"), "as fall";
+        "fall_on_errors" => fall_on_errors: u32 = *fall, count(1..).with_unit("checks"), "as fall";
         /// Consecutive passed checks before a server is marked up again.
-        "rise" => rise: u32 = 2, count(1..).of("checks");
+        "rise" => rise: u32 = 2, count(1..).with_unit("checks");
         /// Whether a load balancer checks all servers at the same moment, as Envoy does. Otherwise
         /// the checks are staggered.
         "together" => are_together: bool = false, Flag;
@@ -152,7 +152,7 @@ settings! {
         /// One interval after the last check ended, as in HAProxy and Envoy.
         "after_end" => AfterEnd;
         /// One interval after the last check was sent, as in AWS and Kubernetes.
-        "beat" => Beat;
+        "beat" => FixedRate;
         /// Servers are checked in sequence, in rounds that start one interval apart. Servers that
         /// are down have separate rounds. This is what Traefik does.
         "rounds" => Rounds;
@@ -164,18 +164,18 @@ settings! {
     /// Passive health checks, which eject servers based on their responses. The defaults are
     /// Envoy's.
     #[derive(Copy)]
-    pub struct OutlierEjection {
+    pub struct OutlierDetection {
         /// Consecutive errors, lost requests and timeouts before a load balancer ejects a server. 0
         /// disables this rule. No server is ejected without an `[outlier_ejection]` table.
-        "consecutive_failures" => consecutive_failures: u32 = 5, count(..).of("responses");
+        "consecutive_failures" => consecutive_failures: u32 = 5, count(..).with_unit("responses");
         /// Whether responses to the `bad_requests` fault count as server failures. If so, one
         /// client can get a healthy server ejected.
         "client_errors" => client_errors: bool = false, Flag;
         /// Eject servers whose success rate is far below that of the others.
         "success_rate" => success_rate: Option<SuccessRate> = Some(SuccessRate::default()),
-            Or("off", Table), "on";
+            OrWord("off", Table), "on";
         /// Eject servers whose error rate exceeds a fixed threshold.
-        "failure_share" => failure_share: Option<FailureShare> = None, Or("off", Table);
+        "failure_share" => failure_share: Option<FailureShare> = None, OrWord("off", Table);
         /// Time between sweeps, which evaluate success rates and end expired ejections. Load
         /// balancers sweep at different moments.
         "interval" => interval_ns: Nanos = 10 * SECOND, INTERVAL;
@@ -183,7 +183,7 @@ settings! {
         "base_time" => base_time_ns: Nanos = 30 * SECOND, POSITIVE_TIME;
         /// Maximum duration of an ejection.
         "max_time" => max_time_ns: Nanos = base_time_ns.saturating_mul(10),
-            Within("at least base_time", TIME), "10 base times";
+            WithRangeText("at least base_time", TIME), "10 base times";
         /// How repeated ejections grow. `linear`: the k-th lasts k times `base_time`. `double`:
         /// each lasts twice as long as the previous one. `none`: all last `base_time`.
         "growth" => growth: EjectionGrowth = EjectionGrowth::Linear, OneOf;
@@ -243,9 +243,9 @@ settings! {
         /// Error rate at or above which a server is ejected.
         "share" => share: f64 = 0.85, above(0.0).to(1.0);
         /// Minimum number of servers with at least `min_requests` responses for the rule to apply.
-        "min_hosts" => min_hosts: u32 = 5, count(1..).of("servers");
+        "min_hosts" => min_hosts: u32 = 5, count(1..).with_unit("servers");
         /// Minimum number of responses in an interval for a server to be evaluated.
-        "min_requests" => min_requests: u32 = 50, count(1..).of("responses");
+        "min_requests" => min_requests: u32 = 50, count(1..).with_unit("responses");
     }
 
     /// Ejection by success rate relative to the other servers.
@@ -255,9 +255,9 @@ settings! {
         /// mean.
         "factor" => factor: f64 = 1.9, above(0.0).to(1000.0);
         /// Minimum number of servers with at least `min_requests` responses for the rule to apply.
-        "min_hosts" => min_hosts: u32 = 5, count(2..).of("servers");
+        "min_hosts" => min_hosts: u32 = 5, count(2..).with_unit("servers");
         /// Minimum number of responses in an interval for a server to be evaluated.
-        "min_requests" => min_requests: u32 = 100, count(1..).of("responses");
+        "min_requests" => min_requests: u32 = 100, count(1..).with_unit("responses");
     }
 
     /// What a load balancer does with a request when no server is eligible.
@@ -270,7 +270,7 @@ settings! {
         /// Hold it until a server becomes eligible.
         "queue" => Queue {
             /// Maximum number of requests that wait at one load balancer.
-            "limit" => limit: u32 = 100, count(1..).of("requests");
+            "limit" => limit: u32 = 100, count(1..).with_unit("requests");
             /// Whether a load balancer releases only its own share of the free capacity in a load
             /// report, plus one request per response. Without pacing, all load balancers flood the
             /// first server that recovers.
@@ -290,7 +290,7 @@ impl HealthConfig {
     ///
     /// As in Envoy, requests that wait for a connection do not count toward `max_requests`.
     #[inline]
-    pub fn most_under_way(&self) -> Option<usize> {
+    pub fn max_in_flight(&self) -> Option<usize> {
         let limit = match self.max_connections {
             Some(limit) if self.max_requests.is_none_or(|requests| limit <= requests) => {
                 limit.saturating_add(self.max_pending.unwrap_or(u32::MAX))
@@ -302,7 +302,7 @@ impl HealthConfig {
 
     /// Returns whether this many requests in flight occupy all connections.
     #[inline]
-    pub fn has_no_connection(&self, requests: usize) -> bool {
+    pub fn connections_exhausted(&self, requests: usize) -> bool {
         self.max_connections
             .is_some_and(|limit| requests >= limit as usize)
     }
@@ -318,7 +318,7 @@ impl HealthConfig {
 impl SlowStart {
     /// Returns the fraction of its weight that a server has `elapsed_ns` after it became available.
     /// `elapsed_ns` must be within the window.
-    pub fn share(&self, elapsed_ns: Nanos) -> f64 {
+    pub fn weight_fraction(&self, elapsed_ns: Nanos) -> f64 {
         let progress = match self.steps {
             None => elapsed_ns as f64 / self.window_ns as f64,
             Some(steps) => {
@@ -332,7 +332,7 @@ impl SlowStart {
 }
 
 /// Visits the `[view]` table, whose only key is `oracle`.
-fn view(oracle: &mut bool, keys: &mut Keys<'_, '_, '_>) {
+fn view(oracle: &mut bool, keys: &mut KeyVisitor<'_, '_, '_>) {
     keys.table("view", &mut |keys| {
         rows! { keys;
             /// Give every load balancer the true server state at each quantum boundary. Use it as
@@ -345,10 +345,10 @@ fn view(oracle: &mut bool, keys: &mut Keys<'_, '_, '_>) {
 impl HealthChecks {
     /// Returns the longest time that checks take to detect a failed server. Returns `None` if only
     /// a broken connection reveals the failure.
-    pub fn noticed_within_ns(&self) -> Option<Nanos> {
+    pub fn max_detection_ns(&self) -> Option<Nanos> {
         let timeouts = match self.next {
             NextCheck::Reconnect(_) => return None,
-            NextCheck::Beat => 1,
+            NextCheck::FixedRate => 1,
             NextCheck::AfterEnd | NextCheck::Rounds => self.fall,
         };
         Some(self.interval_ns * Nanos::from(self.fall) + self.timeout_ns * Nanos::from(timeouts))
@@ -361,7 +361,7 @@ impl HealthChecks {
 
     /// Returns whether the server's kernel alone can pass a check. This is false for gRPC and
     /// Linkerd, whose new connections also wait for the process.
-    pub fn only_connect(&self) -> bool {
+    pub fn are_connect_only(&self) -> bool {
         !self.are_requests() && !matches!(self.next, NextCheck::Reconnect(_))
     }
 
@@ -383,14 +383,14 @@ impl HealthChecks {
             ErrorMessage::new("the next check would be sent before this one has failed").allowed(
                 format!("to {} (the interval)", format_duration(self.interval_ns)),
             );
-        let fits = self.next != NextCheck::Beat || self.timeout_ns <= self.interval_ns;
+        let fits = self.next != NextCheck::FixedRate || self.timeout_ns <= self.interval_ns;
         checker.check(fits, "timeout", &["interval"], message);
     }
 }
 
-impl OutlierEjection {
+impl OutlierDetection {
     /// Draws the duration of an ejection of a server that has had `prior_ejections` before.
-    pub fn length_ns(&self, prior_ejections: u32, stream: &mut Stream) -> Nanos {
+    pub fn length_ns(&self, prior_ejections: u32, stream: &mut SimRng) -> Nanos {
         let Self {
             base_time_ns,
             max_time_ns: max_ns,
@@ -467,7 +467,7 @@ mod tests {
             (haproxy, 30, 9.0 / 16.0),
             (haproxy, 59, 1.0),
         ] {
-            let share = slow_start.share(at_s * SECOND);
+            let share = slow_start.weight_fraction(at_s * SECOND);
             assert!(
                 (share - expected).abs() < 1e-12,
                 "{slow_start:?} after {at_s} s: {share}"

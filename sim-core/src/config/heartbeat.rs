@@ -6,8 +6,8 @@
 //! (`discovery.delay`).
 
 use super::workload::no_keys;
-use crate::base::time::{MILLISECOND, Nanos, SECOND};
-use crate::document::prelude::*;
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
+use crate::settings::prelude::*;
 
 settings! {
     /// How often servers send heartbeats and which load balancers receive them.
@@ -20,7 +20,7 @@ settings! {
         /// Time without a heartbeat after which a load balancer marks a server as failed.
         "failure_timeout" => failure_timeout_ns: Nanos =
             interval_ns.saturating_mul(3).saturating_add(interval_ns / 2),
-            Within("above interval x (1 + jitter)", TIME), "3.5 intervals";
+            WithRangeText("above interval x (1 + jitter)", TIME), "3.5 intervals";
         /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).
         "jitter" => jitter: f64 = 0.0, at_least(0.0).below(1.0), "0";
         /// Whether all servers send their heartbeats in phase, starting at time 0.
@@ -32,7 +32,7 @@ settings! {
         /// Time constant with which an idle server's reported latency decays, also in probe
         /// responses. With `never`, a server that was once slow may never be tried again.
         "latency_decay" => latency_decay_ns: Option<Nanos> = Some(10 * SECOND),
-            Or("never", POSITIVE_TIME);
+            OrWord("never", POSITIVE_TIME);
         => Self::check;
     }
 
@@ -42,32 +42,32 @@ settings! {
         /// Every load balancer.
         "all" => All;
         /// Send each heartbeat to this many load balancers, chosen at random each time.
-        "random" => Random(nodes: u32 = 1, Within("1 to nodes.count", count(..).of("nodes")), "required: none");
+        "random" => Random(nodes: u32 = 1, WithRangeText("1 to nodes.count", count(..).with_unit("nodes")), "required: none");
         /// Always send heartbeats to the same load balancers, this many per server. The others
         /// receive none from that server.
-        "home" => Home(nodes: u32 = 1, Within("1 to nodes.count", count(..).of("nodes")), "required: none");
+        "home" => Home(nodes: u32 = 1, WithRangeText("1 to nodes.count", count(..).with_unit("nodes")), "required: none");
     }
 }
 
 /// The value type of the `heartbeat` key: the word `"off"` or a table.
 pub struct Heartbeats;
 
-impl Kind<HeartbeatConfig> for Heartbeats {
+impl ValueType<HeartbeatConfig> for Heartbeats {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<HeartbeatConfig> {
         let off = || HeartbeatConfig {
             is_on: false,
             ..HeartbeatConfig::default()
         };
-        Or("off", Table)
+        OrWord("off", Table)
             .read(reader, item)
             .map(|table| table.unwrap_or_else(off))
     }
 
-    fn write(&self, config: &mut HeartbeatConfig) -> Written {
+    fn write(&self, config: &mut HeartbeatConfig) -> Serialized {
         if config.is_on {
             Table.write(config)
         } else {
-            Written::text("off")
+            Serialized::text("off")
         }
     }
 
@@ -77,15 +77,15 @@ impl Kind<HeartbeatConfig> for Heartbeats {
         }
     }
 
-    fn list(&self, key: Key, keys: &mut Vec<Key>) {
-        Kind::<Option<HeartbeatConfig>>::list(&Or("off", Table), key, keys);
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        ValueType::<Option<HeartbeatConfig>>::list(&OrWord("off", Table), key, keys);
     }
 }
 
 impl HeartbeatConfig {
     /// Returns the effective heartbeat settings for a policy that polls servers every `poll_ns`. If
     /// heartbeats are off, polls are modeled as synchronized heartbeats at that interval.
-    pub(super) fn or_polls(&self, poll_ns: Option<Nanos>) -> Self {
+    pub(super) fn with_polling(&self, poll_ns: Option<Nanos>) -> Self {
         let polls = |interval_ns| Self {
             interval_ns,
             synchronised: true,

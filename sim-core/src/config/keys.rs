@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use super::Scenario;
-use crate::document::error::{ConfigError, ErrorKind};
-use crate::document::prelude::*;
-use crate::document::settings::KeyDescription;
-use crate::document::tables::built_in;
+use crate::settings::error::{ConfigError, ErrorKind};
+use crate::settings::prelude::*;
+use crate::settings::schema::KeyDescription;
+use crate::settings::tables::built_in;
 
-pub use crate::document::settings::Key;
+pub use crate::settings::schema::KeyDoc;
 
 /// Path prefixes in listing order. A key that matches none stays after the key declared before it.
 const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes \
@@ -22,21 +22,21 @@ static UNDECLARED: LazyLock<Vec<KeyDescription>> =
     LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
 
 /// Every scenario key, in listing order.
-pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(|| {
     let (mut keys, mut rank) = (Vec::new(), None);
-    Scenario::default().keys(&mut Keys::List(&mut keys, ""));
+    Scenario::default().keys(&mut KeyVisitor::List(&mut keys, ""));
     let ranked = keys.into_iter().map(|key| {
         rank = ORDER
             .split_whitespace()
-            .position(|prefix| covers(prefix, key.path))
+            .position(|prefix| path_covers(prefix, key.path))
             .or(rank);
         (rank, key)
     });
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_by_key(|(rank, _)| *rank);
-    let mut keys: Vec<Key> = ranked.into_iter().map(|(_, key)| key).collect();
+    let mut keys: Vec<KeyDoc> = ranked.into_iter().map(|(_, key)| key).collect();
     for description in UNDECLARED.iter() {
-        let is_next = |key: &Key| description.before.as_deref() == Some(key.path);
+        let is_next = |key: &KeyDoc| description.before.as_deref() == Some(key.path);
         let position = keys.iter().position(is_next).unwrap_or(keys.len());
         keys.insert(position, description.key());
     }
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn keys_missing_from_order_stay_with_their_table() {
         let top_level = KEYS.iter().filter_map(|key| key.path.split('.').next());
-        let top_level = crate::base::text::unique(top_level);
+        let top_level = crate::util::format::unique(top_level);
         let health_keys = keys_of::<crate::config::HealthConfig>();
         assert!(
             top_level

@@ -1,8 +1,8 @@
 //! The `[servers.N.tokens]` and `workload.tokens` tables: LLM servers, whose service time depends
 //! on token counts.
 
-use super::{Avoid, Conduct, OnNoServer, RequestKind, Scenario, ServerGroup, WorkloadConfig};
-use crate::document::prelude::*;
+use super::{Avoid, ServerBehavior, OnNoServer, RequestKind, Scenario, ServerGroup, WorkloadConfig};
+use crate::settings::prelude::*;
 use crate::model::distribution::{ServiceDistribution, ServiceSampler};
 use crate::model::distribution_settings::Moments;
 use crate::model::key_parts::{KeyParts, KeysConfig, PromptKind, RecordedPrompt};
@@ -24,7 +24,7 @@ settings! {
     /// service. The group's `capacity` is the batch size (`max_num_seqs` in vLLM), and
     /// `memory.size` is the size of the GPU's KV cache in tokens.
     #[derive(Copy)]
-    pub struct TokensConfig {
+    pub struct LlmConfig {
         /// Prefill throughput of an idle server, in prompt tokens.
         "prefill" => prefill_per_s: f64 = 15_928.0, TOKEN_RATE, "required";
         /// Base duration of a decode step, regardless of the batch size.
@@ -34,7 +34,7 @@ settings! {
         /// Chunked prefill: one decode step runs after this many prompt tokens
         /// (`max_num_batched_tokens` in vLLM). Smaller chunks shorten the gaps between tokens but
         /// delay first tokens.
-        "chunk" => chunk: Option<u32> = None, Or("whole", count(1..).of("tokens"));
+        "chunk" => chunk: Option<u32> = None, OrWord("whole", count(1..).with_unit("tokens"));
         /// A second KV cache in main memory.
         "offload" => offload: Option<Offload> = None, optional(Table);
     }
@@ -44,7 +44,7 @@ settings! {
     #[derive(Copy)]
     pub struct Offload {
         /// Number of tokens that the cache in main memory holds.
-        "size" => size: u64 = 1_000_000, whole(1..).of("tokens"), "required";
+        "size" => size: u64 = 1_000_000, whole(1..).with_unit("tokens"), "required";
         /// Rate at which cached tokens are loaded into the GPU: the bandwidth divided by the bytes
         /// per token.
         "load" => load_per_s: f64 = 200_000.0, TOKEN_RATE, "required";
@@ -55,9 +55,9 @@ settings! {
     pub struct TokenCounts {
         /// Mean number of prompt tokens that are unique to the request. They follow the shared
         /// prefix from `workload.keys.parts`.
-        "prompt" => prompt: u32 = 500, whole(..=10_000_000).of("tokens"), "required";
+        "prompt" => prompt: u32 = 500, whole(..=10_000_000).with_unit("tokens"), "required";
         /// Mean number of output tokens.
-        "output" => output: u32 = 200, whole(1..=10_000_000).of("tokens"), "required";
+        "output" => output: u32 = 200, whole(1..=10_000_000).with_unit("tokens"), "required";
         /// Coefficient of variation of both lengths, which are log-normal. 0 makes them constant.
         "cv" => cv: f64 = 0.0, at_least(0.0).to(100.0), "0";
     }
@@ -65,7 +65,7 @@ settings! {
 
 impl TokenCounts {
     /// Returns the mean prompt and output lengths of `prompts`.
-    pub fn mean_of(prompts: &[RecordedPrompt]) -> Self {
+    pub fn from_prompts(prompts: &[RecordedPrompt]) -> Self {
         let [prompt, output] = [0, 1].map(|index| {
             let sum: u64 = prompts
                 .iter()
@@ -171,7 +171,7 @@ impl Scenario {
 
     /// Estimates the requests per second that one LLM server can serve, assuming random routing and
     /// a batch as large as its KV cache allows.
-    pub(super) fn answers_per_s(&self, group: &ServerGroup, tokens: &TokensConfig) -> f64 {
+    pub(super) fn llm_requests_per_s(&self, group: &ServerGroup, tokens: &LlmConfig) -> f64 {
         let busy_ns = |counts: Option<TokenCounts>, prefix| {
             self.busy_ns(group, tokens, counts.unwrap_or_default(), prefix)
         };
@@ -192,23 +192,23 @@ impl Scenario {
     fn busy_ns(
         &self,
         group: &ServerGroup,
-        tokens: &TokensConfig,
+        tokens: &LlmConfig,
         TokenCounts { prompt, output, .. }: TokenCounts,
         InputSize {
             shared, history, ..
         }: InputSize,
     ) -> f64 {
         let [unique, output] = [prompt, output].map(f64::from);
-        let unshared = unique + history + self.missing_share() * shared;
+        let unshared = unique + history + self.miss_ratio() * shared;
         // The server that handled the previous turn still has the history cached.
         let prefilled = unshared - history / f64::from(self.configured_count()).max(1.0);
         let offloaded = tokens
             .offload
-            .map_or(0.0, |offload| self.held_share(offload.size));
-        let prefilled = prefilled - shared * (offloaded + self.missing_share() - 1.0).max(0.0);
+            .map_or(0.0, |offload| self.hit_ratio_with_size(offload.size));
+        let prefilled = prefilled - shared * (offloaded + self.miss_ratio() - 1.0).max(0.0);
         let size = group
-            .conduct
-            .memory
+            .behavior
+            .cache
             .as_ref()
             .map_or(f64::INFINITY, |memory| memory.size as f64);
         let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.capacity.into());
@@ -228,7 +228,7 @@ impl Scenario {
     }
 
     /// Returns the time that an otherwise idle LLM server takes for a request of mean size.
-    pub(super) fn answer_ns(&self, tokens: &TokensConfig) -> f64 {
+    pub(super) fn idle_llm_latency_ns(&self, tokens: &LlmConfig) -> f64 {
         let TokenCounts { prompt, output, .. } = self.workload.tokens.unwrap_or_default();
         f64::from(prompt) / tokens.prefill_per_s * 1e9 + f64::from(output) * tokens.step_ns
     }
@@ -249,7 +249,7 @@ impl Scenario {
         for (other, is_used) in [
             ("sticky", self.sticky.is_some()),
             ("zones", self.zones != ZoneRule::All),
-            ("servers.N.priority", self.has_tiers()),
+            ("servers.N.priority", self.has_priorities()),
             ("workload.hedge", attempts.hedge.is_some()),
             ("workload.connections", attempts.connections.is_some()),
             (
@@ -276,7 +276,7 @@ impl Scenario {
         }
         let has_tokens = self
             .all_groups()
-            .any(|group| group.conduct.tokens.is_some());
+            .any(|group| group.behavior.tokens.is_some());
         let message =
             ErrorMessage::new("say how long prompts and answers are, and no server counts tokens")
                 .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]");
@@ -290,7 +290,7 @@ impl Scenario {
         checker.check(is_valid, "workload", &["servers"], message);
         let all_have_tokens = self
             .all_groups()
-            .all(|group| group.conduct.tokens.is_some());
+            .all(|group| group.behavior.tokens.is_some());
         let message = ErrorMessage::new("some groups count tokens, and others do not")
             .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to each");
         checker.check(all_have_tokens || !has_tokens, "servers", &[], message);
@@ -303,7 +303,7 @@ impl Scenario {
             .map(|counts| u64::from(counts.prompt + counts.output))
             .fold(max_tokens, u64::max);
         for (index, group) in self.servers.iter().enumerate() {
-            let Some(tokens) = group.conduct.tokens else {
+            let Some(tokens) = group.behavior.tokens else {
                 continue;
             };
             let message = ErrorMessage::new("is no time for a step").allowed("1us to 10s");
@@ -315,7 +315,7 @@ impl Scenario {
                 "one prompt with its answer does not fit into the memory of a server",
             )
             .allowed(format!("a memory of at least {max_tokens} tokens"));
-            let memory = group.conduct.memory.as_ref();
+            let memory = group.behavior.cache.as_ref();
             let is_valid = memory.is_none_or(|memory| memory.size >= max_tokens);
             checker.check(
                 is_valid,
@@ -339,19 +339,19 @@ impl Scenario {
                  start: \"GPU KV cache size\"",
             );
             let key = format!("servers.{index}.memory");
-            checker.check(group.conduct.memory.is_some(), &key, &[], message);
-            let Conduct { memory, tokens, .. } = group.conduct.clone();
-            let supported = Conduct {
-                memory,
+            checker.check(group.behavior.cache.is_some(), &key, &[], message);
+            let ServerBehavior { cache: memory, tokens, .. } = group.behavior.clone();
+            let supported = ServerBehavior {
+                cache: memory,
                 tokens,
-                ..Conduct::default()
+                ..ServerBehavior::default()
             };
             let message = ErrorMessage::new(
                 "servers that count tokens have no other rules of service",
             )
             .help("leave out discipline, shed, antagonist, cold_start, pauses, slowdown and crash");
             checker.check(
-                group.conduct == supported,
+                group.behavior == supported,
                 &format!("servers.{index}.tokens"),
                 &[],
                 message,

@@ -4,10 +4,10 @@ use super::setup::work;
 use super::{
     Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, downstream_calls,
 };
-use crate::base::latency_table::LatencyTable;
-use crate::base::rng::{Purpose, stream};
-use crate::base::time::{Nanos, seconds};
-use crate::document::settings::{Keys, Settings};
+use crate::util::histogram::LatencyHistogram;
+use crate::util::rng::{Purpose, stream};
+use crate::util::time::{Nanos, seconds};
+use crate::settings::schema::{KeyVisitor, Settings};
 use crate::model::distribution::DelayDistribution;
 
 /// Number of samples that [`Scenario::unqueued_latencies`] draws. It gives the p99 to within 0.5%.
@@ -28,9 +28,9 @@ impl Scenario {
     /// Estimates the requests per second that all servers in `group` can serve.
     fn served_per_s(&self, group: &ServerGroup) -> f64 {
         let servers = f64::from(group.count);
-        match &group.conduct.tokens {
-            Some(tokens) => servers * self.answers_per_s(group, tokens),
-            None => servers * group.requests_per_s(&self.requests, self.missing_share()),
+        match &group.behavior.tokens {
+            Some(tokens) => servers * self.llm_requests_per_s(group, tokens),
+            None => servers * group.requests_per_s(&self.requests, self.miss_ratio()),
         }
     }
 
@@ -67,7 +67,7 @@ impl Scenario {
         for closed_loop in kind_clients.chain(&mut self.workload.closed_loop) {
             closed_loop.clients = (f64::from(closed_loop.clients) * factor).round() as u32;
         }
-        self.expect_calls();
+        self.update_dependency_load();
     }
 
     /// Returns the TOML value of `workload.arrivals` with the load multiplied by `factor` for
@@ -76,11 +76,11 @@ impl Scenario {
     /// Only a Poisson process can change during a run. Any other load is scaled for the whole run.
     /// A configured burst is dropped. A trace could end too early, so it repeats if it has prompts,
     /// and is otherwise replaced by a Poisson process with its stated rate.
-    pub fn busier(&self, factor: f64, at_ns: Nanos, for_ns: Nanos) -> String {
+    pub fn scaled_arrivals_toml(&self, factor: f64, at_ns: Nanos, for_ns: Nanos) -> String {
         let mut scenario = self.clone();
         let workload = &mut scenario.workload;
         let rate = match &mut workload.arrivals {
-            Arrivals::Trace(trace) if trace.states_tokens() => {
+            Arrivals::Trace(trace) if trace.has_token_counts() => {
                 trace.repeat = true;
                 None
             }
@@ -103,7 +103,7 @@ impl Scenario {
             }
             _ => scenario.scale_load(factor),
         }
-        let written = Keys::written(|keys| scenario.workload.keys(keys));
+        let written = KeyVisitor::serialize(|keys| scenario.workload.keys(keys));
         let arrivals = written.into_iter().find(|(key, _)| key == "arrivals");
         arrivals
             .expect("a workload always writes its arrivals")
@@ -112,9 +112,9 @@ impl Scenario {
     }
 
     /// Estimates the mean service time over all initial servers, assuming equal utilization.
-    pub fn service_ns_mean(&self) -> f64 {
-        if let Some(tokens) = self.servers.first().and_then(|group| group.conduct.tokens) {
-            return self.answer_ns(&tokens);
+    pub fn mean_service_ns(&self) -> f64 {
+        if let Some(tokens) = self.servers.first().and_then(|group| group.behavior.tokens) {
+            return self.idle_llm_latency_ns(&tokens);
         }
         self.slots() as f64
             / self
@@ -142,14 +142,14 @@ impl Scenario {
     }
 
     /// Returns whether load balancers send each other messages.
-    pub const fn nodes_talk(&self) -> bool {
+    pub const fn has_peer_messages(&self) -> bool {
         self.gossip.is_some() || self.membership.is_some()
     }
 
     /// Samples the latency of requests to `group` that never queue: service time plus network
     /// delay. Returns `None` if a trace provides the service times.
-    pub fn unqueued(&self, group: &ServerGroup) -> Option<LatencyTable> {
-        if self.workload.states_service() {
+    pub fn unqueued_latencies(&self, group: &ServerGroup) -> Option<LatencyHistogram> {
+        if self.workload.has_traced_service_times() {
             return None;
         }
         let NetworkConfig {
@@ -164,11 +164,11 @@ impl Scenario {
         );
         let kinds = work::kinds(self);
         let mut network = stream(0, 0, Purpose::NetworkOut, 0);
-        let mut latencies = LatencyTable::default();
+        let mut latencies = LatencyHistogram::default();
         for number in 0..UNQUEUED_SAMPLES {
             // Multiples of the golden ratio are evenly spread, so fewer samples are needed.
             let demand = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-            let service = kinds[work::drawn(&kinds, demand)]
+            let service = kinds[work::draw_kind(&kinds, demand)]
                 .service
                 .as_ref()
                 .unwrap_or(&default_service);
@@ -180,7 +180,7 @@ impl Scenario {
     }
 
     /// Returns the time after which messages that were already sent can be assumed to have arrived.
-    pub(super) fn arrived_after_ns(&self) -> f64 {
+    pub(super) fn max_transit_ns(&self) -> f64 {
         3.0 * self.network.round_trip_ns()
     }
 
@@ -189,7 +189,7 @@ impl Scenario {
     /// lost.
     ///
     /// Returns `None` if load balancers are never notified.
-    pub(super) fn known_after_ns(&self) -> Option<Nanos> {
+    pub(super) fn notification_delay_ns(&self) -> Option<Nanos> {
         let Self {
             heartbeat, health, ..
         } = self;
@@ -198,12 +198,12 @@ impl Scenario {
         } else {
             health.discovery.delay_ns? as f64
         };
-        Some((notice_ns + self.arrived_after_ns()) as Nanos)
+        Some((notice_ns + self.max_transit_ns()) as Nanos)
     }
 
     /// Checks whether heartbeats with the given `delay` would make healthy servers look failed. If
     /// so, returns the age that a heartbeat reaches before the next one arrives.
-    pub fn too_old_ns(&self, delay: &DelayDistribution) -> Option<Nanos> {
+    pub fn stale_heartbeat_age_ns(&self, delay: &DelayDistribution) -> Option<Nanos> {
         let HeartbeatConfig {
             interval_ns,
             jitter,
@@ -211,7 +211,7 @@ impl Scenario {
             ..
         } = self.heartbeat;
         let oldest_ns = interval_ns as f64 * (1.0 + jitter) + delay.mean_ns();
-        let is_noticed = |policy| self.balancer(policy).has_reports && !self.reports.oracle;
+        let is_noticed = |policy| self.balancer(policy).has_heartbeats && !self.reports.oracle;
         let is_late = (failure_timeout_ns as f64) < oldest_ns;
         let fails = is_late && (0..self.policies.len()).any(is_noticed);
         fails.then_some(oldest_ns as Nanos)
@@ -222,7 +222,7 @@ impl Scenario {
         let Some(closed_loop) = &self.workload.closed_loop else {
             return 0.0;
         };
-        let service_ns = self.service_ns_mean();
+        let service_ns = self.mean_service_ns();
         let cycle_ns = closed_loop.think.mean_ns() + self.network.round_trip_ns() + service_ns;
         f64::from(closed_loop.clients) / cycle_ns * 1e9
     }
@@ -243,7 +243,7 @@ impl Scenario {
     }
 
     /// Returns the maximum number of requests that can wait at all servers together.
-    pub fn room(&self) -> f64 {
+    pub fn total_backlog(&self) -> f64 {
         let room = |group: &ServerGroup| {
             group.backlog.map_or(f64::INFINITY, |backlog| {
                 f64::from(group.count) * f64::from(backlog)
@@ -254,9 +254,9 @@ impl Scenario {
 
     /// Estimates the simulated length of a run in which `rate` requests per second go to the given
     /// `fraction` of the servers. It includes the time to drain the backlog.
-    pub fn lasts_s(&self, rate: f64, fraction: f64) -> f64 {
+    pub fn run_length_s(&self, rate: f64, fraction: f64) -> f64 {
         let (duration_s, capacity) = (seconds(self.duration_ns), fraction * self.capacity_per_s());
-        let piled_up = ((rate - capacity).max(0.0) * duration_s).min(fraction * self.room());
+        let piled_up = ((rate - capacity).max(0.0) * duration_s).min(fraction * self.total_backlog());
         duration_s + (piled_up / capacity).min(seconds(self.drain_ns))
     }
 
@@ -325,7 +325,7 @@ mod tests {
             let clients = "closed_loop = { clients = 20, think.constant.mean = '100ms' }";
             let trace = format!("trace = {{ file = 'f', scale_rate = 2{rate} }}");
             let arrivals = format!("workload.arrivals = {{ {trace}, {clients} }}");
-            crate::tests::fleet(&arrivals).offered_per_s()
+            crate::tests::base_scenario_with(&arrivals).offered_per_s()
         };
         assert!(offered(", rate = '50/s'").is_some_and(|rate| (275.0..285.0).contains(&rate)));
         assert_eq!(offered(""), None);
@@ -335,12 +335,12 @@ mod tests {
     #[test]
     fn scaled_load_applies_to_every_policy() {
         let clients = "{ clients = 20, think.constant.mean = '100ms' }";
-        let mut scenario = crate::tests::fleet(&format!(
+        let mut scenario = crate::tests::base_scenario_with(&format!(
             "policy = ['random', 'haproxy']\nworkload.arrivals = {{ closed_loop = {clients} }}"
         ));
         scenario.scale_load(1.2);
         for policy in 0..2 {
-            let closed_loop = &scenario.under(policy).workload.closed_loop;
+            let closed_loop = &scenario.resolved_for(policy).workload.closed_loop;
             assert_eq!(
                 closed_loop.as_ref().map(|closed_loop| closed_loop.clients),
                 Some(24),
@@ -357,7 +357,7 @@ mod tests {
             service,
             ..ServerGroup::default()
         };
-        let latencies = Scenario::default().unqueued(&group).expect("no trace");
+        let latencies = Scenario::default().unqueued_latencies(&group).expect("no trace");
         // Two network delays of 0.5 ms, and a mean service time of 5 ms.
         for q in [0.5, 0.99] {
             let expected_ms = 1.0 - 5.0 * libm::log(1.0 - q);

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::base::time::{Nanos, SECOND};
-use crate::document::prelude::*;
+use crate::util::time::{Nanos, SECOND};
+use crate::settings::prelude::*;
 
 settings! {
     /// Settings of the SWIM membership protocol. [`super::membership_rules`] has the fixed
@@ -24,11 +24,11 @@ settings! {
         /// Load balancers that a starting one contacts to join. If all of them are down, the
         /// cluster can form in separate parts.
         "seeds" => seeds: Range<u32> = 0..DEFAULT_SEEDS_END,
-            Special {
+            CustomType {
                 unit: "ids",
                 range_text: "ids of nodes, 0..3 (3 excluded)",
                 read: read_ids,
-                write: |ids| Written::text(&format!("{ids:?}")),
+                write: |ids| Serialized::text(&format!("{ids:?}")),
             },
             "0..3";
         => Self::check;
@@ -49,7 +49,7 @@ const DEFAULT_SEEDS_END: u32 = u32::MAX;
 
 impl MembershipConfig {
     /// Sets the seeds to the first three of `nodes` load balancers, unless the file names them.
-    pub(crate) fn among(mut self, nodes: u32) -> Self {
+    pub(crate) fn with_default_seeds(mut self, nodes: u32) -> Self {
         if self.seeds.end == DEFAULT_SEEDS_END {
             self.seeds.end = nodes.min(3);
         }
@@ -76,7 +76,7 @@ fn read_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Range<u3
         None
     };
     if ids.is_none() {
-        refuse_ids(
+        reject_ids(
             reader,
             item,
             "nodes",

@@ -3,14 +3,14 @@
 //! The values are memberlist's LAN defaults, and Serf's for reconnecting. Times are in quanta.
 
 use super::MembershipConfig;
-use crate::base::time_grid::Ticks;
+use crate::util::time_grid::TimeGrid;
 
 /// Number of peers asked to probe a member that did not respond to a direct probe.
-pub const HELPERS: usize = 3;
+pub const INDIRECT_PROBES: usize = 3;
 /// Number of members contacted per round of membership gossip.
 pub const GOSSIP_NODES: usize = 3;
 /// Maximum number of membership updates in one message, except for a full sync.
-pub const CLAIMS_MAX: usize = 40;
+pub const MAX_UPDATES_PER_MESSAGE: usize = 40;
 /// The minimum suspicion timeout is this many probe intervals times `max(1, log10(members))`.
 const SUSPICION_MULT: u32 = 4;
 /// Ratio of the maximum suspicion timeout to the minimum.
@@ -20,7 +20,7 @@ const RETRANSMIT_MULT: u32 = 4;
 
 /// Membership intervals in quanta. Each is at least 1.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct MembershipTiming {
     /// The settings that the intervals were derived from.
     pub config: MembershipConfig,
     /// Time between probes.
@@ -34,9 +34,9 @@ pub struct Rules {
     pub sync_interval: u64,
 }
 
-impl Rules {
+impl MembershipTiming {
     /// Derives the intervals from the probe interval in `config`.
-    pub fn new(config: &MembershipConfig, ticks: &Ticks) -> Self {
+    pub fn new(config: &MembershipConfig, ticks: &TimeGrid) -> Self {
         // Phases are drawn as 32-bit numbers of quanta. Validation keeps intervals below that.
         let quanta = |ns| ticks.quantum_from(ns).max(1);
         let probe_ns = config.probe_interval_ns;
@@ -62,7 +62,7 @@ impl Rules {
 
     /// Returns the suspicion timeout in quanta after `confirmed` confirmations:
     /// `max - (max - min) * ln(confirmed + 1) / ln(wanted + 1)`, at least `min`.
-    pub fn suspicion(&self, members: u32, confirmed: u32) -> u64 {
+    pub fn suspicion_timeout(&self, members: u32, confirmed: u32) -> u64 {
         let scale = libm::log10(f64::from(members.max(1))).max(1.0);
         let shortest = f64::from(SUSPICION_MULT) * scale * self.probe_interval as f64;
         let longest = shortest * f64::from(SUSPICION_MAX_MULT);

@@ -11,12 +11,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::health::{HealthConfig, Reports};
+use super::health::{HealthConfig, ReportHandling};
 use super::heartbeat::HeartbeatConfig;
 use super::scenario::Scenario;
-use super::workload::{Attempts, WorkloadConfig, no_keys};
-use crate::document::error::ConfigError;
-use crate::document::prelude::*;
+use super::workload::{AttemptConfig, WorkloadConfig, no_keys};
+use crate::settings::error::ConfigError;
+use crate::settings::prelude::*;
 
 use crate::policy::view::sets::ZoneRule;
 
@@ -27,25 +27,25 @@ settings! {
         /// Service discovery, health checks and circuit breakers.
         health: HealthConfig = HealthConfig::default();
         /// Timeouts, retries and hedging.
-        "workload" => attempts: Attempts = Attempts::default(), Table;
+        "workload" => attempts: AttemptConfig = AttemptConfig::default(), Table;
         /// Which zones requests are sent to.
         "zones" => zones: ZoneRule = ZoneRule::All, OneOf;
         /// Whether servers send it heartbeats.
-        has_reports: bool = false, no_keys;
+        has_heartbeats: bool = false, no_keys;
     }
 }
 
 /// The top-level keys of [`Balancer`], which can differ between policies.
-pub static OF_BALANCERS: LazyLock<Vec<&'static str>> = LazyLock::new(keys_of::<Balancer>);
+pub static BALANCER_KEYS: LazyLock<Vec<&'static str>> = LazyLock::new(keys_of::<Balancer>);
 
 /// Keys that are the same for all policies of a scenario.
-pub static FOR_ALL: LazyLock<Vec<String>> = LazyLock::new(|| {
+pub static SHARED_KEYS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let mut client_keys = keys_of::<WorkloadConfig>();
-    client_keys.retain(|key| !keys_of::<Attempts>().contains(key));
+    client_keys.retain(|key| !keys_of::<AttemptConfig>().contains(key));
     let client_keys = client_keys.into_iter().map(|key| format!("workload.{key}"));
     let others = keys_of::<Scenario>()
         .into_iter()
-        .filter(|key| !OF_BALANCERS.contains(key));
+        .filter(|key| !BALANCER_KEYS.contains(key));
     others
         .filter(|key| *key != "policy")
         .map(str::to_owned)
@@ -57,7 +57,7 @@ pub static FOR_ALL: LazyLock<Vec<String>> = LazyLock::new(|| {
 /// does not get, and those that refer to policies.
 static KEYS_IGNORED_BY_PROXIES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
-        keys_of::<Reports>(),
+        keys_of::<ReportHandling>(),
         vec!["heartbeat", "gossip", "policy", "expect", "objective"],
     ]
     .concat()
@@ -76,13 +76,13 @@ impl Scenario {
             health: self.health.clone(),
             attempts: self.workload.attempts.clone(),
             zones: self.zones.clone(),
-            has_reports: self.heartbeat.is_on,
+            has_heartbeats: self.heartbeat.is_on,
         }
     }
 
     /// Returns the scenario with the load balancer settings of the policy at index `policy`
     /// applied.
-    pub fn under(&self, policy: usize) -> Cow<'_, Self> {
+    pub fn resolved_for(&self, policy: usize) -> Cow<'_, Self> {
         let Some(system) = self.systems.get(self.policies[policy].name()) else {
             return Cow::Borrowed(self);
         };
@@ -90,7 +90,7 @@ impl Scenario {
             health,
             attempts,
             zones,
-            has_reports,
+            has_heartbeats: has_reports,
         } = system.clone();
         let heartbeat = HeartbeatConfig {
             is_on: has_reports,
@@ -100,7 +100,7 @@ impl Scenario {
             attempts,
             ..self.workload.clone()
         };
-        let (reports, gossip) = (Reports::default(), None);
+        let (reports, gossip) = (ReportHandling::default(), None);
         Cow::Owned(Self {
             workload,
             heartbeat,
@@ -114,7 +114,7 @@ impl Scenario {
 
     /// Returns a copy with only the policy at index `policy` and without `[expect]` bounds.
     #[must_use]
-    pub fn alone(&self, policy: usize) -> Self {
+    pub fn with_only_policy(&self, policy: usize) -> Self {
         let policy = self.policies[policy].clone();
         let mut scenario = Self {
             expect: Vec::new(),
@@ -128,20 +128,20 @@ impl Scenario {
     /// Returns a copy with only the policy at index `policy`, its settings applied and its name
     /// removed. Policies that behave identically give equal results.
     #[must_use]
-    pub fn nameless(&self, policy: usize) -> Self {
-        let policies = vec![self.policies[policy].plain().clone()];
+    pub fn canonical_for(&self, policy: usize) -> Self {
+        let policies = vec![self.policies[policy].underlying().clone()];
         let (systems, expect) = (BTreeMap::new(), Vec::new());
         Self {
             policies,
             systems,
             expect,
-            ..self.under(policy).into_owned()
+            ..self.resolved_for(policy).into_owned()
         }
     }
 
     /// Replaces each policy with the one of the same name in `other`, and copies the proxy settings
     /// of `other`.
-    pub fn adopt(&mut self, other: Self) {
+    pub fn replace_policies_from(&mut self, other: Self) {
         for given in other.policies {
             if let Some(policy) = self
                 .policies
@@ -159,7 +159,7 @@ impl Scenario {
 /// all of its policies. `reader` must have read `scenario` from `root`.
 pub fn errors(
     scenario: &mut Scenario,
-    root: &Node,
+    root: &TomlNode,
     reader: &mut SettingsReader<'_>,
 ) -> Vec<ConfigError> {
     let mut shared_errors = scenario.errors(reader);
@@ -167,7 +167,7 @@ pub fn errors(
     if scenario.systems.len() == scenario.policies.len() {
         // Every policy is a real proxy, whose defaults may supply what the file omits.
         shared_errors.retain(|error| {
-            is_below(&error.key, &KEYS_IGNORED_BY_PROXIES) || errors.contains(error)
+            is_in_tables(&error.key, &KEYS_IGNORED_BY_PROXIES) || errors.contains(error)
         });
     }
     errors.retain(|error| !shared_errors.contains(error));
@@ -176,7 +176,7 @@ pub fn errors(
 }
 
 /// Returns whether the first segment of the dotted `key` is one of `tables`.
-pub fn is_below(key: &str, tables: &[&str]) -> bool {
+pub fn is_in_tables(key: &str, tables: &[&str]) -> bool {
     key.split('.')
         .next()
         .is_some_and(|first| tables.contains(&first))
@@ -186,7 +186,7 @@ pub fn is_below(key: &str, tables: &[&str]) -> bool {
 /// errors.
 fn read(
     scenario: &mut Scenario,
-    root: &Node,
+    root: &TomlNode,
     file_reader: &SettingsReader<'_>,
 ) -> Vec<ConfigError> {
     let mut errors = Vec::new();
@@ -201,26 +201,26 @@ fn read(
             |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
         // Istio's locality failover works only with outlier detection.
         let has_zones =
-            has("outlier_ejection") && !scenario.zone_names().is_empty() && !scenario.has_tiers();
-        lay(&mut tree, &system.tree(variant), &|key| {
+            has("outlier_ejection") && !scenario.zone_names().is_empty() && !scenario.has_priorities();
+        merge_into(&mut tree, &system.tree(variant), &|key| {
             key != "zones" || has_zones
         });
         if tree.has("health_checks") || has("health_checks") {
-            lay(&mut tree, &system.checks(), &|_| true);
+            merge_into(&mut tree, &system.health_check_tree(), &|_| true);
         }
-        lay(&mut tree, root, &|key| {
+        merge_into(&mut tree, root, &|key| {
             !KEYS_IGNORED_BY_PROXIES.contains(&key)
         });
         if let Some(policy_table) = policy_table {
-            lay(&mut tree, policy_table, &|key| OF_BALANCERS.contains(&key));
+            merge_into(&mut tree, policy_table, &|key| BALANCER_KEYS.contains(&key));
         }
-        let mut reader = file_reader.again();
+        let mut reader = file_reader.fork();
         let resolved = Scenario::read(&mut reader, &tree, &[]);
         for mut error in resolved.errors(&mut reader) {
             if policy_table.is_some_and(|policy_table| policy_table.has(&error.key)) {
                 error.key = format!("policy.{name}.{}", error.key);
             } else if error.fix.is_none()
-                && is_below(&error.key, &OF_BALANCERS)
+                && is_in_tables(&error.key, &BALANCER_KEYS)
                 && !root.has(&error.key)
             {
                 error.fix = Some(format!("write {} below [policy.{name}]", error.key));
@@ -229,12 +229,12 @@ fn read(
         }
         let entries = policy_table
             .and_then(|policy_table| policy_table.get("workload"))
-            .map_or(&[][..], Node::entries);
-        let is_client_key = |entry: &&Entry| FOR_ALL.contains(&format!("workload.{}", entry.key));
+            .map_or(&[][..], TomlNode::entries);
+        let is_client_key = |entry: &&Entry| SHARED_KEYS.contains(&format!("workload.{}", entry.key));
         for Entry { key, node, .. } in entries.iter().filter(is_client_key) {
             let path = join(&format!("policy.{name}.workload"), key);
             let problem = "is the same for all policies";
-            let error = reader.refuse_at(&path, Some(&node.place), problem);
+            let error = reader.reject_at(&path, Some(&node.location), problem);
             error.fix = Some("write it below [workload]".to_owned());
             errors.append(&mut reader.errors);
         }
@@ -244,25 +244,25 @@ fn read(
 }
 
 /// Returns the base settings of every real proxy: the scenario's time steps and no heartbeats.
-fn base_settings(scenario: &Scenario) -> Node {
-    let engine = Written::Table(Keys::written(|keys| scenario.engine.clone().keys(keys)));
-    Node::built_in(&format!("heartbeat = \"off\"\nengine = {engine}\n"))
+fn base_settings(scenario: &Scenario) -> TomlNode {
+    let engine = Serialized::Table(KeyVisitor::serialize(|keys| scenario.engine.clone().keys(keys)));
+    TomlNode::built_in(&format!("heartbeat = \"off\"\nengine = {engine}\n"))
 }
 
 /// Merges the entries of `overlay` whose top-level key passes `include` into `base`. Tables are
 /// merged recursively, and other values are replaced.
-pub fn lay(base: &mut Node, overlay: &Node, include: &dyn Fn(&str) -> bool) {
+pub fn merge_into(base: &mut TomlNode, overlay: &TomlNode, include: &dyn Fn(&str) -> bool) {
     let (Value::Table(entries), Value::Table(new)) = (&mut base.value, &overlay.value) else {
         return base.clone_from(overlay);
     };
     for entry in new.iter().filter(|entry| include(&entry.key)) {
         match entries.iter_mut().find(|known| known.key == entry.key) {
             Some(known) => {
-                lay(&mut known.node, &entry.node, &|_| true);
-                known.key_place = entry.key_place.clone();
+                merge_into(&mut known.node, &entry.node, &|_| true);
+                known.key_location = entry.key_location.clone();
             }
             None => entries.push(entry.clone()),
         }
     }
-    base.place = overlay.place.clone();
+    base.location = overlay.location.clone();
 }

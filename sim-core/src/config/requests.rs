@@ -1,12 +1,12 @@
 //! The `[[requests]]` tables: kinds of requests whose cost differs from the default.
 
-use super::topology::is_name;
+use super::topology::is_valid_name;
 use super::{ClosedLoop, FRONT, Scenario, TokenCounts};
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 use crate::model::distribution::ServiceDistribution;
 
 /// The name of the default request kind, which uses the servers' own `service` distribution.
-pub const USUAL: &str = "usual";
+pub const DEFAULT_KIND: &str = "usual";
 /// 100% in parts per million.
 pub(super) const ALL_PPM: u32 = 1_000_000;
 
@@ -15,20 +15,20 @@ settings! {
     pub struct RequestKind {
         /// Prefix of this kind's metrics, as in `export.latency_ms_p99`. Requests of no kind are
         /// called `usual`. Does not affect results.
-        "name" => name: String = "export".to_owned(), Text("letters, digits, - _"), "required";
+        "name" => name: String = "export".to_owned(), NonEmptyText("letters, digits, - _"), "required";
         /// Fraction of `workload.arrivals` that is of this kind.
         "share" => share_ppm: u32 = 0, at_least(0.0).to(1.0);
         /// Closed-loop clients that send only this kind, in addition to `workload.arrivals`. See
         /// `workload.arrivals.closed_loop`.
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
-            optional(Brief("", "{ clients = 4, think.constant.mean = \"1s\" }", Table));
+            optional(Summarized("", "{ clients = 4, think.constant.mean = \"1s\" }", Table));
         /// Service time at speed 1. It replaces the servers' own distribution.
         "service" => service: Option<ServiceDistribution> = None,
-            optional(Brief("distribution", "as servers.N.service", OneOf));
+            optional(Summarized("distribution", "as servers.N.service", OneOf));
         /// Prompt and output lengths on LLM servers. These prompts share no prefix, and
         /// `workload.goals` do not apply to them.
         "tokens" => tokens: Option<TokenCounts> = None,
-            optional(Brief("", "as workload.tokens", Table));
+            optional(Summarized("", "as workload.tokens", Table));
         /// Scheduling priority on LLM servers, as with vLLM's `--scheduling-policy priority`. The
         /// lowest number starts first, and the highest is preempted when the KV cache is full.
         /// Requests of no kind have 0.
@@ -44,12 +44,12 @@ impl RequestKind {
 
 /// Visits the `requests` key. When reading, also stores the names in the reader, because `[expect]`
 /// and `[target]` can refer to them.
-pub(super) fn request_kinds(kinds: &mut Vec<RequestKind>, keys: &mut Keys<'_, '_, '_>) {
+pub(super) fn request_kinds(kinds: &mut Vec<RequestKind>, keys: &mut KeyVisitor<'_, '_, '_>) {
     {
         rows! { keys; "requests" => kinds = Vec::new(), Tables; }
     }
-    if let Keys::Read(reader, _) = keys {
-        reader.kinds = names(kinds).map(str::to_owned).collect();
+    if let KeyVisitor::Read(reader, _) = keys {
+        reader.request_kinds = names(kinds).map(str::to_owned).collect();
     }
 }
 
@@ -58,7 +58,7 @@ fn names(kinds: &[RequestKind]) -> impl Iterator<Item = &str> {
     kinds
         .iter()
         .map(|kind| &*kind.name)
-        .chain((!kinds.is_empty()).then_some(USUAL))
+        .chain((!kinds.is_empty()).then_some(DEFAULT_KIND))
 }
 
 /// Returns the mean service time over all kinds, given that of the default kind.
@@ -96,7 +96,7 @@ impl Scenario {
 
     /// Returns whether load balancers compute each attempt's service time. They must if it depends
     /// on the request kind or on a new connection, which only they know.
-    pub fn nodes_state_work(&self) -> bool {
+    pub fn nodes_compute_service_time(&self) -> bool {
         !self.requests.is_empty() && self.workload.tokens.is_none() || self.has_handshakes()
     }
 
@@ -113,7 +113,7 @@ impl Scenario {
                 "1 to 100 letters, digits, `-` and `_`, other than `usual`, `front` and the \
                  names of other kinds and of policies",
             );
-            let is_valid = is_name(&kind.name) && !kind.name.contains('.') && !is_taken;
+            let is_valid = is_valid_name(&kind.name) && !kind.name.contains('.') && !is_taken;
             checker.check(is_valid, &format!("{key}.name"), &[], message);
             let message =
                 ErrorMessage::new("nobody sends these").help("write share = 0.1, or closed_loop");
@@ -145,7 +145,7 @@ impl Scenario {
         checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
         let message = ErrorMessage::new("the trace states how long requests take")
             .help("leave `service` out of the trace");
-        let is_valid = self.requests.is_empty() || !self.workload.states_service();
+        let is_valid = self.requests.is_empty() || !self.workload.has_traced_service_times();
         checker.check(is_valid, "requests", &[], message);
         let message = ErrorMessage::new(
             "`handshake`, and [[requests]] with a `service`, are not possible yet where servers \
@@ -153,7 +153,7 @@ impl Scenario {
         )
         .help("take them out, or `memory`");
         checker.check(
-            !self.nodes_state_work() || !self.has_memory(),
+            !self.nodes_compute_service_time() || !self.has_cache(),
             "servers",
             &[],
             message,

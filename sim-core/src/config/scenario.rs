@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::assumptions::settle;
+use super::assumptions::remove_overridden_assumptions;
 use super::dependencies::fleet_key;
 use super::keys::explain_misplaced;
 use super::load::lookahead_ns;
 use super::requests::request_kinds;
 use super::*;
-use crate::base::statistics::target::Target;
-use crate::base::time::{Nanos, SECOND};
-use crate::document::checker::Limits;
-use crate::document::overrides::{Overlay, SYSTEM, apply, set, written};
-use crate::document::prelude::*;
-use crate::document::reader::{ReadFile, Texts};
-use crate::document::toml_tree::{self, parse_file};
-use crate::messages::load_signal::Notice;
+use crate::util::statistics::stopping_rule::PrecisionTarget;
+use crate::util::time::{Nanos, SECOND};
+use crate::settings::checker::Limits;
+use crate::settings::overrides::{Overlay, SYSTEM, apply, set, format_override};
+use crate::settings::prelude::*;
+use crate::settings::reader::{ReadFile, SourceTexts};
+use crate::settings::toml_tree::{self, parse_file};
+use crate::messages::load_signal::SignalTrigger;
 use crate::policy::settings::policies;
 
 /// Maximum number of `[[servers]]` groups. Some metrics search the groups once per server.
@@ -27,7 +27,7 @@ settings! {
     pub struct Scenario {
         /// Name of the scenario, used in file names and tables. Does not affect results.
         "name" => name: String = "my-scenario".to_owned(),
-            Text("1 to 100 letters, digits, - _ ."), "required";
+            NonEmptyText("1 to 100 letters, digits, - _ ."), "required";
         /// Simulated time at which measurement ends. Requests keep arriving until all measured
         /// requests have finished. A longer run gives narrower confidence intervals.
         "duration" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME, "required";
@@ -42,19 +42,19 @@ settings! {
         /// requests count as `in_flight`, and their latencies are lower bounds.
         "drain" => drain_ns: Nanos = 10 * SECOND, TIME;
         /// Seed for all random numbers. A different seed gives another sample of the same scenario.
-        "seed" => seed: u64 = 1, Within("0 to 2^64 - 1", count(..));
+        "seed" => seed: u64 = 1, WithRangeText("0 to 2^64 - 1", count(..));
         /// Target half-width of the 95% confidence interval of the metric's mean. Replications are
         /// added until every policy reaches it. Halving the target takes about four times as many.
-        "target" => target: Vec<Target> = Vec::new(), HalfWidths;
+        "target" => target: Vec<PrecisionTarget> = Vec::new(), HalfWidths;
         // With fewer than 5 replications, a variance estimate that is low by chance could stop
         // the replications too early.
         /// Number of independent runs of each policy, or the minimum number if a `target` is set.
         /// More runs give narrower confidence intervals.
         "replications" => replications: u32 = 5,
-            Within("1 to 1000000, with a target from 2", count(1..=1_000_000).of("runs"));
+            WithRangeText("1 to 1000000, with a target from 2", count(1..=1_000_000).with_unit("runs"));
         /// Maximum number of runs of each policy when a `target` is set.
         "replications_max" => replications_max: u32 = 50.max(*replications),
-            Within("replications to 1000000", count(..).of("runs")), "50";
+            WithRangeText("replications to 1000000", count(..).with_unit("runs")), "50";
         /// Network delays.
         "network" => network: NetworkConfig = NetworkConfig::default(), Table;
         /// The load balancers.
@@ -67,9 +67,9 @@ settings! {
         /// Number of LLM servers, counted from the first, that only do prefill. The load balancer
         /// then selects one of the remaining servers to decode. With 0, every server does both.
         "prefill_servers" => prefill_servers: u32 = 0,
-            Within("0 to all servers but one", count(..).of("servers"));
+            WithRangeText("0 to all servers but one", count(..).with_unit("servers"));
         /// The fleets that servers call, ordered so that each follows its caller.
-        behind: Vec<FleetBehind> = Vec::new(), fleet_key;
+        dependencies: Vec<Dependency> = Vec::new(), fleet_key;
         /// Request arrivals and client behavior.
         "workload" => workload: WorkloadConfig = WorkloadConfig::default(), Table, "required";
         /// The load-balancing policies to compare.
@@ -96,7 +96,7 @@ settings! {
         /// Service discovery, health checks and circuit breakers.
         health: HealthConfig = HealthConfig::default();
         /// How load balancers treat the load reports that they receive.
-        reports: Reports = Reports::default();
+        reports: ReportHandling = ReportHandling::default();
         /// The membership protocol among load balancers, if enabled.
         "membership" => membership: Option<MembershipConfig> = None, optional(Table);
         /// Time steps of the simulation engine.
@@ -110,7 +110,7 @@ settings! {
         "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(policies);
         /// The SLO: a bound on a metric that must hold during each `lbsim drill` test. Does not
         /// affect results.
-        "objective" => objective: Vec<Expectation> = Vec::new(), Bounds(policies);
+        "objective" => slo: Vec<Expectation> = Vec::new(), Bounds(policies);
         /// Protocol between load balancers and servers. `lbsim drill` recommends HTTP directives
         /// only for `http`. Does not affect results.
         "protocol" => protocol: Protocol = Protocol::Http, OneOf;
@@ -118,69 +118,69 @@ settings! {
         /// the configuration relies on in a way that lbsim does not simulate. Does not affect
         /// results.
         "keep" => keep: Vec<KeptSetting> = Vec::new(),
-            Within("a list of policy, health_checks, retries, attempt_timeout", Several(OneOf)),
+            WithRangeText("a list of policy, health_checks, retries, attempt_timeout", ListOf(OneOf)),
             "none";
         /// Custom and required failure tests.
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
         /// Values in this scenario that are assumed rather than known.
-        "guessed" => guessed: Vec<Guess> = Vec::new(), Tables;
+        "guessed" => assumptions: Vec<Assumption> = Vec::new(), Tables;
         => Self::check;
     }
 }
 
 /// Reads the duration from the `warmup` key. [`IsAuto`] reads the same key into a second field.
-const WARMUP: Special<Nanos> = Special {
+const WARMUP: CustomType<Nanos> = CustomType {
     unit: "time",
     range_text: "0 to below duration, or auto",
-    read: |reader, item| Or("auto", TIME).read(reader, item).flatten(),
-    write: |ns| Written::text(&format_duration(*ns)),
+    read: |reader, item| OrWord("auto", TIME).read(reader, item).flatten(),
+    write: |ns| Serialized::text(&format_duration(*ns)),
 };
 
 /// Reads whether the `warmup` key is `"auto"`.
 struct IsAuto;
 
-impl Kind<bool> for IsAuto {
+impl ValueType<bool> for IsAuto {
     fn read(&self, _: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<bool> {
         Some(matches!(&item.node.value, Value::Text(text) if text == "auto"))
     }
 
-    fn write(&self, is_auto: &mut bool) -> Written {
+    fn write(&self, is_auto: &mut bool) -> Serialized {
         if *is_auto {
-            Written::text("auto")
+            Serialized::text("auto")
         } else {
-            Written::Nothing
+            Serialized::Omitted
         }
     }
 
-    fn list(&self, _: Key, _: &mut Vec<Key>) {}
+    fn list(&self, _: KeyDoc, _: &mut Vec<KeyDoc>) {}
 }
 
 /// Visits the `[policy]` table, whose keys are policy names. [`Scenario::check`] validates them.
 ///
 /// When reading, `chosen` initially holds the custom policies that the file may name.
-fn policy_keys(chosen: &mut Vec<PolicyConfig>, keys: &mut Keys<'_, '_, '_>) {
+fn policy_keys(chosen: &mut Vec<PolicyConfig>, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
-        Keys::Read(reader, section) => *chosen = policies(reader, section, chosen),
-        Keys::Write(pairs) => {
+        KeyVisitor::Read(reader, section) => *chosen = policies(reader, section, chosen),
+        KeyVisitor::Write(pairs) => {
             let tables = chosen
                 .iter()
-                .map(|p| (p.name().to_owned(), Written::Table(p.written())));
-            pairs.push(("policy".to_owned(), Written::Table(tables.collect())));
+                .map(|p| (p.name().to_owned(), Serialized::Table(p.to_key_values())));
+            pairs.push(("policy".to_owned(), Serialized::Table(tables.collect())));
         }
-        Keys::Check(_) => {}
-        Keys::List(keys, _) => {
+        KeyVisitor::Check(_) => {}
+        KeyVisitor::List(keys, _) => {
             for (name, _) in POLICIES {
-                keys.extend(PolicyConfig::named(name).expect("a policy").listed());
+                keys.extend(PolicyConfig::named(name).expect("a policy").key_docs());
             }
         }
     }
 }
 
 /// An extra check, such as a memory limit, that runs only on an otherwise valid scenario.
-pub type Check<'a> = dyn Fn(&Scenario) -> Option<ConfigError> + 'a;
+pub type ExtraCheck<'a> = dyn Fn(&Scenario) -> Option<ConfigError> + 'a;
 
 /// The inputs from which a scenario is parsed.
-pub struct Source<'a> {
+pub struct ScenarioSource<'a> {
     /// Contents of the scenario file.
     pub text: &'a str,
     /// `(dotted key, value)` pairs that replace values in the file. Later pairs take precedence.
@@ -190,19 +190,19 @@ pub struct Source<'a> {
     /// Metric names that the scenario may use. `None` accepts any name.
     pub metrics: Option<&'a [&'a str]>,
     /// An extra check to run if the scenario has no other errors.
-    pub check: Option<&'a Check<'a>>,
+    pub check: Option<&'a ExtraCheck<'a>>,
     /// Policies that the scenario may name in addition to the built-in ones.
     pub custom: &'a [CustomPolicy],
 }
 
-impl Source<'_> {
+impl ScenarioSource<'_> {
     /// Parses and validates the scenario.
     ///
     /// # Errors
     /// Returns all errors in source order. If the text is not valid TOML, returns only the syntax
     /// errors.
     pub fn parse(&self) -> Result<Scenario, Vec<ConfigError>> {
-        self.parse_over(parse_file(self.text, toml_tree::Text::File)?, "", &[])
+        self.parse_with_overlays(parse_file(self.text, toml_tree::SourceLayer::File)?, "", &[])
     }
 
     /// Parses and validates the scenario with values from a sweep file applied. Overrides take
@@ -213,13 +213,13 @@ impl Source<'_> {
     ///
     /// # Errors
     /// Returns all errors in source order.
-    pub fn parse_over(
+    pub fn parse_with_overlays(
         &self,
-        mut root: Node,
+        mut root: TomlNode,
         overlay_text: &str,
         overlays: &[Overlay<'_>],
     ) -> Result<Scenario, Vec<ConfigError>> {
-        let mut errors: Vec<_> = one_word_for_policy(&mut root).into_iter().collect();
+        let mut errors: Vec<_> = rename_system_to_policy(&mut root).into_iter().collect();
         errors.extend(
             overlays
                 .iter()
@@ -228,20 +228,20 @@ impl Source<'_> {
         for (index, (key, value)) in self.overrides.iter().enumerate() {
             errors.extend(apply(&mut root, index, key, value));
         }
-        settle(&mut root);
+        remove_overridden_assumptions(&mut root);
         let overrides: Vec<String> = self
             .overrides
             .iter()
-            .map(|(key, value)| written(key, value))
+            .map(|(key, value)| format_override(key, value))
             .collect();
-        let texts = Texts {
+        let texts = SourceTexts {
             file: self.text,
             overlay: overlay_text,
             overrides: &overrides,
         };
         let mut reader = SettingsReader::new(Some(self.read), texts);
         reader.metrics = self.metrics;
-        reader.of_balancers = &proxy_profiles::OF_BALANCERS;
+        reader.balancer_keys = &proxy_profiles::BALANCER_KEYS;
 
         let dependencies = dependencies::discover(&mut root, &mut reader, self);
         let mut scenario = Scenario::read(&mut reader, &root, self.custom);
@@ -260,20 +260,20 @@ impl Source<'_> {
             return Ok(scenario);
         }
         explain_misplaced(&mut errors);
-        sort_by_place(&mut errors);
+        sort_by_location(&mut errors);
         Err(errors)
     }
 }
 
 /// Renames the alias `system` to `policy`. Returns an error if the file sets both.
-pub(super) fn one_word_for_policy(root: &mut Node) -> Option<ConfigError> {
+pub(super) fn rename_system_to_policy(root: &mut TomlNode) -> Option<ConfigError> {
     let Value::Table(entries) = &mut root.value else {
         return None;
     };
     let has_policy = entries.iter().any(|entry| entry.key == "policy");
     let system = entries.iter_mut().find(|entry| entry.key == SYSTEM)?;
     if has_policy {
-        let span = Some(system.key_place.span.clone());
+        let span = Some(system.key_location.span.clone());
         let problem = "says what is compared, and so does `policy`";
         let fix = "write all of them below `policy`: a list of names, or a section [policy.NAME] for each";
         entries.retain(|entry| entry.key != SYSTEM);
@@ -290,9 +290,9 @@ pub(super) fn one_word_for_policy(root: &mut Node) -> Option<ConfigError> {
 }
 
 /// Returns the tree of a valid scenario file with its overrides applied and no defaults filled in.
-pub fn stated(text: &str, overrides: &[(String, String)]) -> Node {
-    let mut root = parse_file(text, toml_tree::Text::File).expect("the scenario was parsed before");
-    let _ = one_word_for_policy(&mut root);
+pub fn raw_tree(text: &str, overrides: &[(String, String)]) -> TomlNode {
+    let mut root = parse_file(text, toml_tree::SourceLayer::File).expect("the scenario was parsed before");
+    let _ = rename_system_to_policy(&mut root);
     for (index, (key, value)) in overrides.iter().enumerate() {
         let _ = apply(&mut root, index, key, value);
     }
@@ -310,7 +310,7 @@ impl Scenario {
         overrides: &[(String, String)],
         read: &ReadFile<'_>,
     ) -> Result<Self, Vec<ConfigError>> {
-        Source {
+        ScenarioSource {
             text,
             overrides,
             read,
@@ -334,7 +334,7 @@ impl Scenario {
     /// replaced by placeholders.
     pub(super) fn read(
         reader: &mut SettingsReader<'_>,
-        root: &Node,
+        root: &TomlNode,
         custom: &[CustomPolicy],
     ) -> Self {
         let mut section = Section::root(root);
@@ -343,45 +343,45 @@ impl Scenario {
             policies,
             ..Self::default()
         };
-        scenario.keys(&mut Keys::Read(reader, &mut section));
+        scenario.keys(&mut KeyVisitor::Read(reader, &mut section));
         section.close(reader);
-        spell_out_surges(&mut scenario);
+        expand_surges(&mut scenario);
         let nodes = scenario.nodes.count;
         scenario.membership = scenario
             .membership
-            .map(|membership| membership.among(nodes));
-        let lookahead_ns = lookahead_ns(&scenario.network, scenario.nodes_talk());
+            .map(|membership| membership.with_default_seeds(nodes));
+        let lookahead_ns = lookahead_ns(&scenario.network, scenario.has_peer_messages());
         let heartbeat_ns = scenario.heartbeat.interval_ns;
         scenario
             .engine
-            .complete(lookahead_ns, scenario.duration_ns, heartbeat_ns);
+            .fill_defaults(lookahead_ns, scenario.duration_ns, heartbeat_ns);
         scenario
     }
 
     /// Serializes the scenario. Parsing the result gives the same scenario, except that
     /// distribution parameters are rounded to whole nanoseconds.
     pub fn to_toml(&self) -> String {
-        let dependencies = self.behind.iter().map(FleetBehind::to_toml);
-        self.sections("", Keys::written(|keys| self.clone().keys(keys)))
+        let dependencies = self.dependencies.iter().map(Dependency::to_toml);
+        self.sections("", KeyVisitor::serialize(|keys| self.clone().keys(keys)))
             + &dependencies.collect::<String>()
     }
 
     /// Formats `pairs` as TOML sections under `path`, which is empty or ends with a dot.
-    pub(super) fn sections(&self, path: &str, pairs: Vec<(String, Written)>) -> String {
+    pub(super) fn sections(&self, path: &str, pairs: Vec<(String, Serialized)>) -> String {
         let (mut top, mut tables) = (String::new(), String::new());
-        let line = |(key, value): &(String, Written)| format!("{key} = {value}\n");
+        let line = |(key, value): &(String, Serialized)| format!("{key} = {value}\n");
         let lines = |pairs: &[_]| pairs.iter().map(line).collect::<String>();
         for (key, mut value) in pairs {
-            if let ("policy", Written::Table(policies)) = (key.as_str(), &mut value) {
+            if let ("policy", Serialized::Table(policies)) = (key.as_str(), &mut value) {
                 self.write_systems(policies);
             }
             match value {
-                Written::Table(pairs) => {
+                Serialized::Table(pairs) => {
                     tables.extend([format!("\n[{path}{key}]\n"), lines(&pairs)]);
                 }
-                Written::List(elements) => {
+                Serialized::List(elements) => {
                     for element in elements {
-                        let Written::Table(pairs) = element else {
+                        let Serialized::Table(pairs) = element else {
                             continue;
                         };
                         tables.extend([format!("\n[[{path}{key}]]\n"), lines(&pairs)]);
@@ -395,12 +395,12 @@ impl Scenario {
 
     /// Appends each real proxy's load balancer settings to its policy table, and quotes policy
     /// names where TOML requires it.
-    fn write_systems(&self, policies: &mut [(String, Written)]) {
+    fn write_systems(&self, policies: &mut [(String, Serialized)]) {
         for (name, written) in policies {
-            if let (Some(system), Written::Table(pairs)) = (self.systems.get(&**name), written) {
-                pairs.extend(Keys::written(|keys| system.clone().keys(keys)));
+            if let (Some(system), Serialized::Table(pairs)) = (self.systems.get(&**name), written) {
+                pairs.extend(KeyVisitor::serialize(|keys| system.clone().keys(keys)));
             }
-            *name = toml_tree::name(name).into_owned();
+            *name = toml_tree::format_key(name).into_owned();
         }
     }
 
@@ -423,10 +423,10 @@ impl Scenario {
         let limits = Limits {
             quantum_ns: self.engine.quantum_ns,
             // A load balancer can receive at most one request per nanosecond.
-            rate_max: 1e9 * f64::from(self.nodes.count),
+            max_rate: 1e9 * f64::from(self.nodes.count),
             nodes: self.nodes.count,
             servers: self.servers.iter().map(count).sum(),
-            servers_ever: self
+            max_servers: self
                 .all_groups()
                 .map(|g| count(g) + u64::from(g.spare()))
                 .sum(),
@@ -434,11 +434,11 @@ impl Scenario {
         let mut checker = Checker::new(invalid, limits);
         let groups = self.all_groups().filter_map(|group| group.name.as_deref());
         let server_names = groups.chain(self.zones_with_servers());
-        checker.names_of_servers = server_names.map(str::to_owned).collect();
+        checker.server_selectors = server_names.map(str::to_owned).collect();
         let has_node = |(_, count): &&(String, u32)| *count > 0;
         let node_zones = self.nodes.by_zone.iter().filter(has_node);
-        checker.names_of_nodes = node_zones.map(|(zone, _)| zone.clone()).collect();
-        self.clone().keys(&mut Keys::Check(&mut checker));
+        checker.node_selectors = node_zones.map(|(zone, _)| zone.clone()).collect();
+        self.clone().keys(&mut KeyVisitor::Check(&mut checker));
         checker.errors
     }
 
@@ -446,7 +446,7 @@ impl Scenario {
     fn check(&self, checker: &mut Checker) {
         let message = ErrorMessage::new("cannot be part of a file name")
             .allowed("1 to 100 letters, digits, `-`, `_` and `.`, not starting with `.`");
-        let is_valid_name = is_name(&self.name) && !self.name.starts_with('.');
+        let is_valid_name = is_valid_name(&self.name) && !self.name.starts_with('.');
         checker.check(is_valid_name, "name", &[], message);
         let message = ErrorMessage::new("nothing would be measured: it must be below the duration")
             .allowed(format!("0s to below {}", format_duration(self.duration_ns)));
@@ -476,13 +476,13 @@ impl Scenario {
         let is_in_range = (self.replications..=1_000_000).contains(&self.replications_max);
         checker.check(is_in_range, "replications_max", &["replications"], message);
         let longest_ns = self.duration_ns.saturating_add(self.drain_ns);
-        let lookahead_ns = lookahead_ns(&self.network, self.nodes_talk());
+        let lookahead_ns = lookahead_ns(&self.network, self.has_peer_messages());
         self.engine
             .check(checker, lookahead_ns, self.duration_ns, longest_ns);
         self.check_fleet(checker);
         self.check_policies(checker);
         self.check_sessions(checker);
-        self.check_memory(checker);
+        self.check_caches(checker);
         self.check_requests(checker);
         self.check_tokens(checker);
         zones::check(self, checker);
@@ -516,18 +516,18 @@ impl Scenario {
         let message =
             ErrorMessage::new("is nobody: without heartbeats no server makes itself known")
                 .help("take it out");
-        let can_discover_servers = self.health.discovery.configured || self.heartbeat.is_on;
+        let can_discover_servers = self.health.discovery.starts_configured || self.heartbeat.is_on;
         checker.check(
             can_discover_servers,
             "discovery.initial",
             &["heartbeat"],
             message,
         );
-        let (servers, nodes) = (checker.limits.servers_ever, self.nodes.count);
+        let (servers, nodes) = (checker.limits.max_servers, self.nodes.count);
         let message = ErrorMessage::new("are too many").allowed(format!(
             "{SERVERS_MAX} in all groups and add faults together"
         ));
-        checker.check(servers <= SERVERS_MAX, "servers", &[], message);
+        checker.check(servers <= MAX_SERVERS, "servers", &[], message);
         // A billion server states take about 30 GB.
         let states = servers.saturating_mul(nodes.into());
         let message = ErrorMessage::new(format!(
@@ -537,7 +537,7 @@ impl Scenario {
         checker.check(
             states <= 1_000_000_000,
             "nodes.count",
-            &SERVER_COUNTS,
+            &SERVER_COUNT_KEYS,
             message,
         );
     }
@@ -547,7 +547,7 @@ impl Scenario {
         checker.check(!self.policies.is_empty(), "policy", &[], message);
         for (index, policy) in self.policies.iter().enumerate() {
             let name = policy.name();
-            checker.below(&format!("policy.{name}"), |checker| {
+            checker.within(&format!("policy.{name}"), |checker| {
                 let is_new = self.policies[..index]
                     .iter()
                     .all(|earlier| earlier.name() != name);
@@ -560,18 +560,18 @@ impl Scenario {
                 let message =
                     ErrorMessage::new("routes requests by their keys, and they have none")
                         .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
-                let needs = policy.needs();
+                let needs = policy.requirements();
                 let has_prompts = needs.prompts && self.workload.tokens.is_some();
                 let has_keys = !needs.keys || has_prompts || self.workload.has_keys();
                 checker.check(has_keys, "", &["workload"], message);
                 let message =
                     ErrorMessage::new("uses what servers report with heartbeats, and they are off")
                         .help("leave out heartbeat = \"off\"");
-                let gets_reports = self.heartbeat.is_on || needs.poll_ns.is_some();
+                let gets_reports = self.heartbeat.is_on || needs.poll_interval_ns.is_some();
                 let has_needed_reports =
-                    gets_reports || !(needs.heartbeats || needs.notes == Some(Notice::Heartbeats));
+                    gets_reports || !(needs.heartbeats || needs.push_signals == Some(SignalTrigger::Heartbeats));
                 checker.check(has_needed_reports, "", &["heartbeat"], message);
-                policy.clone().keys(&mut Keys::Check(checker));
+                policy.clone().keys(&mut KeyVisitor::Check(checker));
                 policy.check(checker);
             });
         }

@@ -1,14 +1,14 @@
 //! Server behavior beyond a FIFO queue at constant speed: queue disciplines, load shedding,
 //! slowdowns and overload crashes. Load balancers cannot see these settings.
 
-use super::{CallsConfig, MemoryConfig, TokensConfig};
-use crate::base::time::{MILLISECOND, Nanos, SECOND};
-use crate::document::prelude::*;
+use super::{CallsConfig, CacheConfig, LlmConfig};
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
+use crate::settings::prelude::*;
 use crate::model::distribution::ServiceDistribution;
 
 settings! {
     /// Optional behaviors of the servers in a group. The default is FIFO at constant speed.
-    pub struct Conduct {
+    pub struct ServerBehavior {
         /// Order in which requests are served. `fifo`: oldest first. `lifo`: newest first.
         /// `processor_sharing`: all concurrently, sharing the capacity, so short requests overtake
         /// long ones.
@@ -22,15 +22,15 @@ settings! {
         /// Stop-the-world pauses.
         "pauses" => pauses: Option<Pauses> = None, optional(Table);
         /// Slower service as the server fills up.
-        "slowdown" => slowdown: Option<Crowding> = None, optional(Table);
+        "slowdown" => slowdown: Option<OverloadSlowdown> = None, optional(Table);
         /// A crash when the server holds too many requests.
         "crash" => crash: Option<OverloadCrash> = None, optional(Table);
         /// A liveness probe that restarts a server that is too busy to respond.
-        "liveness" => liveness: Option<Liveness> = None, Or("off", Table), "off";
+        "liveness" => liveness: Option<Liveness> = None, OrWord("off", Table), "off";
         /// A cache that makes requests for recently used keys faster.
-        "memory" => memory: Option<MemoryConfig> = None, optional(Table);
+        "memory" => cache: Option<CacheConfig> = None, optional(Table);
         /// Makes the servers LLM servers.
-        "tokens" => tokens: Option<TokensConfig> = None, optional(Table);
+        "tokens" => tokens: Option<LlmConfig> = None, optional(Table);
         /// Calls that each request makes to a dependency.
         "calls" => calls: Option<CallsConfig> = None, optional(Table);
         => Self::check;
@@ -78,7 +78,7 @@ settings! {
         "target" => target_ns: Nanos = 5 * MILLISECOND, POSITIVE_TIME;
         /// A server counts as overloaded if no request met the target for this long. A longer
         /// interval tolerates longer bursts.
-        "interval" => interval_ns: Nanos = 100 * MILLISECOND, Within("above the target", TIME);
+        "interval" => interval_ns: Nanos = 100 * MILLISECOND, WithRangeText("above the target", TIME);
         => Self::check;
     }
 
@@ -87,7 +87,7 @@ settings! {
     pub enum AdaptiveLifo {
         /// Serve the newest request first while more than this many are waiting. The oldest
         /// requests can starve.
-        "above" => Above(waiting: u32 = 10, count(..).of("requests"), "required: none");
+        "above" => Above(waiting: u32 = 10, count(..).with_unit("requests"), "required: none");
         /// Serve the newest request first once the queue has been non-empty for this long.
         "after" => After(busy_ns: Nanos = SECOND, POSITIVE_TIME, "required: none");
     }
@@ -129,16 +129,16 @@ settings! {
         /// Distribution of the length of a pause.
         "length" => length: ServiceDistribution =
             ServiceDistribution::Exponential { mean_ns: 100e6 },
-            Brief("distribution", "as servers.N.service", OneOf), "required";
+            Summarized("distribution", "as servers.N.service", OneOf), "required";
     }
 
     /// Slowdown under overload. With `n` requests queued or in service, the server's speed is
     /// divided by `1 + slope * max(0, n - knee)`, up to one million. This also affects requests in
     /// service.
     #[derive(Copy)]
-    pub struct Crowding {
+    pub struct OverloadSlowdown {
         /// Number of requests, queued or in service, that a server holds without slowing down.
-        "knee" => knee: u32 = 8, count(..).of("requests"), "required";
+        "knee" => knee: u32 = 8, count(..).with_unit("requests"), "required";
         /// Slowdown per request above the knee. Speed is divided by 1 + slope x excess requests.
         "slope" => slope: f64 = 0.1, above(0.0).to(1_000_000.0), "required";
     }
@@ -148,7 +148,7 @@ settings! {
     pub struct OverloadCrash {
         /// Maximum number of requests, queued or in service. One more crashes the server, and all
         /// of them are lost.
-        "above" => above: u32 = 200, count(1..).of("requests"), "required";
+        "above" => above: u32 = 200, count(1..).with_unit("requests"), "required";
         /// Time after the crash until the server accepts requests again.
         "restart" => restart_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
     }
@@ -164,13 +164,13 @@ settings! {
         "timeout" => timeout_ns: Nanos = SECOND, POSITIVE_TIME;
         /// Consecutive failed probes before the server is restarted (`failureThreshold` in
         /// Kubernetes).
-        "fall" => fall: u32 = 3, count(1..).of("probes");
+        "fall" => fall: u32 = 3, count(1..).with_unit("probes");
         /// Time after the last failed probe until the server accepts requests again.
         "restart" => restart_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
     }
 }
 
-impl Conduct {
+impl ServerBehavior {
     fn check(&self, checker: &mut Checker) {
         let Shedding {
             queue_timeout_ns,

@@ -1,10 +1,10 @@
 //! The `workload.sessions` and `[sticky]` tables: clients that send several requests, and session
 //! affinity.
 
-use super::workload::states_tokens;
+use super::workload::has_traced_tokens;
 use super::{Arrivals, Scenario, WorkloadConfig};
-use crate::base::time::Nanos;
-use crate::document::prelude::*;
+use crate::util::time::Nanos;
+use crate::settings::prelude::*;
 
 settings! {
     /// Client sessions. Each arriving request belongs to a randomly chosen open session.
@@ -12,11 +12,11 @@ settings! {
     pub struct SessionsConfig {
         /// Number of sessions open at any time. They are split among the load balancers in
         /// proportion to traffic.
-        "count" => count: Option<u32> = None, optional(whole(1..=100_000_000).of("sessions")),
+        "count" => count: Option<u32> = None, optional(whole(1..=100_000_000).with_unit("sessions")),
             "the clients of closed_loop";
         /// Mean number of requests per session. A new session then replaces it. With long sticky
         /// sessions, new servers fill slowly.
-        "requests" => requests: Option<f64> = None, Or("unlimited", at_least(1.0).of("requests"));
+        "requests" => requests: Option<f64> = None, OrWord("unlimited", at_least(1.0).with_unit("requests"));
         /// Whether all requests of a session use the same key, as in a chat about one document.
         "keep_key" => keep_key: bool = false, Flag;
         /// Whether a session is an LLM conversation. It keeps its key, and each prompt includes all
@@ -45,9 +45,9 @@ settings! {
         /// sees it. `table`: in each load balancer, until it crashes.
         "by" => by: StickyBy = StickyBy::Cookie, OneOf, "required";
         /// Time after a session's last request at which its affinity expires.
-        "idle" => idle_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
+        "idle" => idle_ns: Option<Nanos> = None, OrWord("never", POSITIVE_TIME);
         /// Time after the server was selected at which the affinity expires.
-        "life" => life_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
+        "life" => life_ns: Option<Nanos> = None, OrWord("never", POSITIVE_TIME);
         /// What to do when the session's server appears to be at capacity. `wait`: send the request
         /// there anyway. `move`: let the policy select a server.
         "when_full" => when_full: WhenFull = WhenFull::Wait, OneOf;
@@ -103,7 +103,7 @@ impl Scenario {
     }
 
     /// Returns the expected number of distinct sessions in a run with this many requests.
-    pub fn sessions_of(&self, requests: u64) -> f64 {
+    pub fn expected_sessions(&self, requests: u64) -> f64 {
         let mean = self
             .workload
             .sessions
@@ -155,7 +155,7 @@ impl Scenario {
             let message =
                 ErrorMessage::new("adds what was said to prompts, and those of the trace have it")
                     .help("leave it out");
-            let is_valid = !history || !states_tokens(arrivals);
+            let is_valid = !history || !has_traced_tokens(arrivals);
             checker.check(
                 is_valid,
                 "workload.sessions.history",
@@ -174,7 +174,7 @@ impl Scenario {
             );
             let message = ErrorMessage::new("requests have no keys that a session could keep")
                 .help("add keys.uniform = { count = 10000 } to [workload]");
-            let has_keys = !keep_key || self.workload.asks_for_keys();
+            let has_keys = !keep_key || self.workload.has_request_keys();
             checker.check(
                 has_keys,
                 "workload.sessions.keep_key",

@@ -1,7 +1,7 @@
 //! The `[subset]` and `[priorities]` tables, which restrict the servers that a load balancer uses.
 
 use super::Scenario;
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 settings! {
     /// How each load balancer picks the subset of servers that it connects to.
@@ -11,19 +11,19 @@ settings! {
         "random" => Random {
             /// Number of servers that each load balancer uses, drawn again whenever servers join or
             /// leave. Smaller subsets need fewer connections but spread load less evenly.
-            "size" => size: u32 = 20, count(1..).of("servers"), "required";
+            "size" => size: u32 = 20, count(1..).with_unit("servers"), "required";
         };
         /// Rendezvous hashing, as in gRFC A68.
         "rendezvous" => Rendezvous {
             /// Number of servers that each load balancer uses, chosen by rendezvous hashing (gRPC
             /// A68). Subsets change little when servers join or leave.
-            "size" => size: u32 = 20, count(1..).of("servers"), "required";
+            "size" => size: u32 = 20, count(1..).with_unit("servers"), "required";
         };
         /// Finagle's deterministic aperture.
         "deterministic_aperture" => DeterministicAperture {
             /// Minimum number of servers in each load balancer's slice of the server ring, as in
             /// Finagle. Connections are spread evenly.
-            "aperture" => aperture: u32 = 12, count(1..).of("servers");
+            "aperture" => aperture: u32 = 12, count(1..).with_unit("servers");
         };
     }
 
@@ -51,7 +51,7 @@ impl SubsetConfig {
 
 impl Scenario {
     /// Returns whether any server has a priority other than 0.
-    pub fn has_tiers(&self) -> bool {
+    pub fn has_priorities(&self) -> bool {
         self.all_groups().any(|group| group.priority > 0)
     }
 }

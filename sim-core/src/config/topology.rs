@@ -3,21 +3,21 @@
 
 use std::ops::Range;
 
-use super::zones::{Parts, Total, Weights};
+use super::zones::{ZoneCounts, TotalCount, Weights};
 use super::*;
-use crate::base::time::{MICROSECOND, Nanos, SECOND};
-use crate::document::prelude::*;
-use crate::document::reader::list;
+use crate::util::time::{MICROSECOND, Nanos, SECOND};
+use crate::settings::prelude::*;
+use crate::settings::reader::list;
 use crate::model::distribution::{DelayDistribution, ServiceDistribution};
 
 /// The longest tick. The engine stores offsets within a tick in 29 bits.
-pub const TICK_NS_MAX: Nanos = 1 << 29;
+pub const MAX_TICK_NS: Nanos = 1 << 29;
 /// The longest control quantum.
 const MAX_QUANTUM_NS: Nanos = 3_600 * SECOND;
 /// Marks a value that the file omits, until [`EngineConfig::fill_defaults`] replaces it.
 const UNSET: Nanos = Nanos::MAX;
 /// Maximum number of servers. Server IDs must fit in a `u32`.
-pub(crate) const SERVERS_MAX: u64 = 100_000_000;
+pub(crate) const MAX_SERVERS: u64 = 100_000_000;
 
 settings! {
     /// Time steps of the simulation engine. Only the quantum affects the simulated behavior.
@@ -25,16 +25,16 @@ settings! {
         /// Time step within which servers and load balancers are simulated independently. A longer
         /// tick runs faster. Does not affect results.
         "tick" => tick_ns: Nanos = UNSET,
-            Within("above 0, to the smallest delay and 2^29 ns", POSITIVE_TIME),
+            WithRangeText("above 0, to the smallest delay and 2^29 ns", POSITIVE_TIME),
             "largest divisor of the quantum within the lookahead";
         /// Time step of the control plane. Heartbeats and faults happen on its multiples. A longer
         /// quantum is coarser and runs slightly faster.
         "quantum" => quantum_ns: Nanos = UNSET,
-            Within("a multiple of the tick, to 1h", POSITIVE_TIME), "the tick";
+            WithRangeText("a multiple of the tick, to 1h", POSITIVE_TIME), "the tick";
         /// Bin width of the time series, and the interval at which views are sampled. A shorter
         /// interval gives larger files and slower runs.
         "sample_interval" => sample_interval_ns: Nanos = UNSET,
-            Within("a multiple of the quantum", POSITIVE_TIME),
+            WithRangeText("a multiple of the quantum", POSITIVE_TIME),
             "about duration / 100, no multiple of the heartbeat interval";
     }
 
@@ -62,9 +62,9 @@ settings! {
     pub struct NodesConfig {
         /// Number of load balancers, in total or by zone: { a = 2, b = 2 }. With more of them, each
         /// sees less of the traffic and herding increases.
-        "count" => count: u32 = 1, Total(whole(1..=1_000_000).of("nodes"));
+        "count" => count: u32 = 1, TotalCount(whole(1..=1_000_000).with_unit("nodes"));
         /// Number of load balancers in each zone. Empty if the scenario has no zones.
-        "count" => by_zone: ByZone = ByZone::new(), Parts;
+        "count" => by_zone: ByZone = ByZone::new(), ZoneCounts;
         /// Relative share of the requests that each zone or each load balancer receives.
         "traffic" => traffic: Option<TrafficWeights> = None, optional(Weights), "the same for each";
         /// A change of the traffic shares during the run.
@@ -78,28 +78,28 @@ settings! {
     pub struct ServerGroup {
         /// Name by which faults can select the group. Does not affect results.
         "name" => name: Option<String> = None,
-            optional(Text("letters, digits, - _ ., a letter first"));
+            optional(NonEmptyText("letters, digits, - _ ., a letter first"));
         /// Number of servers in the group, in total or by zone: { a = 4, b = 4 }. Use several
         /// groups for a heterogeneous fleet.
-        "count" => count: u32 = 1, Within("0 or more", Total(whole(..=SERVERS_MAX).of("servers")));
+        "count" => count: u32 = 1, WithRangeText("0 or more", TotalCount(whole(..=MAX_SERVERS).with_unit("servers")));
         /// Number of servers in each zone. Empty if the scenario has no zones.
-        "count" => by_zone: ByZone = ByZone::new(), Parts;
+        "count" => by_zone: ByZone = ByZone::new(), ZoneCounts;
         /// Number of requests that a server can serve concurrently, each at full speed.
-        "capacity" => capacity: u32 = 4, whole(1..=65_535).of("requests"), "required";
+        "capacity" => capacity: u32 = 4, whole(1..=65_535).with_unit("requests"), "required";
         /// Maximum requests in flight from one load balancer to one server, if the policy has a
         /// `capacity_gate` (`maxconn` in HAProxy, `max_conns` in NGINX). Further requests wait at
         /// the load balancer or are rejected. With heartbeats, the reported capacity is used
         /// instead.
         "limit" => limit: Option<u32> = None,
-            optional(whole(1..=65_535).of("requests")), "capacity";
+            optional(whole(1..=65_535).with_unit("requests")), "capacity";
         /// Maximum number of requests that can wait at a server. Further requests are refused.
-        "backlog" => backlog: Option<u32> = Some(16), Or("unbounded", whole(..).of("requests"));
+        "backlog" => backlog: Option<u32> = Some(16), OrWord("unbounded", whole(..).with_unit("requests"));
         /// Queueing, overload and caching behavior.
-        conduct: Conduct = Conduct::default();
+        behavior: ServerBehavior = ServerBehavior::default();
         /// Relative speed of the servers. Service times are divided by it.
         "speed" => speed: f64 = 1.0, at_least(1e-6).to(1_000_000.0);
         /// Adjusts the number of servers to the load.
-        "autoscale" => autoscale: Option<Autoscale> = None, Or("off", Table), "off";
+        "autoscale" => autoscale: Option<Autoscale> = None, OrWord("off", Table), "off";
         /// Time that a server keeps serving before it is told to stop for a restart or removal
         /// (`preStop: sleep` in Kubernetes). If load balancers learn of the shutdown within this
         /// time, no requests are lost.
@@ -132,22 +132,22 @@ const fn like_node_server(default: &'static str) -> Like<OneOf> {
 const DEFAULT_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
 
 /// Visits the `service` key, which LLM servers must not set.
-fn service_key(service: &mut ServiceDistribution, keys: &mut Keys<'_, '_, '_>) {
+fn service_key(service: &mut ServiceDistribution, keys: &mut KeyVisitor<'_, '_, '_>) {
     let counts_tokens = match keys {
-        Keys::Read(reader, section) => section.get(reader, "tokens").is_some(),
-        Keys::Write(pairs) => pairs.iter().any(|(key, _)| key == "tokens"),
+        KeyVisitor::Read(reader, section) => section.get(reader, "tokens").is_some(),
+        KeyVisitor::Write(pairs) => pairs.iter().any(|(key, _)| key == "tokens"),
         _ => false,
     };
     if counts_tokens {
         let help = "leave it out: tokens.prefill and tokens.step say how long they take";
-        keys.without("service", "has no effect where servers count tokens", help);
+        keys.forbid("service", "has no effect where servers count tokens", help);
     } else {
         rows! { keys; "service" => service = DEFAULT_SERVICE, OneOf, "required"; }
     }
 }
 
 /// Returns whether `text` consists of 1 to 100 ASCII letters, digits, `-`, `_` and `.`.
-pub fn is_name(text: &str) -> bool {
+pub fn is_valid_name(text: &str) -> bool {
     let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     (1..=100).contains(&text.len()) && text.chars().all(usable)
 }
@@ -159,7 +159,7 @@ impl ServerGroup {
         let message =
             ErrorMessage::new("cannot name a group: faults would take it for ids or a share")
                 .allowed("1 to 100 letters, digits, `-`, `_` and `.`, a letter first");
-        let is_valid_name = is_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
+        let is_valid_name = is_valid_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
         checker.check(is_valid_name, "name", &[], message);
     }
 }
@@ -171,16 +171,16 @@ impl ServerGroup {
 pub(super) fn server_groups(
     groups: &mut Vec<ServerGroup>,
     kinds: &[RequestKind],
-    keys: &mut Keys<'_, '_, '_>,
+    keys: &mut KeyVisitor<'_, '_, '_>,
 ) {
     {
         rows! { keys; "servers" => groups = Vec::new(), Tables, "required"; }
     }
-    if let Keys::Read(reader, _) = keys {
+    if let KeyVisitor::Read(reader, _) = keys {
         let calls = groups
             .iter_mut()
-            .filter_map(|group| group.conduct.calls.as_mut());
-        calls.for_each(|calls| calls.learn(&reader.calls));
+            .filter_map(|group| group.behavior.calls.as_mut());
+        calls.for_each(|calls| calls.set_cost(&reader.call_costs));
     }
     keys.check(|checker| {
         let message = ErrorMessage::new("there are none").help("add a [[servers]] group");
@@ -190,9 +190,9 @@ pub(super) fn server_groups(
         let has_server = groups.is_empty() || checker.limits.servers > 0;
         checker.check(has_server, "servers.0.count", &["servers.N.count"], message);
     });
-    if let (Keys::Read(reader, section), false) = (keys, groups.is_empty()) {
+    if let (KeyVisitor::Read(reader, section), false) = (keys, groups.is_empty()) {
         // With a cache, capacity depends on the hit ratio, which is not known yet.
-        let is_known = groups.iter().all(|group| group.conduct.memory.is_none());
+        let is_known = groups.iter().all(|group| group.behavior.cache.is_none());
         let top_priority = groups.iter().map(|group| group.priority).min();
         let primary = groups
             .iter()
@@ -205,7 +205,7 @@ pub(super) fn server_groups(
         let items = section.read(reader, "servers", list).unwrap_or_default();
         for (group, item) in groups.iter().zip(items) {
             reader
-                .named
+                .named_groups
                 .extend(group.name.clone().map(|name| (name, item.node.clone())));
         }
     }
@@ -214,7 +214,7 @@ pub(super) fn server_groups(
 impl EngineConfig {
     /// Computes the values that the file omits. `lookahead_ns` is the smallest network delay and
     /// `heartbeat_ns` is the heartbeat interval.
-    pub(super) fn complete(
+    pub(super) fn fill_defaults(
         &mut self,
         lookahead_ns: Nanos,
         duration_ns: Nanos,
@@ -226,7 +226,7 @@ impl EngineConfig {
             sample_interval_ns,
         } = self;
         // Validation rejects a lookahead of 0, but it has not run yet.
-        let window_ns = lookahead_ns.clamp(1, TICK_NS_MAX);
+        let window_ns = lookahead_ns.clamp(1, MAX_TICK_NS);
         if *quantum_ns == UNSET {
             *quantum_ns = if *tick_ns == UNSET {
                 window_ns
@@ -273,7 +273,7 @@ impl EngineConfig {
         );
         let message = ErrorMessage::new("is longer than moments inside a tick can tell apart")
             .allowed("at most 536870912ns (2^29)");
-        checker.check(tick_ns <= TICK_NS_MAX, "engine.tick", &[], message);
+        checker.check(tick_ns <= MAX_TICK_NS, "engine.tick", &[], message);
         let message = ErrorMessage::new("is too long").allowed("at most 1h");
         checker.check(quantum_ns <= MAX_QUANTUM_NS, "engine.quantum", &[], message);
         let message = ErrorMessage::new("must divide the control quantum")

@@ -1,9 +1,9 @@
 //! The `[workload]` table: arrivals, keys, timeouts, retries, hedging and closed-loop clients.
 
 use super::{HashOn, SessionsConfig, TokenCounts, TokenGoals};
-use crate::base::time::{MILLISECOND, Nanos};
-use crate::document::prelude::*;
-use crate::document::units::DURATION_FORM;
+use crate::util::time::{MILLISECOND, Nanos};
+use crate::settings::prelude::*;
+use crate::settings::units::DURATION_SYNTAX;
 use crate::model::arrivals::Arrivals;
 use crate::model::distribution::ServiceDistribution;
 use crate::model::failure::FailureKind;
@@ -16,7 +16,7 @@ settings! {
         /// The open-loop arrival process of the whole fleet. By default it is split evenly among
         /// the load balancers.
         arrivals: Arrivals = Arrivals::Poisson { rate: 1.0 },
-            |arrivals: &mut Arrivals, keys: &mut Keys<'_, '_, '_>| {
+            |arrivals: &mut Arrivals, keys: &mut KeyVisitor<'_, '_, '_>| {
                 keys.table("arrivals", &mut |keys| {
                     keys.one_of(arrivals);
                     rows! { keys; "closed_loop" => closed_loop = None, optional(Table); }
@@ -31,12 +31,12 @@ settings! {
         "sessions" => sessions: Option<SessionsConfig> = None, optional(Table);
         /// Prompt and output lengths for LLM servers. If a trace provides the lengths of each
         /// request, these are their means.
-        tokens: Option<TokenCounts> = states_tokens(arrivals).then(TokenCounts::default),
-            |tokens: &mut Option<TokenCounts>, keys: &mut Keys<'_, '_, '_>| {
-                if states_tokens(arrivals) {
+        tokens: Option<TokenCounts> = has_traced_tokens(arrivals).then(TokenCounts::default),
+            |tokens: &mut Option<TokenCounts>, keys: &mut KeyVisitor<'_, '_, '_>| {
+                if has_traced_tokens(arrivals) {
                     *tokens = tokens.or_else(|| Some(TokenCounts::default()));
                     let problem = "has no effect: the trace states how long prompts and answers are";
-                    keys.without("tokens", problem, "leave it out");
+                    keys.forbid("tokens", problem, "leave it out");
                 } else {
                     rows! { keys; "tokens" => tokens = None, optional(Table); }
                 }
@@ -53,20 +53,20 @@ settings! {
         /// attempt, unless a trace provides it.
         "fixed_service" => fixed_ppm: u32 = 0, at_least(0.0).to(1.0);
         /// Timeouts, retries and hedging.
-        attempts: Attempts = Attempts::default();
+        attempts: AttemptConfig = AttemptConfig::default();
         => Self::check;
     }
 
     /// How a load balancer handles a request apart from selecting a server: timeouts, retries,
     /// hedging and connections.
-    pub struct Attempts {
+    pub struct AttemptConfig {
         /// Time after arrival at which the client abandons the request.
-        "timeout" => timeout_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
+        "timeout" => timeout_ns: Option<Nanos> = None, OrWord("never", POSITIVE_TIME);
         /// Time after arrival at which the load balancer abandons the request and counts a failure
         /// for the server, like a route timeout. With `never`, only clients time out and servers
         /// are not penalized.
         "proxy_timeout" => proxy_timeout_ns: Option<Nanos> = *timeout_ns,
-            Or("never", POSITIVE_TIME), "as timeout";
+            OrWord("never", POSITIVE_TIME), "as timeout";
         /// Whether servers are notified of abandoned attempts and stop working on them.
         "cancel_on_timeout" => cancel_on_timeout: bool = false, Flag;
         /// The retry policy.
@@ -80,10 +80,10 @@ settings! {
     /// When and where a failed request is retried.
     pub struct Retries {
         /// Maximum number of retries per request.
-        "max" => max: u32 = 0, count(0..=100).of("retries"), "required: 0";
+        "max" => max: u32 = 0, count(0..=100).with_unit("retries"), "required: 0";
         /// Retry budget of each load balancer, as a fraction of its requests. It starts with 10
         /// retries and accumulates up to 100. A large budget allows retry storms.
-        "budget" => budget_ppm: Option<u32> = None, Or("unlimited", at_least(0.0).to(100.0));
+        "budget" => budget_ppm: Option<u32> = None, OrWord("unlimited", at_least(0.0).to(100.0));
         /// Time after which a single attempt is abandoned. If `connect_timeout` is set, only that
         /// applies to an unreachable host.
         "attempt_timeout" => attempt_timeout_ns: Option<Nanos> = None,
@@ -98,7 +98,7 @@ settings! {
         /// it crashed during the request. `failed`: it returned an error. `timed_out`: the attempt
         /// timed out. `full`: it rejected the request.
         "on" => on: Vec<FailureKind> = default_retry_on(attempt_timeout_ns.is_some()),
-            Within("a list of refused, lost, failed, timed_out, full", Several(OneOf)),
+            WithRangeText("a list of refused, lost, failed, timed_out, full", ListOf(OneOf)),
             "refused, lost, failed, full; with attempt_timeout timed_out too";
         /// Servers that a retry avoids. `nobody`: none. `last`: the server of the last attempt,
         /// unless it is the only one. `tried`: all servers already tried. `others`: all but the
@@ -115,7 +115,7 @@ settings! {
         /// Number of clients that each send a request, wait for the response, think and repeat.
         /// They can be combined with an open-loop process. A waiting client sends nothing, so
         /// latencies look better than under open-loop load (coordinated omission).
-        "clients" => clients: u32 = 100, count(1..=100_000_000).of("clients"), "required";
+        "clients" => clients: u32 = 100, count(1..=100_000_000).with_unit("clients"), "required";
         /// Think time between a response and the client's next request, and before its first
         /// request.
         "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 },
@@ -131,17 +131,17 @@ settings! {
         /// Number of connections that clients keep open through each load balancer. The policy
         /// selects a server when a connection opens. Each request picks a random connection and
         /// uses it for its retries too.
-        "per_node" => per_node: u32 = 10, count(1..=65_535).of("connections"), "required";
+        "per_node" => per_node: u32 = 10, count(1..=65_535).with_unit("connections"), "required";
         /// Age at which a connection is reopened for the next request. A lower age gives new
         /// servers their share of the traffic sooner.
-        "max_age" => max_age_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
+        "max_age" => max_age_ns: Option<Nanos> = None, OrWord("never", POSITIVE_TIME);
     }
 
     /// Which servers a retry avoids.
     #[derive(Copy, Eq)]
     pub enum Avoid {
         /// None. The policy may select the same server again.
-        "nobody" => Nobody;
+        "nobody" => Nothing;
         /// The server of the last attempt.
         "last" => Last;
         /// Every server that received the request. If no other is left, the request fails.
@@ -150,7 +150,7 @@ settings! {
         "others" => Others;
         /// Repeat the selection up to this many times while it returns a server that was already
         /// tried. The last selection is used regardless.
-        "redraw" => Redraw(draws: u32 = 5, count(1..=100).of("selections"), "required: none");
+        "redraw" => Redraw(draws: u32 = 5, count(1..=100).with_unit("selections"), "required: none");
     }
 
     /// Exponential backoff. A jitter of 1 is the "full jitter" of M. Brooker, "Exponential Backoff
@@ -164,7 +164,7 @@ settings! {
         "base" => base_ns: Nanos = 10 * MILLISECOND, POSITIVE_TIME, "required";
         /// Maximum delay, before jitter.
         "max" => max_ns: Nanos = base_ns.saturating_mul(10),
-            Within("at least base", POSITIVE_TIME), "10 x base";
+            WithRangeText("at least base", POSITIVE_TIME), "10 x base";
         /// Factor between one delay and the next. 1 gives a constant delay.
         "growth" => growth: f64 = 2.0, at_least(1.0).to(100.0);
         /// Fraction of the delay that is randomized: it is multiplied by a draw from (1 - jitter,
@@ -181,7 +181,7 @@ settings! {
         /// Maximum concurrent retries, as a fraction of the load balancer's requests in flight.
         "share" => share_ppm: u32 = 200_000, at_least(0.0).to(100.0);
         /// Number of concurrent retries that is always allowed, regardless of `share`.
-        "min" => min: u32 = 3, count(..).of("requests");
+        "min" => min: u32 = 3, count(..).with_unit("requests");
     }
 
     /// Hedging: extra attempts of a request that is still in flight, each to a different server.
@@ -191,7 +191,7 @@ settings! {
         /// Time after the last attempt at which the request is also sent to another server. A
         /// percentile refers to the latencies that the load balancer has measured.
         "after" => after: HedgeAfter = HedgeAfter::Percentile(95.0),
-            Special {
+            CustomType {
                 unit: "time or percentile",
                 range_text: "above 0, or p50, p99.9 ...",
                 read: HedgeAfter::read,
@@ -199,7 +199,7 @@ settings! {
             },
             "required";
         /// Maximum number of hedges per request.
-        "max" => max: u32 = 1, count(1..=10).of("hedges");
+        "max" => max: u32 = 1, count(1..=10).with_unit("hedges");
         /// Hedge budget of each load balancer, as a fraction of its requests. It starts with 10
         /// hedges and accumulates up to 100.
         "budget" => budget_ppm: u32 = 100_000, at_least(0.0).to(100.0);
@@ -231,7 +231,7 @@ impl HedgeAfter {
     /// Reads a duration such as `"20ms"` or a percentile such as `"p99.9"`.
     fn read(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Self> {
         let Value::Text(text) = &item.node.value else {
-            reader.refuse_type(item, "a duration or a percentile");
+            reader.reject_type(item, "a duration or a percentile");
             return None;
         };
         let percent = text
@@ -245,14 +245,14 @@ impl HedgeAfter {
             (None, Err(reason)) => format!("neither a duration nor a percentile: {reason}"),
             _ => "is out of range".into(),
         };
-        reader.refuse(item, problem).allowed = Some(format!(
+        reader.reject(item, problem).allowed = Some(format!(
             "above 0, {DURATION_FORM}; or a percentile such as \"p95\", above p0, below p100"
         ));
         None
     }
 
-    fn write(&self) -> Written {
-        Written::text(&match self {
+    fn write(&self) -> Serialized {
+        Serialized::text(&match self {
             Self::Delay(ns) => format_duration(*ns),
             Self::Percentile(percent) => format!("p{percent:?}"),
         })
@@ -260,12 +260,12 @@ impl HedgeAfter {
 }
 
 /// Returns whether a trace provides the prompt and output lengths.
-pub fn states_tokens(arrivals: &Arrivals) -> bool {
-    matches!(arrivals, Arrivals::Trace(trace) if trace.states_tokens())
+pub fn has_traced_tokens(arrivals: &Arrivals) -> bool {
+    matches!(arrivals, Arrivals::Trace(trace) if trace.has_token_counts())
 }
 
 /// A no-op visitor for `settings!` fields that are derived from other keys.
-pub(super) fn no_keys<T>(_: &mut T, _: &mut Keys<'_, '_, '_>) {}
+pub(super) fn no_keys<T>(_: &mut T, _: &mut KeyVisitor<'_, '_, '_>) {}
 
 /// Returns the failures that are retried by default. Timeouts are included only if attempts can
 /// time out.
@@ -280,7 +280,7 @@ fn default_retry_on(has_attempt_timeout: bool) -> Vec<FailureKind> {
     kinds
 }
 
-impl Attempts {
+impl AttemptConfig {
     /// Returns the time after arrival at which the client or the load balancer abandons a request.
     pub fn deadline_ns(&self) -> Option<Nanos> {
         self.timeout_ns
@@ -290,7 +290,7 @@ impl Attempts {
     }
 
     /// Returns whether any feature beyond plain immediate retries is enabled.
-    pub fn are_active(&self) -> bool {
+    pub fn has_advanced_features(&self) -> bool {
         let Retries {
             max, budget_ppm, ..
         } = self.retries;
@@ -311,45 +311,45 @@ impl Attempts {
 
     /// Returns whether missing the deadline counts as a server failure. It does not if the client
     /// times out before the load balancer.
-    pub fn blames_late_servers(&self) -> bool {
+    pub fn deadline_counts_as_failure(&self) -> bool {
         self.deadline_ns() == self.proxy_timeout_ns
     }
 }
 
 impl WorkloadConfig {
     /// Returns whether clients do more than wait for a response and retry immediately.
-    pub fn has_active_clients(&self) -> bool {
-        self.closed_loop.is_some() || self.attempts.are_active()
+    pub fn has_advanced_clients(&self) -> bool {
+        self.closed_loop.is_some() || self.attempts.has_advanced_features()
     }
 
     /// Returns whether requests have a key or a session that a policy can route by.
     pub fn has_keys(&self) -> bool {
-        self.sessions.is_some() || self.asks_for_keys()
+        self.sessions.is_some() || self.has_request_keys()
     }
 
     /// Returns whether each request has its own key, drawn at random or from a trace.
-    pub fn asks_for_keys(&self) -> bool {
+    pub fn has_request_keys(&self) -> bool {
         self.keys.is_some() || self.has_traced_keys()
     }
 
     /// Returns whether policies hash a request's session instead of its key.
     pub(super) fn hashes_sessions(&self) -> bool {
-        self.sessions.is_some() && (self.hash_on == HashOn::Session || !self.asks_for_keys())
+        self.sessions.is_some() && (self.hash_on == HashOn::Session || !self.has_request_keys())
     }
 
     /// Returns whether a trace provides keys or prompts, so that their overlap is not known in
     /// advance.
-    pub(super) fn states_keys_or_tokens(&self) -> bool {
-        self.has_traced_keys() || states_tokens(&self.arrivals)
+    pub(super) fn has_traced_keys_or_tokens(&self) -> bool {
+        self.has_traced_keys() || has_traced_tokens(&self.arrivals)
     }
 
     fn has_traced_keys(&self) -> bool {
-        self.trace_provides(TraceConfig::states_key)
+        self.trace_provides(TraceConfig::has_keys)
     }
 
     /// Returns whether a trace provides the service times.
-    pub(super) fn states_service(&self) -> bool {
-        self.trace_provides(TraceConfig::states_service)
+    pub(super) fn has_traced_service_times(&self) -> bool {
+        self.trace_provides(TraceConfig::has_service_times)
     }
 
     fn trace_provides(&self, predicate: fn(&TraceConfig) -> bool) -> bool {
@@ -361,7 +361,7 @@ impl WorkloadConfig {
             arrivals,
             closed_loop,
             keys,
-            attempts: Attempts { retries, .. },
+            attempts: AttemptConfig { retries, .. },
             ..
         } = self;
         let message = ErrorMessage::new("the trace brings its own keys")
@@ -371,7 +371,7 @@ impl WorkloadConfig {
         let message = ErrorMessage::new("the trace states service times, and clients know none")
             .help("leave `service` out of the trace: the servers' distributions decide then");
         let is_open_loop = closed_loop.is_none();
-        let is_valid = is_open_loop || !self.states_service();
+        let is_valid = is_open_loop || !self.has_traced_service_times();
         checker.check(
             is_valid,
             "arrivals.closed_loop",

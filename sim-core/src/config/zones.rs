@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use super::{FaultKind, NodesConfig, Scenario, ServerGroup};
-use crate::base::text::unique;
-use crate::base::time::{Nanos, SECOND};
-use crate::document::prelude::*;
+use crate::util::format::unique;
+use crate::util::time::{Nanos, SECOND};
+use crate::settings::prelude::*;
 use crate::policy::view::sets::{ZoneRule, ZoneWeights};
 
 /// Maximum number of zones.
@@ -16,9 +16,9 @@ pub type ByZone = Vec<(String, u32)>;
 
 /// The value type of a `count` key, which is a number or a table of counts by zone. This type reads
 /// the total, and [`ZoneCounts`] reads the same key into the counts by zone.
-pub(super) struct Total<K>(pub K);
+pub(super) struct TotalCount<K>(pub K);
 
-impl<K: Kind<u32>> Kind<u32> for Total<K> {
+impl<K: ValueType<u32>> ValueType<u32> for TotalCount<K> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
         let Value::Table(_) = item.node.value else {
             return self.0.read(reader, item);
@@ -31,7 +31,7 @@ impl<K: Kind<u32>> Kind<u32> for Total<K> {
         )
     }
 
-    fn write(&self, value: &mut u32) -> Written {
+    fn write(&self, value: &mut u32) -> Serialized {
         self.0.write(value)
     }
 
@@ -45,26 +45,26 @@ impl<K: Kind<u32>> Kind<u32> for Total<K> {
 }
 
 /// The value type that reads the counts by zone from a `count` key. See [`TotalCount`].
-pub(super) struct Parts;
+pub(super) struct ZoneCounts;
 
-impl Kind<ByZone> for Parts {
+impl ValueType<ByZone> for ZoneCounts {
     /// Records no errors, because [`TotalCount`] already has.
     fn read(&self, _: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ByZone> {
         let Value::Table(entries) = &item.node.value else {
             return None;
         };
         let counts = entries.iter().map(|entry| match entry.node.value {
-            Value::Whole(Some(count)) => Some((entry.key.clone(), count.try_into().ok()?)),
+            Value::Integer(Some(count)) => Some((entry.key.clone(), count.try_into().ok()?)),
             _ => None,
         });
         counts.collect()
     }
 
-    fn write(&self, counts: &mut ByZone) -> Written {
+    fn write(&self, counts: &mut ByZone) -> Serialized {
         ByName(count(..)).write(counts)
     }
 
-    fn list(&self, _: Key, _: &mut Vec<Key>) {}
+    fn list(&self, _: KeyDoc, _: &mut Vec<KeyDoc>) {}
 }
 
 /// The relative amounts of traffic that enter each zone or load balancer.
@@ -91,17 +91,17 @@ settings! {
 /// The value type of [`TrafficWeights`]: a table by zone or a list by load balancer.
 pub(super) struct Weights;
 
-impl Kind<TrafficWeights> for Weights {
+impl ValueType<TrafficWeights> for Weights {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<TrafficWeights> {
         match item.node.value {
-            Value::List(_) => Several(at_least(0.0))
+            Value::List(_) => ListOf(at_least(0.0))
                 .read(reader, item)
                 .map(TrafficWeights::ByNode),
             Value::Table(_) => ByName(at_least(0.0))
                 .read(reader, item)
                 .map(TrafficWeights::ByZone),
             _ => {
-                let error = reader.refuse(item, "says not which load balancers get how much");
+                let error = reader.reject(item, "says not which load balancers get how much");
                 error.allowed = Some("weights by zone, or a number for each load balancer".into());
                 error.fix = Some("write { a = 2, b = 1 } or [2, 1, 1], say".into());
                 None
@@ -109,10 +109,10 @@ impl Kind<TrafficWeights> for Weights {
         }
     }
 
-    fn write(&self, weights: &mut TrafficWeights) -> Written {
+    fn write(&self, weights: &mut TrafficWeights) -> Serialized {
         match weights {
             TrafficWeights::ByZone(weights) => ByName(at_least(0.0)).write(weights),
-            TrafficWeights::ByNode(weights) => Several(at_least(0.0)).write(weights),
+            TrafficWeights::ByNode(weights) => ListOf(at_least(0.0)).write(weights),
         }
     }
 
@@ -303,7 +303,7 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
         let message =
             ErrorMessage::new("says which servers are used, and so does servers.N.priority")
                 .help("write zones = \"all\", or take the priorities out");
-        let is_unambiguous = *zones == ZoneRule::All || !scenario.has_tiers();
+        let is_unambiguous = *zones == ZoneRule::All || !scenario.has_priorities();
         checker.check(is_unambiguous, "zones", &["servers"], message);
         check_zone_rule(scenario, &names, checker);
     }
@@ -421,7 +421,7 @@ fn check_zone_exists(names: &[&str], name: &str, key: &str, checker: &mut Checke
 /// Checks that the delay between zones does not make healthy servers look failed.
 fn check_heartbeat_delay(scenario: &Scenario, checker: &mut Checker) {
     let delay = scenario.network.between_zones.as_ref();
-    let Some(oldest_ns) = delay.and_then(|delay| scenario.too_old_ns(delay)) else {
+    let Some(oldest_ns) = delay.and_then(|delay| scenario.stale_heartbeat_age_ns(delay)) else {
         return;
     };
     let message = ErrorMessage::new(

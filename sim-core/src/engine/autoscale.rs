@@ -10,10 +10,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::base::time::Nanos;
-use crate::base::time_grid::Ticks;
-use crate::config::fault_schedule::{Change, Planned};
-use crate::config::setup::Setup;
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
+use crate::config::fault_schedule::{ServerChange, Planned};
+use crate::config::setup::RunParams;
 use crate::config::{Autoscale, ScaledGroup};
 
 /// Without a scale-up policy, one decision can grow a group to twice its size or to this many
@@ -24,7 +24,7 @@ const MIN_SCALE_UP_LIMIT: u32 = 4;
 #[derive(Clone, Debug)]
 pub struct Autoscaler {
     group: ScaledGroup,
-    ticks: Ticks,
+    ticks: TimeGrid,
     /// The time between two decisions.
     interval: u64,
     /// The recent scale-ups: their times and the numbers of servers added.
@@ -41,7 +41,7 @@ pub struct Autoscaler {
     /// stabilization window.
     recommendations: VecDeque<(u64, u32)>,
     /// The changes that are still to come, by time and server.
-    scheduled: BTreeMap<(u64, u32), Change>,
+    scheduled: BTreeMap<(u64, u32), ServerChange>,
 }
 
 /// Returns the number of servers that the HPA's formula recommends, following `GetResourceReplicas`
@@ -80,9 +80,9 @@ pub fn desired_servers(
 
 impl Autoscaler {
     /// Creates one autoscaler for each server group that has autoscaling rules.
-    pub fn all(setup: &Setup) -> Vec<Self> {
+    pub fn all(setup: &RunParams) -> Vec<Self> {
         let autoscaler = |group: &ScaledGroup| {
-            let interval = setup.ticks.quantum_from(group.rules.every_ns);
+            let interval = setup.ticks.quantum_from(group.config.every_ns);
             let idle = vec![Some(0); group.ids.len()];
             Self {
                 interval,
@@ -116,7 +116,7 @@ impl Autoscaler {
         &mut self,
         quantum: u64,
         busy_ns: impl FnMut(u32) -> Option<Nanos>,
-    ) -> Vec<Planned<Change>> {
+    ) -> Vec<Planned<ServerChange>> {
         if quantum == self.next_decision {
             self.next_decision += self.interval;
             let busy_ns = self.group.ids.iter().copied().map(busy_ns).collect();
@@ -152,7 +152,7 @@ impl Autoscaler {
         let full_ns = self.interval * self.ticks.quantum_ns * Nanos::from(self.group.slots);
         let busy_percent = (100 * busy_ns / u128::from(full_ns)) as u64;
         let desired = desired_servers(
-            &self.group.rules,
+            &self.group.config,
             servers,
             measured.len() as u32,
             down.len() as u32,
@@ -161,7 +161,7 @@ impl Autoscaler {
         self.recommendations.push_back((quantum, desired));
         let Autoscale {
             up, down_after_ns, ..
-        } = self.group.rules;
+        } = self.group.config;
         let up_after = self.ticks.quantum_from(up.map_or(0, |up| up.after_ns));
         let down_after = self.ticks.quantum_from(down_after_ns);
         self.recommendations
@@ -191,7 +191,7 @@ impl Autoscaler {
                 }
             }
         };
-        let size = size.clamp(self.group.min, self.group.rules.max);
+        let size = size.clamp(self.group.min, self.group.config.max);
         self.added
             .extend((size > servers).then(|| (quantum, size - servers)));
         size
@@ -228,9 +228,9 @@ impl Autoscaler {
             if ready_at >= quantum {
                 self.scheduled.remove(&(ready_at, id));
             } else {
-                self.scheduled.insert((quantum, id), Change::Leave);
+                self.scheduled.insert((quantum, id), ServerChange::Leave);
                 let grace = self.ticks.quantum_from(self.group.grace_ns).max(1);
-                self.scheduled.insert((quantum + grace, id), Change::Close);
+                self.scheduled.insert((quantum + grace, id), ServerChange::Close);
             }
         }
         while self.ready_at.len() < size as usize {
@@ -242,9 +242,9 @@ impl Autoscaler {
                 .filter(|key| key.1 == id)
                 .map(|key| key.0 + 1)
                 .max();
-            let start = self.ticks.quantum_from(self.group.rules.start_ns);
+            let start = self.ticks.quantum_from(self.group.config.start_ns);
             let ready_at = (quantum + start).max(closes.unwrap_or(0));
-            self.scheduled.insert((ready_at, id), Change::Join);
+            self.scheduled.insert((ready_at, id), ServerChange::Join);
             self.ready_at.push(ready_at);
         }
     }
@@ -254,7 +254,7 @@ impl Autoscaler {
 mod tests {
     use super::*;
     use crate::engine::simulation::{Options, simulate};
-    use crate::tests::fleet;
+    use crate::tests::base_scenario_with;
 
     /// The expected values were calculated by hand from the Kubernetes source code.
     #[test]
@@ -295,11 +295,11 @@ mod tests {
     /// The group is idle and server 1 is down, so server 1 is removed instead of the newest server.
     #[test]
     fn servers_that_are_down_are_removed_first() {
-        let scenario = fleet(
+        let scenario = base_scenario_with(
             "servers.0.count = 3
              servers.0.autoscale = { target = '60%', min = 1, max = 4, down_after = '0s' }",
         );
-        let mut autoscaler = Autoscaler::all(&Setup::new(&scenario, 0, 0)).remove(0);
+        let mut autoscaler = Autoscaler::all(&RunParams::new(&scenario, 0, 0)).remove(0);
         // The first decision has no utilization data yet.
         let [_, changes] = [(); 2].map(|()| {
             let quantum = autoscaler.next_due();
@@ -309,14 +309,14 @@ mod tests {
             .iter()
             .map(|change| (change.first, change.change))
             .collect();
-        assert_eq!(changes, [(1, Change::Leave)]);
+        assert_eq!(changes, [(1, ServerChange::Leave)]);
     }
 
     /// Policies must draw from the servers that exist, not from all that the autoscaler could add.
     #[test]
     fn an_unreached_maximum_does_not_affect_results() {
         let [few, many] = [6, 3_000].map(|max| {
-            let scenario = fleet(&format!(
+            let scenario = base_scenario_with(&format!(
                 "policy = 'two_choices'
                  duration = '5s'
                  servers.0.count = 4

@@ -7,24 +7,24 @@ use bevy_ecs::prelude::*;
 
 use super::event_loop::EventLoop;
 use super::resources::{ActualState, Clock, Links, Recorders, Workers};
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::fault_schedule::NodeChange;
-use crate::config::setup::Setup;
-use crate::messages::{Dispatch, Responses, to_node};
+use crate::config::setup::RunParams;
+use crate::messages::{Dispatch, Responses, addressed_to};
 use crate::model::result::{DetectionTimes, NodeResult, Outcome, RunResult};
 use crate::node::counters::{MEASURED, NodeCounters, WorkerBuffers};
-use crate::node::health::HealthRules;
-use crate::node::health::track::Now;
+use crate::node::health::HealthMonitor;
+use crate::node::health::detection::ControlStep;
 use crate::node::requests::InFlight;
 use crate::node::requests::waiting::ClientRequest;
 use crate::policy::view::View;
-use crate::server::{Meters, Servers, slots};
+use crate::server::{ServiceTotals, Servers, available_slots};
 
 /// Adds the metrics of one node to `result`. `in_flight_since_ns` lists the arrival times of the
 /// requests that are still in flight. They are recorded with their latency so far, which is a lower
 /// bound.
 pub fn add_node(
-    setup: &Setup,
+    setup: &RunParams,
     result: &mut RunResult,
     mut counters: NodeCounters,
     detection: DetectionTimes,
@@ -32,7 +32,7 @@ pub fn add_node(
 ) {
     for arrived_ns in in_flight_since_ns {
         let is_measured = setup.window().contains(&arrived_ns);
-        counters.end(is_measured, Outcome::InFlight);
+        counters.record_outcome(is_measured, Outcome::InFlight);
         if is_measured {
             let latency_ns = result.end_ns - arrived_ns;
             counters.latency_sum_ns[MEASURED] += u128::from(latency_ns);
@@ -62,7 +62,7 @@ pub fn add_node(
 
 /// Returns the time from each node crash until another node first suspects the crashed node through
 /// its own probes. Crashes that were not detected before the node recovered are left out.
-fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
+fn first_suspicions(setup: &RunParams, nodes: &[NodeResult]) -> Vec<Nanos> {
     let mut suspicions: Vec<(u32, Nanos)> = nodes
         .iter()
         .flat_map(|node| &node.suspicions)
@@ -95,9 +95,9 @@ fn first_suspicions(setup: &Setup, nodes: &[NodeResult]) -> Vec<Nanos> {
 /// Completes the result in `recorders` with the totals over nodes and servers. `in_transit` is the
 /// number of attempts that have not reached their server.
 pub fn assemble(
-    setup: &Setup,
+    setup: &RunParams,
     recorders: Recorders,
-    meters: &Meters,
+    meters: &ServiceTotals,
     in_transit: u64,
 ) -> RunResult {
     let mut result = RunResult {
@@ -110,9 +110,9 @@ pub fn assemble(
         membership: recorders.agreement.finish(),
         ..recorders.result
     };
-    let offered_ns = slots::offered_ns(setup).into_iter().zip(&*setup.capacities);
+    let offered_ns = available_slots::available_slot_ns(setup).into_iter().zip(&*setup.capacities);
     for (server, (offered_ns, &slots)) in result.servers.iter_mut().zip(offered_ns) {
-        let broken_ns = u128::from(server.broken_ns) * u128::from(slots);
+        let broken_ns = u128::from(server.overload_downtime_ns) * u128::from(slots);
         // Busy time can exceed the offered time, because servers that leave, drain or lose slots
         // still finish their requests.
         server.slot_ns = offered_ns.saturating_sub(broken_ns).max(server.busy_ns);
@@ -140,7 +140,7 @@ pub fn assemble(
 /// path, only messages and servers hold the requests. The list is empty in the general loop, where
 /// the nodes hold them.
 pub(super) fn requests_in_transit<'a>(
-    setup: &Setup,
+    setup: &RunParams,
     event_loop: Option<&EventLoop>,
     shards: impl Iterator<Item = (&'a Servers, &'a Responses)>,
     workers: &[WorkerBuffers],
@@ -181,7 +181,7 @@ fn take<R: Resource>(world: &mut World) -> R {
 
 /// Builds the result of a fleet whose run has ended. The world cannot be run afterwards.
 pub fn collect(world: &mut World) -> RunResult {
-    let setup: Setup = take(world);
+    let setup: RunParams = take(world);
     let clock: Clock = take(world);
     let links: Links = take(world);
     let mut truth: ActualState = take(world);
@@ -203,23 +203,23 @@ pub fn collect(world: &mut World) -> RunResult {
     ];
     let quantum = result.end_ns / setup.ticks.quantum_ns;
     truth.advance(&setup, quantum);
-    let now = Now {
+    let now = ControlStep {
         setup: &setup,
-        truth: &truth,
+        actual: &truth,
         links: &links,
         quantum,
     };
     let mut shards = world.query::<(&Servers, &Responses)>();
     let sent = requests_in_transit(&setup, event_loop.as_ref(), shards.iter(world), &workers);
-    let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthRules, &View)>();
+    let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthMonitor, &View)>();
     for (id, (counters, in_flight, mut health, view)) in (0..).zip(query.iter_mut(world)) {
-        let open_since_ns = in_flight.arrivals(to_node(&sent, id, |sent| sent.0));
+        let open_since_ns = in_flight.arrivals(addressed_to(&sent, id, |sent| sent.0));
         for ClientRequest {
             arrived_ns,
             demand,
             client,
             ..
-        } in in_flight.kept()
+        } in in_flight.stored_requests()
         {
             workers[0].kinds.record(
                 &setup,
@@ -230,20 +230,20 @@ pub fn collect(world: &mut World) -> RunResult {
             if setup.parts.counts_tokens() && setup.window().contains(&arrived_ns) {
                 workers[0]
                     .tokens
-                    .wait(&setup, demand, result.end_ns - arrived_ns);
+                    .record_first_token(&setup, demand, result.end_ns - arrived_ns);
             }
         }
         if health.is_running {
-            view.count_pool(&mut connections);
+            view.count_subset_members(&mut connections);
         }
         let detection = health.finish(&now, view);
         add_node(&setup, result, counters.clone(), detection, open_since_ns);
     }
-    let mut meters = Meters::default();
+    let mut meters = ServiceTotals::default();
     for mut shard in world.query::<&mut Servers>().iter_mut(world) {
-        result.cut_off += shard.cut_off;
+        result.cut_off += shard.lost_to_partition;
         result.servers.extend(shard.results(&setup, result.end_ns));
-        meters.add(&shard.meters.until(quantum));
+        meters.add(&shard.totals.until(quantum));
     }
     for (server, nodes) in result.servers.iter_mut().zip(connections) {
         server.connections = nodes;

@@ -9,19 +9,19 @@
 
 use bevy_ecs::prelude::*;
 
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, Stream};
-use crate::base::time::Nanos;
-use crate::config::setup::Setup;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, SimRng};
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
 pub use crate::messages::Responses;
 pub use crate::node::counters::NodeCounters;
 pub use crate::node::gossip::GossipState;
-pub use crate::node::health::HealthRules;
-pub use crate::node::member::Cluster;
+pub use crate::node::health::HealthMonitor;
+pub use crate::node::cluster::ClusterView;
 pub use crate::node::peer_messages::{PeerInbox, PeerOutbox};
 pub use crate::node::requests::InFlight;
 pub use crate::node::traffic::Traffic;
-pub use crate::policy::SelectionIndex;
+pub use crate::policy::PolicyState;
 pub use crate::policy::view::View;
 pub use crate::server::Servers;
 pub use crate::server::heartbeats::Heartbeats;
@@ -43,17 +43,17 @@ pub struct NodeBundle {
     /// The last known state of each server. It is as stale as the heartbeats that built it.
     pub view: View,
     /// The policy and its data structure, such as the min-heap of `lowest_latency`.
-    pub index: SelectionIndex,
+    pub index: PolicyState,
     /// The source of the requests that arrive at this node.
     pub traffic: Traffic,
     /// Open requests with their attempts and timers, and requests that wait for a server.
     pub in_flight: InFlight,
     /// Health checks, outlier detection and slow start.
-    pub health: HealthRules,
+    pub health: HealthMonitor,
     /// Gossip rounds, and the log of view changes to pass on.
     pub gossip: GossipState,
     /// Which other nodes this node believes to be alive.
-    pub cluster: Cluster,
+    pub cluster: ClusterView,
     /// Messages from other nodes, by time of arrival.
     pub peer_inbox: PeerInbox,
     /// Messages to other nodes that were sent in the current control step.
@@ -83,16 +83,16 @@ pub struct NextWakeup {
 #[derive(Component, Debug)]
 pub struct NodeStreams {
     /// Random choices of the policy.
-    pub policy: Stream,
+    pub policy: SimRng,
     /// Network delays to the servers.
-    pub network: Stream,
+    pub network: SimRng,
     /// Jitter of retry backoffs.
-    pub backoff: Stream,
+    pub backoff: SimRng,
 }
 
 impl NodeStreams {
     /// Seeds the streams of `node` from the seed and the replication of the run.
-    pub fn new(setup: &Setup, node: NodeId) -> Self {
+    pub fn new(setup: &RunParams, node: NodeId) -> Self {
         Self {
             policy: setup.node_stream(Purpose::Policy, node),
             network: setup.node_stream(Purpose::NetworkOut, node),

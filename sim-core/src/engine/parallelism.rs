@@ -13,9 +13,9 @@
 
 use bevy_ecs::prelude::*;
 
-use crate::base::time::seconds;
+use crate::util::time::seconds;
 use crate::config::Scenario;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 
 /// The work per tick, in requests, that each thread must get before a run uses that many threads.
 ///
@@ -93,7 +93,7 @@ impl Parallelism {
 
     /// Uses `threads` in every tick, however little work there is. Tests use this to show that
     /// results do not depend on the number of threads.
-    pub fn forced(setup: &Setup, threads: usize) -> Self {
+    pub fn forced(setup: &RunParams, threads: usize) -> Self {
         let threads = threads.max(1);
         Self {
             shards: threads,

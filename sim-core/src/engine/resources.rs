@@ -2,7 +2,7 @@
 //!
 //! | Resource         | Contents                                        | Written by             |
 //! |------------------|-------------------------------------------------|------------------------|
-//! | [`Setup`]        | parameters of the run and the fault schedule    | autoscalers only       |
+//! | [`RunParams`]        | parameters of the run and the fault schedule    | autoscalers only       |
 //! | [`Clock`]        | the current tick                                | `advance_clock`        |
 //! | [`NextDue`]      | when each schedule must run again               | nearly every system    |
 //! | [`Parallelism`]  | how many tasks a system splits into             | `selection`            |
@@ -22,16 +22,16 @@ use super::autoscale::Autoscaler;
 use super::components::NodeCounters;
 pub use super::parallelism::Parallelism;
 pub use super::recorders::Recorders;
-use crate::base::time::Nanos;
-pub use crate::config::setup::Setup;
+use crate::util::time::Nanos;
+pub use crate::config::setup::RunParams;
 use crate::node::counters::WorkerBuffers;
 pub use crate::node::partitions::Links;
-pub use crate::node::reachable::ActualState;
-pub use crate::node::roster::NodeStatuses;
+pub use crate::node::actual_state::ActualState;
+pub use crate::node::statuses::NodeStatuses;
 pub use crate::node::sessions::LastServers;
 pub use crate::node::trace_feed::TraceFeed;
 use crate::policy::view::Freshness;
-use crate::server::Snapshot;
+use crate::server::ServerSnapshot;
 
 /// The tick or quantum that is reported when nothing is pending.
 pub const NEVER: u64 = u64::MAX;
@@ -66,12 +66,12 @@ pub struct Clock {
 
 impl Clock {
     /// Creates the clock at tick 0, in which both schedules run.
-    pub fn new(setup: &Setup) -> Self {
+    pub fn new(setup: &RunParams) -> Self {
         Self {
             tick: 0,
             quantum: 0,
             is_boundary: true,
-            freshness: Freshness::new(&setup.ticks, 0, setup.silence_ns),
+            freshness: Freshness::new(&setup.ticks, 0, setup.heartbeat_timeout_ns),
             control_is_due: true,
             requests_are_due: true,
             is_finished: false,
@@ -106,7 +106,7 @@ impl Clock {
     /// Clears the entries of `next_due` that fall due, because the systems report them again.
     /// After the measurement window, a run ends on the first boundary on which every measured
     /// request has an outcome, or at its time limit.
-    pub fn advance(&mut self, setup: &Setup, next_due: &mut NextDue, counters: &[NodeCounters]) {
+    pub fn advance(&mut self, setup: &RunParams, next_due: &mut NextDue, counters: &[NodeCounters]) {
         self.tick = self.next_tick(next_due);
         self.quantum = self.tick / self.ticks_per_quantum;
         self.is_boundary = self.quantum * self.ticks_per_quantum == self.tick;
@@ -187,4 +187,4 @@ pub struct ServerFaults {
 
 /// The state of each server as the `oracle` system last reported it. Empty without an oracle.
 #[derive(Resource, Debug, Default)]
-pub struct OracleState(pub Vec<Snapshot>);
+pub struct OracleState(pub Vec<ServerSnapshot>);

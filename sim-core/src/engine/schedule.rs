@@ -15,7 +15,7 @@ use bevy_ecs::prelude::*;
 use bevy_ecs::schedule::{LogLevel, ScheduleBuildSettings, ScheduleLabel};
 use bevy_ecs::system::BoxedSystem;
 
-use super::resources::{Clock, Setup};
+use super::resources::{Clock, RunParams};
 use super::systems::advance_clock::advance_clock;
 use super::systems::{
     completion, failover, gossip, health, heartbeat, merge, node_faults, oracle, sampling,
@@ -85,7 +85,7 @@ impl Phase {
 }
 
 /// Builds the [`Control`] schedule.
-fn control_schedule(setup: &Setup) -> Schedule {
+fn control_schedule(setup: &RunParams) -> Schedule {
     let mut schedule = ordered_schedule(Control, &Phase::CONTROL);
     schedule.add_systems((
         heartbeat::heartbeat.in_set(Phase::Heartbeat),
@@ -112,7 +112,7 @@ fn control_schedule(setup: &Setup) -> Schedule {
 }
 
 /// Builds the [`Requests`] schedule.
-fn request_schedule(setup: &Setup) -> Schedule {
+fn request_schedule(setup: &RunParams) -> Schedule {
     let mut schedule = ordered_schedule(Requests, &Phase::REQUESTS);
     schedule.add_systems((
         completion::completion.in_set(Phase::Completion),
@@ -159,7 +159,7 @@ impl TickSchedules {
     pub fn new(world: &mut World) -> Self {
         let mut advance_clock = Box::new(IntoSystem::into_system(advance_clock));
         advance_clock.initialize(world);
-        let setup = world.resource::<Setup>();
+        let setup = world.resource::<RunParams>();
         Self {
             control: control_schedule(setup),
             requests: request_schedule(setup),
@@ -201,7 +201,7 @@ mod tests {
     use crate::engine::components::{Servers, View};
     use crate::engine::simulation::Options;
     use crate::engine::spawn::{Driver, spawn_fleet};
-    use crate::tests::{Recorded, fleet};
+    use crate::tests::{InMemoryTrace, base_scenario_with};
 
     /// Scenario changes that need every optional system.
     const ALL_FEATURES: &str = r#"nodes.count = 3
@@ -212,15 +212,15 @@ mod tests {
         faults = [{ at = "1s", crash.servers = "0..1" }, { at = "2s", node_crash.nodes = "0..1" }]"#;
 
     fn build(changes: &str) -> (World, TickSchedules) {
-        let scenario = fleet(changes);
-        let trace = Box::new(Recorded(Vec::new().into_iter()));
+        let scenario = base_scenario_with(changes);
+        let trace = Box::new(InMemoryTrace(Vec::new().into_iter()));
         let options = Options {
             trace: Some(trace),
             ..Options::default()
         };
         let world = spawn_fleet(
             &scenario,
-            Setup::new(&scenario, 0, 0),
+            RunParams::new(&scenario, 0, 0),
             options,
             Driver::Schedules,
         );

@@ -8,11 +8,11 @@ use super::event_loop::EventLoop;
 use super::recorders::FrameRecorder;
 use super::resources::*;
 use super::simulation::{Options, RunError};
-use crate::base::ids::NodeId;
-use crate::base::time::Nanos;
-use crate::base::timing_wheel::Wheel;
+use crate::util::ids::NodeId;
+use crate::util::time::Nanos;
+use crate::util::timing_wheel::TimingWheel;
 use crate::config::Scenario;
-use crate::messages::{DispatchOutbox, Inbox, ServiceTimes};
+use crate::messages::{DispatchOutbox, SortedInbox, ServiceTimes};
 use crate::node::clients::Clients;
 use crate::node::counters::WorkerBuffers;
 use crate::server::heartbeats;
@@ -32,11 +32,11 @@ pub enum Driver {
 /// The scenario replays a trace that is missing from `options` or cannot be read.
 pub fn spawn_fleet(
     scenario: &Scenario,
-    mut setup: Setup,
+    mut setup: RunParams,
     options: Options,
     driver: Driver,
 ) -> Result<World, RunError> {
-    setup.fleet.places = heartbeats::places(&setup);
+    setup.fleet.column_layout = heartbeats::server_layout(&setup);
     if let Some(trace) = &options.trace {
         setup.fleet.parts.recorded = trace.prompts();
     }
@@ -88,7 +88,7 @@ pub fn spawn_fleet(
 }
 
 /// Builds the shard with the servers `first..first + len`.
-fn shard(scenario: &Scenario, setup: &Setup, first: u32, len: u32) -> ShardBundle {
+fn shard(scenario: &Scenario, setup: &RunParams, first: u32, len: u32) -> ShardBundle {
     // The timing wheels cover eight mean service times plus a round trip, which is enough for
     // nearly every response. Later ones take a slower path.
     let means_ns = scenario
@@ -99,12 +99,12 @@ fn shard(scenario: &Scenario, setup: &Setup, first: u32, len: u32) -> ShardBundl
     let network_ns = 2 * scenario.network.server_node.mean_ns() as Nanos;
     let horizon = setup.ticks.tick_of(8 * service_ns + network_ns).min(4_096);
     let mut responses = Responses::new(setup.nodes, horizon);
-    let needs_service_times = setup.has_active_clients || setup.workload.tokens.is_some();
-    responses.services = needs_service_times.then(|| ServiceTimes::new(horizon));
-    responses.notes = setup
+    let needs_service_times = setup.has_advanced_clients || setup.workload.tokens.is_some();
+    responses.service_times = needs_service_times.then(|| ServiceTimes::new(horizon));
+    responses.signals = setup
         .needs
-        .messages()
-        .then(|| Inbox::new(setup.nodes, horizon));
+        .uses_load_signals()
+        .then(|| SortedInbox::new(setup.nodes, horizon));
     ShardBundle {
         servers: Servers::new(setup, first, len),
         responses,
@@ -112,7 +112,7 @@ fn shard(scenario: &Scenario, setup: &Setup, first: u32, len: u32) -> ShardBundl
     }
 }
 
-fn node(scenario: &Scenario, setup: &Setup, statuses: &NodeStatuses, id: NodeId) -> NodeBundle {
+fn node(scenario: &Scenario, setup: &RunParams, statuses: &NodeStatuses, id: NodeId) -> NodeBundle {
     let mut streams = NodeStreams::new(setup, id);
     let mut gossip = GossipState::new(setup, id);
     if !statuses.is_up(id.0) {
@@ -120,18 +120,18 @@ fn node(scenario: &Scenario, setup: &Setup, statuses: &NodeStatuses, id: NodeId)
     }
     let mut traffic = Traffic::new(setup, &scenario.workload.arrivals, id);
     traffic.clients = Clients::new(setup, id, statuses.is_up(id.0)).map(Box::new);
-    let mut health = HealthRules::new(setup, id);
+    let mut health = HealthMonitor::new(setup, id);
     health.is_running = statuses.is_running(id.0);
-    let mut view = View::new(setup, setup.policy.corrects_own_sends());
+    let mut view = View::new(setup, setup.policy.corrects_reported_load());
     health.select_subset(setup, 0, &mut view);
     NodeBundle {
         view,
-        index: SelectionIndex::new(setup, id, &mut streams.policy),
+        index: PolicyState::new(setup, id, &mut streams.policy),
         traffic,
         in_flight: InFlight::new(setup),
         health,
         gossip,
-        cluster: Cluster::new(setup, id, statuses),
+        cluster: ClusterView::new(setup, id, statuses),
         peer_inbox: PeerInbox::default(),
         peer_outbox: PeerOutbox::new(setup, id),
         streams,
@@ -141,7 +141,7 @@ fn node(scenario: &Scenario, setup: &Setup, statuses: &NodeStatuses, id: NodeId)
 }
 
 /// Builds the buffers of one task, with one outbox for each shard.
-fn worker(scenario: &Scenario, setup: &Setup, shard_size: u32, keeps_log: bool) -> WorkerBuffers {
+fn worker(scenario: &Scenario, setup: &RunParams, shard_size: u32, keeps_log: bool) -> WorkerBuffers {
     // Nearly every attempt arrives within twice the mean delay.
     let horizon = setup
         .ticks
@@ -150,7 +150,7 @@ fn worker(scenario: &Scenario, setup: &Setup, shard_size: u32, keeps_log: bool) 
     WorkerBuffers {
         log: keeps_log.then(Vec::new),
         outbox: DispatchOutbox {
-            by_shard: vec![Wheel::new(horizon); shards],
+            by_shard: vec![TimingWheel::new(horizon); shards],
             shard_size,
         },
         ..WorkerBuffers::default()

@@ -14,10 +14,10 @@ use bevy_ecs::system::SystemState;
 use super::columns::columns;
 use super::components::{InFlight, NextWakeup, Servers, Traffic};
 use super::event_loop::{EventLoop, EventLoopFleet};
-use super::resources::{Clock, NextDue, Setup, Workers};
+use super::resources::{Clock, NextDue, RunParams, Workers};
 use super::schedule::TickSchedules;
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 use crate::config::Scenario;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::requests::timers::{Timer, TimerKind};
@@ -42,19 +42,19 @@ pub struct Tiers {
 impl Tiers {
     /// Connects the tiers of `scenario`. `worlds` has the world of each tier.
     pub fn new(scenario: &Scenario, worlds: &[World]) -> Self {
-        let callers = scenario.behind.iter().map(|fleet| fleet.caller);
+        let callers = scenario.dependencies.iter().map(|fleet| fleet.caller);
         let caller: Vec<usize> = std::iter::once(0).chain(callers).collect();
         let node_of_caller = worlds.iter().zip(&caller).map(|(world, &caller)| {
-            let setup = world.resource::<Setup>();
+            let setup = world.resource::<RunParams>();
             nodes_of_callers(
                 setup.nodes,
                 setup.zones.as_ref(),
-                worlds[caller].resource::<Setup>(),
+                worlds[caller].resource::<RunParams>(),
             )
         });
         Self {
             hop_ns: scenario.hop_ns(),
-            callee_of_group: scenario.called_by_group(),
+            callee_of_group: scenario.callees_by_group(),
             node_of_caller: node_of_caller.collect(),
             caller,
             has_started: false,
@@ -127,7 +127,7 @@ impl Tiers {
         let [tier, callees @ ..] = rest else { return };
         let source = tier.port();
 
-        for calls in source.servers.iter_mut().filter_map(Servers::calls) {
+        for calls in source.servers.iter_mut().filter_map(Servers::outgoing_calls) {
             if self.calls.is_empty() {
                 std::mem::swap(&mut self.calls, calls);
             } else {
@@ -157,10 +157,10 @@ impl Tiers {
             .workers
             .0
             .iter_mut()
-            .filter(|worker| !worker.ended.is_empty())
+            .filter(|worker| !worker.ended_calls.is_empty())
         {
             let mut port = caller.port();
-            while let Some((at_ns, session, outcome)) = worker.ended.pop() {
+            while let Some((at_ns, session, outcome)) = worker.ended_calls.pop() {
                 let (at_ns, shard) = (
                     at_ns + self.hop_ns,
                     Servers::shard_of(port.servers, session.number),
@@ -189,7 +189,7 @@ trait Tier {
 
 /// The part of a fleet that other tiers read and write.
 struct Port<'a> {
-    setup: &'a Setup,
+    setup: &'a RunParams,
     next_due: &'a mut NextDue,
     event_loop: Option<&'a mut EventLoop>,
     workers: &'a mut Workers,
@@ -232,7 +232,7 @@ impl Port<'_> {
             if let Some(event_loop) = &mut self.event_loop {
                 event_loop.push_call(node, arrival);
             } else {
-                self.traffic[node as usize].hand(node, arrival);
+                self.traffic[node as usize].inject(node, arrival);
                 self.wakeups[node as usize].requests_ns = 0;
             }
             return self.wake_at(at_ns);
@@ -240,8 +240,8 @@ impl Port<'_> {
         let at_ns = at_ns + hop_ns;
         let timer = Timer {
             at_ns,
-            kind: TimerKind::HangUp,
-            number: caller.earlier,
+            kind: TimerKind::CallerCanceled,
+            number: caller.generation,
             slot: caller.number,
         };
         // If nodes can crash, the call may have failed over to any other node.
@@ -264,7 +264,7 @@ impl Port<'_> {
 
 /// The system parameters that make up a [`Port`].
 pub type PortParams = (
-    Res<'static, Setup>,
+    Res<'static, RunParams>,
     ResMut<'static, NextDue>,
     ResMut<'static, Workers>,
     Query<'static, 'static, &'static mut Servers>,

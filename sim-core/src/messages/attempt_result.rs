@@ -1,14 +1,14 @@
 //! What a policy learns about an attempt that has ended.
 
 pub use super::Status;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 
 /// The end of one attempt, as it is reported to the policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptResult {
     /// When the attempt ended at the node.
     pub at_ns: Nanos,
-    /// When the attempt was sent. It is 0 unless the policy declares in [`crate::policy::Needs`]
+    /// When the attempt was sent. It is 0 unless the policy declares in [`crate::policy::Requirements`]
     /// that it needs response times.
     pub sent_ns: Nanos,
     /// How the attempt ended. `None` if the node stopped waiting for the response, because the
@@ -18,7 +18,7 @@ pub struct AttemptResult {
 
 impl AttemptResult {
     /// Returns the duration of the attempt. It is valid only if [`Self::sent_ns`] is set.
-    pub const fn took_ns(&self) -> Nanos {
+    pub const fn latency_ns(&self) -> Nanos {
         self.at_ns - self.sent_ns
     }
 

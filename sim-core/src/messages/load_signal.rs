@@ -6,15 +6,15 @@
 //! that is attached to a response has the delay of that response. Partitions and node crashes drop
 //! signals just as they drop responses.
 
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 
 /// The size of a signal or probe that is sent as a separate packet: 20 bytes of payload and 28
 /// bytes of IPv4 and UDP headers.
-pub const NOTE_BYTES: u64 = 48;
+pub const SIGNAL_BYTES: u64 = 48;
 
 /// The occasion on which a server sends an unsolicited load signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum SignalTrigger {
     /// The server notifies a random node when it becomes idle, and the same node when it becomes
     /// busy again.
     Idle,
@@ -24,7 +24,7 @@ pub enum Notice {
 
 /// Which nodes learn about the contents of a server's cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listeners {
+pub enum CacheEventScope {
     /// Only the node that sent a request is notified, when the first token is generated.
     Sender,
     /// In addition, all nodes are notified of cache insertions and evictions.
@@ -33,7 +33,7 @@ pub enum Listeners {
 
 /// The reason for a load signal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum NoteKind {
+pub enum SignalKind {
     /// The response to a probe.
     #[default]
     Probe,
@@ -42,28 +42,28 @@ pub enum NoteKind {
     /// The server is no longer idle.
     Busy,
     /// Attached to the response to a request that was served.
-    AttemptResult,
+    Response,
     /// Attached to a heartbeat.
-    Report,
+    Heartbeat,
     /// An LLM server has generated the first token of a response.
     FirstToken,
     /// The server has added the data of a request to its cache.
-    Remembers,
+    CacheInsert,
     /// The server has evicted an entry from its cache.
-    Forgets,
+    CacheEvict,
 }
 
-impl NoteKind {
+impl SignalKind {
     /// Returns whether the signal needs its own packet instead of being attached to another
     /// message.
-    pub const fn is_alone(self) -> bool {
-        !matches!(self, Self::AttemptResult | Self::Report | Self::FirstToken)
+    pub const fn is_separate_packet(self) -> bool {
+        !matches!(self, Self::Response | Self::Heartbeat | Self::FirstToken)
     }
 }
 
 /// The cumulative counters of a server since the start of the run. A crash does not reset them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Counters {
+pub struct ServerTotals {
     /// When the counters were read.
     pub at_ns: Nanos,
     /// The number of completed requests.
@@ -86,9 +86,9 @@ pub struct SignalMessage {
     /// The sending server.
     pub server: u32,
     /// The sequence number among the signals of this server. It wraps around.
-    pub number: u32,
+    pub sequence: u32,
     /// The reason for the signal.
-    pub kind: NoteKind,
+    pub kind: SignalKind,
     /// The number of the probe or attempt that the signal refers to.
     pub attempt: u32,
     /// The number of requests at the server, in service or queued.
@@ -102,21 +102,21 @@ pub struct SignalMessage {
     pub memory_used: f32,
     /// For a first token or a cache insertion, the demand bits of the data that was processed or
     /// cached. For an eviction, the ID of the evicted entry.
-    pub memory: u64,
+    pub cache_entry: u64,
     /// The server's counters. They are zero unless the policy needs them and the signal is attached
     /// to a response or a heartbeat.
-    pub counters: Counters,
+    pub counters: ServerTotals,
 }
 
 impl SignalMessage {
     /// Returns a key that totally orders the signals of one tick: by node, arrival time, server and
     /// sequence number.
-    pub const fn order(&self) -> (u64, u64) {
+    pub const fn sort_key(&self) -> (u64, u64) {
         let Self {
             node,
             offset_ns,
             server,
-            number,
+            sequence: number,
             ..
         } = *self;
         (

@@ -18,17 +18,17 @@ use std::sync::OnceLock;
 
 use bevy_ecs::prelude::Component;
 
-use crate::base::event_order::Sorter;
-use crate::base::time::Nanos;
-use crate::base::time_grid::Ticks;
-use crate::base::timing_wheel::Wheel;
+use crate::util::event_order::EventSorter;
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
+use crate::util::timing_wheel::TimingWheel;
 use load_signal::SignalMessage;
 
 /// The content of a message from a node to a server.
 ///
 /// Simultaneous messages with the same attempt number are processed in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Message {
+pub enum ServerMessage {
     /// One try of a request.
     Attempt {
         /// An opaque tag that the response echoes. In the general loop, it is the slot of the
@@ -45,7 +45,7 @@ pub enum Message {
     /// Asks for the server's load. A probe does not occupy a slot.
     Probe,
     /// A health check. The value is the network delay of its response, in nanoseconds.
-    Check(Nanos),
+    HealthCheck(Nanos),
 }
 
 // Reserved values of `Dispatch::request` that mark messages other than attempts.
@@ -77,12 +77,12 @@ pub struct Dispatch {
 impl Dispatch {
     /// Encodes `message` for delivery from `node` to `server`.
     #[inline(always)]
-    pub fn new(offset_ns: u32, node: u32, server: u32, attempt: u32, message: Message) -> Self {
+    pub fn new(offset_ns: u32, node: u32, server: u32, attempt: u32, message: ServerMessage) -> Self {
         let (request, demand) = match message {
-            Message::Attempt { request, demand } => (request, demand),
-            Message::Cancel => (CANCEL, 0),
-            Message::Probe => (PROBE, 0),
-            Message::Check(delay_ns) => (HEALTH_CHECK, delay_ns),
+            ServerMessage::Attempt { request, demand } => (request, demand),
+            ServerMessage::Cancel => (CANCEL, 0),
+            ServerMessage::Probe => (PROBE, 0),
+            ServerMessage::HealthCheck(delay_ns) => (HEALTH_CHECK, delay_ns),
         };
         Self {
             offset_ns,
@@ -96,12 +96,12 @@ impl Dispatch {
 
     /// Decodes the content of the message.
     #[inline]
-    pub const fn message(&self) -> Message {
+    pub const fn message(&self) -> ServerMessage {
         match self.request {
-            CANCEL => Message::Cancel,
-            PROBE => Message::Probe,
-            HEALTH_CHECK => Message::Check(self.demand),
-            request => Message::Attempt {
+            CANCEL => ServerMessage::Cancel,
+            PROBE => ServerMessage::Probe,
+            HEALTH_CHECK => ServerMessage::HealthCheck(self.demand),
+            request => ServerMessage::Attempt {
                 request,
                 demand: self.demand,
             },
@@ -149,7 +149,7 @@ pub struct Response {
     /// The receiving node.
     pub node: u32,
     /// The arrival time within the tick, and the status.
-    pub moment: ArrivalOrder,
+    pub arrival: ArrivalOrder,
     /// The sending server.
     pub server: u32,
     /// The attempt number. It is unique among the responses to one node in a tick, which makes
@@ -163,7 +163,7 @@ pub struct Response {
 impl Response {
     #[inline]
     const fn key(&self) -> u64 {
-        (self.node as u64) << 32 | self.moment.0 as u64
+        (self.node as u64) << 32 | self.arrival.0 as u64
     }
 
     /// Returns whether this is the response to a health check.
@@ -191,13 +191,13 @@ pub struct ArrivalOrder(u32);
 impl ArrivalOrder {
     /// Packs an offset from the start of a tick and a status other than [`Status::TimedOut`].
     #[inline]
-    pub const fn new(ticks: &Ticks, offset_ns: u32, status: Status) -> Self {
+    pub const fn new(ticks: &TimeGrid, offset_ns: u32, status: Status) -> Self {
         Self(offset_ns << ticks.offset_shift | status as u32)
     }
 
     /// Returns the arrival time, relative to the start of the tick.
     #[inline]
-    pub const fn offset_ns(self, ticks: &Ticks) -> u32 {
+    pub const fn offset_ns(self, ticks: &TimeGrid) -> u32 {
         self.0 >> ticks.offset_shift
     }
 
@@ -222,7 +222,7 @@ impl ArrivalOrder {
 
 /// The state of a server at a quantum boundary, as it is reported to the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Report {
+pub struct Heartbeat {
     /// The server that this heartbeat describes.
     pub server: u32,
     /// The version, which is higher for newer heartbeats of the same server, even across restarts.
@@ -237,16 +237,16 @@ pub struct Report {
     /// The number of requests that the server can serve concurrently.
     pub capacity: u16,
     /// Whether the server accepts new requests.
-    pub stage: Stage,
+    pub lifecycle: Lifecycle,
     /// The mean time that completed requests spent at the server, including queueing. It is 0 until
     /// the first completion.
     pub latency_ns: f32,
 }
 
-impl Report {
+impl Heartbeat {
     /// Returns a key that totally orders heartbeats. It makes merging deterministic when two
     /// heartbeats have the same version but different contents.
-    pub fn order(&self) -> (u32, u32, u32, [u16; 3], Stage, u32) {
+    pub fn sort_key(&self) -> (u32, u32, u32, [u16; 3], Lifecycle, u32) {
         let values = [self.load, self.active, self.capacity];
         let latency = self.latency_ns.to_bits();
         (
@@ -254,7 +254,7 @@ impl Report {
             self.version,
             self.sent_quantum,
             values,
-            self.stage,
+            self.lifecycle,
             latency,
         )
     }
@@ -262,7 +262,7 @@ impl Report {
 
 /// Whether a server announces that it accepts new requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub enum Lifecycle {
     /// The server accepts requests.
     #[default]
     Serving,
@@ -276,7 +276,7 @@ pub enum Stage {
 #[derive(Debug, Default)]
 pub struct DispatchOutbox {
     /// The messages for each server shard, by tick of arrival.
-    pub by_shard: Vec<Wheel<Dispatch>>,
+    pub by_shard: Vec<TimingWheel<Dispatch>>,
     /// The number of servers in each shard. The last shard may have fewer.
     pub shard_size: u32,
 }
@@ -297,7 +297,7 @@ impl DispatchOutbox {
     pub fn pending(&self) -> impl Iterator<Item = &Dispatch> {
         self.by_shard
             .iter()
-            .flat_map(Wheel::iter)
+            .flat_map(TimingWheel::iter)
             .filter(|sent| sent.is_attempt())
     }
 }
@@ -307,7 +307,7 @@ impl DispatchOutbox {
 #[derive(Debug)]
 pub struct Mailbox<T> {
     /// The messages that arrive later.
-    pub pending: Wheel<T>,
+    pub pending: TimingWheel<T>,
     /// The messages that arrive in the current tick.
     pub due: Vec<T>,
 }
@@ -316,7 +316,7 @@ impl<T: Copy + Default> Mailbox<T> {
     /// Creates an empty mailbox that is optimized for delays of up to `horizon` ticks.
     pub fn new(horizon: u64) -> Self {
         Self {
-            pending: Wheel::new(horizon),
+            pending: TimingWheel::new(horizon),
             due: Vec::new(),
         }
     }
@@ -344,7 +344,7 @@ pub struct ServiceTime {
     /// The part of the service time that lies in the measurement window.
     pub service_ns: Nanos,
     /// The time from the first token to the last one. It is 0 unless the server is an LLM server.
-    pub writing_ns: Nanos,
+    pub decode_ns: Nanos,
 }
 
 /// Service times below this limit fit into the upper half of [`Response::request`] without
@@ -370,11 +370,11 @@ impl ServiceTimes {
     }
 
     /// Returns the service time of an attempt whose response arrives in the current tick.
-    fn of(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
+    fn get(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
         let Self { mailbox, sorted } = self;
         if let Some(entry) = mailbox
             .pending
-            .present()
+            .open_records()
             .iter()
             .find(|entry| entry.0 == (node, attempt))
         {
@@ -392,7 +392,7 @@ impl ServiceTimes {
 
 /// Returns the messages for `node` from a slice that is sorted by node. `node_of` returns the
 /// receiver of a message.
-pub fn to_node<T>(sorted: &[T], node: u32, node_of: impl Fn(&T) -> u32) -> &[T] {
+pub fn addressed_to<T>(sorted: &[T], node: u32, node_of: impl Fn(&T) -> u32) -> &[T] {
     let rest = &sorted[sorted.partition_point(|message| node_of(message) < node)..];
     &rest[..rest.partition_point(|message| node_of(message) == node)]
 }
@@ -400,30 +400,30 @@ pub fn to_node<T>(sorted: &[T], node: u32, node_of: impl Fn(&T) -> u32) -> &[T] 
 /// The responses and load signals in transit from the servers of one shard to the nodes.
 #[derive(Component, Debug)]
 pub struct Responses {
-    inbox: Inbox<Response>,
+    inbox: SortedInbox<Response>,
     /// Service times that do not fit into their response. `None` if the run records no service
     /// times.
-    pub services: Option<ServiceTimes>,
+    pub service_times: Option<ServiceTimes>,
     /// Load signals. `None` if the policy uses none.
-    pub notes: Option<Inbox<SignalMessage>>,
+    pub signals: Option<SortedInbox<SignalMessage>>,
 }
 
 /// A queue of messages to nodes, which sorts the messages of each tick by node and arrival time.
 #[derive(Debug)]
-pub struct Inbox<T> {
-    pending: Wheel<T>,
+pub struct SortedInbox<T> {
+    pending: TimingWheel<T>,
     /// The messages that arrive in the current tick.
-    due: Sorter<T>,
+    due: EventSorter<T>,
     nodes: u32,
 }
 
-impl<T: Copy + Default> Inbox<T> {
+impl<T: Copy + Default> SortedInbox<T> {
     /// Creates an empty inbox for `nodes` nodes that is optimized for delays of up to `horizon`
     /// ticks.
     pub fn new(nodes: u32, horizon: u64) -> Self {
         Self {
-            pending: Wheel::new(horizon),
-            due: Sorter::default(),
+            pending: TimingWheel::new(horizon),
+            due: EventSorter::default(),
             nodes,
         }
     }
@@ -451,7 +451,7 @@ impl<T: Copy + Default> Inbox<T> {
         let offset_bits = (usize::BITS - len.leading_zeros()).saturating_sub(node_bits);
         let shift = 32 - offset_bits;
         let buckets = (*nodes as usize) << offset_bits;
-        due.sort_into(
+        due.sort_with_buckets(
             inbox,
             len,
             buckets,
@@ -468,25 +468,25 @@ impl Responses {
     /// ticks.
     pub fn new(nodes: u32, horizon: u64) -> Self {
         Self {
-            inbox: Inbox::new(nodes, horizon),
-            services: None,
-            notes: None,
+            inbox: SortedInbox::new(nodes, horizon),
+            service_times: None,
+            signals: None,
         }
     }
 
     /// Starts `tick` and sorts the messages that arrive in it by node and time.
-    pub fn open(&mut self, ticks: &Ticks, tick: u64) {
+    pub fn open(&mut self, ticks: &TimeGrid, tick: u64) {
         let Self {
             inbox,
-            services,
-            notes,
+            service_times: services,
+            signals: notes,
         } = self;
         inbox.open(tick, Response::key, Response::precedes);
         if let Some(notes) = notes {
             let offset = |signal: &SignalMessage| signal.offset_ns << ticks.offset_shift;
             let key =
                 |signal: &SignalMessage| u64::from(signal.node) << 32 | u64::from(offset(signal));
-            notes.open(tick, key, |a, b| a.order() < b.order());
+            notes.open(tick, key, |a, b| a.sort_key() < b.sort_key());
         }
         if let Some(ServiceTimes { mailbox, sorted }) = services {
             mailbox.receive(tick);
@@ -499,7 +499,7 @@ impl Responses {
     #[inline]
     pub fn open_for_event_loop(&mut self, tick: u64) {
         self.inbox.pending.open(tick);
-        self.services
+        self.service_times
             .iter_mut()
             .for_each(|services| services.mailbox.pending.open(tick));
     }
@@ -507,21 +507,21 @@ impl Responses {
     /// Returns the earliest remaining response of the tick that [`Self::open_for_event_loop`]
     /// started.
     #[inline]
-    pub fn first(&mut self) -> Option<&Response> {
+    pub fn peek(&mut self) -> Option<&Response> {
         let order =
-            |response: &Response| u64::from(response.moment.0) << 32 | u64::from(response.attempt);
+            |response: &Response| u64::from(response.arrival.0) << 32 | u64::from(response.attempt);
         self.inbox.pending.first(|a, b| order(a) < order(b))
     }
 
     /// Removes and returns the response that [`Self::peek`] has just returned.
     #[inline]
-    pub fn take_first(&mut self) -> Response {
+    pub fn pop(&mut self) -> Response {
         self.inbox.pending.take_first()
     }
 
     /// Queues a response to the message `to`. It reaches the node at `at_ns`.
     #[inline(always)]
-    pub fn push(&mut self, ticks: &Ticks, to: &Dispatch, at_ns: Nanos, status: Status) {
+    pub fn push(&mut self, ticks: &TimeGrid, to: &Dispatch, at_ns: Nanos, status: Status) {
         let Dispatch {
             node,
             server,
@@ -535,7 +535,7 @@ impl Responses {
             tick,
             Response {
                 node,
-                moment,
+                arrival: moment,
                 server,
                 attempt,
                 request,
@@ -555,14 +555,14 @@ impl Responses {
     #[inline(always)]
     pub fn push_served(
         &mut self,
-        ticks: &Ticks,
+        ticks: &TimeGrid,
         to: &Dispatch,
         (at_ns, status): (Nanos, Status),
         time: ServiceTime,
     ) {
         let mut request = to.request;
-        if let Some(services) = &mut self.services {
-            if time.service_ns < INLINE_SERVICE_LIMIT_NS && time.writing_ns == 0 {
+        if let Some(services) = &mut self.service_times {
+            if time.service_ns < INLINE_SERVICE_LIMIT_NS && time.decode_ns == 0 {
                 request |= time.service_ns << 32;
             } else {
                 std::hint::cold_path();
@@ -577,9 +577,9 @@ impl Responses {
 
     /// Queues a load signal that reaches its node at `at_ns`. Does nothing if the policy uses no
     /// signals.
-    pub fn push_note(&mut self, ticks: &Ticks, at_ns: Nanos, signal: SignalMessage) {
+    pub fn push_signal(&mut self, ticks: &TimeGrid, at_ns: Nanos, signal: SignalMessage) {
         let (tick, offset_ns) = ticks.split(at_ns);
-        if let Some(notes) = &mut self.notes {
+        if let Some(notes) = &mut self.signals {
             notes.pending.push(
                 tick,
                 SignalMessage {
@@ -594,24 +594,24 @@ impl Responses {
     /// neither in the response nor in this shard's table.
     pub fn service_time(&self, response: &Response) -> Option<ServiceTime> {
         match response.request >> 32 {
-            0 => self.services.as_ref()?.of(response.node, response.attempt),
+            0 => self.service_times.as_ref()?.get(response.node, response.attempt),
             service_ns => Some(ServiceTime {
                 service_ns,
-                writing_ns: 0,
+                decode_ns: 0,
             }),
         }
     }
 
     /// Returns the load signals that reach `node` in the current tick, in order.
     pub fn signals_for(&self, node: u32) -> &[SignalMessage] {
-        self.notes.as_ref().map_or(&[], |notes| {
-            to_node(notes.due.sorted(), node, |signal| signal.node)
+        self.signals.as_ref().map_or(&[], |notes| {
+            addressed_to(notes.due.sorted(), node, |signal| signal.node)
         })
     }
 
     /// Returns the responses that reach `node` in the current tick, in order.
-    pub fn to_node(&self, node: u32) -> &[Response] {
-        to_node(self.inbox.due.sorted(), node, |response| response.node)
+    pub fn for_node(&self, node: u32) -> &[Response] {
+        addressed_to(self.inbox.due.sorted(), node, |response| response.node)
     }
 
     /// Calls `visit` with the receiving node of each response and signal of the current tick.
@@ -622,7 +622,7 @@ impl Responses {
             .sorted()
             .iter()
             .for_each(|response| visit(response.node));
-        if let Some(notes) = &self.notes {
+        if let Some(notes) = &self.signals {
             notes
                 .due
                 .sorted()
@@ -634,7 +634,7 @@ impl Responses {
     /// Returns the next tick in which a response or a load signal arrives.
     pub fn next_due(&self) -> Option<u64> {
         let next_signal = self
-            .notes
+            .signals
             .as_ref()
             .and_then(|notes| notes.pending.next_due());
         self.inbox

@@ -13,14 +13,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::key_parts::RecordedPrompt;
-use super::split::Split;
+use super::traffic_split::TrafficSplit;
 use super::trace::TraceConfig;
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, Rng, Stream, stream};
-use crate::base::time::{Nanos, SECOND, rounded, seconds, show};
-use crate::base::ziggurat::{Exponential, unit};
-use crate::document::kinds::{POSITIVE_TIME, REQUEST_RATE, TIME, Table, at_least};
-use crate::document::settings::settings;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng, stream};
+use crate::util::time::{Nanos, SECOND, round_to_u64, seconds, format_duration};
+use crate::util::ziggurat::{Exponential, unit_interval};
+use crate::settings::value_types::{POSITIVE_TIME, REQUEST_RATE, TIME, Table, at_least};
+use crate::settings::schema::settings;
 
 settings! {
     /// The arrival process of the whole fleet. Rates are positive and in requests per second.
@@ -82,23 +82,23 @@ enum Process {
     Poisson {
         mean_gap_ns: f64,
         exponential: Exponential,
-        stream: Stream,
+        stream: SimRng,
         clock: Clock,
     },
     /// Poisson arrivals whose rate, or whose share for this node, varies over time.
     Varying {
         rate: Rate,
         exponential: Exponential,
-        stream: Stream,
+        stream: SimRng,
         clock: Clock,
-        split: Split,
+        split: TrafficSplit,
         node: u32,
     },
     Constant {
         fleet_rate: f64,
         /// The fleet-wide number of the next arrival to consider.
         next: u64,
-        split: Split,
+        split: TrafficSplit,
         node: u32,
     },
     /// Another process and its next arrival time, merged with a sorted list of extra arrivals.
@@ -131,17 +131,17 @@ impl ArrivalProcess {
     /// Creates the process for `node`'s share of the fleet's arrivals.
     pub fn new(
         arrivals: &Arrivals,
-        split: &Split,
+        split: &TrafficSplit,
         NodeId(node): NodeId,
         seed: u64,
         replication: u32,
     ) -> Self {
         let stream = stream(seed, replication, Purpose::Arrivals, node);
         let (exponential, clock) = (Exponential::default(), Clock::default());
-        let per_ns = |rate: f64| rate / split.parts(node) / SECOND as f64;
+        let per_ns = |rate: f64| rate / split.inverse_peak_share(node) / SECOND as f64;
         let rate = match *arrivals {
             Arrivals::Trace(_) | Arrivals::Nothing => return Self(Process::Never),
-            _ if split.parts(node).is_infinite() => return Self(Process::Never),
+            _ if split.inverse_peak_share(node).is_infinite() => return Self(Process::Never),
             Arrivals::Constant { rate: fleet_rate } => {
                 let next = if split.is_even() { node.into() } else { 0 };
                 return Self(Process::Constant {
@@ -207,7 +207,7 @@ impl ArrivalProcess {
 
     /// Returns this process with extra arrivals at the given times.
     #[must_use]
-    pub fn with(mut self, mut times_ns: Vec<Nanos>) -> Self {
+    pub fn with_extra_arrivals(mut self, mut times_ns: Vec<Nanos>) -> Self {
         if times_ns.is_empty() {
             return self;
         }
@@ -281,14 +281,14 @@ impl ArrivalProcess {
                 let number = *next;
                 let at_ns = ((number + 1) as f64 * SECOND as f64 / *fleet_rate).round() as Nanos;
                 if split.is_even() {
-                    *next += split.parts(*node) as u64;
+                    *next += split.inverse_peak_share(*node) as u64;
                     return at_ns;
                 }
                 *next += 1;
-                if split.part_of_peak(*node, at_ns).is_none() || at_ns == Nanos::MAX {
+                if split.fraction_of_peak(*node, at_ns).is_none() || at_ns == Nanos::MAX {
                     return Nanos::MAX;
                 }
-                if split.node_of(number, at_ns) == *node {
+                if split.node_for(number, at_ns) == *node {
                     return at_ns;
                 }
             },
@@ -302,10 +302,10 @@ impl ArrivalProcess {
             } => loop {
                 rate.advance_by_expected(exponential.draw(stream), clock);
                 let at_ns = clock.whole_ns();
-                let Some(part) = split.part_of_peak(*node, at_ns) else {
+                let Some(part) = split.fraction_of_peak(*node, at_ns) else {
                     return Nanos::MAX;
                 };
-                let is_kept = part >= 1.0 || at_ns == Nanos::MAX || unit(stream.next_u64()) < part;
+                let is_kept = part >= 1.0 || at_ns == Nanos::MAX || unit_interval(stream.next_u64()) < part;
                 if rate.accepts(*clock, stream) && is_kept {
                     return at_ns;
                 }
@@ -350,7 +350,7 @@ impl Clock {
     #[inline]
     fn advance(&mut self, gap_ns: f64) {
         let steps = gap_ns * Self::STEPS;
-        match rounded(steps) {
+        match round_to_u64(steps) {
             // This cheaper conversion covers gaps below 19 hours.
             Some(steps) => self.0 += u128::from(steps),
             None => self.0 = self.0.saturating_add((steps + 0.5) as u128),
@@ -416,7 +416,7 @@ impl Rate {
 
     /// Returns whether to keep a candidate arrival. Diurnal arrivals are generated at the peak rate
     /// and kept with probability `rate / peak rate` (thinning; Lewis and Shedler 1979).
-    fn accepts(&self, clock: Clock, stream: &mut Stream) -> bool {
+    fn accepts(&self, clock: Clock, stream: &mut SimRng) -> bool {
         let Self::Diurnal {
             amplitude,
             period_ns,
@@ -428,7 +428,7 @@ impl Rate {
         let since_midnight_ns = clock.after(clock.whole_ns() / period_ns * period_ns);
         let angle = std::f64::consts::TAU * since_midnight_ns / *period_ns as f64;
         let share_of_peak = (1.0 + amplitude * libm::sin(angle)) / (1.0 + amplitude);
-        unit(stream.next_u64()) < share_of_peak || clock.whole_ns() == Nanos::MAX
+        unit_interval(stream.next_u64()) < share_of_peak || clock.whole_ns() == Nanos::MAX
     }
 }
 
@@ -471,7 +471,7 @@ impl Arrivals {
     /// occurs. Returns `None` for a constant rate or a trace.
     pub fn peak(&self, duration_ns: Nanos) -> Option<(f64, String)> {
         let time = |from_ns: Nanos, to_ns: Nanos| {
-            let [from, to] = [from_ns, to_ns].map(|ns| show(ns.min(duration_ns)));
+            let [from, to] = [from_ns, to_ns].map(|ns| format_duration(ns.min(duration_ns)));
             if from == to {
                 format!("at {from}")
             } else {
@@ -505,7 +505,7 @@ impl Arrivals {
                 let noon_ns = duration_ns.min(period_ns / 4);
                 let angle = std::f64::consts::TAU * noon_ns as f64 / period_ns as f64;
                 let is_once = noon_ns.saturating_add(period_ns) >= duration_ns;
-                let every = format!("every {}", show(period_ns));
+                let every = format!("every {}", format_duration(period_ns));
                 let when = if is_once {
                     time(noon_ns, noon_ns)
                 } else {
@@ -549,14 +549,14 @@ pub trait TraceSource: Send + Sync {
 
 #[cfg(test)]
 mod tests {
-    use crate::base::goodness::{Z, assert_moments, assert_uniform};
+    use crate::util::goodness_of_fit::{Z, assert_moments, assert_uniform};
     use crate::model::arrivals::*;
 
     const SEED: u64 = 41;
     const MINUTE: Nanos = 60 * SECOND;
 
     fn process(arrivals: &Arrivals, nodes: u32, node: u32) -> ArrivalProcess {
-        ArrivalProcess::new(arrivals, &Split::even(nodes), NodeId(node), SEED, 0)
+        ArrivalProcess::new(arrivals, &TrafficSplit::even(nodes), NodeId(node), SEED, 0)
     }
 
     fn times(arrivals: &Arrivals, nodes: u32, node: u32, until_ns: Nanos) -> Vec<Nanos> {
@@ -705,7 +705,7 @@ mod tests {
     #[test]
     fn rounding_to_ns_does_not_bias_a_high_rate() {
         let arrivals = Arrivals::Poisson { rate: 4e8 };
-        let count = times(&arrivals, 1, 0, 5 * crate::base::time::MILLISECOND).len() as f64;
+        let count = times(&arrivals, 1, 0, 5 * crate::util::time::MILLISECOND).len() as f64;
         assert!((count - 2e6).abs() < Z * 2e6_f64.sqrt(), "{count}");
     }
 

@@ -1,11 +1,11 @@
 //! Probability distributions of service times and network delays.
 
 use super::distribution_settings::{Moments, Percentiles, Quantiles, mean_and_cv};
-use crate::base::rng::{Rng, Stream, mix};
-use crate::base::time::{MICROSECOND, Nanos};
-use crate::base::ziggurat::{Exponential, Normal, unit};
-use crate::document::kinds::{Brief, POSITIVE_TIME, TIME, Table, Within, above, at_least, count};
-use crate::document::settings::settings;
+use crate::util::rng::{Rng, SimRng, mix};
+use crate::util::time::{MICROSECOND, Nanos};
+use crate::util::ziggurat::{Exponential, Normal, unit_interval};
+use crate::settings::value_types::{Summarized, POSITIVE_TIME, TIME, Table, WithRangeText, above, at_least, count};
+use crate::settings::schema::settings;
 
 settings! {
     /// A distribution of service times on a server of speed 1. Times are in nanoseconds, as `f64`
@@ -24,16 +24,16 @@ settings! {
         /// A uniform distribution between `min` and `max`.
         "uniform" => Uniform {
             /// Shortest service time.
-            "min" => low_ns: f64 = 5e6, Within("0 to max", TIME), "required";
+            "min" => low_ns: f64 = 5e6, WithRangeText("0 to max", TIME), "required";
             /// Longest service time.
-            "max" => high_ns: f64 = 15e6, Within("above 0, at least min", POSITIVE_TIME), "required";
+            "max" => high_ns: f64 = 15e6, WithRangeText("above 0, at least min", POSITIVE_TIME), "required";
         };
         /// The sum of `shape` exponential phases.
         "erlang" => Erlang {
             /// Mean service time on a server of speed 1.
             "mean" => mean_ns: f64 = 10e6, POSITIVE_TIME, "required";
             /// Number of exponential phases. The coefficient of variation is 1 / sqrt(shape).
-            "shape" => shape: u32 = 4, count(1..=1000).of("phases"), "required";
+            "shape" => shape: u32 = 4, count(1..=1000).with_unit("phases"), "required";
         };
         /// A mixture of two exponential distributions that contribute equally to the mean.
         "hyperexponential" => Hyperexponential {
@@ -53,14 +53,14 @@ settings! {
         /// the server's throughput.
         "quantiles" => Quantiles(
             percentiles: Percentiles = Percentiles { p50_ns: Some(42e6), p99_ns: Some(300e6), ..Percentiles::default() },
-            Brief("time", "two of mean, p50, p90, p95, p99, p999", Table), "none"
+            Summarized("time", "two of mean, p50, p90, p95, p99, p999", Table), "none"
         );
         /// A Pareto distribution that is truncated at `max`.
         "bounded_pareto" => BoundedPareto {
             /// Shortest service time.
-            "min" => low_ns: f64 = 1e6, Within("above 0, to max", POSITIVE_TIME), "required";
+            "min" => low_ns: f64 = 1e6, WithRangeText("above 0, to max", POSITIVE_TIME), "required";
             /// Longest service time.
-            "max" => high_ns: f64 = 1e9, Within("above min", POSITIVE_TIME), "required";
+            "max" => high_ns: f64 = 1e9, WithRangeText("above min", POSITIVE_TIME), "required";
             /// Tail exponent. A lower value gives a heavier tail.
             "alpha" => alpha: f64 = 1.5, above(0.0).to(100.0), "required";
         };
@@ -80,34 +80,34 @@ settings! {
         "constant" => Constant {
             /// One-way delay of every message. A higher value allows longer ticks, which makes the
             /// simulation run faster.
-            "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above 0", TIME), "required: constant 500us";
+            "mean" => mean_ns: Nanos = 500 * MICROSECOND, WithRangeText("above 0", TIME), "required: constant 500us";
         };
         /// A uniform distribution between `min` and `max`.
         "uniform" => Uniform {
             /// Minimum one-way delay. A higher value allows longer ticks, which makes the
             /// simulation run faster.
-            "min" => min_ns: Nanos = 400 * MICROSECOND, Within("above 0", TIME), "required";
+            "min" => min_ns: Nanos = 400 * MICROSECOND, WithRangeText("above 0", TIME), "required";
             /// Maximum one-way delay.
-            "max" => max_ns: Nanos = 600 * MICROSECOND, Within("at least min", TIME), "required";
+            "max" => max_ns: Nanos = 600 * MICROSECOND, WithRangeText("at least min", TIME), "required";
         };
         /// `min` plus an exponentially distributed time.
         "exponential" => Exponential {
             /// Mean one-way delay, including `min`.
-            "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above min", TIME), "required";
+            "mean" => mean_ns: Nanos = 500 * MICROSECOND, WithRangeText("above min", TIME), "required";
             /// Minimum one-way delay; the rest is exponential. A higher value allows longer ticks,
             /// which makes the simulation run faster.
-            "min" => min_ns: Nanos = 100 * MICROSECOND, Within("above 0", TIME), "required";
+            "min" => min_ns: Nanos = 100 * MICROSECOND, WithRangeText("above 0", TIME), "required";
         };
         /// `min` plus a log-normally distributed time.
         "lognormal" => Lognormal {
             /// Mean one-way delay, including `min`.
-            "mean" => mean_ns: Nanos = 500 * MICROSECOND, Within("above min", TIME), "required";
+            "mean" => mean_ns: Nanos = 500 * MICROSECOND, WithRangeText("above min", TIME), "required";
             /// Coefficient of variation of the delay above `min`. A higher value reorders more
             /// messages.
             "cv" => cv: f64 = 0.5, above(0.0).to(1000.0), "required";
             /// Minimum one-way delay; the rest is log-normal. A higher value allows longer ticks,
             /// which makes the simulation run faster.
-            "min" => min_ns: Nanos = 100 * MICROSECOND, Within("above 0", TIME), "required";
+            "min" => min_ns: Nanos = 100 * MICROSECOND, WithRangeText("above 0", TIME), "required";
         };
         => Self::check;
     }
@@ -239,7 +239,7 @@ impl ServiceSampler {
         match &self.service {
             Service::Exponential { .. } => unreachable!("`sample_ns` handles this case inline"),
             Service::Constant { mean_ns } => *mean_ns,
-            Service::Uniform { low_ns, width_ns } => low_ns + width_ns * unit(demand),
+            Service::Uniform { low_ns, width_ns } => low_ns + width_ns * unit_interval(demand),
             Service::Erlang {
                 phase_mean_ns,
                 shape,
@@ -255,7 +255,7 @@ impl ServiceSampler {
                 short_share,
                 means_ns,
             } => {
-                let mean_ns = means_ns[usize::from(unit(more()) >= *short_share)];
+                let mean_ns = means_ns[usize::from(unit_interval(more()) >= *short_share)];
                 mean_ns * self.exponential.sample(demand, &mut more)
             }
             Service::Lognormal(part) => part.sample(demand, &mut more),
@@ -265,11 +265,11 @@ impl ServiceSampler {
                 cut,
                 exponent,
             } => {
-                let survival = cut + (1.0 - cut) * unit(demand);
+                let survival = cut + (1.0 - cut) * unit_interval(demand);
                 (low_ns * libm::pow(survival, *exponent)).min(*high_ns)
             }
             Service::Empirical(quantiles) => {
-                let at = unit(demand);
+                let at = unit_interval(demand);
                 let upper = quantiles
                     .partition_point(|&(p, _)| p < at)
                     .clamp(1, quantiles.len() - 1);
@@ -431,12 +431,12 @@ enum Delay {
 impl DelaySampler {
     /// Returns a sampler that uses `between` for links between zones, and `self` otherwise.
     #[must_use]
-    pub fn by_zone(self, between: Self) -> Self {
+    pub fn with_cross_zone(self, between: Self) -> Self {
         Self(Delay::ByZone(Box::new([self, between])))
     }
 
     /// Draws the delay of a message on a link that may cross zones.
-    pub fn sample_link_ns(&self, crosses_zones: bool, stream: &mut Stream) -> Nanos {
+    pub fn sample_link_ns(&self, crosses_zones: bool, stream: &mut SimRng) -> Nanos {
         match &self.0 {
             Delay::ByZone(links) => links[usize::from(crosses_zones)].draw_ns(stream),
             _ => self.sample_ns(stream),
@@ -446,7 +446,7 @@ impl DelaySampler {
     /// Draws the delay of a message within a zone. It is at least the distribution's minimum and at
     /// most 2^62 ns. A constant delay consumes no random numbers.
     #[inline]
-    pub fn sample_ns(&self, stream: &mut Stream) -> Nanos {
+    pub fn sample_ns(&self, stream: &mut SimRng) -> Nanos {
         self.constant_ns().unwrap_or_else(|| self.draw_ns(stream))
     }
 
@@ -459,7 +459,7 @@ impl DelaySampler {
         }
     }
 
-    fn draw_ns(&self, stream: &mut Stream) -> Nanos {
+    fn draw_ns(&self, stream: &mut SimRng) -> Nanos {
         match &self.0 {
             Delay::Constant(ns) => *ns,
             // Multiply and shift. The relative bias is at most `choices / 2^64`.
@@ -491,8 +491,8 @@ fn nanos_after(min_ns: Nanos, above_ns: f64) -> Nanos {
 
 #[cfg(test)]
 mod tests {
-    use crate::base::goodness::{assert_moments, assert_uniform};
-    use crate::base::rng::{Purpose, stream};
+    use crate::util::goodness_of_fit::{assert_moments, assert_uniform};
+    use crate::util::rng::{Purpose, stream};
     use crate::model::distribution::*;
 
     impl ServiceDistribution {

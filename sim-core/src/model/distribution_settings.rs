@@ -2,8 +2,8 @@
 //! median and standard deviation, or by a file of quantiles.
 
 use super::distribution::{DelayDistribution, ServiceDistribution};
-use crate::document::prelude::*;
-use crate::document::units::DURATION_NS_MAX;
+use crate::settings::prelude::*;
+use crate::settings::units::MAX_DURATION_NS;
 
 /// The suffixes that the value column of a quantile file may have, and each unit in nanoseconds.
 const VALUE_UNITS: [(&str, f64); 4] = [("_ns", 1.0), ("_us", 1e3), ("_ms", 1e6), ("_s", 1e9)];
@@ -19,7 +19,7 @@ impl DelayDistribution {
                 mean_ns, min_ns, ..
             } => (("min", min_ns), ("mean", mean_ns), "above"),
         };
-        checker.below(self.word(), |checker| {
+        checker.within(self.word(), |checker| {
             let message = ErrorMessage::new(
                 "the smallest delay must be above 0: it is the lookahead that lets servers and \
                  nodes run independently of each other",
@@ -45,7 +45,7 @@ impl ServiceDistribution {
             } => (low_ns < high_ns, "bounded_pareto"),
             _ => return,
         };
-        checker.below(word, |checker| {
+        checker.within(word, |checker| {
             checker.check(
                 is_ordered,
                 "max",
@@ -70,8 +70,8 @@ settings! {
 
 /// Reads, writes or lists the keys of a log-normal distribution: either `mean` and `cv`, or
 /// `median` and `sd`.
-pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut Keys<'_, '_, '_>) {
-    if let Keys::Read(reader, section) = keys
+pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '_>) {
+    if let KeyVisitor::Read(reader, section) = keys
         && ["median", "sd"]
             .into_iter()
             .any(|key| section.get(reader, key).is_some())
@@ -79,17 +79,17 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut Keys<'_, '_, '_>) {
         let given = ["mean", "cv"].map(|key| section.get(reader, key));
         for extra in given.iter().flatten() {
             reader
-                .refuse(extra, "over-determines the distribution")
+                .reject(extra, "over-determines the distribution")
                 .allowed = Some("mean and cv, or median and sd".into());
         }
-        let stated = ["median", "sd"].map(|key| section.need(reader, key, "\"5ms\"", positive_ns));
+        let stated = ["median", "sd"].map(|key| section.require(reader, key, "\"5ms\"", positive_ns));
         if let [Some(median_ns), Some(sd_ns)] = stated {
             *moments = from_median(median_ns, sd_ns);
         }
         return;
     }
     moments.keys(keys);
-    if let Keys::List(..) = keys {
+    if let KeyVisitor::List(..) = keys {
         let (median_ns, sd_ns) = (&mut 0.0, &mut 0.0);
         rows! { keys;
             /// Median service time. Use `median` and `sd` as an alternative to `mean` and `cv`.
@@ -104,7 +104,7 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut Keys<'_, '_, '_>) {
 fn positive_ns(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
     let ns: f64 = POSITIVE_TIME.read(reader, item)?;
     if ns == 0.0 {
-        reader.refuse(item, "must be above 0");
+        reader.reject(item, "must be above 0");
     }
     (ns > 0.0).then_some(ns)
 }
@@ -203,11 +203,11 @@ fn from_median(median_ns: f64, sd_ns: f64) -> Moments {
 /// name of a CSV file or, if it has several lines, the CSV text itself.
 pub(crate) struct Quantiles;
 
-impl Kind<Vec<(f64, f64)>> for Quantiles {
+impl ValueType<Vec<(f64, f64)>> for Quantiles {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<(f64, f64)>> {
         let file = text(reader, item)?;
         let read = reader
-            .read
+            .read_file
             .ok_or_else(|| "no file can be named here".to_owned());
         let csv = if file.contains('\n') {
             Ok(file)
@@ -217,7 +217,7 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
         match csv.and_then(|csv| parse_quantiles(&csv)) {
             Ok(quantiles) => Some(quantiles),
             Err(problem) => {
-                reader.refuse(item, problem).allowed = Some(
+                reader.reject(item, problem).allowed = Some(
                     "a CSV file with the columns `probability` (from 0 to 1) and `value_ms` (or \
                      _ns, _us, _s), both increasing"
                         .into(),
@@ -227,11 +227,11 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
         }
     }
 
-    fn write(&self, quantiles: &mut Vec<(f64, f64)>) -> Written {
+    fn write(&self, quantiles: &mut Vec<(f64, f64)>) -> Serialized {
         let rows = quantiles
             .iter()
             .map(|(probability, ns)| format!("{probability:?},{ns:?}\n"));
-        Written::text(&format!(
+        Serialized::text(&format!(
             "probability,value_ns\n{}",
             rows.collect::<String>()
         ))
@@ -254,7 +254,7 @@ impl Kind<Vec<(f64, f64)>> for Quantiles {
             falling.unwrap_or_default() + 2
         ));
         checker.check(falling.is_none(), "", &[], message);
-        let possible = |ns: f64| (0.0..=DURATION_NS_MAX as f64).contains(&ns);
+        let possible = |ns: f64| (0.0..=MAX_DURATION_NS as f64).contains(&ns);
         let mean_ns = ServiceDistribution::Empirical {
             quantiles: quantiles.clone(),
         }

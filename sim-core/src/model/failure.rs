@@ -1,7 +1,7 @@
 //! The kinds of failed attempts, which retries, outlier detection and metrics distinguish.
 
 use super::result::Outcome;
-use crate::document::settings::settings;
+use crate::settings::schema::settings;
 use crate::messages::Status;
 
 settings! {
@@ -26,7 +26,7 @@ impl FailureKind {
     pub const COUNT: usize = Self::WORDS.len();
 
     /// Returns the kind of failure that a status represents, or `None` for success.
-    pub const fn of(status: Status) -> Option<Self> {
+    pub const fn from_status(status: Status) -> Option<Self> {
         match status {
             Status::Ok => None,
             Status::Full => Some(Self::Full),

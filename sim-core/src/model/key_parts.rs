@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use super::distribution::ServiceSampler;
 use super::key_popularity::Popularity;
-use crate::base::rng::mix;
-use crate::document::prelude::*;
+use crate::util::rng::mix;
+use crate::settings::prelude::*;
 
 settings! {
     /// The distribution and structure of request keys.
@@ -34,7 +34,7 @@ settings! {
         /// Size of the part, in the units of `servers.N.memory.size`.
         "size" => size: u32 = 1, whole(1..), "required";
         /// Number of consecutive keys that share this part.
-        "shared_by" => shared_by: u64 = 1, Within("1 or more", whole(1..).of("keys"));
+        "shared_by" => shared_by: u64 = 1, WithRangeText("1 or more", whole(1..).with_unit("keys"));
     }
 }
 
@@ -44,7 +44,7 @@ const HOT_EXPONENT: f64 = 1.5;
 impl KeysConfig {
     /// Returns these settings in TOML syntax, changed so that one hot key gets about 40% of the
     /// requests. Returns `None` if there is only one key.
-    pub fn hot(&self) -> Option<String> {
+    pub fn hot_key_toml(&self) -> Option<String> {
         let popularity = Popularity::Zipf {
             count: self.popularity.count(),
             exponent: HOT_EXPONENT,
@@ -53,7 +53,7 @@ impl KeysConfig {
             popularity,
             ..self.clone()
         };
-        let written = Written::Table(Keys::written(|keys| hot.keys(keys)));
+        let written = Serialized::Table(KeyVisitor::serialize(|keys| hot.keys(keys)));
         (self.popularity.count() > 1).then(|| written.to_string())
     }
 
@@ -63,7 +63,7 @@ impl KeysConfig {
     }
 
     /// Returns the cache space per key, with each shared part divided among the keys that share it.
-    pub fn size_mean(&self) -> f64 {
+    pub fn size_per_key(&self) -> f64 {
         let size_per_key = |part: &KeyPart| f64::from(part.size) / part.shared_by as f64;
         if self.parts.is_empty() {
             1.0
@@ -106,7 +106,7 @@ pub struct RecordedPrompt {
 }
 
 /// Number of tokens in a block of a [`RecordedPrompt`], as in Mooncake's traces.
-pub const BLOCK: u32 = 512;
+pub const BLOCK_TOKENS: u32 = 512;
 
 /// The LLM-specific properties of a [`crate::config::RequestKind`].
 #[derive(Clone, Debug)]
@@ -164,7 +164,7 @@ impl KeyParts {
 
     /// Returns `demand` marked as a request of this kind. An index past the end of `kinds` means
     /// the default kind and leaves it unchanged.
-    pub const fn as_kind(&self, demand: u64, kind: usize) -> u64 {
+    pub const fn with_kind(&self, demand: u64, kind: usize) -> u64 {
         if kind < self.kinds.len() {
             !(kind as u64) << 32 | demand & !(!0 << 32)
         } else {
@@ -179,7 +179,7 @@ impl KeyParts {
     }
 
     /// Returns an ID that is the same for all requests of one conversation.
-    pub const fn conversation(&self, demand: u64) -> u64 {
+    pub const fn conversation_id(&self, demand: u64) -> u64 {
         if self.has_history {
             demand & !HISTORY_MASK
         } else {
@@ -188,7 +188,7 @@ impl KeyParts {
     }
 
     /// Returns the ID and size of each cacheable part of a request, most widely shared first.
-    pub fn of(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
+    pub fn iter(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
         let (key, has_default_kind) = (demand >> 32, self.kind(demand).is_none());
         let common = if has_default_kind {
             &self.common[..]
@@ -214,8 +214,8 @@ impl KeyParts {
             blocks,
         }) = self.recorded(demand)
         {
-            let rest = prompt.saturating_sub(number as u32 * BLOCK);
-            return (blocks[number as usize], rest.min(BLOCK));
+            let rest = prompt.saturating_sub(number as u32 * BLOCK_TOKENS);
+            return (blocks[number as usize], rest.min(BLOCK_TOKENS));
         }
         // Questions have even numbers, and responses odd ones.
         let message = if number.is_multiple_of(2) {
@@ -235,12 +235,12 @@ impl KeyParts {
 
     /// Returns the total size of a request's cacheable parts.
     pub fn size(&self, demand: u64) -> u64 {
-        self.of(demand).map(|(_, size)| u64::from(size)).sum()
+        self.iter(demand).map(|(_, size)| u64::from(size)).sum()
     }
 
     /// Returns the number of prompt tokens that are not in any cacheable part, and the number of
     /// output tokens.
-    pub fn tokens_of(&self, demand: u64) -> [f64; 2] {
+    pub fn token_counts(&self, demand: u64) -> [f64; 2] {
         if let Some(RecordedPrompt {
             tokens: [prompt, output],
             blocks,
@@ -271,13 +271,13 @@ impl KeyParts {
 
     /// Returns the demand whose parts a server has cached after it has prefilled this request. In a
     /// conversation, that includes the new question.
-    pub fn asked(&self, demand: u64) -> u64 {
+    pub fn after_prefill(&self, demand: u64) -> u64 {
         demand + u64::from(self.has_history)
     }
 
     /// Returns the demand whose parts a server has cached after it has responded, which is the
     /// prefix of the conversation's next request. Returns `None` outside conversations.
-    pub fn answered(&self, demand: u64) -> Option<u64> {
+    pub fn after_response(&self, demand: u64) -> Option<u64> {
         self.has_history.then(|| demand.wrapping_add(2))
     }
 }
@@ -308,7 +308,7 @@ impl Conversation {
     }
 
     /// Returns the demand of the next request.
-    pub const fn ask(&mut self) -> u64 {
+    pub const fn next_demand(&mut self) -> u64 {
         let question = self.next;
         // The count overflows after 1,024 requests, which starts a new conversation.
         self.next = question.wrapping_add(2 << 32);
@@ -320,7 +320,7 @@ impl Conversation {
 mod tests {
     use super::*;
     use crate::model::distribution::ServiceDistribution;
-    use crate::model::memory::{Memory, MemoryLimits};
+    use crate::model::part_cache::{PartCache, CacheLimits};
 
     /// Five questions of 200 tokens, with responses of 300, about a cached document of 1,000.
     #[test]
@@ -334,26 +334,26 @@ mod tests {
         };
         let length = |mean_ns| ServiceDistribution::Constant { mean_ns }.sampler();
         let parts = KeyParts::new(Some(&keys), Some([length(200.0), length(300.0)]), true);
-        let limits = MemoryLimits {
+        let limits = CacheLimits {
             size: 10_000,
-            keep_ns: None,
+            ttl_ns: None,
         };
         for (servers, [cached, total]) in [(1, [10_000, 11_000]), (5, [5_000, 11_000])] {
-            let mut memories = vec![Memory::default(); servers];
+            let mut memories = vec![PartCache::default(); servers];
             for memory in &mut memories {
-                memory.keep(&limits, &parts, 0, 0);
+                memory.insert(&limits, &parts, 0, 0);
             }
             let mut conversation = Conversation::new(u64::from(u32::MAX) << 32, 0);
             let mut sums = [0, 0];
             for turn in 0..5 {
-                let (memory, question) = (&mut memories[turn % servers], conversation.ask() >> 32);
-                sums[0] += memory.found(&limits, &parts, question, 0);
-                sums[1] += parts.size(question) + parts.tokens_of(question)[0] as u64;
-                memory.keep(
+                let (memory, question) = (&mut memories[turn % servers], conversation.next_demand() >> 32);
+                sums[0] += memory.cached_prefix(&limits, &parts, question, 0);
+                sums[1] += parts.size(question) + parts.token_counts(question)[0] as u64;
+                memory.insert(
                     &limits,
                     &parts,
                     parts
-                        .answered(question)
+                        .after_response(question)
                         .expect("sessions are conversations"),
                     0,
                 );

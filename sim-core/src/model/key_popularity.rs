@@ -5,9 +5,9 @@
 //! rejection-inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from
 //! monotone discrete distributions", 1996).
 
-use crate::base::rng::{Rng, Stream};
-use crate::base::ziggurat::unit;
-use crate::document::prelude::*;
+use crate::util::rng::{Rng, SimRng};
+use crate::util::ziggurat::unit_interval;
+use crate::settings::prelude::*;
 
 settings! {
     /// The probability distribution of request keys.
@@ -16,7 +16,7 @@ settings! {
         /// A Zipf distribution: key `k` has a probability proportional to `(k + 1)^-exponent`.
         "zipf" => Zipf {
             /// Number of distinct request keys. Key 0 is the most popular.
-            "count" => count: u64 = 10_000, Within("1 to 2^53", whole(1..=KEYS_MAX).of("keys")), "required";
+            "count" => count: u64 = 10_000, WithRangeText("1 to 2^53", whole(1..=MAX_KEYS).with_unit("keys")), "required";
             /// Skew of the distribution: key k has a probability proportional to (k + 1)^-exponent.
             /// With a high value, a few keys get most of the requests.
             "exponent" => exponent: f64 = 1.0, at_least(0.0).to(10.0), "required";
@@ -24,13 +24,13 @@ settings! {
         /// All keys are equally likely.
         "uniform" => Uniform {
             /// Number of distinct request keys, all equally likely.
-            "count" => count: u64 = 10_000, Within("1 to 2^53", whole(1..=KEYS_MAX).of("keys")), "required";
+            "count" => count: u64 = 10_000, WithRangeText("1 to 2^53", whole(1..=MAX_KEYS).with_unit("keys")), "required";
         };
     }
 }
 
 /// The maximum number of keys. An `f64` represents every integer up to this value.
-pub const KEYS_MAX: u64 = 1 << 53;
+pub const MAX_KEYS: u64 = 1 << 53;
 
 /// Draws request keys.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +63,7 @@ impl Popularity {
 
     /// Returns the fraction of requests that go to the `top` most popular keys, where `top` is at
     /// least 1. For Zipf keys it is accurate to a few percent.
-    pub fn share_of(&self, top: f64) -> f64 {
+    pub fn share_of_top(&self, top: f64) -> f64 {
         match self.sampler() {
             KeySampler::Uniform { count } => (top / count as f64).min(1.0),
             KeySampler::Zipf(zipf) => {
@@ -77,7 +77,7 @@ impl Popularity {
 impl KeySampler {
     /// Draws a key.
     #[inline]
-    pub fn draw(&self, stream: &mut Stream) -> u64 {
+    pub fn draw(&self, stream: &mut SimRng) -> u64 {
         match self {
             // Multiply and shift. The relative bias is at most `count / 2^64`.
             Self::Uniform { count } => {
@@ -121,9 +121,9 @@ impl Zipf {
         zipf
     }
 
-    fn draw(&self, stream: &mut Stream) -> u64 {
+    fn draw(&self, stream: &mut SimRng) -> u64 {
         loop {
-            let point = self.high + unit(stream.next_u64()) * (self.low - self.high);
+            let point = self.high + unit_interval(stream.next_u64()) * (self.low - self.high);
             let x = self.inverse(point);
             let k = (x + 0.5).floor().clamp(1.0, self.count);
             if k - x <= self.safe || point >= self.integral(k + 0.5) - self.height(k) {
@@ -165,8 +165,8 @@ impl Zipf {
 
 #[cfg(test)]
 mod tests {
-    use crate::base::goodness::Z;
-    use crate::base::rng::{Purpose, stream};
+    use crate::util::goodness_of_fit::Z;
+    use crate::util::rng::{Purpose, stream};
     use crate::model::key_popularity::*;
 
     /// Runs a chi-square test over all keys, for exponents on both sides of 1. Keys that are
@@ -245,7 +245,7 @@ mod tests {
                 0.72,
             ),
         ] {
-            let share = popularity.share_of(first);
+            let share = popularity.share_of_top(first);
             assert!(
                 (share / expected - 1.0).abs() < 0.05,
                 "{popularity:?}: {share}"
@@ -260,7 +260,7 @@ mod tests {
         const DRAWS: u32 = 200_000;
         for exponent in [0.8, 1.0, 1.2] {
             let sampler = Popularity::Zipf {
-                count: KEYS_MAX,
+                count: MAX_KEYS,
                 exponent,
             }
             .sampler();
@@ -268,7 +268,7 @@ mod tests {
             let (mut hottest, mut first) = (0_u32, 0_u32);
             for _ in 0..DRAWS {
                 let key = sampler.draw(&mut draws);
-                assert!(key < KEYS_MAX);
+                assert!(key < MAX_KEYS);
                 hottest += u32::from(key == 0);
                 first += u32::from(key < 1_000_000);
             }
@@ -280,7 +280,7 @@ mod tests {
                 let tail = Zipf::new(2, exponent);
                 head + tail.integral(n + 0.5) - tail.integral(1_000.5)
             };
-            let all = sum(KEYS_MAX as f64);
+            let all = sum(MAX_KEYS as f64);
             for (observed, share) in [(hottest, 1.0 / all), (first, sum(1e6) / all)] {
                 let expected = f64::from(DRAWS) * share;
                 let spread = (expected * (1.0 - share)).sqrt();

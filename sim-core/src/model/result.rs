@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::failure::FailureKind;
-use crate::base::latency_table::LatencyTable;
-use crate::base::time::Nanos;
+use crate::util::histogram::LatencyHistogram;
+use crate::util::time::Nanos;
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,20 +72,20 @@ pub struct Counts {
 
 impl Counts {
     /// Returns the number of requests that ended with `outcome`.
-    pub const fn of(&self, outcome: Outcome) -> u64 {
+    pub const fn count(&self, outcome: Outcome) -> u64 {
         self.by_outcome[outcome as usize]
     }
 
     /// Returns the fraction of ended requests that did not succeed, or 0 if none has ended.
-    pub fn failed_share(&self) -> f64 {
+    pub fn error_rate(&self) -> f64 {
         let ended: u64 = self.by_outcome.iter().sum();
-        (ended - self.of(Outcome::Ok)) as f64 / ended.max(1) as f64
+        (ended - self.count(Outcome::Ok)) as f64 / ended.max(1) as f64
     }
 
     /// Returns the number of requests that count toward latency ([`Outcome::has_latency`]).
     pub fn with_latency(&self) -> u64 {
         let all = [Outcome::Ok, Outcome::TimedOut, Outcome::InFlight];
-        all.into_iter().map(|outcome| self.of(outcome)).sum()
+        all.into_iter().map(|outcome| self.count(outcome)).sum()
     }
 
     /// Adds the counts of `other` to these.
@@ -129,7 +129,7 @@ pub struct RunResult {
     pub measured: Counts,
     /// Latencies of the measured requests that have one ([`Outcome::has_latency`]), from arrival at
     /// the load balancer to the response, the timeout or the end of the run.
-    pub latency: LatencyTable,
+    pub latency: LatencyHistogram,
     /// Sum of the values in `latency`.
     pub latency_sum_ns: u128,
     /// The shortest latency among measured requests that were still in flight at the end.
@@ -137,13 +137,13 @@ pub struct RunResult {
     pub unfinished_ns: Option<Nanos>,
     /// Time to first token of the measured LLM requests that have a latency. A request without a
     /// response contributes its latency.
-    pub first_token: LatencyTable,
+    pub first_token: LatencyHistogram,
     /// Mean time between output tokens of each successful measured LLM request.
-    pub token_gap: LatencyTable,
+    pub token_gap: LatencyHistogram,
     /// Total output tokens of the successful measured LLM requests.
     pub output_tokens: u64,
     /// Number of successful measured LLM requests that missed a goal in `workload.goals`.
-    pub late: u64,
+    pub goal_misses: u64,
     /// Results for each request kind, followed by the default kind. Empty if the scenario has no
     /// request kinds.
     pub kinds: Vec<KindResult>,
@@ -162,9 +162,9 @@ pub struct RunResult {
     /// The result of each load balancer, indexed by ID.
     pub nodes: Vec<NodeResult>,
     /// One entry per sample interval from time 0 to `duration`. The last interval may be shorter.
-    pub series: Vec<Bin>,
+    pub series: Vec<SeriesBin>,
     /// Age of the server states in the views, sampled in the measurement window.
-    pub view_age: LatencyTable,
+    pub view_age: LatencyHistogram,
     /// Sum over the view samples of the absolute error of the estimated load, in requests.
     pub view_error_sum: u64,
     /// Number of server states sampled from the views in the measurement window.
@@ -186,7 +186,7 @@ pub struct RunResult {
     pub frames: Vec<Frame>,
     /// The results of this fleet's dependencies, in scenario order. Their requests are the calls
     /// that servers made.
-    pub behind: Vec<Arc<Self>>,
+    pub dependencies: Vec<Arc<Self>>,
 }
 
 /// The results for the measured requests of one kind.
@@ -195,11 +195,11 @@ pub struct KindResult {
     /// Counts of the measured requests of this kind.
     pub measured: Counts,
     /// Their latencies, as defined for [`RunResult::latency`].
-    pub latency: LatencyTable,
+    pub latency: LatencyHistogram,
     /// Sum of the values in `latency`.
     pub latency_sum_ns: u128,
     /// Their times to first token, as defined for [`RunResult::first_token`].
-    pub first_token: LatencyTable,
+    pub first_token: LatencyHistogram,
 }
 
 /// How evenly requests were spread over the servers that accepted new ones, sampled in the
@@ -214,7 +214,7 @@ pub struct SpreadResult {
     /// `loaded` samples.
     pub max_over_mean_sum_ppm: u128,
     /// Number of samples in which a request was queued at one server while another had a free slot.
-    pub split: u64,
+    pub queued_while_idle: u64,
 }
 
 /// How much the views of the load balancers differed, sampled in the measurement window.
@@ -229,7 +229,7 @@ pub struct ConsistencyResult {
     pub divergence_max_ppm: u64,
     /// Times from when the first load balancer has a new heartbeat of a tracked server until all
     /// live load balancers have that one or a newer one.
-    pub convergence: LatencyTable,
+    pub convergence: LatencyHistogram,
     /// Number of tracked heartbeats that had not reached all live load balancers by the end of the
     /// run.
     pub unfinished: u64,
@@ -266,7 +266,7 @@ pub struct ServerResult {
     /// Number of crashes caused by overload.
     pub breakdowns: u64,
     /// Downtime after overload crashes in the measurement window.
-    pub broken_ns: Nanos,
+    pub overload_downtime_ns: Nanos,
     /// The part of `busy_ns` spent on attempts that were later canceled.
     pub cancelled_ns: Nanos,
     /// Time in the measurement window during which a noisy neighbor slowed the server.
@@ -277,9 +277,9 @@ pub struct ServerResult {
     pub picks: u64,
     /// Total size of the cacheable parts of requests whose service began in the measurement window.
     /// 0 without a cache.
-    pub needed: u64,
+    pub cache_requested: u64,
     /// Total size of the cache hits of requests whose service began in the measurement window.
-    pub found: u64,
+    pub cache_hits: u64,
     /// Number of LLM requests that were preempted because the memory was full.
     pub put_back: u64,
     /// Number of load balancers whose subset includes the server at the end of the run. 0 without
@@ -310,7 +310,7 @@ pub struct NodeResult {
     /// Attempts sent.
     pub dispatched: u64,
     /// Attempts sent to servers in other zones.
-    pub crossed: u64,
+    pub cross_zone: u64,
     /// Connections opened, if connections are persistent or need a handshake.
     pub connections: u64,
     /// Attempts sent after the first of their request.
@@ -322,9 +322,9 @@ pub struct NodeResult {
     /// Requests rejected because of `max_requests` or `max_pending`.
     pub over_limit: u64,
     /// Retries, hedges and cancellations.
-    pub efforts: Efforts,
+    pub extra_attempts: ExtraAttempts,
     /// How often sessions changed servers.
-    pub stays: Stays,
+    pub affinity: SessionAffinity,
     /// Heartbeats received.
     pub reports: u64,
     /// Awaited responses that a network partition kept from arriving.
@@ -347,7 +347,7 @@ pub struct NodeResult {
 
 /// How often sessions changed servers in the measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stays {
+pub struct SessionAffinity {
     /// Responses to sessions that had received a response before.
     pub returned: u64,
     /// The `returned` responses that came from a different server than the session's previous one.
@@ -356,7 +356,7 @@ pub struct Stays {
 
 /// The attempts that a load balancer sent beyond the first of each request, and their effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Efforts {
+pub struct ExtraAttempts {
     /// Retries, indexed by the [`FailureKind`] of the previous attempt.
     pub retried_for: [u64; FailureKind::COUNT],
     /// Attempts that reached their timeout.
@@ -472,13 +472,13 @@ pub struct ServerFrame {
     /// Attempts received during the interval, admitted or not.
     pub picks: u32,
     /// Whether the server is up at the end of the interval.
-    pub condition: Condition,
+    pub condition: ServerCondition,
 }
 
 /// The true state of a server in a [`ServerFrame`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
-pub enum Condition {
+pub enum ServerCondition {
     /// The server is running. It may be draining.
     #[default]
     Serving,
@@ -492,7 +492,7 @@ pub enum Condition {
 
 /// One interval of the time series: the events during it and the state at its end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bin {
+pub struct SeriesBin {
     /// The requests that arrived and that ended during the interval.
     pub counts: Counts,
     /// Attempts sent.

@@ -6,12 +6,12 @@ pub struct Session {
     /// The index among the concurrent sessions.
     pub number: u32,
     /// How many earlier sessions had this `number`.
-    pub earlier: u32,
+    pub generation: u32,
 }
 
 impl Session {
     /// Returns an ID that is unique among all sessions of the run.
     pub const fn id(self) -> u64 {
-        (self.earlier as u64) << 32 | self.number as u64
+        (self.generation as u64) << 32 | self.number as u64
     }
 }

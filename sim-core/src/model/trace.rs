@@ -1,29 +1,29 @@
 //! Settings for replaying recorded arrivals: the file, its format and its scaling.
 
-use crate::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
-use crate::document::prelude::*;
+use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+use crate::settings::prelude::*;
 
 settings! {
     /// A recorded workload in a file, plain or compressed with gzip or zstd.
     pub struct TraceConfig {
         /// File of recorded requests. They are assigned to the load balancers in turn.
-        "file" => file: String = "requests.csv".to_owned(), Text("a file, plain, .gz or .zst"), "required";
+        "file" => file: String = "requests.csv".to_owned(), NonEmptyText("a file, plain, .gz or .zst"), "required";
         /// The format of the file.
         format: TraceFormat = TraceFormat::Csv(CsvColumns::default()), format_keys;
         /// Part of the trace to replay. The start of the window becomes time 0 of the run.
         "window" => window_ns: Option<(Nanos, Nanos)> = None,
-            optional(Special {
+            optional(CustomType {
                 unit: "time",
                 range_text: "FROM..TO",
                 read: read_window,
                 write: write_window,
             }), "all";
         /// Restart from the beginning when the trace or window ends.
-        "loop" => repeat: bool = false, Within("true or false", Flag);
+        "loop" => repeat: bool = false, WithRangeText("true or false", Flag);
         /// Factor by which the arrival rate is multiplied.
-        "scale_rate" => scale_rate: f64 = 1.0, Within("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
+        "scale_rate" => scale_rate: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
         /// Factor by which recorded service times are multiplied.
-        "scale_service" => scale_service: f64 = 1.0, Within("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
+        "scale_service" => scale_service: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
         /// Largest acceptable fraction of malformed lines. They are counted, reported and skipped.
         "bad_lines_max" => bad_lines_max: f64 = 0.01, at_least(0.0).to(1.0), "0.01";
         /// Arrival rate of the file, which `lbsim check` uses. It does not affect results.
@@ -42,23 +42,23 @@ settings! {
 }
 
 /// Reads, writes or lists the `format` key and the CSV column keys, which are siblings of `file`.
-fn format_keys(format: &mut TraceFormat, keys: &mut Keys<'_, '_, '_>) {
-    if !matches!((&*format, &*keys), (TraceFormat::Csv(_), Keys::Write(_))) {
+fn format_keys(format: &mut TraceFormat, keys: &mut KeyVisitor<'_, '_, '_>) {
+    if !matches!((&*format, &*keys), (TraceFormat::Csv(_), KeyVisitor::Write(_))) {
         let format = &mut *format;
         rows! { keys;
             /// Format of the file. Write a name, or `format.NAME` with parameters.
             "format" => format = TraceFormat::Csv(CsvColumns::default()),
-                Within("csv, access_log or mooncake", OneOf);
+                WithRangeText("csv, access_log or mooncake", OneOf);
         }
     }
     match (format, keys) {
         (TraceFormat::Csv(columns), keys) => columns.keys(keys),
-        (format, Keys::Read(reader, section)) => {
+        (format, KeyVisitor::Read(reader, section)) => {
             for key in keys_of::<CsvColumns>() {
                 let Some(item) = section.get(reader, key) else {
                     continue;
                 };
-                let error = reader.refuse(&item, format!("`{}` knows its columns", format.word()));
+                let error = reader.reject(&item, format!("`{}` knows its columns", format.word()));
                 error.fix = Some("leave it out, or write format = \"csv\"".into());
             }
         }
@@ -77,13 +77,13 @@ settings! {
         "access_log" => AccessLog {
             /// Whether a line's timestamp is the end of the request (NGINX) or its start (Apache).
             /// `auto`: follow the convention of the detected log format.
-            "stamp" => stamp: Option<Stamp> = None, Within("end, start or auto", Or("auto", OneOf));
+            "stamp" => stamp: Option<Stamp> = None, WithRangeText("end, start or auto", OrWord("auto", OneOf));
             /// Unit of the logged request duration. `auto`: infer it from the values. `none`:
             /// ignore the durations and use the servers' service time distributions.
-            "request_time" => request_time_unit_ns: Option<Nanos> = Some(AUTO),
-                Within("auto, ns, us, ms, s, min, none", Or("none", LOG_UNIT));
+            "request_time" => request_time_unit_ns: Option<Nanos> = Some(AUTO_UNIT),
+                WithRangeText("auto, ns, us, ms, s, min, none", OrWord("none", LOG_UNIT));
             /// Field that is used as the request key: the request path or the client address.
-            "key" => key: LogKey = LogKey::Path, Within("path or client", OneOf);
+            "key" => key: LogKey = LogKey::Path, WithRangeText("path or client", OneOf);
         };
         /// LLM requests in Mooncake's format: one JSON object per line, with a hash for each block
         /// of 512 prompt tokens.
@@ -93,39 +93,39 @@ settings! {
     /// The columns of a [`TraceFormat::Csv`].
     pub struct CsvColumns {
         /// CSV column with the arrival time.
-        "time" => time: String = "t_us".to_owned(), Text("a column");
+        "time" => time: String = "t_us".to_owned(), NonEmptyText("a column");
         /// Unit of the arrival times in a CSV file.
         "time_unit" => time_unit_ns: Nanos = MICROSECOND, UNIT;
         /// CSV column with the service time. Without it, the servers' distributions are used.
-        "service" => service: Option<String> = None, optional(Text("a column"));
+        "service" => service: Option<String> = None, optional(NonEmptyText("a column"));
         /// Unit of the service times in a CSV file.
         "service_unit" => service_unit_ns: Nanos = MICROSECOND, UNIT;
         /// CSV column with the request key.
-        "key" => key: Option<String> = None, optional(Text("a column"));
+        "key" => key: Option<String> = None, optional(NonEmptyText("a column"));
         /// CSV column with the number of prompt tokens, for LLM servers.
-        "prompt" => prompt: Option<String> = None, optional(Text("a column"));
+        "prompt" => prompt: Option<String> = None, optional(NonEmptyText("a column"));
         /// CSV column with the number of output tokens, for LLM servers.
-        "output" => output: Option<String> = None, optional(Text("a column"));
+        "output" => output: Option<String> = None, optional(NonEmptyText("a column"));
         /// Where the run starts in a CSV file. `zero`: at time 0. `first`: at the first arrival, as
         /// with all other formats.
-        "origin" => origin: TimeOrigin = TimeOrigin::Zero, Within("zero or first", OneOf);
+        "origin" => origin: TimeOrigin = TimeOrigin::Zero, WithRangeText("zero or first", OneOf);
     }
 }
 
 /// The value kind of `format.csv`. It has no keys, because the column keys are siblings of `file`.
 struct NoKeys;
 
-impl Kind<CsvColumns> for NoKeys {
+impl ValueType<CsvColumns> for NoKeys {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<CsvColumns> {
         Section::open(reader, item).close(reader);
         None
     }
 
-    fn write(&self, _: &mut CsvColumns) -> Written {
-        Written::Nothing
+    fn write(&self, _: &mut CsvColumns) -> Serialized {
+        Serialized::Omitted
     }
 
-    fn list(&self, _: Key, _: &mut Vec<Key>) {}
+    fn list(&self, _: KeyDoc, _: &mut Vec<KeyDoc>) {}
 }
 
 settings! {
@@ -159,9 +159,9 @@ settings! {
 
 const WINDOW_FORM: &str = "two times such as \"10s..70s\", the first one earlier";
 /// The unit value that means "infer the unit from the log".
-pub const AUTO: Nanos = 0;
+pub const AUTO_UNIT: Nanos = 0;
 const UNITS: &[(&str, Nanos)] = &[
-    ("auto", AUTO),
+    ("auto", AUTO_UNIT),
     ("ns", 1),
     ("us", MICROSECOND),
     ("ms", MILLISECOND),
@@ -189,7 +189,7 @@ impl TraceConfig {
 
     /// Returns whether the trace contains service times. If not, the servers' distributions are
     /// used.
-    pub const fn states_service(&self) -> bool {
+    pub const fn has_service_times(&self) -> bool {
         match &self.format {
             TraceFormat::Csv(columns) => columns.service.is_some(),
             TraceFormat::AccessLog {
@@ -201,7 +201,7 @@ impl TraceConfig {
     }
 
     /// Returns whether the trace contains the token counts of prompts and responses.
-    pub const fn states_tokens(&self) -> bool {
+    pub const fn has_token_counts(&self) -> bool {
         match &self.format {
             TraceFormat::Csv(columns) => columns.prompt.is_some(),
             TraceFormat::AccessLog { .. } => false,
@@ -210,7 +210,7 @@ impl TraceConfig {
     }
 
     /// Returns whether the trace contains request keys.
-    pub const fn states_key(&self) -> bool {
+    pub const fn has_keys(&self) -> bool {
         !matches!(self.format, TraceFormat::Csv(CsvColumns { key: None, .. }))
     }
 
@@ -258,14 +258,14 @@ fn read_window(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<(Nano
     };
     let refuse = |reason: String| {
         reader
-            .refuse(item, format!("not a window: {reason}"))
+            .reject(item, format!("not a window: {reason}"))
             .allowed = Some(WINDOW_FORM.into());
     };
     parse().map_err(refuse).ok()
 }
 
-fn write_window(&(from_ns, to_ns): &(Nanos, Nanos)) -> Written {
-    Written::text(&format!(
+fn write_window(&(from_ns, to_ns): &(Nanos, Nanos)) -> Serialized {
+    Serialized::text(&format!(
         "{}..{}",
         format_duration(from_ns),
         format_duration(to_ns)

@@ -15,12 +15,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, Rng, Stream, stream};
-use crate::base::time::{Nanos, rounded};
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng, stream};
+use crate::util::time::{Nanos, round_to_u64};
 use crate::config::SessionsConfig;
-use crate::config::setup::Setup;
-use crate::config::setup::work::KindSetup;
+use crate::config::setup::RunParams;
+use crate::config::setup::work::KindParams;
 use crate::model::key_popularity::KeySampler;
 
 use super::sessions::OpenSession;
@@ -33,7 +33,7 @@ const FIRST_CLIENT_SESSION: u32 = 1 << 31;
 /// The closed-loop clients that currently use one node.
 #[derive(Clone, Debug)]
 pub struct Clients {
-    kinds: Vec<KindSetup>,
+    kinds: Vec<KindParams>,
     keys: Option<KeySampler>,
     sessions: Option<SessionsConfig>,
     /// The time of the next request and the client's number, for each client that is not waiting
@@ -48,14 +48,14 @@ pub struct Clients {
 /// The state of one client, which moves with the client to another node.
 #[derive(Clone, Debug)]
 pub struct Client {
-    stream: Stream,
+    stream: SimRng,
     session: OpenSession,
 }
 
 impl Clients {
     /// Creates the clients that start at `node`. Returns `None` if the workload has no closed-loop
     /// clients.
-    pub fn new(setup: &Setup, node: NodeId, is_up: bool) -> Option<Self> {
+    pub fn new(setup: &RunParams, node: NodeId, is_up: bool) -> Option<Self> {
         let count = setup
             .kinds
             .iter()
@@ -70,7 +70,7 @@ impl Clients {
             is_up,
             quantum_ns: setup.ticks.quantum_ns,
         };
-        for client in setup.split.numbers_of(node.0, count) {
+        for client in setup.split.assigned_to(node.0, count) {
             let stream = stream(setup.seed, setup.replication, Purpose::Client, client);
             let session = OpenSession::new(FIRST_CLIENT_SESSION + client);
             clients.by_number.insert(client, Client { stream, session });
@@ -90,7 +90,7 @@ impl Clients {
             .and_then(|kind| kind.think.as_ref())
             .expect("each client is of a kind");
         let sampled_ns = think.sample_ns(stream.next_u64());
-        let think_ns = rounded(sampled_ns).unwrap_or(sampled_ns as Nanos).max(1);
+        let think_ns = round_to_u64(sampled_ns).unwrap_or(sampled_ns as Nanos).max(1);
         let mut next_ns = at_ns.saturating_add(think_ns);
         if !self.is_up {
             next_ns = next_ns.max((at_ns / self.quantum_ns + 1) * self.quantum_ns);
@@ -100,21 +100,21 @@ impl Clients {
 
     /// Returns the time of the next request, or `Nanos::MAX` if none is scheduled.
     pub fn next_ns(&self) -> Nanos {
-        self.next().map_or(Nanos::MAX, |(at_ns, _)| at_ns)
+        self.peek().map_or(Nanos::MAX, |(at_ns, _)| at_ns)
     }
 
     /// Returns the time and the client of the next request.
-    pub fn next(&self) -> Option<(Nanos, u32)> {
+    pub fn peek(&self) -> Option<(Nanos, u32)> {
         self.thinking.peek().map(|Reverse(next)| *next)
     }
 
     /// Removes the next request from the schedule, and returns its time and its client.
-    pub fn take(&mut self) -> Option<(Nanos, u32)> {
+    pub fn pop(&mut self) -> Option<(Nanos, u32)> {
         self.thinking.pop().map(|Reverse(next)| next)
     }
 
     /// Draws the request that `client` sends at `at_ns`.
-    pub fn ask(&mut self, client: u32, at_ns: Nanos) -> Arrival {
+    pub fn draw_request(&mut self, client: u32, at_ns: Nanos) -> Arrival {
         let mut request = Arrival {
             at_ns,
             ..Arrival::default()
@@ -125,7 +125,7 @@ impl Clients {
         request.demand = stream.next_u64();
         request.key = self.keys.as_ref().map_or(0, |keys| keys.draw(stream));
         if let Some(config) = &self.sessions {
-            session.ask(config, &mut request, stream);
+            session.attach(config, &mut request, stream);
         }
         request
     }

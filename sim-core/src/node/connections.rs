@@ -12,20 +12,20 @@
 
 use std::ops::Range;
 
-use super::health::track::Now;
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::{Purpose, Stream, below};
-use crate::base::time::Nanos;
+use super::health::detection::ControlStep;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, SimRng, uniform_below};
+use crate::util::time::Nanos;
 use crate::config::ConnectionsConfig;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 
 /// The persistent connections or the connection pools of one node.
 #[derive(Clone, Debug)]
 pub struct Connections {
     /// The settings of persistent connections, or `None` if the node uses pools.
     config: Option<ConnectionsConfig>,
-    stream: Stream,
-    all: Vec<Connection>,
+    stream: SimRng,
+    persistent: Vec<Connection>,
     /// The number of idle connections in the pool of each server.
     idle: Vec<u32>,
     /// The number of `reconnect` faults that have been applied.
@@ -50,12 +50,12 @@ struct Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionSetup {
     /// The attempt reuses an open connection.
-    None,
+    Reused,
     /// The attempt opens a connection at no cost. Either the scenario has no handshakes, or this is
     /// the first use of a persistent connection, which is assumed to predate the run.
     Free,
     /// The attempt opens a connection and pays for the handshake.
-    Paid,
+    Handshake,
 }
 
 const CLOSED: Connection = Connection {
@@ -67,13 +67,13 @@ const CLOSED: Connection = Connection {
 
 impl Connections {
     /// Returns `None` if the scenario has neither persistent connections nor handshakes.
-    pub fn new(setup: &Setup, node: NodeId) -> Option<Self> {
+    pub fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
         let config = setup.workload.attempts.connections;
         let (persistent, pools) = config.map_or((0, setup.servers), |config| (config.per_node, 0));
         (config.is_some() || setup.has_handshakes()).then(|| Self {
             config,
             stream: setup.node_stream(Purpose::Connections, node),
-            all: vec![
+            persistent: vec![
                 Connection {
                     was_used: false,
                     ..CLOSED
@@ -88,8 +88,8 @@ impl Connections {
 
     /// Returns the index of the persistent connection for a new request. A session always gets the
     /// same one. Returns 0 if the node uses pools.
-    pub fn draw(&mut self, setup: &Setup, session: Option<u32>, at_ns: Nanos) -> u32 {
-        let per_node = self.all.len() as u32;
+    pub fn assign(&mut self, setup: &RunParams, session: Option<u32>, at_ns: Nanos) -> u32 {
+        let per_node = self.persistent.len() as u32;
         while setup
             .plan
             .reconnects
@@ -106,7 +106,7 @@ impl Connections {
             None => self
                 .disconnected
                 .next()
-                .unwrap_or_else(|| below(&mut self.stream, per_node)),
+                .unwrap_or_else(|| uniform_below(&mut self.stream, per_node)),
         }
     }
 
@@ -115,15 +115,15 @@ impl Connections {
     pub fn server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
         let Connection {
             server, ends_ns, ..
-        } = *self.all.get(connection as usize)?;
+        } = *self.persistent.get(connection as usize)?;
         (at_ns < ends_ns).then_some(server)
     }
 
     /// Acquires a connection for an attempt to `server`, and opens it if necessary. `connection` is
     /// the index of a persistent connection, and is ignored if the node uses pools.
-    pub fn send(
+    pub fn acquire(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         connection: Option<u32>,
         server: ServerId,
         at_ns: Nanos,
@@ -131,19 +131,19 @@ impl Connections {
         let Some(ConnectionsConfig { max_age_ns, .. }) = self.config else {
             let idle = &mut self.idle[server.0 as usize];
             let opening = if *idle == 0 {
-                ConnectionSetup::Paid
+                ConnectionSetup::Handshake
             } else {
-                ConnectionSetup::None
+                ConnectionSetup::Reused
             };
             *idle = idle.saturating_sub(1);
             return opening;
         };
         let closed = connection.filter(|connection| self.server(*connection, at_ns).is_none());
-        let Some(closed) = closed.map(|closed| &mut self.all[closed as usize]) else {
-            return ConnectionSetup::None;
+        let Some(closed) = closed.map(|closed| &mut self.persistent[closed as usize]) else {
+            return ConnectionSetup::Reused;
         };
         let expires_ns = max_age_ns.map_or(Nanos::MAX, |ns| at_ns.saturating_add(ns));
-        let ends_ns = expires_ns.min(setup.plan.next_goodbye_ns(server.0, at_ns));
+        let ends_ns = expires_ns.min(setup.plan.next_graceful_close_ns(server.0, at_ns));
         let handshake_ns = (closed.was_used && setup.has_handshakes()).then_some(at_ns);
         *closed = Connection {
             server,
@@ -152,14 +152,14 @@ impl Connections {
             was_used: true,
         };
         if handshake_ns.is_some() {
-            ConnectionSetup::Paid
+            ConnectionSetup::Handshake
         } else {
             ConnectionSetup::Free
         }
     }
 
     /// Returns a connection to the pool of `server` after a response.
-    pub fn answered(&mut self, server: ServerId) {
+    pub fn release(&mut self, server: ServerId) {
         if let Some(idle) = self.idle.get_mut(server.0 as usize) {
             *idle += 1;
         }
@@ -167,22 +167,22 @@ impl Connections {
 
     /// Closes a persistent connection if the abandoned attempt that was sent at `sent_ns` was
     /// performing its handshake.
-    pub fn give_up(&mut self, connection: u32, sent_ns: Nanos) {
-        let entry = self.all.get_mut(connection as usize);
+    pub fn abandon(&mut self, connection: u32, sent_ns: Nanos) {
+        let entry = self.persistent.get_mut(connection as usize);
         if let Some(entry) = entry.filter(|entry| entry.handshake_ns == Some(sent_ns)) {
             *entry = CLOSED;
         }
     }
 
     /// Closes all connections to `server` immediately.
-    pub fn lose(&mut self, server: ServerId) {
-        self.end(server, 0);
+    pub fn close_server(&mut self, server: ServerId) {
+        self.close_by(server, 0);
     }
 
     /// Closes the persistent connections to `server` no later than `at_ns`, and empties its pool.
-    fn end(&mut self, server: ServerId, at_ns: Nanos) {
+    fn close_by(&mut self, server: ServerId, at_ns: Nanos) {
         for ended in self
-            .all
+            .persistent
             .iter_mut()
             .filter(|connection| connection.server == server)
         {
@@ -196,18 +196,18 @@ impl Connections {
     /// Closes the connections to the servers that went down or came up in this control step. In
     /// both cases the old process is gone, and the host's reset reaches the node after half a round
     /// trip.
-    pub fn follow(&mut self, now: &Now<'_>, node: u32) {
-        let reset_ns = now.ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
-        for &(server, _) in &now.truth.changed {
+    pub fn on_actual_changes(&mut self, now: &ControlStep<'_>, node: u32) {
+        let reset_ns = now.now_ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
+        for &(server, _) in &now.actual.changed {
             if now.resets_connections(node, server) {
-                self.end(server, reset_ns);
+                self.close_by(server, reset_ns);
             }
         }
     }
 
     /// Closes all connections.
     pub fn reset(&mut self) {
-        self.all.fill(CLOSED);
+        self.persistent.fill(CLOSED);
         self.idle.fill(0);
     }
 }
@@ -215,29 +215,29 @@ impl Connections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::fleet;
+    use crate::tests::base_scenario_with;
 
     #[test]
     fn losing_a_server_closes_only_the_connections_to_that_server() {
-        let scenario = fleet("workload.connections = { per_node = 4 }");
-        let setup = Setup::new(&scenario, 0, 0);
+        let scenario = base_scenario_with("workload.connections = { per_node = 4 }");
+        let setup = RunParams::new(&scenario, 0, 0);
         let mut connections =
             Connections::new(&setup, NodeId(0)).expect("connections are configured");
         let [lost, other] = [ServerId(0), ServerId(1)];
         for (connection, server) in [(0, lost), (1, other), (2, lost)] {
             assert_ne!(
-                connections.send(&setup, Some(connection), server, 10),
-                ConnectionSetup::None
+                connections.acquire(&setup, Some(connection), server, 10),
+                ConnectionSetup::Reused
             );
         }
-        connections.lose(lost);
+        connections.close_server(lost);
         assert_ne!(
-            connections.send(&setup, Some(0), lost, 15),
-            ConnectionSetup::None
+            connections.acquire(&setup, Some(0), lost, 15),
+            ConnectionSetup::Reused
         );
         assert_eq!(
-            connections.send(&setup, Some(1), other, 15),
-            ConnectionSetup::None
+            connections.acquire(&setup, Some(1), other, 15),
+            ConnectionSetup::Reused
         );
         let servers = [0, 1, 2, 3].map(|connection| connections.server(connection, 15));
         assert_eq!(servers, [Some(lost), Some(other), None, None]);

@@ -6,12 +6,12 @@ use std::ops::{Deref, DerefMut, Range};
 use bevy_ecs::prelude::Component;
 
 use super::traffic::Arrival;
-use crate::base::event_order::Sorter;
-use crate::base::ids::ServerId;
-use crate::base::latency_table::{LatencyTable, bucket_of, highest_of};
-use crate::base::time::Nanos;
+use crate::util::event_order::EventSorter;
+use crate::util::ids::ServerId;
+use crate::util::histogram::{LatencyHistogram, bucket_index, bucket_upper_bound};
+use crate::util::time::Nanos;
 use crate::config::TokenGoals;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 use crate::messages::{DispatchOutbox, Response};
 use crate::model::result::{Counts, KindResult, LoggedRequest, NodeResult, Outcome, RunResult};
 use crate::model::session::Session;
@@ -55,14 +55,14 @@ impl NodeCounters {
 
     /// Counts a request that arrives at `at_ns`.
     #[inline]
-    pub fn arrive(&mut self, setup: &Setup, at_ns: Nanos) {
+    pub fn record_arrival(&mut self, setup: &RunParams, at_ns: Nanos) {
         self.counts[usize::from(setup.window().contains(&at_ns))].arrived += 1;
     }
 
     /// Counts the outcome of a request without recording a latency. `measured` says whether the
     /// request arrived in the measurement window.
     #[inline]
-    pub const fn end(&mut self, measured: bool, outcome: Outcome) {
+    pub const fn record_outcome(&mut self, measured: bool, outcome: Outcome) {
         self.counts[measured as usize].by_outcome[outcome as usize] += 1;
     }
 
@@ -86,7 +86,7 @@ impl NodeCounters {
         outcome: Outcome,
         worker: &mut WorkerBuffers,
     ) {
-        self.end(measured, outcome);
+        self.record_outcome(measured, outcome);
         if outcome.has_latency() {
             let part = usize::from(measured);
             self.latency_sum_ns[part] += u128::from(latency_ns);
@@ -103,17 +103,17 @@ impl NodeCounters {
 #[derive(Debug, Default)]
 pub struct WorkerBuffers {
     /// The latencies of unmeasured requests at index 0, and of measured requests at [`MEASURED`].
-    pub latency: [LatencyTable; 2],
+    pub latency: [LatencyHistogram; 2],
     /// A coarse histogram of all latencies since the start of the run, for time series and frames.
-    pub recent: RecentTable,
+    pub recent: CoarseHistogram,
     /// Scratch space for merging the responses of several shards.
-    pub sorter: Sorter<Response>,
+    pub sorter: EventSorter<Response>,
     /// Scratch space for the arrivals of one node in one tick.
     pub arrivals: Vec<Arrival>,
     /// Scratch space for the server that the fast path selected for each arrival.
     pub chosen: Vec<u32>,
     /// Scratch space for the servers that the policy wants to probe.
-    pub asked: Vec<ServerId>,
+    pub probe_targets: Vec<ServerId>,
     /// The token metrics of LLM requests.
     pub tokens: TokenCounters,
     /// The metrics of each request kind.
@@ -126,7 +126,7 @@ pub struct WorkerBuffers {
     pub log: Option<Vec<LoggedRequest>>,
     /// In a multi-tier run, the calls that have ended and are not yet forwarded to the calling
     /// tier.
-    pub ended: Vec<EndedCall>,
+    pub ended_calls: Vec<EndedCall>,
     /// The messages in transit to the servers.
     pub outbox: DispatchOutbox,
 }
@@ -139,8 +139,8 @@ pub type EndedCall = (Nanos, Session, Outcome);
 #[derive(Debug, Default)]
 pub struct TokenCounters {
     /// The time to first token, for each request kind.
-    first_token: Vec<LatencyTable>,
-    token_gap: LatencyTable,
+    first_token: Vec<LatencyHistogram>,
+    token_gap: LatencyHistogram,
     output_tokens: u64,
     late: u64,
 }
@@ -149,9 +149,9 @@ impl TokenCounters {
     /// Records a time to first token. For a request that received no token, `waited_ns` is the time
     /// until it timed out or the run ended.
     #[cold]
-    pub fn wait(&mut self, setup: &Setup, demand: u64, waited_ns: Nanos) {
+    pub fn record_first_token(&mut self, setup: &RunParams, demand: u64, waited_ns: Nanos) {
         self.first_token
-            .resize_with(setup.kinds.len(), LatencyTable::default);
+            .resize_with(setup.kinds.len(), LatencyHistogram::default);
         self.first_token[setup.parts.kind(demand).unwrap_or(setup.kinds.len() - 1)]
             .record(waited_ns);
     }
@@ -166,15 +166,15 @@ impl TokenCounters {
         }
         result.token_gap.merge(&self.token_gap);
         result.output_tokens += self.output_tokens;
-        result.late += self.late;
+        result.goal_misses += self.late;
     }
 
     /// Records the token metrics of a response that took `latency_ns` in total, of which
     /// `decode_ns` came after the first token.
-    pub fn record(&mut self, setup: &Setup, demand: u64, latency_ns: Nanos, decode_ns: Nanos) {
-        let [_, output] = setup.parts.tokens_of(demand);
+    pub fn record(&mut self, setup: &RunParams, demand: u64, latency_ns: Nanos, decode_ns: Nanos) {
+        let [_, output] = setup.parts.token_counts(demand);
         let first_token_ns = latency_ns.saturating_sub(decode_ns);
-        self.wait(setup, demand, first_token_ns);
+        self.record_first_token(setup, demand, first_token_ns);
         let gap_ns = (output > 1.0).then(|| (decode_ns as f64 / (output - 1.0)) as Nanos);
         if let Some(gap_ns) = gap_ns {
             self.token_gap.record(gap_ns);
@@ -204,7 +204,7 @@ impl KindCounters {
     #[inline]
     pub fn record(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         (demand, client): (u64, Option<u32>),
         time: Range<Nanos>,
         outcome: Outcome,
@@ -220,7 +220,7 @@ impl KindCounters {
     }
 
     #[cold]
-    fn add(&mut self, setup: &Setup, kind: usize, latency_ns: Nanos, outcome: Outcome) {
+    fn add(&mut self, setup: &RunParams, kind: usize, latency_ns: Nanos, outcome: Outcome) {
         self.0.resize_with(setup.kinds.len(), KindResult::default);
         let KindResult {
             measured,
@@ -250,28 +250,28 @@ impl KindCounters {
 }
 
 /// Moves the [`WorkerBuffers::recent`] histograms of all tasks into the first one, and returns it.
-pub fn merge_recent_latencies(workers: &mut [WorkerBuffers]) -> &mut RecentTable {
+pub fn merge_recent_latencies(workers: &mut [WorkerBuffers]) -> &mut CoarseHistogram {
     let (first, others) = workers
         .split_first_mut()
         .expect("there is at least one task");
     for worker in others {
-        first.recent.take(&mut worker.recent);
+        first.recent.absorb(&mut worker.recent);
     }
     &mut first.recent
 }
 
-/// One bucket of a [`CoarseHistogram`] covers `2^COARSE_SHIFT` buckets of a [`LatencyTable`].
+/// One bucket of a [`CoarseHistogram`] covers `2^COARSE_SHIFT` buckets of a [`LatencyHistogram`].
 const COARSE_SHIFT: u32 = 5;
-const COARSE_BUCKETS: usize = (bucket_of(Nanos::MAX) >> COARSE_SHIFT) + 1;
+const COARSE_BUCKETS: usize = (bucket_index(Nanos::MAX) >> COARSE_SHIFT) + 1;
 
 /// A small latency histogram. Its buckets are 3% wide, but at least 32 ns. Counts wrap around at
 /// 2^32, which does not affect the difference between two snapshots.
 #[derive(Clone, Debug)]
-pub struct RecentTable {
+pub struct CoarseHistogram {
     counts: Vec<u32>,
 }
 
-impl Default for RecentTable {
+impl Default for CoarseHistogram {
     fn default() -> Self {
         Self {
             counts: vec![0; COARSE_BUCKETS],
@@ -279,8 +279,8 @@ impl Default for RecentTable {
     }
 }
 
-impl RecentTable {
-    /// Records one latency, given as the index of its bucket in a [`LatencyTable`].
+impl CoarseHistogram {
+    /// Records one latency, given as the index of its bucket in a [`LatencyHistogram`].
     #[inline]
     pub fn record(&mut self, bucket: usize) {
         self.recorder()(bucket);
@@ -294,7 +294,7 @@ impl RecentTable {
     }
 
     /// Adds the counts of `other` to this histogram, and empties `other`.
-    pub fn take(&mut self, other: &mut Self) {
+    pub fn absorb(&mut self, other: &mut Self) {
         for (count, other_count) in self.counts.iter_mut().zip(&mut other.counts) {
             *count = count.wrapping_add(std::mem::take(other_count));
         }
@@ -321,7 +321,7 @@ impl RecentTable {
             counted += u64::from(count);
             counted >= rank
         });
-        let highest = |bucket| highest_of(((bucket + 1) << COARSE_SHIFT) - 1);
+        let highest = |bucket| bucket_upper_bound(((bucket + 1) << COARSE_SHIFT) - 1);
         bucket.filter(|_| total > 0).map_or(0, highest)
     }
 }
@@ -332,10 +332,10 @@ mod tests {
 
     #[test]
     fn quantile_is_within_one_bucket_above_the_value() {
-        let mut table = RecentTable::default();
+        let mut table = CoarseHistogram::default();
         assert_eq!(table.quantile_ns(0.99), 0);
         for value in 1..=1_000_u64 {
-            table.record(bucket_of(value * 10_007));
+            table.record(bucket_index(value * 10_007));
         }
         let p99 = table.quantile_ns(0.99);
         assert!((9_906_930..=9_906_930 * 33 / 32).contains(&p99), "{p99}");

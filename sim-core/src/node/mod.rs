@@ -15,26 +15,26 @@ pub mod connections;
 pub mod counters;
 pub mod gossip;
 pub mod health;
-pub mod member;
+pub mod cluster;
 pub mod membership;
-pub mod name_service;
+pub mod service_discovery;
 pub mod partitions;
 pub mod peer_messages;
-pub mod reachable;
+pub mod actual_state;
 pub mod requests;
-pub mod roster;
+pub mod statuses;
 pub mod sessions;
 pub mod subset;
 pub mod trace_feed;
 pub mod traffic;
 
-use crate::base::rng::{Stream, below};
+use crate::util::rng::{SimRng, uniform_below};
 
 /// Returns up to `count` random entries of `list`, drawn without replacement.
-fn sample(mut list: Vec<u32>, count: usize, stream: &mut Stream) -> Vec<u32> {
+fn sample(mut list: Vec<u32>, count: usize, stream: &mut SimRng) -> Vec<u32> {
     let count = count.min(list.len());
     for index in 0..count {
-        let other = index + below(stream, (list.len() - index) as u32) as usize;
+        let other = index + uniform_below(stream, (list.len() - index) as u32) as usize;
         list.swap(index, other);
     }
     list.truncate(count);

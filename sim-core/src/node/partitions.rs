@@ -8,8 +8,8 @@
 
 use bevy_ecs::prelude::Resource;
 
-use crate::config::fault_schedule::{Members, Partition};
-use crate::config::setup::Setup;
+use crate::config::fault_schedule::{PartitionSide, Partition};
+use crate::config::setup::RunParams;
 
 /// The network partitions that are currently active.
 #[derive(Resource, Clone, Debug, Default)]
@@ -22,7 +22,7 @@ pub struct Links {
 
 impl Links {
     /// Begins and ends the partitions that are due by `quantum`.
-    pub fn advance(&mut self, setup: &Setup, quantum: u64) {
+    pub fn advance(&mut self, setup: &RunParams, quantum: u64) {
         while let Some(change) = setup.plan.links.get(self.next)
             && change.quantum <= quantum
         {
@@ -37,7 +37,7 @@ impl Links {
     }
 
     /// Returns the next quantum in which a partition begins or ends.
-    pub fn next_quantum(&self, setup: &Setup) -> Option<u64> {
+    pub fn next_quantum(&self, setup: &RunParams) -> Option<u64> {
         setup.plan.links.get(self.next).map(|change| change.quantum)
     }
 
@@ -46,7 +46,7 @@ impl Links {
         self.active.is_empty()
     }
 
-    fn is_blocked(&self, from: impl Fn(&Members) -> bool, to: impl Fn(&Members) -> bool) -> bool {
+    fn is_blocked(&self, from: impl Fn(&PartitionSide) -> bool, to: impl Fn(&PartitionSide) -> bool) -> bool {
         let crosses = |partition: &Partition| {
             (from(&partition.a) && to(&partition.b))
                 || (!partition.one_way && from(&partition.b) && to(&partition.a))
@@ -55,17 +55,17 @@ impl Links {
     }
 
     /// Returns whether messages from `node` to `server` are lost.
-    pub fn cut_to_server(&self, node: u32, server: u32) -> bool {
+    pub fn is_blocked_to_server(&self, node: u32, server: u32) -> bool {
         self.is_blocked(|side| side.has_node(node), |side| side.has_server(server))
     }
 
     /// Returns whether messages from `server` to `node` are lost.
-    pub fn cut_to_node(&self, server: u32, node: u32) -> bool {
+    pub fn is_blocked_to_node(&self, server: u32, node: u32) -> bool {
         self.is_blocked(|side| side.has_server(server), |side| side.has_node(node))
     }
 
     /// Returns whether messages from the node `from` to the node `to` are lost.
-    pub fn cut_between(&self, from: u32, to: u32) -> bool {
+    pub fn is_blocked_between(&self, from: u32, to: u32) -> bool {
         self.is_blocked(|side| side.has_node(from), |side| side.has_node(to))
     }
 }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_partition_blocks_what_crosses_it_and_nothing_else() {
         for one_way in [false, true] {
-            let side = |nodes, servers| Members {
+            let side = |nodes, servers| PartitionSide {
                 nodes: vec![nodes],
                 servers: vec![servers],
             };
@@ -91,19 +91,19 @@ mod tests {
                 active: vec![partition],
             };
             let forward = [
-                links.cut_between(0, 2),
-                links.cut_to_server(1, 5),
-                links.cut_to_node(4, 2),
+                links.is_blocked_between(0, 2),
+                links.is_blocked_to_server(1, 5),
+                links.is_blocked_to_node(4, 2),
             ];
             let backward = [
-                links.cut_between(2, 1),
-                links.cut_to_server(2, 0),
-                links.cut_to_node(9, 0),
+                links.is_blocked_between(2, 1),
+                links.is_blocked_to_server(2, 0),
+                links.is_blocked_to_node(9, 0),
             ];
             assert_eq!((forward, backward), ([true; 3], [!one_way; 3]));
             // Links within one side, or with one end outside the partition, are not blocked.
-            assert!(!links.cut_between(0, 1) && !links.cut_to_server(0, 4));
-            assert!(!links.cut_to_node(7, 2) && !links.cut_between(0, 3));
+            assert!(!links.is_blocked_between(0, 1) && !links.is_blocked_to_server(0, 4));
+            assert!(!links.is_blocked_to_node(7, 2) && !links.is_blocked_between(0, 3));
         }
     }
 }

@@ -9,9 +9,9 @@ use bevy_ecs::prelude::Component;
 
 use super::counters::NodeCounters;
 use super::{gossip, membership};
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, RngExt, Stream};
-use crate::config::setup::Setup;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::config::setup::RunParams;
 
 /// The size of the IPv4 and UDP headers of one packet.
 const PACKET_HEADER_BYTES: u64 = 28;
@@ -20,14 +20,14 @@ const PACKET_HEADER_BYTES: u64 = 28;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Payload {
     /// A message of the gossip protocol.
-    Gossip(gossip::Message),
+    Gossip(gossip::GossipMessage),
     /// A message of the membership protocol.
-    Membership(membership::message::Message),
+    Membership(membership::message::MembershipMessage),
 }
 
 /// A message in a [`PeerOutbox`], with its delivery information.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Letter {
+pub struct Envelope {
     /// The receiving node.
     pub to: u32,
     /// The quantum in which the message arrives.
@@ -40,7 +40,7 @@ pub struct Letter {
 
 /// The size of a message on the wire, and its risk of being lost.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Postage {
+pub struct Transmission {
     /// The number of packets.
     pub packets: u64,
     /// The total size, including the headers of all packets.
@@ -49,7 +49,7 @@ pub struct Postage {
     pub loss: f64,
 }
 
-impl Postage {
+impl Transmission {
     /// Splits a message of `bytes` bytes into packets with a payload of at most `packet_bytes`.
     pub const fn new(bytes: u64, packet_bytes: u64, loss: f64) -> Self {
         let packets = bytes.div_ceil(packet_bytes);
@@ -66,32 +66,32 @@ impl Postage {
 pub struct PeerOutbox {
     node: u32,
     sequence: u32,
-    stream: Stream,
+    stream: SimRng,
     /// The messages that were sent in the current control step and were not lost.
-    pub letters: Vec<Letter>,
+    pub envelopes: Vec<Envelope>,
 }
 
 impl PeerOutbox {
     /// Creates the empty outbox of `node`.
-    pub fn new(setup: &Setup, node: NodeId) -> Self {
+    pub fn new(setup: &RunParams, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::PeerNetwork, node);
         Self {
             node: node.0,
             sequence: 0,
             stream,
-            letters: Vec::new(),
+            envelopes: Vec::new(),
         }
     }
 
     /// Counts a message to the node `to`, and queues it with a random delay unless it is lost.
     pub fn send(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         counters: &mut NodeCounters,
         quantum: u64,
         to: u32,
         payload: Payload,
-        transmission: Postage,
+        transmission: Transmission,
     ) {
         // Lost messages are counted too.
         counters.peer_messages += transmission.packets;
@@ -110,7 +110,7 @@ impl PeerOutbox {
         let arrival = setup
             .ticks
             .quantum_from(quantum * setup.ticks.quantum_ns + delay_ns);
-        self.letters.push(Letter {
+        self.envelopes.push(Envelope {
             to,
             arrival,
             sequence,

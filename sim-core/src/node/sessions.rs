@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use bevy_ecs::prelude::Resource;
 
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::{Purpose, Rng, Stream, below, mix};
-use crate::base::time::Nanos;
-use crate::base::ziggurat::unit;
-use crate::config::setup::Setup;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, Rng, SimRng, uniform_below, mix};
+use crate::util::time::Nanos;
+use crate::util::ziggurat::unit_interval;
+use crate::config::setup::RunParams;
 use crate::config::{SessionsConfig, StickyBy, StickyConfig, WhenDraining, WhenFull};
 use crate::model::key_parts::Conversation;
 use crate::model::session::Session;
@@ -31,7 +31,7 @@ impl OpenSession {
     /// Starts the first session with the given number.
     pub const fn new(number: u32) -> Self {
         Self {
-            session: Session { number, earlier: 0 },
+            session: Session { number, generation: 0 },
             key: None,
             conversation: None,
         }
@@ -39,7 +39,7 @@ impl OpenSession {
 
     /// Makes `request` the next request of this session. The session then ends with some
     /// probability, and a new one with the same number begins.
-    pub fn ask(&mut self, config: &SessionsConfig, request: &mut Arrival, stream: &mut Stream) {
+    pub fn attach(&mut self, config: &SessionsConfig, request: &mut Arrival, stream: &mut SimRng) {
         request.session = self.session;
         if config.keep_key || config.history {
             request.key = *self.key.get_or_insert(request.key);
@@ -47,28 +47,28 @@ impl OpenSession {
         if config.history {
             // Open-loop sessions are already in progress when the run starts. Their number of
             // earlier requests is geometrically distributed, as in the steady state.
-            let predates_run = self.session.earlier == 0 && config.count.is_some();
+            let predates_run = self.session.generation == 0 && config.count.is_some();
             let continue_probability = config
                 .requests
                 .filter(|_| predates_run)
                 .map_or(0.0, |mean| 1.0 - mean.recip());
             let earlier_requests =
-                || libm::log(unit(mix(request.demand))) / libm::log(continue_probability);
+                || libm::log(unit_interval(mix(request.demand))) / libm::log(continue_probability);
             let start_conversation =
                 || Conversation::new(request.demand, (earlier_requests() as u32).into());
             request.demand = self
                 .conversation
                 .get_or_insert_with(start_conversation)
-                .ask();
+                .next_demand();
         }
         if config
             .requests
-            .is_some_and(|requests| unit(stream.next_u64()) * requests < 1.0)
+            .is_some_and(|requests| unit_interval(stream.next_u64()) * requests < 1.0)
         {
-            let Session { number, earlier } = self.session;
+            let Session { number, generation: earlier } = self.session;
             self.session = Session {
                 number,
-                earlier: earlier + 1,
+                generation: earlier + 1,
             };
             (self.key, self.conversation) = (None, None);
         }
@@ -80,16 +80,16 @@ impl OpenSession {
 pub struct OpenSessions {
     config: SessionsConfig,
     sessions: Vec<OpenSession>,
-    stream: Stream,
+    stream: SimRng,
 }
 
 impl OpenSessions {
     /// Creates the sessions of `node`. Returns `None` unless the workload has a fixed number of
     /// sessions.
-    pub fn new(setup: &Setup, node: NodeId) -> Option<Self> {
+    pub fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
         let config = setup.workload.sessions?;
         let count = config.count?;
-        let mut numbers = setup.split.numbers_of(node.0, count);
+        let mut numbers = setup.split.assigned_to(node.0, count);
         if numbers.is_empty() {
             // The node's share rounds down to zero, but its requests still need a session.
             numbers.push(count + node.0);
@@ -110,15 +110,15 @@ impl OpenSessions {
             stream,
         } = self;
         for request in requests {
-            let index = below(stream, sessions.len() as u32);
-            sessions[index as usize].ask(config, request, stream);
+            let index = uniform_below(stream, sessions.len() as u32);
+            sessions[index as usize].attach(config, request, stream);
         }
     }
 }
 
 /// A request of a session was sent to a server, or received a response from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Visit {
+pub struct SessionVisit {
     /// When the request was sent or the response arrived.
     pub at_ns: Nanos,
     /// The session of the request.
@@ -156,8 +156,8 @@ pub struct LastServers(BTreeMap<u32, Binding>);
 impl LastServers {
     /// Records a visit. Returns whether the session has moved to a different server, or `None` if
     /// this is its first visit.
-    pub fn note(&mut self, setup: &Setup, visit: &Visit) -> Option<bool> {
-        let Visit {
+    pub fn record(&mut self, setup: &RunParams, visit: &SessionVisit) -> Option<bool> {
+        let SessionVisit {
             at_ns,
             session,
             server,
@@ -187,35 +187,35 @@ impl LastServers {
 
 /// The session state of one node.
 #[derive(Clone, Debug, Default)]
-pub struct SessionNotes {
+pub struct NodeSessions {
     /// The node's stick table, which is used with `sticky.by = "table"`.
     table: LastServers,
     /// The responses since the last quantum boundary. They update the clients' cookies on the next
     /// boundary.
-    pub answered: Vec<Visit>,
+    pub responses: Vec<SessionVisit>,
 }
 
-impl SessionNotes {
+impl NodeSessions {
     /// Returns `None` if the workload has no sessions.
-    pub fn new(setup: &Setup) -> Option<Box<Self>> {
+    pub fn new(setup: &RunParams) -> Option<Box<Self>> {
         setup.workload.sessions.map(|_| Box::default())
     }
 
     /// Records in the stick table, if the node uses one, that a request was sent to a server.
-    pub fn send(&mut self, setup: &Setup, visit: &Visit) {
+    pub fn on_send(&mut self, setup: &RunParams, visit: &SessionVisit) {
         if setup
             .sticky
             .is_some_and(|sticky| sticky.by == StickyBy::Table)
         {
-            self.table.note(setup, visit);
+            self.table.record(setup, visit);
         }
     }
 
     /// Returns the server to which `session` is bound, if the binding is valid and the node may use
     /// that server now. `cookies` holds the bindings that the clients present.
-    pub fn keeper(
+    pub fn sticky_server(
         &self,
-        setup: &Setup,
+        setup: &RunParams,
         cookies: &LastServers,
         session: Session,
         candidates: &Candidates<'_>,
@@ -232,7 +232,7 @@ impl SessionNotes {
         let server = binding.server.0;
         let is_usable = binding.is_valid(sticky, candidates.at_ns())
             && (candidates.is_eligible(server, false)
-                || (sticky.draining == WhenDraining::Stay && candidates.only_drains(server)))
+                || (sticky.draining == WhenDraining::Stay && candidates.is_only_draining(server)))
             && (sticky.when_full == WhenFull::Wait || candidates.has_room(server));
         is_usable.then_some(binding.server)
     }
@@ -245,21 +245,21 @@ impl SessionNotes {
 
 /// Updates the clients' cookies from the responses since the last quantum boundary, and counts the
 /// sessions that changed servers.
-pub fn tell_clients<'a>(
-    setup: &Setup,
+pub fn deliver_cookies<'a>(
+    setup: &RunParams,
     cookies: &mut LastServers,
-    nodes: impl Iterator<Item = (&'a mut SessionNotes, &'a mut NodeCounters)>,
+    nodes: impl Iterator<Item = (&'a mut NodeSessions, &'a mut NodeCounters)>,
 ) {
     let mut nodes: Vec<_> = nodes.collect();
     let numbered = (0..).zip(&mut nodes);
     let visits = numbered
-        .flat_map(|(node, (state, _))| state.answered.drain(..).map(move |visit| (visit, node)));
-    let mut visits: Vec<(Visit, usize)> = visits.collect();
+        .flat_map(|(node, (state, _))| state.responses.drain(..).map(move |visit| (visit, node)));
+    let mut visits: Vec<(SessionVisit, usize)> = visits.collect();
     visits.sort_unstable();
     for (visit, node) in visits {
-        let has_moved = cookies.note(setup, &visit);
+        let has_moved = cookies.record(setup, &visit);
         if let Some(has_moved) = has_moved.filter(|_| setup.window().contains(&visit.at_ns)) {
-            let stays = &mut nodes[node].1.stays;
+            let stays = &mut nodes[node].1.affinity;
             stays.returned += 1;
             stays.moved += u64::from(has_moved);
         }

@@ -13,13 +13,13 @@
 //!   that fraction, but policies that scan all servers use such a server fully.
 
 use super::sample;
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, Rng, Stream};
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng};
 use crate::config::SubsetConfig;
-use crate::config::fault_schedule::Change;
-use crate::config::setup::Setup;
+use crate::config::fault_schedule::ServerChange;
+use crate::config::setup::RunParams;
 use crate::model::hashing::Hasher;
-use crate::policy::view::pool::Pool;
+use crate::policy::view::subset::ServerSubset;
 
 /// Computes the subset of one node.
 #[derive(Clone, Debug)]
@@ -28,12 +28,12 @@ pub struct Subset {
     node: u32,
     /// The hash function that ranks the servers for rendezvous hashing.
     preference: Hasher,
-    stream: Stream,
+    stream: SimRng,
 }
 
 impl Subset {
     /// Returns `None` if the scenario does not use subsets.
-    pub fn new(setup: &Setup, node: NodeId) -> Option<Self> {
+    pub fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
         Some(Self {
             config: setup.subset?,
             node: node.0,
@@ -43,31 +43,31 @@ impl Subset {
     }
 
     /// Selects the node's subset from the `listed` servers.
-    pub fn pick(&mut self, setup: &Setup, mut listed: Vec<u32>) -> Pool {
+    pub fn pick(&mut self, setup: &RunParams, mut listed: Vec<u32>) -> ServerSubset {
         let mut sort = |hasher: &Hasher| {
             listed.sort_by_cached_key(|&server| (hasher.server(server, 0), server));
         };
         match self.config {
-            SubsetConfig::Random { size } => Pool::of(
+            SubsetConfig::Random { size } => ServerSubset::from_first(
                 sample(listed, size as usize, &mut self.stream),
                 size as usize,
             ),
             SubsetConfig::Rendezvous { size } => {
                 sort(&self.preference);
-                Pool::of(listed, size as usize)
+                ServerSubset::from_first(listed, size as usize)
             }
             SubsetConfig::DeterministicAperture { aperture } => {
                 sort(&setup.hasher);
-                Pool::slice(&listed, self.node, setup.nodes, aperture)
+                ServerSubset::slice(&listed, self.node, setup.nodes, aperture)
             }
         }
     }
 }
 
 /// Returns the servers that service discovery lists in `quantum`, sorted.
-pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
+pub fn listed_servers(setup: &RunParams, quantum: u64) -> Vec<u32> {
     let mut is_listed = vec![false; setup.servers as usize];
-    is_listed[..setup.configured as usize].fill(true);
+    is_listed[..setup.initial_servers as usize].fill(true);
     for planned in setup
         .plan
         .servers
@@ -76,8 +76,8 @@ pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
     {
         let servers = &mut is_listed[planned.first as usize..planned.end as usize];
         match planned.change {
-            Change::Join => servers.fill(true),
-            Change::Leave => servers.fill(false),
+            ServerChange::Join => servers.fill(true),
+            ServerChange::Leave => servers.fill(false),
             _ => {}
         }
     }
@@ -87,26 +87,26 @@ pub fn listed(setup: &Setup, quantum: u64) -> Vec<u32> {
 }
 
 /// Returns whether a server joins or leaves in `quantum`.
-pub fn list_changes_in(setup: &Setup, quantum: u64) -> bool {
+pub fn list_changes_in(setup: &RunParams, quantum: u64) -> bool {
     let changes = &setup.plan.servers;
     let from = changes.partition_point(|planned| planned.quantum < quantum);
     let mut due = changes[from..]
         .iter()
         .take_while(|planned| planned.quantum == quantum);
-    due.any(|planned| matches!(planned.change, Change::Join | Change::Leave))
+    due.any(|planned| matches!(planned.change, ServerChange::Join | ServerChange::Leave))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::view::pool::Slice;
-    use crate::report::columns::fixture;
+    use crate::policy::view::subset::RingSlice;
+    use crate::metrics::columns::fixture;
 
     /// Returns the subset of each node.
-    fn pools(config: SubsetConfig, nodes: u32, seed: u64, servers: u32) -> Vec<Pool> {
+    fn pools(config: SubsetConfig, nodes: u32, seed: u64, servers: u32) -> Vec<ServerSubset> {
         let mut scenario = fixture::scenario();
         (scenario.subset, scenario.nodes.count, scenario.seed) = (Some(config), nodes, seed);
-        let setup = Setup::new(&scenario, 0, 0);
+        let setup = RunParams::new(&scenario, 0, 0);
         let subsets = (0..nodes).filter_map(|node| Subset::new(&setup, NodeId(node)));
         subsets
             .map(|mut subset| subset.pick(&setup, (0..servers).collect()))
@@ -162,9 +162,9 @@ mod tests {
             let mut parts = vec![0; servers as usize];
             let config = SubsetConfig::DeterministicAperture { aperture };
             for pool in pools(config, nodes, 9, servers) {
-                let Slice {
-                    piece,
-                    from,
+                let RingSlice {
+                    segment: piece,
+                    offset: from,
                     length,
                 } = pool.slice.unwrap();
                 for point in from..from + length {

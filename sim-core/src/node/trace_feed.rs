@@ -3,10 +3,10 @@
 use bevy_ecs::prelude::Resource;
 
 use super::traffic::Traffic;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::{Arrivals, Scenario};
 use crate::model::arrivals::{TraceRecord, TraceSource};
-use crate::model::split::Split;
+use crate::model::traffic_split::TrafficSplit;
 
 /// The reason why a run could not start or finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,9 +55,9 @@ impl TraceFeed {
 
     /// Passes each record before `end_ns` to the [`Traffic`] of the node that `split` assigns to
     /// it.
-    pub fn feed(&mut self, split: &Split, end_ns: Nanos, traffic: &mut [Traffic]) {
+    pub fn feed(&mut self, split: &TrafficSplit, end_ns: Nanos, traffic: &mut [Traffic]) {
         while let Some(record) = self.next.filter(|record| record.at_ns < end_ns) {
-            traffic[split.node_of(self.count, record.at_ns) as usize].feed(record);
+            traffic[split.node_for(self.count, record.at_ns) as usize].feed(record);
             self.count += 1;
             self.read();
         }

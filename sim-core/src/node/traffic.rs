@@ -6,11 +6,11 @@ use bevy_ecs::prelude::Component;
 
 use super::clients::Clients;
 use super::sessions::OpenSessions;
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, Rng, Stream};
-use crate::base::time::Nanos;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng};
+use crate::util::time::Nanos;
 use crate::config::Arrivals;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 use crate::model::arrivals::{ArrivalProcess, TraceRecord};
 use crate::model::key_popularity::KeySampler;
 use crate::model::session::Session;
@@ -23,8 +23,8 @@ pub struct Traffic {
     /// The records of the trace that were assigned to this node and have not arrived yet.
     trace: VecDeque<TraceRecord>,
     next_ns: Nanos,
-    demand: Stream,
-    keys: Option<(KeySampler, Stream)>,
+    demand: SimRng,
+    keys: Option<(KeySampler, SimRng)>,
     sessions: Option<OpenSessions>,
     node: u32,
     /// Requests of the current tick that come from failover or from a calling tier, each preceded
@@ -50,8 +50,8 @@ pub struct Arrival {
 
 impl Traffic {
     /// Creates the traffic source of `node`, without closed-loop clients.
-    pub fn new(setup: &Setup, arrivals: &Arrivals, node: NodeId) -> Self {
-        let Setup {
+    pub fn new(setup: &RunParams, arrivals: &Arrivals, node: NodeId) -> Self {
+        let RunParams {
             seed, replication, ..
         } = *setup;
         // A called tier gets its requests only from the servers of the calling tier.
@@ -62,12 +62,12 @@ impl Traffic {
         };
         let reconnect_times = setup.plan.reconnects.iter().flat_map(|fault| {
             let gap_ns = fault.within_ns / Nanos::from(fault.clients.max(1));
-            let clients = setup.split.numbers_of(node.0, fault.clients).into_iter();
+            let clients = setup.split.assigned_to(node.0, fault.clients).into_iter();
             clients.map(move |client| fault.at_ns + Nanos::from(client) * gap_ns)
         });
         let process = || {
             ArrivalProcess::new(arrivals, &setup.split, node, seed, replication)
-                .with(reconnect_times.collect())
+                .with_extra_arrivals(reconnect_times.collect())
         };
         let mut traffic = Self {
             process: (!matches!(arrivals, Arrivals::Trace(_))).then(process),
@@ -143,7 +143,7 @@ impl Traffic {
 
     /// Adds a request of the current tick that was originally sent to the node `origin`.
     /// [`Self::take_before`] merges it with the others by time and then origin.
-    pub fn hand(&mut self, origin: u32, arrival: Arrival) {
+    pub fn inject(&mut self, origin: u32, arrival: Arrival) {
         self.injected.push((origin, arrival));
     }
 

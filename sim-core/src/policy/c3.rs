@@ -17,33 +17,33 @@ settings! {
     pub struct C3Config {
         /// Number of random servers compared for each request. More get closer to the best server,
         /// but more load balancers pick the same one.
-        "replicas" => replicas: Option<u32> = Some(3), Or("all", count(1..=100));
+        "replicas" => replicas: Option<u32> = Some(3), OrWord("all", count(1..=100));
         /// Weight of a new sample in the moving averages of response time, service time and queue
         /// length. A lower value reacts more slowly.
-        "alpha" => alpha: f64 = 0.9, Within("above 0, up to 1", above(0.0).to(1.0));
+        "alpha" => alpha: f64 = 0.9, WithRangeText("above 0, up to 1", above(0.0).to(1.0));
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for C3Config {
-    fn needs(&self) -> Needs {
-        Needs {
-            feedback: true,
-            timed_answers: true,
-            ..Needs::default()
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            response_signals: true,
+            response_times: true,
+            ..Requirements::default()
         }
     }
 
-    fn growth(&self) -> Growth {
+    fn selection_cost(&self) -> SelectionCost {
         if self.replicas.is_none() {
-            Growth::Linear
+            SelectionCost::Linear
         } else {
-            Growth::Small
+            SelectionCost::Sublinear
         }
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(C3 {
             config: self.clone(),
             nodes: context.nodes.into(),
@@ -84,7 +84,7 @@ impl Means {
 }
 
 impl Policy for C3 {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let gate = self.config.capacity_gate;
         self.compared.clear();
         if self.config.replicas.is_none() {
@@ -104,19 +104,19 @@ impl Policy for C3 {
             ..
         } = self;
         let score =
-            |server: &ServerId| means[server.index()].score(candidates.state(server.0).own, *nodes);
+            |server: &ServerId| means[server.index()].score(candidates.state(server.0).local_in_flight, *nodes);
         let scored = compared.iter().map(|server| (score(server), *server));
         let (lowest, best) = scored.min_by(|a, b| a.0.total_cmp(&b.0))?;
         if config.replicas.is_some() {
             return Some(best);
         }
         compared.retain(|server| score(server).total_cmp(&lowest).is_eq());
-        Some(compared[below(stream, compared.len() as u32) as usize])
+        Some(compared[uniform_below(stream, compared.len() as u32) as usize])
     }
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         if response.is_ok() {
-            let response_ns = response.took_ns() as f64;
+            let response_ns = response.latency_ns() as f64;
             update_mean(
                 &mut self.means[server.index()].response_ns,
                 self.config.alpha,
@@ -125,8 +125,8 @@ impl Policy for C3 {
         }
     }
 
-    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
-        if signal.kind == NoteKind::AttemptResult {
+    fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
+        if signal.kind == SignalKind::Response {
             let (alpha, means) = (self.config.alpha, &mut self.means[signal.server as usize]);
             update_mean(&mut means.service_ns, alpha, f64::from(signal.latency_ns));
             update_mean(&mut means.waiting, alpha, f64::from(signal.waiting));

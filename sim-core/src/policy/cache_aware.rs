@@ -10,8 +10,8 @@
 use std::cmp::Reverse;
 
 use super::prelude::*;
-use super::prompts::{CACHE_SOURCES, SentPrompts};
-use crate::base::recent::Recent;
+use super::prompts::{CACHE_SOURCES, PromptTracker};
+use crate::util::lru::LruMap;
 use crate::model::key_parts::KeyParts;
 
 /// Size limit of the router's prefix tree per server. Its `max_tree_size` is 2^26 characters, and a
@@ -28,7 +28,7 @@ settings! {
         /// The load is imbalanced if the busiest server has over this many more in-flight requests
         /// than the least busy one, and `ratio` is also exceeded. The least busy server then gets
         /// the request. Each load balancer counts only its own requests.
-        "difference" => difference: u32 = 64, count(..).of("requests");
+        "difference" => difference: u32 = 64, count(..).with_unit("requests");
         /// The load is imbalanced if the busiest server has over this many times the in-flight
         /// requests of the least busy one, and `difference` is also exceeded.
         "ratio" => ratio: f64 = 1.5, at_least(1.0).to(1e6);
@@ -40,29 +40,29 @@ settings! {
         /// balancers, and the longest match wins.
         "knows" => uses_events: bool = false, CACHE_SOURCES;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for CacheAwareConfig {
-    fn needs(&self) -> Needs {
-        let memory = self.uses_events.then_some(Listeners::All);
-        Needs {
+    fn requirements(&self) -> Requirements {
+        let memory = self.uses_events.then_some(CacheEventScope::All);
+        Requirements {
             keys: true,
             prompts: true,
-            memory,
-            ..Needs::default()
+            cache_events: memory,
+            ..Requirements::default()
         }
     }
 
-    fn growth(&self) -> Growth {
-        Growth::Linear
+    fn selection_cost(&self) -> SelectionCost {
+        SelectionCost::Linear
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(CacheAware {
             config: *self,
-            prompts: SentPrompts::new(context, self.uses_events),
+            prompts: PromptTracker::new(context, self.uses_events),
             owners: PrefixOwners::new(context),
             request_counts: vec![0; context.servers as usize],
             prompt: 0,
@@ -74,7 +74,7 @@ impl Parameters for CacheAwareConfig {
 struct CacheAware {
     config: CacheAwareConfig,
     /// The cache contents according to the servers' events.
-    prompts: SentPrompts,
+    prompts: PromptTracker,
     /// The presumed cache contents if there are no events.
     owners: PrefixOwners,
     /// Number of requests sent to each server so far.
@@ -87,7 +87,7 @@ struct CacheAware {
 #[derive(Debug)]
 struct PrefixOwners {
     parts: KeyParts,
-    known: Recent<Ownership>,
+    known: LruMap<Ownership>,
     /// Total size of the known parts, in tokens.
     used: u64,
     /// A counter per server. Incrementing it invalidates everything that the server owns.
@@ -103,11 +103,11 @@ struct Ownership {
 }
 
 impl PrefixOwners {
-    fn new(context: &Fleet) -> Self {
+    fn new(context: &PolicyContext) -> Self {
         let generations = vec![0; context.servers as usize];
         Self {
             parts: context.parts.clone(),
-            known: Recent::default(),
+            known: LruMap::default(),
             used: 0,
             generations,
         }
@@ -124,7 +124,7 @@ impl PrefixOwners {
                 .get(name)
                 .filter(|ownership| self.is_valid(ownership))
         };
-        let known = self.parts.of(prompt).map_while(known);
+        let known = self.parts.iter(prompt).map_while(known);
         known.fold(None, |before, ownership| {
             let matched = before.map_or(0, |(matched, _)| matched);
             Some((matched + u64::from(ownership.size), ownership.server))
@@ -138,9 +138,9 @@ impl PrefixOwners {
             generation: self.generations[server as usize],
             size,
         };
-        for (name, size) in self.parts.of(self.parts.asked(prompt)).rev() {
+        for (name, size) in self.parts.iter(self.parts.after_prefill(prompt)).rev() {
             let mut added = 0;
-            let ownership = self.known.renew(name, || {
+            let ownership = self.known.touch(name, || {
                 added = u64::from(size);
                 new(size)
             });
@@ -150,7 +150,7 @@ impl PrefixOwners {
             self.used += added;
         }
         while self.used > MAX_TREE_TOKENS * self.generations.len() as u64 {
-            let oldest = self.known.from_oldest().next().map(|(name, _)| name);
+            let oldest = self.known.iter_oldest_first().next().map(|(name, _)| name);
             let Some(ownership) = oldest.and_then(|name| self.known.remove(name)) else {
                 break;
             };
@@ -171,7 +171,7 @@ impl CacheAware {
             prompts, prompt, ..
         } = self;
         let (matched, server) = if self.config.uses_events {
-            let matched = servers.map(|server| (prompts.found(server, *prompt), server));
+            let matched = servers.map(|server| (prompts.cached_tokens(server, *prompt), server));
             matched.min_by_key(|&(matched, server)| (Reverse(matched), load_rank(server)))?
         } else {
             self.owners.find(*prompt)?
@@ -182,7 +182,7 @@ impl CacheAware {
 }
 
 impl Policy for CacheAware {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let CacheAwareConfig {
             difference,
             ratio,
@@ -191,7 +191,7 @@ impl Policy for CacheAware {
             ..
         } = self.config;
         let eligible = || candidates.eligible(capacity_gate);
-        let in_flight = |server: u32| candidates.state(server).own;
+        let in_flight = |server: u32| candidates.state(server).local_in_flight;
         let load_rank = |server: u32| {
             (
                 in_flight(server),
@@ -223,11 +223,11 @@ impl Policy for CacheAware {
         eligible().next().map(ServerId)
     }
 
-    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
-        self.prompts.hear(signal);
+    fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
+        self.prompts.on_load_signal(signal);
     }
 
-    fn ask(&mut self, prompt: u64) {
+    fn set_prompt(&mut self, prompt: u64) {
         self.prompt = prompt;
     }
 

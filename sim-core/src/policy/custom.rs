@@ -10,7 +10,7 @@ pub struct CustomPolicy {
     /// The name of the policy in scenario files and results.
     pub name: &'static str,
     /// One sentence for `lbsim list policies`.
-    pub about: &'static str,
+    pub description: &'static str,
     pub(super) parameters: Box<dyn AnyParameters>,
 }
 
@@ -44,12 +44,12 @@ impl CustomPolicy {
             "a policy cannot have the name `{name}`: use lower-case letters, digits and `_`"
         );
         assert!(
-            name != "preset" && PolicyConfig::called(name).is_none(),
+            name != "preset" && PolicyConfig::resolve(name).is_none(),
             "there is a built-in policy `{name}`: give yours another name"
         );
         Self {
             name,
-            about,
+            description: about,
             parameters: Box::new(parameters),
         }
     }
@@ -73,7 +73,7 @@ impl PartialEq for CustomPolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Scenario, Source};
+    use crate::config::{Scenario, ScenarioSource};
 
     settings! {
         pub struct MineConfig {
@@ -82,7 +82,7 @@ mod tests {
     }
 
     impl Parameters for MineConfig {
-        fn build(&self, _: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+        fn build(&self, _: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
             unreachable!("nothing is simulated")
         }
     }
@@ -92,7 +92,7 @@ mod tests {
     fn parse(text: &str, overrides: &[(String, String)]) -> Result<Scenario, String> {
         let custom = &[CustomPolicy::new("mine", "", MineConfig::default())];
         let read = &|_: &str| Err(String::new());
-        let source = Source {
+        let source = ScenarioSource {
             text,
             overrides,
             read,

@@ -18,8 +18,8 @@
 
 use super::prelude::*;
 use super::weights::{Weights, WeightsConfig};
-use crate::base::rng::mix;
-use crate::base::tournament::Tournament;
+use crate::util::rng::mix;
+use crate::util::tournament_tree::TournamentTree;
 
 /// Envoy's limit on the number of selections that a random start skips.
 const MAX_SKIPPED_SELECTIONS: u32 = 429_496_729;
@@ -39,13 +39,13 @@ settings! {
         /// Start each load balancer at a random point of the schedule. If false, all load balancers
         /// move in lockstep. `early`: start within the first round, which favors heavy servers, as
         /// in Envoy up to 1.29.
-        "random_start" => random_start: Option<bool> = Some(true), Or("early", Flag);
+        "random_start" => random_start: Option<bool> = Some(true), OrWord("early", Flag);
         /// Order of servers with equal deadlines. `first_in`: the same in every round, as in Envoy.
         /// `heap`: different in each round, as in Traefik, so that a server does not always follow
         /// the same one.
         "ties" => ties: TurnTies = TurnTies::FirstIn, OneOf;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 
     /// The order of servers with equal deadlines.
@@ -59,15 +59,15 @@ settings! {
 }
 
 impl Parameters for EdfWeightedRoundRobinConfig {
-    fn needs(&self) -> Needs {
-        self.weights.needs()
+    fn requirements(&self) -> Requirements {
+        self.weights.requirements()
     }
 
-    fn scales_weights(&self) -> bool {
+    fn handles_slow_start(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
         boxed(Schedule::new(
             context,
             &self.weights,
@@ -96,11 +96,11 @@ impl Schedule {
     /// Creates a schedule, which is filled at the first selection. A `bias` of 0 gives plain
     /// weighted round robin.
     pub fn new(
-        context: &Fleet,
+        context: &PolicyContext,
         weights: &WeightsConfig,
         config: ScheduleConfig,
         bias: f64,
-        stream: &mut Stream,
+        stream: &mut SimRng,
     ) -> Self {
         let seed = if config.random_start == Some(false) {
             0
@@ -120,7 +120,7 @@ impl Schedule {
 }
 
 impl Policy for Schedule {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let Self {
             weights,
             edf,
@@ -147,13 +147,13 @@ impl Policy for Schedule {
         }
         let server = |position| weights.members.server(position);
         let weight = |position| {
-            let weight = weights.at(position) * candidates.weight_share(server(position));
+            let weight = weights.at(position) * candidates.slow_start_factor(server(position));
             if *bias == 0.0 {
                 return weight;
             }
             weight
                 / libm::pow(
-                    f64::from(candidates.state(server(position)).own) + 1.0,
+                    f64::from(candidates.state(server(position)).local_in_flight) + 1.0,
                     *bias,
                 )
         };
@@ -166,8 +166,8 @@ impl Policy for Schedule {
         picked.map(|position| ServerId(server(position)))
     }
 
-    fn on_note(&mut self, note: &SignalMessage, at_ns: Nanos) {
-        self.weights.on_note(note, at_ns);
+    fn on_load_signal(&mut self, note: &SignalMessage, at_ns: Nanos) {
+        self.weights.on_load_signal(note, at_ns);
     }
 }
 
@@ -175,7 +175,7 @@ impl Policy for Schedule {
 /// units of `1 / weight`.
 #[derive(Debug)]
 struct Edf {
-    order: Tournament,
+    order: TournamentTree,
     now: f64,
     /// The sequence number of the next entry.
     entries: f64,
@@ -185,7 +185,7 @@ impl Edf {
     /// Creates the schedule for servers `0..n` with these positive weights, as it is after
     /// `selections` selections.
     fn new(weights: &[f64], selections: u32) -> Self {
-        let order = Tournament::new(weights.len());
+        let order = TournamentTree::new(weights.len());
         let mut edf = Self {
             order,
             now: 0.0,
@@ -224,14 +224,14 @@ impl Edf {
         weight: impl Fn(u32) -> f64,
         is_eligible: impl Fn(u32) -> bool,
     ) -> Option<u32> {
-        for _ in 0..BLIND_DRAWS {
+        for _ in 0..MAX_RANDOM_DRAWS {
             let (server, _) = self.order.first()?;
             self.reschedule(server, weight(server));
             if is_eligible(server) {
                 return Some(server);
             }
         }
-        let turns = (0..).map_while(|server| Some((self.order.at(server)?, server)));
+        let turns = (0..).map_while(|server| Some((self.order.get(server)?, server)));
         let eligible = turns.filter(|&(_, server)| is_eligible(server));
         let (_, server) =
             eligible.reduce(|first, other| if other < first { other } else { first })?;
@@ -241,7 +241,7 @@ impl Edf {
 
     /// Schedules the server's next turn.
     fn reschedule(&mut self, server: u32, weight: f64) {
-        let (deadline, _) = self.order.at(server).unwrap_or_default();
+        let (deadline, _) = self.order.get(server).unwrap_or_default();
         self.now = self.now.max(deadline);
         self.order
             .set(server, Some((self.now + 1.0 / weight, self.entries)));
@@ -357,8 +357,8 @@ mod tests {
                 }
                 for _ in 0..7 {
                     let mut expected = None;
-                    for turn in 0..=BLIND_DRAWS {
-                        let may = |next: &(f64, usize, usize)| turn < BLIND_DRAWS || up[next.2];
+                    for turn in 0..=MAX_RANDOM_DRAWS {
+                        let may = |next: &(f64, usize, usize)| turn < MAX_RANDOM_DRAWS || up[next.2];
                         let next = list.iter().copied().filter(may);
                         let next = next.min_by(|a, b| a.partial_cmp(b).expect("numbers"));
                         let Some((deadline, _, server)) = next else { break };

@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use nanoexpr::{Context, Error, ErrorKind, Instruction, Number, Program, Variables};
 
 use super::prelude::*;
-use super::ranking::{Ranking, Watch, Winner};
-use super::two_choices::Least;
+use super::ranking::{Ranking, ChangeTracker, TieBreak};
+use super::two_choices::MinTracker;
 use super::view::sets::Zones;
-use crate::base::text::lasting;
-use crate::document::prelude::{Item, SettingsReader, Special, Written, nearest, text};
+use crate::util::format::intern;
+use crate::settings::prelude::{Item, SettingsReader, CustomType, Serialized, nearest, text};
 
 const VARIABLES: [&str; 7] = [
     "active",
@@ -41,40 +41,40 @@ settings! {
         /// `capacity` and `same_zone` (1 or 0). A [policy.NAME] table with this key can have any
         /// name.
         "lowest" => lowest: Expression = Expression::new("(active + 1) / weight").expect("it is valid"),
-            Special {
+            CustomType {
                 unit: "",
                 range_text: "an expression",
                 read: Expression::read,
-                write: |expression| Written::text(expression.text),
+                write: |expression| Serialized::text(expression.text),
             };
         /// Number of random servers compared for each request. Fewer choices reduce herding when
         /// heartbeats are stale.
-        "choices" => choices: Option<u32> = None, Or("all", count(1..=1_000).of("servers"));
+        "choices" => choices: Option<u32> = None, OrWord("all", count(1..=1_000).with_unit("servers"));
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for ExpressionConfig {
-    fn needs(&self) -> Needs {
-        Needs {
+    fn requirements(&self) -> Requirements {
+        Requirements {
             heartbeats: self.lowest.needs_heartbeats,
             reported_load: self.lowest.needs_heartbeats,
-            ..Needs::default()
+            ..Requirements::default()
         }
     }
 
-    fn growth(&self) -> Growth {
+    fn selection_cost(&self) -> SelectionCost {
         if self.lowest.uses_age && self.choices.is_none() {
-            Growth::Linear
+            SelectionCost::Linear
         } else {
-            Growth::Small
+            SelectionCost::Sublinear
         }
     }
 
-    fn build(&self, context: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState {
         let is_ranked = self.choices.is_none() && !self.lowest.uses_age;
-        let zones = |zones: &Zones| (zones.of_servers.clone(), zones.of_nodes[node.0 as usize]);
+        let zones = |zones: &Zones| (zones.server_zones.clone(), zones.node_zones[node.0 as usize]);
         let (weights, quantum_ns) = (Arc::clone(&context.weights), context.ticks.quantum_ns);
         boxed(ExpressionPolicy {
             config: self.clone(),
@@ -83,7 +83,7 @@ impl Parameters for ExpressionConfig {
                 zones: context.zones.as_ref().map(zones),
                 quantum_ns,
             },
-            ranking: is_ranked.then(|| Ranking::new(context, Winner::First)),
+            ranking: is_ranked.then(|| Ranking::new(context, TieBreak::First)),
             // Random initial values give each load balancer a different tie-breaking order.
             last_used: (0..context.servers)
                 .map(|_| stream.next_u32().into())
@@ -132,8 +132,8 @@ impl StaticInputs {
     fn variable(&self, name: &str, candidates: &Candidates<'_>, server: u32) -> Option<f64> {
         let state = candidates.state(server);
         Some(match name {
-            "active" => state.own.into(),
-            "load" => candidates.load_by(state).into(),
+            "active" => state.local_in_flight.into(),
+            "load" => candidates.load_from_state(state).into(),
             "latency_ms" => f64::from(state.latency_ns) / 1e6,
             "age_ms" => {
                 let sent_ns = Nanos::from(state.sent_quantum) * self.quantum_ns;
@@ -152,7 +152,7 @@ impl StaticInputs {
 }
 
 impl Policy for ExpressionPolicy {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let Self {
             config,
             inputs,
@@ -172,7 +172,7 @@ impl Policy for ExpressionPolicy {
             let state = *candidates.state(server);
             let value = match cached_values
                 .get_mut(server as usize)
-                .map(|cache| &mut cache[state.own as usize % 2])
+                .map(|cache| &mut cache[state.local_in_flight as usize % 2])
             {
                 Some(Some((before, value))) if *before == state => *value,
                 Some(last) => last.insert((state, value())).1,
@@ -194,22 +194,22 @@ impl Policy for ExpressionPolicy {
                 }
             }
         }
-        let mut best = Least::default();
+        let mut best = MinTracker::default();
         for &ServerId(server) in &*drawn {
             best.offer(key(server), server, None);
         }
         best.server()
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
         self.ranking.as_mut().map(|ranking| &mut ranking.tracker)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.sequence += 1;
         self.last_used[server.index()] = self.sequence;
-        if let Some(tracker) = self.watch() {
-            tracker.note(server);
+        if let Some(tracker) = self.change_tracker() {
+            tracker.mark(server);
         }
     }
 }
@@ -248,7 +248,7 @@ impl Expression {
             Some(Real(1.0))
         };
         nanoexpr::evaluate_with(&branchless, &(Variables(variable), MathFunctions))?;
-        let (text, used) = (lasting(text), used.take());
+        let (text, used) = (intern(text), used.take());
         let program = nanoexpr::compile(text, code().leak())?;
         let needs_heartbeats = used.iter().any(|name| HEARTBEAT_VARIABLES.contains(name));
         let new = Self {
@@ -268,7 +268,7 @@ impl Expression {
             Ok(expression) => return Some(expression),
             Err(error) => error,
         };
-        let mut location = item.node.place.clone();
+        let mut location = item.node.location.clone();
         // Narrow the span only if the file has the text verbatim, without escape sequences.
         if let Some(quotes @ (0 | 2)) = location.span.len().checked_sub(text.len())
             && span.start < span.end
@@ -290,7 +290,7 @@ impl Expression {
                 None,
             ),
         };
-        let error = reader.refuse_at(&item.path, Some(&location), kind.description());
+        let error = reader.reject_at(&item.path, Some(&location), kind.description());
         error.allowed = Some(allowed);
         error.fix = suggestion.map(|suggestion| format!("did you mean `{suggestion}`?"));
         None
@@ -397,20 +397,20 @@ impl Context<Real> for MathFunctions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::Report;
+    use crate::messages::Heartbeat;
     use crate::policy::tests::{candidates, view};
 
     #[test]
     fn expressions_read_server_state_and_treat_nan_as_infinity() {
         let mut view = view(2, 4);
-        view.states[ServerId(1)].own = 2;
-        let report = Report {
+        view.states[ServerId(1)].local_in_flight = 2;
+        let report = Heartbeat {
             server: 1,
             version: 1,
             sent_quantum: 3,
-            ..Report::default()
+            ..Heartbeat::default()
         };
-        view.merge(&Report {
+        view.merge(&Heartbeat {
             load: 5,
             capacity: 9,
             latency_ns: 8e6,

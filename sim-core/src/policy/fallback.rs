@@ -5,17 +5,17 @@
 //! ties are broken at random.
 
 use super::prelude::*;
-use super::two_choices::Least;
+use super::two_choices::MinTracker;
 use super::view::View;
-use super::view::barred::Reasons;
+use super::view::blocklist::BlockReasons;
 
 /// In a larger fleet, only this many random servers are compared. All servers are scanned only if
 /// none of the sample can be used.
 const SAMPLE_SIZE: usize = 64;
 
 /// Returns the fallback server, or `None` if every server is unknown, draining or leaving.
-pub fn choose(view: &View, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-    if candidates.choosable() as usize > SAMPLE_SIZE {
+pub fn choose(view: &View, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+    if candidates.server_count() as usize > SAMPLE_SIZE {
         let drawn = [(); SAMPLE_SIZE].map(|()| candidates.draw(stream));
         if let Some(server) = select_best(view, candidates, drawn.into_iter(), stream) {
             return Some(server);
@@ -29,14 +29,14 @@ fn select_best(
     view: &View,
     candidates: &Candidates<'_>,
     servers: impl Iterator<Item = u32>,
-    stream: &mut Stream,
+    stream: &mut SimRng,
 ) -> Option<ServerId> {
-    let mut best = Least::default();
+    let mut best = MinTracker::default();
     for server in servers {
         let is_available = candidates.is_available(server);
-        if is_available || !view.reasons(ServerId(server)).has(Reasons::UNUSABLE) {
+        if is_available || !view.reasons(ServerId(server)).has(BlockReasons::UNUSABLE) {
             let state = candidates.state(server);
-            let load = f64::from(candidates.load_by(state)) / f64::from(state.capacity.max(1));
+            let load = f64::from(candidates.load_from_state(state)) / f64::from(state.capacity.max(1));
             best.offer((!is_available, load), server, Some(stream));
         }
     }

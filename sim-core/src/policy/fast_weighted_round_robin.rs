@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::prelude::*;
-use super::ranking::Watch;
+use super::ranking::ChangeTracker;
 
 /// Steps in a round per unit of weight.
 const STEPS_PER_WEIGHT: f64 = 16.0;
@@ -28,16 +28,16 @@ settings! {
     /// Settings of the `fast_weighted_round_robin` policy.
     pub struct FastWeightedRoundRobinConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for FastWeightedRoundRobinConfig {
-    fn scales_weights(&self) -> bool {
+    fn handles_slow_start(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let weights = || {
             context
                 .weights
@@ -53,7 +53,7 @@ impl Parameters for FastWeightedRoundRobinConfig {
             .max(1.0);
         boxed(FastWeightedRoundRobin {
             capacity_gate: self.capacity_gate,
-            tracker: Watch::default(),
+            tracker: ChangeTracker::default(),
             round: Round {
                 weights: context
                     .weights
@@ -70,12 +70,12 @@ impl Parameters for FastWeightedRoundRobinConfig {
 #[derive(Debug)]
 struct FastWeightedRoundRobin {
     capacity_gate: bool,
-    tracker: Watch,
+    tracker: ChangeTracker,
     round: Round,
 }
 
 impl Policy for FastWeightedRoundRobin {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let Self {
             capacity_gate,
             tracker,
@@ -85,11 +85,11 @@ impl Policy for FastWeightedRoundRobin {
             round.set_eligible(server, candidates.is_eligible(server, *capacity_gate))
         });
         round
-            .next(|server| candidates.weight_share(server))
+            .next(|server| candidates.slow_start_factor(server))
             .map(ServerId)
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
         Some(&mut self.tracker)
     }
 }

@@ -13,28 +13,28 @@
 //! Performance Evaluation 2011 (JIQ-Random).
 
 use super::prelude::*;
-use crate::base::recent::Recent;
+use crate::util::lru::LruMap;
 
 settings! {
     /// Settings of the `join_idle_queue` policy.
     pub struct JoinIdleQueueConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for JoinIdleQueueConfig {
-    fn needs(&self) -> Needs {
-        Needs {
-            notes: Some(Notice::Idle),
-            ..Needs::default()
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            push_signals: Some(SignalTrigger::Idle),
+            ..Requirements::default()
         }
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let next_numbers = vec![0; context.servers as usize];
         boxed(JoinIdleQueue {
-            idle: Recent::default(),
+            idle: LruMap::default(),
             next_numbers,
             config: self.clone(),
         })
@@ -44,16 +44,16 @@ impl Parameters for JoinIdleQueueConfig {
 #[derive(Debug)]
 struct JoinIdleQueue {
     /// Idle servers in the order of their signals.
-    idle: Recent<()>,
+    idle: LruMap<()>,
     /// For each server, the lowest sequence number that is not outdated.
     next_numbers: Vec<u32>,
     config: JoinIdleQueueConfig,
 }
 
 impl Policy for JoinIdleQueue {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let gate = self.config.capacity_gate;
-        let mut idle = self.idle.from_oldest().map(|(server, ())| server as u32);
+        let mut idle = self.idle.iter_oldest_first().map(|(server, ())| server as u32);
         let first = idle.find(|&server| candidates.is_eligible(server, gate));
         first
             .or_else(|| candidates.draw_eligible(gate, stream))
@@ -64,18 +64,18 @@ impl Policy for JoinIdleQueue {
         self.idle.remove(server.0.into());
     }
 
-    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
+    fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
         let next_number = &mut self.next_numbers[signal.server as usize];
-        if signal.number < *next_number {
+        if signal.sequence < *next_number {
             return;
         }
-        *next_number = signal.number + 1;
+        *next_number = signal.sequence + 1;
         let server = u64::from(signal.server);
         match signal.kind {
-            NoteKind::Idle if self.idle.get(server).is_none() => {
-                self.idle.renew(server, || ());
+            SignalKind::Idle if self.idle.get(server).is_none() => {
+                self.idle.touch(server, || ());
             }
-            NoteKind::Busy => _ = self.idle.remove(server),
+            SignalKind::Busy => _ = self.idle.remove(server),
             _ => {}
         }
     }
@@ -84,7 +84,7 @@ impl Policy for JoinIdleQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::{Purpose, stream};
+    use crate::util::rng::{Purpose, stream};
     use crate::policy::tests::{candidates, view};
     use proptest::prelude::*;
 
@@ -95,19 +95,19 @@ mod tests {
             steps in proptest::collection::vec((0_u8..3, 0_u32..6, 0_u32..3), 1..200),
         ) {
             let (view, mut s) = (view(6, 1), stream(1, 0, Purpose::Policy, 0));
-            let (idle, config) = (Recent::default(), JoinIdleQueueConfig::default());
+            let (idle, config) = (LruMap::default(), JoinIdleQueueConfig::default());
             let mut policy = JoinIdleQueue { idle, next_numbers: vec![0; 6], config };
             let mut plain: Vec<u32> = Vec::new();
             let mut newest = [0; 6];
             for (step, (action, server, early)) in (1_u32..).zip(steps) {
                 let number = step * 2 + early * 3;
-                let kind = if action == 0 { NoteKind::Idle } else { NoteKind::Busy };
+                let kind = if action == 0 { SignalKind::Idle } else { SignalKind::Busy };
                 let is_newer = action == 2 || number > newest[server as usize];
                 if action == 2 {
                     policy.on_send(ServerId(server), &ServerState::default(), 0);
                 } else {
-                    let signal = SignalMessage { server, number, kind, ..SignalMessage::default() };
-                    policy.on_note(&signal, 0);
+                    let signal = SignalMessage { server, sequence: number, kind, ..SignalMessage::default() };
+                    policy.on_load_signal(&signal, 0);
                     newest[server as usize] = u32::max(number, newest[server as usize]);
                 }
                 if is_newer && action > 0 {
@@ -119,7 +119,7 @@ mod tests {
                     let selected = policy.choose(&candidates(&view, 0, None), &mut s);
                     prop_assert_eq!(selected, Some(ServerId(first)));
                 }
-                prop_assert_eq!(policy.idle.from_oldest().count(), plain.len());
+                prop_assert_eq!(policy.idle.iter_oldest_first().count(), plain.len());
             }
         }
     }

@@ -183,7 +183,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::{Purpose, RngExt, stream};
+    use crate::util::rng::{Purpose, RngExt, stream};
 
     /// Returns a heap in which server `i` has `keys[i]` and ties go to the lowest ID.
     fn heap_with(keys: &[u32]) -> LazyMinHeap {

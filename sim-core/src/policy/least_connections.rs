@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use super::prelude::*;
-use super::ranking::{Ranking, Watch, Winner};
+use super::ranking::{Ranking, ChangeTracker, TieBreak};
 
 settings! {
     /// Settings of the `least_connections` policy.
@@ -22,25 +22,25 @@ settings! {
         /// uses four lists in random order.
         "ties" => takes_oldest: bool = false, Words(&[("random", false), ("oldest", true)]);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for LeastConnectionsConfig {
-    fn scales_weights(&self) -> bool {
+    fn handles_slow_start(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(LeastConnections {
             config: self.clone(),
             weights: Arc::clone(&context.weights),
             ranking: Ranking::new(
                 context,
                 if self.takes_oldest {
-                    Winner::Oldest
+                    TieBreak::Oldest
                 } else {
-                    Winner::Random
+                    TieBreak::Random
                 },
             ),
             changed: vec![0; context.servers as usize],
@@ -70,10 +70,10 @@ impl LeastConnections {
 }
 
 impl Policy for LeastConnections {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let has_slow_starts = candidates.has_slow_starts();
         if std::mem::replace(&mut self.had_slow_starts, has_slow_starts) || has_slow_starts {
-            self.ranking.tracker = Watch::default();
+            self.ranking.tracker = ChangeTracker::default();
         }
         let Self {
             config,
@@ -83,27 +83,27 @@ impl Policy for LeastConnections {
             ..
         } = self;
         ranking.choose(candidates, config.capacity_gate, stream, |server, state| {
-            let weight = weights[server as usize] * candidates.weight_share(server);
+            let weight = weights[server as usize] * candidates.slow_start_factor(server);
             // Truncate with casts, because `floor` would compile to a function call.
-            let key = (256.0 * (f64::from(state.own) + 1.0) / weight) as i64 as f64;
+            let key = (256.0 * (f64::from(state.local_in_flight) + 1.0) / weight) as i64 as f64;
             (
-                if state.own == 0 { 0.0 } else { key },
+                if state.local_in_flight == 0 { 0.0 } else { key },
                 changed[server as usize],
             )
         })
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
         Some(&mut self.ranking.tracker)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        self.ranking.tracker.note(server);
+        self.ranking.tracker.mark(server);
         self.record_change(server);
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        self.ranking.tracker.note_response(server, state, response);
+        self.ranking.tracker.mark_response(server, state, response);
         self.record_change(server);
     }
 }

@@ -5,7 +5,7 @@
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
-use super::ranking::Watch;
+use super::ranking::ChangeTracker;
 
 settings! {
     /// Settings of the `least_connections_in_turns` policy.
@@ -16,11 +16,11 @@ settings! {
 }
 
 impl Parameters for LeastConnectionsInTurnsConfig {
-    fn judges_servers(&self) -> bool {
+    fn detects_failures(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(LeastConnectionsInTurns(Peers::new(context, self.nginx)))
     }
 }
@@ -29,22 +29,22 @@ impl Parameters for LeastConnectionsInTurnsConfig {
 struct LeastConnectionsInTurns(Peers);
 
 impl Policy for LeastConnectionsInTurns {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        self.0.least(candidates, false, |_, server| {
-            candidates.state(server).own.into()
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
+        self.0.select_lowest(candidates, false, |_, server| {
+            candidates.state(server).local_in_flight.into()
         })
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
-        self.0.watch()
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
+        self.0.change_tracker()
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        self.0.sent(server);
+        self.0.record_send(server);
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        self.0.tracker.note(server);
+        self.0.tracker.mark(server);
         self.0.on_response(server, state, response);
     }
 }

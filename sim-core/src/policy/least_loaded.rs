@@ -7,7 +7,7 @@
 //! Cost: O(log servers). Source: Winston 1977; `FULL_SCAN` in Envoy's least request policy.
 
 use super::prelude::*;
-use super::ranking::{Ranking, Watch};
+use super::ranking::{Ranking, ChangeTracker};
 use super::two_choices::TwoChoicesConfig;
 
 /// The `two_choices` policy with `choices = "all"` at one load balancer.
@@ -20,7 +20,7 @@ pub struct LeastLoaded {
 }
 
 impl Policy for LeastLoaded {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let TwoChoicesConfig {
             signal,
             capacity_gate,
@@ -32,7 +32,7 @@ impl Policy for LeastLoaded {
             })
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
         Some(&mut self.ranking.tracker)
     }
 }

@@ -17,15 +17,15 @@
 
 use super::edf_weighted_round_robin::{Schedule, ScheduleConfig};
 use super::prelude::*;
-use super::ranking::Watch;
-use super::two_choices::{DrawTies, LoadSignal, TwoChoicesConfig};
+use super::ranking::ChangeTracker;
+use super::two_choices::{DrawTies, LoadMetric, TwoChoicesConfig};
 use super::weights::WeightsConfig;
 
 settings! {
     /// Settings of the `least_request` policy.
     pub struct LeastRequestConfig {
         /// Number of servers drawn for each request, with replacement (`choice_count` in Envoy).
-        "choices" => choices: u32 = 2, count(2..=1_000).of("servers");
+        "choices" => choices: u32 = 2, count(2..=1_000).with_unit("servers");
         /// How to choose if all weights are equal. `n_choices`: the least loaded of the drawn
         /// servers. `full_scan`: the least loaded of all, with ties broken at random.
         "selection" => scans_all: bool = false, Words(&[("n_choices", false), ("full_scan", true)]);
@@ -34,16 +34,16 @@ settings! {
         /// avoid busy servers more.
         "bias" => bias: f64 = 1.0, at_least(0.0).to(100.0);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for LeastRequestConfig {
-    fn scales_weights(&self) -> bool {
+    fn handles_slow_start(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState {
         let Self {
             choices,
             scans_all,
@@ -55,7 +55,7 @@ impl Parameters for LeastRequestConfig {
         } else {
             (Some(choices), DrawTies::First)
         };
-        let (replacement, signal) = (Some(true), LoadSignal::Own);
+        let (replacement, signal) = (Some(true), LoadMetric::Own);
         let unweighted = TwoChoicesConfig {
             choices: count,
             replacement,
@@ -95,7 +95,7 @@ impl Parameters for LeastRequestConfig {
 #[derive(Debug)]
 struct LeastRequest {
     /// The policy for equal weights.
-    unweighted: SelectionIndex,
+    unweighted: PolicyState,
     schedule: Schedule,
     /// The schedule is used at least until this time: forever if weights differ, otherwise for one
     /// slow-start window after the first selection. `None` before that selection.
@@ -112,7 +112,7 @@ impl LeastRequest {
         let schedule_until_ns = *self
             .schedule_until_ns
             .get_or_insert(at_ns + self.slow_start_ns);
-        let healthy = candidates.healthy();
+        let healthy = candidates.healthy_count();
         let has_slow_starts = candidates.has_slow_starts();
         if std::mem::replace(&mut self.healthy, healthy) != healthy || has_slow_starts {
             self.uses_schedule = has_slow_starts || at_ns < schedule_until_ns;
@@ -122,7 +122,7 @@ impl LeastRequest {
 }
 
 impl Policy for LeastRequest {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         if self.uses_schedule(candidates) {
             self.schedule.choose(candidates, stream)
         } else {
@@ -130,7 +130,7 @@ impl Policy for LeastRequest {
         }
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
-        self.unweighted.watch()
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
+        self.unweighted.change_tracker()
     }
 }

@@ -20,7 +20,7 @@
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
-use super::ranking::Watch;
+use super::ranking::ChangeTracker;
 
 /// NGINX's cap on a response time.
 const MAX_TIME_MS: u64 = 5_000;
@@ -40,34 +40,34 @@ settings! {
 
 impl LeastTimeConfig {
     /// Returns the time without a check after which a mean response time is halved.
-    const fn fades_ns(&self) -> Nanos {
+    const fn half_life_ns(&self) -> Nanos {
         self.nginx.fail_timeout_ns + SECOND
     }
 }
 
 impl Parameters for LeastTimeConfig {
-    fn needs(&self) -> Needs {
-        Needs {
-            timed_answers: true,
-            ..Needs::default()
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            response_times: true,
+            ..Requirements::default()
         }
     }
 
-    fn growth(&self) -> Growth {
+    fn selection_cost(&self) -> SelectionCost {
         if self.inflight {
-            Growth::Linear
+            SelectionCost::Linear
         } else {
-            Growth::Small
+            SelectionCost::Sublinear
         }
     }
 
-    fn judges_servers(&self) -> bool {
+    fn detects_failures(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let mut peers = Peers::new(context, self.nginx);
-        peers.fades_ns = Some(self.fades_ns());
+        peers.score_decay_ns = Some(self.half_life_ns());
         boxed(LeastTime {
             peers,
             times: vec![Times::default(); context.servers as usize],
@@ -127,7 +127,7 @@ impl Times {
 }
 
 impl Policy for LeastTime {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let Self {
             peers,
             times,
@@ -137,29 +137,29 @@ impl Policy for LeastTime {
             let at_ms = candidates.at_ns() / MILLISECOND;
             for server in candidates.servers() {
                 let times = &mut times[server as usize];
-                if times.in_flight > 0 && peers.is_fit(candidates, server) {
+                if times.in_flight > 0 && peers.is_usable(candidates, server) {
                     let age_ms = times.age_sum_ms / times.in_flight + (at_ms - times.changed_ms);
                     let before_ms = times.inflight_ms;
                     times.inflight_ms = average(before_ms, age_ms);
                     if times.inflight_ms != before_ms {
-                        peers.tracker.note(ServerId(server));
+                        peers.tracker.mark(ServerId(server));
                     }
                 }
             }
         }
-        peers.least(candidates, false, |peers, server| {
-            let halvings = peers.unchecked_ns(server, candidates.at_ns()) / config.fades_ns();
+        peers.select_lowest(candidates, false, |peers, server| {
+            let halvings = peers.since_checked_ns(server, candidates.at_ns()) / config.half_life_ns();
             let time_ms = times[server as usize].effective_ms(halvings);
-            (time_ms * (1 + u64::from(candidates.state(server).own))) as f64
+            (time_ms * (1 + u64::from(candidates.state(server).local_in_flight))) as f64
         })
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
-        self.peers.watch()
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
+        self.peers.change_tracker()
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, at_ns: Nanos) {
-        self.peers.sent(server);
+        self.peers.record_send(server);
         if self.config.inflight {
             let times = &mut self.times[server.index()];
             times.advance_to(at_ns / MILLISECOND);
@@ -168,7 +168,7 @@ impl Policy for LeastTime {
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        let took_ms = response.took_ns() / MILLISECOND;
+        let took_ms = response.latency_ns() / MILLISECOND;
         let times = &mut self.times[server.index()];
         if self.config.inflight {
             times.advance_to(response.at_ns / MILLISECOND);
@@ -184,7 +184,7 @@ impl Policy for LeastTime {
         if response.is_ok() {
             times.response_ms = average(times.response_ms, took_ms);
         }
-        self.peers.tracker.note(server);
+        self.peers.tracker.mark(server);
         self.peers.on_response(server, state, response);
     }
 }

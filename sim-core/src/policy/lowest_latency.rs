@@ -9,8 +9,8 @@
 
 use super::lazy_min_heap::LazyMinHeap;
 use super::prelude::*;
-use crate::base::ziggurat::Exponential;
-use crate::messages::Report;
+use crate::util::ziggurat::Exponential;
+use crate::messages::Heartbeat;
 
 settings! {
     /// Settings of the `lowest_latency` policy.
@@ -22,7 +22,7 @@ settings! {
         /// ID, so all load balancers prefer the same server.
         "ties" => ties: LatencyTies = LatencyTies::Random, OneOf;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = true, Gate;
+        "capacity_gate" => capacity_gate: bool = true, CapacityGate;
     }
 
     /// How `lowest_latency` chooses among servers with equal latencies.
@@ -36,23 +36,23 @@ settings! {
 }
 
 impl Parameters for LowestLatencyConfig {
-    fn needs(&self) -> Needs {
-        Needs {
+    fn requirements(&self) -> Requirements {
+        Requirements {
             reported_load: true,
-            ..Needs::default()
+            ..Requirements::default()
         }
     }
 
-    fn corrects_own_sends(&self) -> bool {
+    fn corrects_reported_load(&self) -> bool {
         self.own_sends
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
         let is_random = self.ties == LatencyTies::Random;
         let rank = |_| if is_random { tie_step(stream) } else { 0 };
         let mut heap = LazyMinHeap::new((0..context.servers).map(rank).collect());
         (0..context.servers).for_each(|server| heap.offer(server, 0));
-        SelectionIndex::LowestLatency(LowestLatency {
+        PolicyState::LowestLatency(LowestLatency {
             heap,
             config: self.clone(),
         })
@@ -72,13 +72,13 @@ pub struct LowestLatency {
 ///
 /// The step is exponential with mean 1, in fixed point with 24 fractional bits, so a 64-bit rank
 /// lasts for 2^40 selections.
-pub fn tie_step(stream: &mut Stream) -> u64 {
+pub fn tie_step(stream: &mut SimRng) -> u64 {
     (Exponential::default().draw(stream) * f64::from(1 << 24)) as u64
 }
 
 impl Policy for LowestLatency {
     #[inline]
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let gate = self.config.capacity_gate;
         let latency_of = |server| {
             (candidates.is_available(server) && (!gate || candidates.has_room(server)))
@@ -92,13 +92,13 @@ impl Policy for LowestLatency {
     }
 
     #[inline]
-    fn touch_servers(&self, heartbeats: &[Report]) {
-        let touch = |sum, heartbeat: &Report| sum ^ self.heap.stored_key(heartbeat.server);
+    fn prefetch_for_heartbeats(&self, heartbeats: &[Heartbeat]) {
+        let touch = |sum, heartbeat: &Heartbeat| sum ^ self.heap.stored_key(heartbeat.server);
         std::hint::black_box(heartbeats.iter().fold(0, touch));
     }
 
     #[inline]
-    fn on_report(&mut self, server: ServerId, state: &ServerState) {
+    fn on_heartbeat(&mut self, server: ServerId, state: &ServerState) {
         if !self.config.capacity_gate || state.has_room(self.config.own_sends) {
             self.heap.offer(server.0, state.latency_ns.to_bits());
         }
@@ -106,6 +106,6 @@ impl Policy for LowestLatency {
 
     #[inline]
     fn on_response(&mut self, server: ServerId, state: &ServerState, _: &AttemptResult) {
-        self.on_report(server, state);
+        self.on_heartbeat(server, state);
     }
 }

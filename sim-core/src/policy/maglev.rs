@@ -7,7 +7,7 @@
 //! Cost: O(1). Source: Eisenbud et al., "Maglev: a fast and reliable software network load
 //! balancer", 2016. Weights follow Envoy's `maglev`.
 
-use super::keyed::{Keyed, KeyedConfig};
+use super::hash_policy::{HashPolicy, HashPolicyConfig};
 use super::prelude::*;
 use crate::model::hashing::Maglev;
 use crate::model::hashing::maglev::{is_prime, next_prime};
@@ -20,18 +20,18 @@ settings! {
     pub struct MaglevConfig {
         /// Number of entries in the lookup table. A larger table follows the weights more closely
         /// but uses more memory.
-        "table_size" => table_size: u32 = 65_537, Within(
+        "table_size" => table_size: u32 = 65_537, WithRangeText(
             "a prime number, the number of servers to 5000011",
-            count(2..=MAX_TABLE_SIZE.into()).of("places"),
+            count(2..=MAX_TABLE_SIZE.into()).with_unit("places"),
         );
         /// The load bound and the capacity gate.
-        .. keyed: KeyedConfig = KeyedConfig::default();
+        .. keyed: HashPolicyConfig = HashPolicyConfig::default();
     }
 }
 
 impl Parameters for MaglevConfig {
     fn check(&self, checker: &mut Checker) {
-        let (size, servers) = (self.table_size, checker.limits.servers_ever);
+        let (size, servers) = (self.table_size, checker.limits.max_servers);
         let prime = |min: u64| {
             let prime = next_prime(min.min(MAX_TABLE_SIZE.into()) as u32);
             prime
@@ -47,20 +47,20 @@ impl Parameters for MaglevConfig {
         checker.check(
             u64::from(size) >= servers,
             "table_size",
-            &SERVER_COUNTS,
+            &SERVER_COUNT_KEYS,
             message,
         );
     }
 
-    fn needs(&self) -> Needs {
-        Needs {
+    fn requirements(&self) -> Requirements {
+        Requirements {
             keys: true,
-            ..Needs::default()
+            ..Requirements::default()
         }
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let build = || Maglev::new(&context.weights, self.table_size, &context.hasher);
-        boxed(Keyed::new(context, context.table.get(build), &self.keyed))
+        boxed(HashPolicy::new(context, context.hash_table.get_or_build(build), &self.keyed))
     }
 }

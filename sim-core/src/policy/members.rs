@@ -18,14 +18,14 @@ pub struct Members {
 impl Members {
     /// Updates the list. Returns `true` on the first call and whenever the list has changed.
     #[inline]
-    pub fn has_changed(&mut self, candidates: &Candidates<'_>) -> bool {
-        let changes = candidates.pool_changes();
+    pub fn refresh(&mut self, candidates: &Candidates<'_>) -> bool {
+        let changes = candidates.server_list_changes();
         if self.changes == Some(changes) {
             return false;
         }
-        let is_subset = candidates.choosable() < candidates.len();
+        let is_subset = candidates.server_count() < candidates.len();
         self.servers = is_subset.then(|| candidates.servers().collect());
-        self.len = candidates.choosable();
+        self.len = candidates.server_count();
         self.changes = Some(changes);
         true
     }

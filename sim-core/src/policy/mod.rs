@@ -11,16 +11,16 @@
 
 // Configuration, and the load balancer's knowledge of the servers.
 mod custom;
-pub mod fleet;
+pub mod context;
 mod presets;
 pub mod registry;
 pub mod settings;
 pub mod view;
 
 // Building blocks that several policies share.
-mod by_set;
+mod per_set;
 pub mod fallback;
-mod keyed;
+mod hash_policy;
 mod lazy_min_heap;
 mod members;
 mod nginx;
@@ -59,18 +59,18 @@ mod weighted_two_choices;
 
 #[cfg(test)]
 pub use lowest_latency::tie_step;
-pub use registry::{Growth, Needs, Parameters};
+pub use registry::{SelectionCost, Requirements, Parameters};
 
 use std::ops::{Deref, DerefMut};
 
 use bevy_ecs::prelude::Component;
 
-use crate::messages::Report;
-use by_set::BySet;
+use crate::messages::Heartbeat;
+use per_set::PerSetPolicy;
 use lowest_latency::LowestLatency;
 use prelude::*;
 use random::RandomConfig;
-use ranking::Watch;
+use ranking::ChangeTracker;
 use round_robin::RoundRobin;
 use two_choices::TwoChoices;
 use view::View;
@@ -85,22 +85,22 @@ use view::View;
 ///   random numbers from a [`SimRng`].
 /// * Outside this crate, register the policy with [`CustomPolicy::new`].
 pub mod prelude {
-    pub use super::fleet::Fleet;
-    pub use super::registry::{CustomPolicy, Growth, Needs, Parameters};
-    pub use super::settings::Gate;
-    pub use super::view::{BLIND_DRAWS, Candidates, ServerState};
-    pub use super::{Policy, SelectionIndex, boxed};
-    pub use crate::base::ids::{NodeId, ServerId};
-    pub use crate::base::rng::{Rng, RngExt, Stream, below};
-    pub use crate::base::time::{MILLISECOND, Nanos, SECOND};
-    pub use crate::document::checker::{Checker, SERVER_COUNTS};
-    pub use crate::document::error::ErrorMessage;
-    pub use crate::document::kinds::{
-        Flag, OneOf, Or, POSITIVE_TIME, TIME, Within, Words, above, at_least, count,
+    pub use super::context::PolicyContext;
+    pub use super::registry::{CustomPolicy, SelectionCost, Requirements, Parameters};
+    pub use super::settings::CapacityGate;
+    pub use super::view::{MAX_RANDOM_DRAWS, Candidates, ServerState};
+    pub use super::{Policy, PolicyState, boxed};
+    pub use crate::util::ids::{NodeId, ServerId};
+    pub use crate::util::rng::{Rng, RngExt, SimRng, uniform_below};
+    pub use crate::util::time::{MILLISECOND, Nanos, SECOND};
+    pub use crate::settings::checker::{Checker, SERVER_COUNT_KEYS};
+    pub use crate::settings::error::ErrorMessage;
+    pub use crate::settings::value_types::{
+        Flag, OneOf, OrWord, POSITIVE_TIME, TIME, WithRangeText, Words, above, at_least, count,
     };
-    pub use crate::document::settings::settings;
+    pub use crate::settings::schema::settings;
     pub use crate::messages::attempt_result::{AttemptResult, Status};
-    pub use crate::messages::load_signal::{Listeners, NoteKind, Notice, SignalMessage};
+    pub use crate::messages::load_signal::{CacheEventScope, SignalKind, SignalTrigger, SignalMessage};
 }
 
 /// A load-balancing policy, with its state at one load balancer.
@@ -126,21 +126,21 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     ///
     /// A selection is not always followed by a request, and the load balancer may select again at
     /// the same moment. Count requests in [`on_send`](Self::on_send), not here.
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId>;
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId>;
 
     /// Loads into the CPU cache the data that the next `arrivals` selections will probably read.
     /// This is an optimization for large fleets and must not affect results.
-    fn touch_ahead(&self, _view: &View, _stream: &Stream, _arrivals: usize) {}
+    fn prefetch_for_selections(&self, _view: &View, _stream: &SimRng, _arrivals: usize) {}
 
     /// Loads into the CPU cache the data that [`on_heartbeat`](Self::on_heartbeat) will read for
     /// these heartbeats. This is an optimization for large fleets and must not affect results.
-    fn touch_servers(&self, _reports: &[Report]) {}
+    fn prefetch_for_heartbeats(&self, _reports: &[Heartbeat]) {}
 
     /// Returns the policy's [`ChangeTracker`], if it keeps servers sorted between selections.
     ///
     /// The default implementations of `on_heartbeat`, `on_send` and `on_response` record the server
     /// in this tracker. A policy that overrides one of them must record the server itself.
-    fn watch(&mut self) -> Option<&mut Watch> {
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
         None
     }
 
@@ -150,17 +150,17 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     /// Heartbeats that arrive at the same moment are merged in no fixed order, and outdated ones
     /// are not passed on. The policy's state must therefore depend only on the newest heartbeat of
     /// each server.
-    fn on_report(&mut self, server: ServerId, state: &ServerState) {
-        if let Some(tracker) = self.watch() {
-            tracker.note_report(server, state);
+    fn on_heartbeat(&mut self, server: ServerId, state: &ServerState) {
+        if let Some(tracker) = self.change_tracker() {
+            tracker.mark_view_change(server, state);
         }
     }
 
     /// Called after a request was sent to `server`, including retries and requests that the policy
     /// did not route. [`ServerState::local_in_flight`] already includes the request.
     fn on_send(&mut self, server: ServerId, _state: &ServerState, _at_ns: Nanos) {
-        if let Some(tracker) = self.watch() {
-            tracker.note(server);
+        if let Some(tracker) = self.change_tracker() {
+            tracker.mark(server);
         }
     }
 
@@ -170,18 +170,18 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     /// If the server rejected the request, the load balancer marks the server as full immediately
     /// after this call.
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
-        if let Some(tracker) = self.watch() {
-            tracker.note_response(server, state, response);
+        if let Some(tracker) = self.change_tracker() {
+            tracker.mark_response(server, state, response);
         }
     }
 
     /// Called when a load signal arrives: the response to a probe, or a signal that
     /// [`Parameters::requirements`] asked servers to send.
-    fn on_note(&mut self, _signal: &SignalMessage, _at_ns: Nanos) {}
+    fn on_load_signal(&mut self, _signal: &SignalMessage, _at_ns: Nanos) {}
 
     /// Called before a selection with the prompt of the request, if the policy sets
     /// [`Requirements::prompts`]. Decode `prompt` with [`PolicyContext::parts`].
-    fn ask(&mut self, _prompt: u64) {}
+    fn set_prompt(&mut self, _prompt: u64) {}
 
     /// Says whether the following selections are for the decode phase (`true`) or the prefill phase
     /// (`false`) of LLM requests.
@@ -189,7 +189,7 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     /// This is called only if prefill and decode run on separate servers. Each of the two sets of
     /// servers then has a separate instance of the policy, which receives one call after it is
     /// built.
-    fn ask_for_decoder(&mut self, _is_decode: bool) {}
+    fn set_decode_phase(&mut self, _is_decode: bool) {}
 
     /// Called when a request with this prompt is sent to a server (`begins` is `true`) and again
     /// when it ends (`false`), if the policy sets [`Requirements::prompts`].
@@ -199,10 +199,10 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     ///
     /// This is called after the first attempt of each request, if the policy sets
     /// [`Requirements::probes`].
-    fn probes(
+    fn select_probe_targets(
         &mut self,
         _candidates: &Candidates<'_>,
-        _stream: &mut Stream,
+        _stream: &mut SimRng,
         _targets: &mut Vec<ServerId>,
     ) {
     }
@@ -213,7 +213,7 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
 /// The most common policies have their own variants to avoid dynamic dispatch. Use [`boxed`] for
 /// any other policy.
 #[derive(Component, Debug)]
-pub enum SelectionIndex {
+pub enum PolicyState {
     /// The `lowest_latency` policy.
     LowestLatency(LowestLatency),
     /// The `random` policy, which has no state besides its settings.
@@ -245,22 +245,22 @@ macro_rules! with_policy {
 pub(crate) use with_policy;
 
 /// Wraps a policy as the return value of [`Parameters::build`].
-pub fn boxed(policy: impl Policy + 'static) -> SelectionIndex {
-    SelectionIndex::Boxed(Box::new(policy))
+pub fn boxed(policy: impl Policy + 'static) -> PolicyState {
+    PolicyState::Boxed(Box::new(policy))
 }
 
-impl SelectionIndex {
+impl PolicyState {
     /// Builds the run's policy for load balancer `node`, drawing any random initial state from
     /// `stream`. If the servers are divided into sets, each set gets a separate instance.
-    pub fn new(context: &Fleet, node: NodeId, stream: &mut Stream) -> Self {
+    pub fn new(context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> Self {
         match &context.sets {
             None => context.policy.build(context, node, stream),
-            Some(sets) => boxed(BySet::new(context, sets, node, stream)),
+            Some(sets) => boxed(PerSetPolicy::new(context, sets, node, stream)),
         }
     }
 }
 
-impl Deref for SelectionIndex {
+impl Deref for PolicyState {
     type Target = dyn Policy;
 
     fn deref(&self) -> &Self::Target {
@@ -274,7 +274,7 @@ impl Deref for SelectionIndex {
     }
 }
 
-impl DerefMut for SelectionIndex {
+impl DerefMut for PolicyState {
     fn deref_mut(&mut self) -> &mut Self::Target {
         with_policy!(self, policy => policy)
     }

@@ -32,8 +32,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use super::prelude::*;
-use super::ranking::Watch;
-use crate::base::tournament::{number, ordered};
+use super::ranking::ChangeTracker;
+use crate::util::tournament_tree::{from_ordered_bits, to_ordered_bits};
 use crate::model::failure::FailureKind;
 
 settings! {
@@ -42,12 +42,12 @@ settings! {
     pub struct NginxConfig {
         /// Number of failures after which a server gets no requests for `fail_timeout`. 0 disables
         /// failure detection.
-        "max_fails" => max_fails: u32 = 1, count(..).of("failures");
+        "max_fails" => max_fails: u32 = 1, count(..).with_unit("failures");
         /// How long a failed server gets no requests. After that, it gets one trial request per
         /// period until one succeeds.
         "fail_timeout" => fail_timeout_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
@@ -169,17 +169,17 @@ pub struct Peers {
     parked: Vec<u32>,
     parked_above: f64,
     /// The servers that must be repositioned before the next selection.
-    pub tracker: Watch,
+    pub tracker: ChangeTracker,
     /// Times at which a server's usability or score changes without an event.
     timers: BinaryHeap<Reverse<(Nanos, u32)>>,
     /// If set, a server's score changes whenever another such period has passed since it was last
     /// checked.
-    pub fades_ns: Option<Nanos>,
+    pub score_decay_ns: Option<Nanos>,
 }
 
 impl Peers {
     /// Creates the state with every server at its full weight.
-    pub fn new(context: &Fleet, config: NginxConfig) -> Self {
+    pub fn new(context: &PolicyContext, config: NginxConfig) -> Self {
         let mut classes: Vec<f64> = Vec::new();
         let peer = |&weight: &f64| {
             let known = classes
@@ -222,7 +222,7 @@ impl Peers {
     }
 
     /// Returns the time since `server` was last checked, or `Nanos::MAX` if it never was.
-    pub fn unchecked_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
+    pub fn since_checked_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
         self.peers[server as usize]
             .checked_ns
             .map_or(Nanos::MAX, |checked_ns| at_ns - checked_ns)
@@ -236,7 +236,7 @@ impl Peers {
 
     /// Returns whether `server` is eligible and is not waiting out its `fail_timeout`.
     #[inline]
-    pub fn is_fit(&self, candidates: &Candidates<'_>, server: u32) -> bool {
+    pub fn is_usable(&self, candidates: &Candidates<'_>, server: u32) -> bool {
         let NginxConfig {
             fail_timeout_ns,
             capacity_gate,
@@ -245,13 +245,13 @@ impl Peers {
         candidates.is_eligible(server, capacity_gate)
             && !(self.has_failed(server)
                 && !self.is_single
-                && self.unchecked_ns(server, candidates.at_ns()) <= fail_timeout_ns)
+                && self.since_checked_ns(server, candidates.at_ns()) <= fail_timeout_ns)
     }
 
     /// Records that `server` was selected, which starts a trial if its `fail_timeout` has passed.
     /// Returns its ID.
-    pub fn select(&mut self, server: u32, at_ns: Nanos) -> ServerId {
-        if self.unchecked_ns(server, at_ns) > self.config.fail_timeout_ns {
+    pub fn record_selection(&mut self, server: u32, at_ns: Nanos) -> ServerId {
+        if self.since_checked_ns(server, at_ns) > self.config.fail_timeout_ns {
             self.peers[server as usize].is_on_trial = true;
             self.mark_checked(server, at_ns);
         }
@@ -260,11 +260,11 @@ impl Peers {
 
     fn mark_checked(&mut self, server: u32, at_ns: Nanos) {
         self.peers[server as usize].checked_ns = Some(at_ns);
-        self.tracker.note(ServerId(server));
+        self.tracker.mark(ServerId(server));
         let usable_again_ns = self
             .has_failed(server)
             .then_some(self.config.fail_timeout_ns + 1);
-        let after_ns = usable_again_ns.into_iter().chain(self.fades_ns);
+        let after_ns = usable_again_ns.into_iter().chain(self.score_decay_ns);
         self.timers
             .extend(after_ns.map(|after_ns| Reverse((at_ns.saturating_add(after_ns), server))));
     }
@@ -274,7 +274,7 @@ impl Peers {
     ///
     /// With `always_advances`, a turn takes place even without a tie, so a lone server also regains
     /// effective weight.
-    pub fn least(
+    pub fn select_lowest(
         &mut self,
         candidates: &Candidates<'_>,
         always_advances: bool,
@@ -286,7 +286,7 @@ impl Peers {
             self.parked_above = f64::INFINITY;
             for server in self.parked.drain(..) {
                 self.peers[server as usize].is_parked = false;
-                self.tracker.note(ServerId(server));
+                self.tracker.mark(ServerId(server));
             }
             self.update(candidates, &score);
             lowest = self.lowest_score();
@@ -316,7 +316,7 @@ impl Peers {
             // The first server of a queue has its highest current weight.
             if let Some(server) = queue.first(queue_index, peers) {
                 let weight = classes[queue.key.1 as usize];
-                let current_weight = weight * queue.turns - number(peers[server as usize].rank);
+                let current_weight = weight * queue.turns - from_ordered_bits(peers[server as usize].rank);
                 join(queue.servers, server, current_weight, weight);
                 queue.turns += 1.0;
             }
@@ -340,14 +340,14 @@ impl Peers {
             }
             let peer = &mut self.peers[server as usize];
             if peer.queue.is_some() {
-                peer.rank = ordered(number(peer.rank) + total);
+                peer.rank = to_ordered_bits(from_ordered_bits(peer.rank) + total);
                 self.selected = Some(server);
             } else {
                 peer.current_weight -= total;
-                self.tracker.note(ServerId(server));
+                self.tracker.mark(ServerId(server));
             }
         }
-        Some(self.select(server, candidates.at_ns()))
+        Some(self.record_selection(server, candidates.at_ns()))
     }
 
     fn lowest_score(&self) -> f64 {
@@ -371,24 +371,24 @@ impl Peers {
             && due_ns <= candidates.at_ns()
         {
             self.timers.pop();
-            self.tracker.note(ServerId(server));
+            self.tracker.mark(ServerId(server));
             let checked_ns = self.peers[server as usize].checked_ns.unwrap_or(0);
             let is_valid =
                 |&ns: &Nanos| due_ns > checked_ns && (due_ns - checked_ns).is_multiple_of(ns);
             let next_ns = self
-                .fades_ns
+                .score_decay_ns
                 .filter(is_valid)
                 .map(|ns| due_ns.saturating_add(ns));
             self.timers
                 .extend(next_ns.map(|next_ns| Reverse((next_ns, server))));
         }
-        if self.is_single != candidates.is_single() {
+        if self.is_single != candidates.has_single_server() {
             self.is_single = !self.is_single;
-            self.tracker = Watch::default();
+            self.tracker = ChangeTracker::default();
         }
         let mut tracker = std::mem::take(&mut self.tracker);
         tracker.update(candidates, |server| {
-            let is_fit = self.is_fit(candidates, server);
+            let is_fit = self.is_usable(candidates, server);
             let score = is_fit.then(|| score(self, server) / self.weight(server));
             self.reposition(server, score)
         });
@@ -429,7 +429,7 @@ impl Peers {
             );
             peer.queue = Some(queue_index);
             let current_weight = std::mem::take(&mut peer.current_weight);
-            peer.rank = ordered(self.classes[class as usize] * queue.turns - current_weight);
+            peer.rank = to_ordered_bits(self.classes[class as usize] * queue.turns - current_weight);
             queue.servers += 1;
             if queue.servers == 1 {
                 set_sorted(&mut self.active_queues, key, Some(queue_index));
@@ -445,7 +445,7 @@ impl Peers {
         if let Some(queue_index) = peer.queue.take() {
             let queue = &mut self.queues[queue_index as usize];
             peer.current_weight =
-                self.classes[peer.class as usize] * queue.turns - number(peer.rank);
+                self.classes[peer.class as usize] * queue.turns - from_ordered_bits(peer.rank);
             queue.servers -= 1;
             if queue.servers == 0 {
                 set_sorted(&mut self.active_queues, queue.key, None);
@@ -455,9 +455,9 @@ impl Peers {
 
     /// Records that a request was sent to `server`, which raises its score. Parks the server if it
     /// was just selected.
-    pub fn sent(&mut self, server: ServerId) {
+    pub fn record_send(&mut self, server: ServerId) {
         if self.selected != Some(server.0) {
-            return self.tracker.note(server);
+            return self.tracker.mark(server);
         }
         self.selected = None;
         let peer = &mut self.peers[server.index()];
@@ -505,39 +505,39 @@ impl Peers {
             peer.current_weight += peer.effective_weight;
             peer.effective_weight =
                 self.classes[peer.class as usize].min(peer.effective_weight + 1.0);
-            self.tracker.note(ServerId(server));
+            self.tracker.mark(ServerId(server));
         }
     }
 }
 
 impl Policy for Peers {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        self.least(candidates, true, |_, _| 0.0)
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
+        self.select_lowest(candidates, true, |_, _| 0.0)
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         if self.config.capacity_gate {
-            self.tracker.note(server);
+            self.tracker.mark(server);
         }
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
         Some(&mut self.tracker)
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
         if self.config.capacity_gate || response.status == Some(Status::Full) {
-            self.tracker.note_response(server, state, response);
+            self.tracker.mark_response(server, state, response);
         }
         // An abandoned request says nothing about the server's health.
         let Some(status) = response.status else {
             return;
         };
         let peer = &mut self.peers[server.index()];
-        if FailureKind::of(status).is_none_or(|kind| !self.is_failure[kind as usize]) {
+        if FailureKind::from_status(status).is_none_or(|kind| !self.is_failure[kind as usize]) {
             if peer.is_on_trial && peer.fails > 0 {
                 peer.fails = 0;
-                self.tracker.note(server);
+                self.tracker.mark(server);
             }
             return;
         }

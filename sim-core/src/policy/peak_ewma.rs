@@ -26,24 +26,24 @@ settings! {
         "tau" => tau_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
         /// Round-trip time assumed for a server before its first response. `none`: send it one
         /// request at a time until it responds.
-        "default_rtt" => default_rtt_ns: Option<Nanos> = None, Or("none", POSITIVE_TIME);
+        "default_rtt" => default_rtt_ns: Option<Nanos> = None, OrWord("none", POSITIVE_TIME);
         /// Round-trip time recorded for a failed attempt. `none`: its actual duration, so a server
         /// that fails fast looks fast.
-        "failure_penalty" => failure_penalty_ns: Option<Nanos> = None, Or("none", POSITIVE_TIME);
+        "failure_penalty" => failure_penalty_ns: Option<Nanos> = None, OrWord("none", POSITIVE_TIME);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for PeakEwmaConfig {
-    fn needs(&self) -> Needs {
-        Needs {
-            timed_answers: true,
-            ..Needs::default()
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            response_times: true,
+            ..Requirements::default()
         }
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let cost = Cost {
             ns: self.default_rtt_ns.unwrap_or(0) as f64,
             updated_ns: None,
@@ -92,14 +92,14 @@ impl Cost {
 }
 
 impl Policy for PeakEwma {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let PeakEwmaConfig {
             capacity_gate,
             tau_ns,
             ..
         } = self.config;
         candidates.draw_less_loaded(capacity_gate, stream, |server| {
-            let in_flight = candidates.state(server).own;
+            let in_flight = candidates.state(server).local_in_flight;
             self.costs[server as usize].load(in_flight, candidates.at_ns(), tau_ns)
         })
     }
@@ -107,7 +107,7 @@ impl Policy for PeakEwma {
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         let failed = !matches!(response.status, None | Some(Status::Ok | Status::TimedOut));
         let penalty_ns = self.config.failure_penalty_ns.filter(|_| failed);
-        let rtt_ns = penalty_ns.unwrap_or(response.took_ns()) as f64;
+        let rtt_ns = penalty_ns.unwrap_or(response.latency_ns()) as f64;
         self.costs[server.index()].observe(rtt_ns, response.at_ns, self.config.tau_ns);
     }
 }

@@ -18,7 +18,7 @@ settings! {
 }
 
 impl Parameters for PickFirstConfig {
-    fn build(&self, _: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, _: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(PickFirst {
             shuffle: self.shuffle,
             connected: None,
@@ -33,7 +33,7 @@ struct PickFirst {
 }
 
 impl Policy for PickFirst {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let is_eligible = |server: &u32| candidates.is_eligible(*server, false);
         let server = self.connected.filter(is_eligible).or_else(|| {
             if self.shuffle {

@@ -29,8 +29,8 @@
 //! 2024, asynchronous mode.
 
 use super::prelude::*;
-use crate::base::rng::split;
-use crate::base::sorted_window::SortedWindow;
+use crate::util::rng::split;
+use crate::util::sorted_window::SortedWindow;
 
 /// Number of recent probe responses from which the hot quantile is computed.
 const RIF_WINDOW: usize = 128;
@@ -50,12 +50,12 @@ settings! {
         "max_age" => max_age_ns: Nanos = SECOND, POSITIVE_TIME;
         /// Quantile of recently probed in-flight counts above which a server is hot. With 0, only
         /// in-flight requests decide; with 1, only latency.
-        "hot_quantile" => hot_quantile: f64 = 0.840_896_415_253_714_6, at_least(0.0).to(1.0).of("share");
+        "hot_quantile" => hot_quantile: f64 = 0.840_896_415_253_714_6, at_least(0.0).to(1.0).with_unit("share");
         /// Slack in the reuse limit of a probe response. A higher value makes an empty pool, and
         /// thus a random choice, rarer, but uses staler responses.
         "delta" => delta: f64 = 1.0, at_least(0.0).to(100.0);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
@@ -73,14 +73,14 @@ impl PrequalConfig {
 }
 
 impl Parameters for PrequalConfig {
-    fn needs(&self) -> Needs {
-        Needs {
+    fn requirements(&self) -> Requirements {
+        Requirements {
             probes: true,
-            ..Needs::default()
+            ..Requirements::default()
         }
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
         boxed(Prequal::new(self.clone(), context.servers, stream))
     }
 }
@@ -91,7 +91,7 @@ struct Prequal {
     /// How often a response may be used, before rounding.
     uses: f64,
     /// Random numbers for rounding `uses`.
-    rounding: Stream,
+    rounding: SimRng,
     /// The probe responses, oldest first.
     pool: Vec<ProbeResponse>,
     /// The RIF values of the most recent probe responses.
@@ -115,7 +115,7 @@ struct ProbeResponse {
 }
 
 impl Prequal {
-    fn new(config: PrequalConfig, servers: u32, stream: &mut Stream) -> Self {
+    fn new(config: PrequalConfig, servers: u32, stream: &mut SimRng) -> Self {
         Self {
             uses: config.uses(servers),
             config,
@@ -165,7 +165,7 @@ impl Prequal {
 }
 
 impl Policy for Prequal {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         self.remove_expired(candidates.at_ns());
         let gate = self.config.capacity_gate;
         let rank = self.rank();
@@ -204,8 +204,8 @@ impl Policy for Prequal {
         }
     }
 
-    fn on_note(&mut self, signal: &SignalMessage, at_ns: Nanos) {
-        if signal.kind != NoteKind::Probe {
+    fn on_load_signal(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+        if signal.kind != SignalKind::Probe {
             return;
         }
         self.remove_expired(at_ns);
@@ -237,10 +237,10 @@ impl Policy for Prequal {
         });
     }
 
-    fn probes(
+    fn select_probe_targets(
         &mut self,
         candidates: &Candidates<'_>,
-        stream: &mut Stream,
+        stream: &mut SimRng,
         targets: &mut Vec<ServerId>,
     ) {
         self.removals_due += self.config.removals;
@@ -268,7 +268,7 @@ impl Policy for Prequal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::{Purpose, stream};
+    use crate::util::rng::{Purpose, stream};
     use crate::policy::tests::{candidates, view};
     use proptest::prelude::*;
 
@@ -283,7 +283,7 @@ mod tests {
                 latency_ns,
                 ..SignalMessage::default()
             };
-            policy.on_note(&signal, at_ns);
+            policy.on_load_signal(&signal, at_ns);
         }
         policy
     }
@@ -302,7 +302,7 @@ mod tests {
 
     fn after_request(policy: &mut Prequal) -> Vec<ServerId> {
         let (mut targets, mut s) = (Vec::new(), stream(1, 0, Purpose::Policy, 2));
-        policy.probes(&candidates(&view(100, 1), 0, None), &mut s, &mut targets);
+        policy.select_probe_targets(&candidates(&view(100, 1), 0, None), &mut s, &mut targets);
         targets
     }
 

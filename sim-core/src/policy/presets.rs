@@ -6,7 +6,7 @@
 use std::sync::LazyLock;
 
 use super::registry::PolicyConfig;
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 /// A built-in policy with the settings that it has in a real system.
 #[derive(Clone, Debug)]
@@ -18,11 +18,11 @@ pub struct Preset {
     /// The name of the built-in policy that implements the preset.
     pub policy: &'static str,
     /// A value for every setting of that policy.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<PresetSetting>,
     /// A note for users about related settings outside the policy. It may be empty.
-    pub beside: &'static str,
+    pub note: &'static str,
     /// Whether the preset is independent of the [`System`] whose name is a prefix of its name.
-    is_alone: bool,
+    is_standalone: bool,
 }
 
 /// The defaults of a real load balancer, apart from the settings of its policies.
@@ -35,20 +35,20 @@ pub struct System {
     /// The version that is simulated unless the scenario names another.
     pub version: &'static str,
     /// Describes what a typical configuration adds to a list of servers. Empty if it adds nothing.
-    pub usual: &'static str,
+    pub typical_description: &'static str,
     /// The settings that apply to every configuration.
-    pub settings: Vec<Setting>,
+    pub settings: Vec<PresetSetting>,
     /// Additional settings of the typical configuration (`[NAME.usual]`).
-    pub typical_settings: Vec<Setting>,
+    pub typical_settings: Vec<PresetSetting>,
     /// Additional settings of a configuration that only lists servers (`[NAME.plain]`).
-    pub plain_settings: Vec<Setting>,
+    pub plain_settings: Vec<PresetSetting>,
     /// Settings that apply whenever health checks are enabled (`[NAME.checks]`).
-    pub health_check_settings: Vec<Setting>,
+    pub health_check_settings: Vec<PresetSetting>,
 }
 
 /// One `key = value # source` line of `presets.toml` or `systems.toml`.
 #[derive(Clone, Copy, Debug)]
-pub struct Setting {
+pub struct PresetSetting {
     /// The dotted key, as in a scenario file.
     pub key: &'static str,
     /// The first version of the system with this value. Empty if it applies to all versions.
@@ -61,7 +61,7 @@ pub struct Setting {
 
 /// The version and configuration of a [`System`] that a scenario selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Variant {
+pub struct SystemVariant {
     /// A dotted version number, such as `3.0`.
     pub version: String,
     /// Whether the configuration only lists servers, instead of being the typical one.
@@ -75,11 +75,11 @@ pub struct PresetPolicy {
     pub name: &'static str,
     /// The name of the underlying preset, system or policy. It equals `name` unless the scenario
     /// renamed it.
-    pub of: &'static str,
+    pub base_name: &'static str,
     /// The policy, with any settings that the scenario overrides.
     pub policy: Box<PolicyConfig>,
     /// The version and configuration of the system, or `None` if the policy belongs to no system.
-    pub variant: Option<Variant>,
+    pub variant: Option<SystemVariant>,
 }
 
 /// All presets, in the order of `presets.toml`.
@@ -121,29 +121,29 @@ pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
 
 /// Returns the name and settings of each section. The file is parsed line by line because the
 /// sources are comments, which a TOML parser would drop.
-fn sections(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<Setting>)> {
+fn sections(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<PresetSetting>)> {
     text.split("\n[").skip(1).map(|section| {
         let (name, lines) = section.split_once("]\n").expect("a section has a name");
         let lines = lines.lines().filter(|line| !line.is_empty());
-        (name, lines.map(Setting::read).collect())
+        (name, lines.map(PresetSetting::read).collect())
     })
 }
 
 /// Removes the setting `key` and returns its value without quotes, or `""` if there is none.
-fn take(settings: &mut Vec<Setting>, key: &str) -> &'static str {
+fn take(settings: &mut Vec<PresetSetting>, key: &str) -> &'static str {
     let index = settings.iter().position(|setting| setting.key == key);
     index.map_or("", |index| settings.remove(index).value.trim_matches('"'))
 }
 
 /// Returns the settings that apply to `version`. If several have the same key, the last one wins.
-fn for_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) -> Vec<Setting> {
+fn for_version<'s>(settings: impl Iterator<Item = &'s PresetSetting>, version: &str) -> Vec<PresetSetting> {
     let numbers = |version: &str| -> Vec<u32> {
         version
             .split('.')
             .filter_map(|number| number.parse().ok())
             .collect()
     };
-    let mut valid: Vec<Setting> = Vec::new();
+    let mut valid: Vec<PresetSetting> = Vec::new();
     for setting in settings.filter(|setting| numbers(setting.since) <= numbers(version)) {
         match valid.iter_mut().find(|other| other.key == setting.key) {
             Some(other) => *other = *setting,
@@ -154,14 +154,14 @@ fn for_version<'s>(settings: impl Iterator<Item = &'s Setting>, version: &str) -
 }
 
 /// Parses settings into the tree of a scenario file.
-fn tree(settings: &[Setting]) -> Node {
+fn tree(settings: &[PresetSetting]) -> TomlNode {
     let lines = settings
         .iter()
         .map(|setting| format!("{} = {}\n", setting.key, setting.value));
-    Node::built_in(&lines.collect::<String>())
+    TomlNode::built_in(&lines.collect::<String>())
 }
 
-impl Setting {
+impl PresetSetting {
     /// Parses `key = value # source` or `"key from VERSION" = value # source`.
     fn read(line: &'static str) -> Self {
         let (key, value) = line
@@ -180,7 +180,7 @@ impl Setting {
 }
 
 impl Preset {
-    fn new((name, mut settings): (&'static str, Vec<Setting>)) -> Self {
+    fn new((name, mut settings): (&'static str, Vec<PresetSetting>)) -> Self {
         let [system, policy, beside, alone] =
             ["system", "policy", "beside", "alone"].map(|key| take(&mut settings, key));
         Self {
@@ -188,8 +188,8 @@ impl Preset {
             system,
             policy,
             settings,
-            beside,
-            is_alone: alone == "true",
+            note: beside,
+            is_standalone: alone == "true",
         }
     }
 
@@ -209,20 +209,20 @@ impl Preset {
         }
         let mut reader = SettingsReader::default();
         let mut policy = PolicyConfig::named(self.policy).expect("a preset has a policy");
-        policy.keys(&mut Keys::Read(&mut reader, &mut Section::root(&node)));
+        policy.keys(&mut KeyVisitor::Read(&mut reader, &mut Section::root(&node)));
         policy
     }
 }
 
 impl System {
-    fn new(name: &'static str, mut settings: Vec<Setting>) -> Self {
+    fn new(name: &'static str, mut settings: Vec<PresetSetting>) -> Self {
         let [title, version, usual] =
             ["title", "version", "usual"].map(|key| take(&mut settings, key));
         Self {
             name,
             title,
             version,
-            usual,
+            typical_description: usual,
             settings,
             typical_settings: Vec::new(),
             plain_settings: Vec::new(),
@@ -231,8 +231,8 @@ impl System {
     }
 
     /// Returns the system that has this name, or that has a preset with this name.
-    pub fn of(policy: &str) -> Option<&'static Self> {
-        if Preset::named(policy).is_some_and(|preset| preset.is_alone) {
+    pub fn for_policy(policy: &str) -> Option<&'static Self> {
+        if Preset::named(policy).is_some_and(|preset| preset.is_standalone) {
             return None;
         }
         SYSTEMS.iter().find(|system| {
@@ -242,8 +242,8 @@ impl System {
     }
 
     /// Returns the default version with the typical configuration.
-    pub fn variant(&self) -> Variant {
-        Variant {
+    pub fn default_variant(&self) -> SystemVariant {
+        SystemVariant {
             version: self.version.to_owned(),
             is_plain: false,
         }
@@ -251,7 +251,7 @@ impl System {
 
     /// Returns the name of the default preset and the scenario settings for a version and
     /// configuration.
-    pub fn settings(&self, variant: &Variant) -> (&'static str, Vec<Setting>) {
+    pub fn settings(&self, variant: &SystemVariant) -> (&'static str, Vec<PresetSetting>) {
         let additional = if variant.is_plain {
             &self.plain_settings
         } else {
@@ -263,19 +263,19 @@ impl System {
 
     /// Returns the scenario settings for a version and configuration as the tree of a scenario
     /// file.
-    pub(crate) fn tree(&self, variant: &Variant) -> Node {
+    pub(crate) fn tree(&self, variant: &SystemVariant) -> TomlNode {
         tree(&self.settings(variant).1)
     }
 
     /// Returns the settings that apply whenever health checks are enabled, whether by the system's
     /// defaults or by the scenario.
-    pub(crate) fn checks(&self) -> Node {
+    pub(crate) fn health_check_tree(&self) -> TomlNode {
         tree(&self.health_check_settings)
     }
 
     /// Describes a version and configuration, for example `HAProxy 3.0, usual configuration (...)`.
-    pub fn describe(&self, variant: &Variant) -> String {
-        let configuration = match (self.usual, variant.is_plain) {
+    pub fn describe(&self, variant: &SystemVariant) -> String {
+        let configuration = match (self.typical_description, variant.is_plain) {
             ("", _) => "as shipped".to_owned(),
             (_, true) => "a list of servers and nothing else".to_owned(),
             (typical, false) => format!("usual configuration ({typical})"),
@@ -290,13 +290,13 @@ impl System {
 
 impl PolicyConfig {
     /// Returns the real system that this policy belongs to, or `None` for a policy on its own.
-    pub fn system(&self) -> Option<(&'static System, &Variant)> {
+    pub fn system(&self) -> Option<(&'static System, &SystemVariant)> {
         match self {
             Self::Preset(PresetPolicy {
-                of,
+                base_name: of,
                 variant: Some(variant),
                 ..
-            }) => Some((System::of(of)?, variant)),
+            }) => Some((System::for_policy(of)?, variant)),
             _ => None,
         }
     }
@@ -306,13 +306,13 @@ impl PolicyConfig {
 ///
 /// A preset that has the same name as its policy resolves to the policy itself, because their
 /// defaults are equal.
-pub(super) fn called(
+pub(super) fn resolve(
     name: &str,
-    variant: Option<Variant>,
+    variant: Option<SystemVariant>,
     overrides: &[Entry],
 ) -> Option<PolicyConfig> {
-    let system = System::of(name);
-    let variant = variant.or_else(|| system.map(System::variant));
+    let system = System::for_policy(name);
+    let variant = variant.or_else(|| system.map(System::default_variant));
     let default_preset = || Some(system?.settings(variant.as_ref()?).0);
     let preset = Preset::named(name).or_else(|| {
         let is_system = system.is_some_and(|system| system.name == name);
@@ -328,7 +328,7 @@ pub(super) fn called(
     }
     Some(PolicyConfig::Preset(PresetPolicy {
         name,
-        of: name,
+        base_name: name,
         policy: Box::new(policy),
         variant,
     }))
@@ -339,10 +339,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::base::time::SECOND;
+    use crate::util::time::SECOND;
     use crate::config::{POLICIES, Scenario};
-    use crate::document::settings::Written;
-    use crate::tests::fleet;
+    use crate::settings::schema::Serialized;
+    use crate::tests::base_scenario_with;
 
     /// A preset must not depend on one of lbsim's defaults, which may change.
     #[test]
@@ -356,15 +356,15 @@ mod tests {
                 ..
             } = preset;
             assert!(names.insert(name) && !system.is_empty(), "{name}");
-            let version = System::of(name).map_or("", |system| system.version);
+            let version = System::for_policy(name).map_or("", |system| system.version);
             let stated = for_version(settings.iter(), version);
             let stated = stated
                 .iter()
-                .map(|s| (s.key.to_owned(), Written::Value(s.value.into())));
+                .map(|s| (s.key.to_owned(), Serialized::Value(s.value.into())));
             let changes = format!("policy = '{name}'\nworkload.keys = {{ uniform.count = 9 }}");
-            let policy = &fleet(&changes).policies[0];
+            let policy = &base_scenario_with(&changes).policies[0];
             assert_eq!(
-                policy.plain().written(),
+                policy.underlying().to_key_values(),
                 stated.collect::<Vec<_>>(),
                 "{name}"
             );
@@ -399,8 +399,8 @@ mod tests {
             ("'grpc'", "round_robin"),
             ("{ grpc.plain = true }", "pick_first"),
         ] {
-            let scenario = fleet(&format!("policy = {policy}"));
-            let plain = scenario.policies[0].plain();
+            let scenario = base_scenario_with(&format!("policy = {policy}"));
+            let plain = scenario.policies[0].underlying();
             let actual = format!("{} {}", plain.name(), plain.params());
             assert!(actual.starts_with(expected), "{policy}: {actual}");
         }
@@ -411,7 +411,7 @@ mod tests {
     fn a_scenario_can_rename_a_policy() {
         let text = "policy = { haproxy = {}, three = { of = 'two_choices', choices = 3 }, \
                     'inter 200ms' = { of = 'haproxy', health_checks.interval = '200ms' } }";
-        let scenario = fleet(text);
+        let scenario = base_scenario_with(text);
         let names = scenario
             .policies
             .iter()
@@ -438,11 +438,11 @@ mod tests {
     /// Such a policy would be mistaken for a preset of that system.
     #[test]
     fn no_policy_name_starts_with_a_system_name() {
-        assert!(POLICIES.iter().all(|(name, _)| System::of(name).is_none()));
+        assert!(POLICIES.iter().all(|(name, _)| System::for_policy(name).is_none()));
         assert!(
             SYSTEMS
                 .iter()
-                .all(|system| PolicyConfig::called(system.name).is_some())
+                .all(|system| PolicyConfig::resolve(system.name).is_some())
         );
     }
 

@@ -6,11 +6,11 @@
 
 use super::prelude::*;
 use crate::model::key_parts::KeyParts;
-use crate::model::memory::{Memory, MemoryLimits};
+use crate::model::part_cache::{PartCache, CacheLimits};
 
 /// Tracks the prompts that one load balancer has sent to each server.
 #[derive(Debug)]
-pub struct SentPrompts {
+pub struct PromptTracker {
     parts: KeyParts,
     uses_events: bool,
     servers: Vec<ServerPrompts>,
@@ -23,27 +23,27 @@ pub const CACHE_SOURCES: Words<bool> = Words(&[("own", false), ("events", true)]
 /// The load balancer's model of one server.
 #[derive(Clone, Debug)]
 struct ServerPrompts {
-    limits: MemoryLimits,
+    limits: CacheLimits,
     /// The presumed contents of the server's prefix cache.
-    memory: Memory,
+    memory: PartCache,
     /// Total size of the in-flight prompts.
     tokens: u64,
     /// The part of `tokens` that cannot be shared between requests.
     unshared_tokens: u64,
     /// The shareable parts of the in-flight prompts, each stored once.
-    shared: Memory,
+    shared: PartCache,
     /// The prompts that have produced no first token yet, each with its uncached size.
     pending_prefills: Vec<(u64, u64)>,
 }
 
-impl SentPrompts {
+impl PromptTracker {
     /// Creates an empty tracker. With `uses_events`, cache contents are updated only by
     /// [`Self::on_load_signal`].
-    pub fn new(context: &Fleet, uses_events: bool) -> Self {
+    pub fn new(context: &PolicyContext, uses_events: bool) -> Self {
         let sent = |&size: &u64| {
-            let limits = MemoryLimits {
+            let limits = CacheLimits {
                 size,
-                keep_ns: None,
+                ttl_ns: None,
             };
             let [memory, shared] = Default::default();
             ServerPrompts {
@@ -55,7 +55,7 @@ impl SentPrompts {
                 pending_prefills: Vec::new(),
             }
         };
-        let servers = context.memories.iter().map(sent).collect();
+        let servers = context.cache_sizes.iter().map(sent).collect();
         Self {
             parts: context.parts.clone(),
             uses_events,
@@ -64,18 +64,18 @@ impl SentPrompts {
     }
 
     /// Returns how many tokens of `prompt` the server has probably cached.
-    pub fn found(&self, server: u32, prompt: u64) -> u64 {
+    pub fn cached_tokens(&self, server: u32, prompt: u64) -> u64 {
         let ServerPrompts { limits, memory, .. } = &self.servers[server as usize];
-        memory.found(limits, &self.parts, prompt, 0)
+        memory.cached_prefix(limits, &self.parts, prompt, 0)
     }
 
     /// Returns the fraction of `prompt` that the server has probably cached.
-    pub fn share(&self, server: u32, prompt: u64) -> f64 {
-        self.found(server, prompt) as f64 / self.size(prompt).max(1) as f64
+    pub fn cached_fraction(&self, server: u32, prompt: u64) -> f64 {
+        self.cached_tokens(server, prompt) as f64 / self.size(prompt).max(1) as f64
     }
 
     fn unshared_tokens(&self, prompt: u64) -> u64 {
-        self.parts.tokens_of(prompt)[0] as u64
+        self.parts.token_counts(prompt)[0] as u64
     }
 
     /// Returns the length of `prompt` in tokens.
@@ -85,17 +85,17 @@ impl SentPrompts {
 
     /// Returns how many tokens the server would have to prefill before this prompt's first token,
     /// including earlier prompts that are still pending.
-    pub fn to_read(&self, server: u32, prompt: u64) -> u64 {
+    pub fn tokens_to_prefill(&self, server: u32, prompt: u64) -> u64 {
         let pending = self.servers[server as usize]
             .pending_prefills
             .iter()
             .map(|&(_, tokens)| tokens);
-        pending.sum::<u64>() + self.size(prompt) - self.found(server, prompt)
+        pending.sum::<u64>() + self.size(prompt) - self.cached_tokens(server, prompt)
     }
 
     /// Returns how much of the server's memory the in-flight prompts and this one would occupy.
     /// Shared parts count once.
-    pub fn in_use(&self, server: u32, prompt: u64) -> u64 {
+    pub fn context_tokens(&self, server: u32, prompt: u64) -> u64 {
         let ServerPrompts {
             unshared_tokens,
             shared,
@@ -104,19 +104,19 @@ impl SentPrompts {
         unshared_tokens
             + shared.used
             + self.unshared_tokens(prompt)
-            + shared.unheld(&self.parts, prompt)
+            + shared.unpinned_size(&self.parts, prompt)
     }
 
     /// Returns the total size of the prompts in flight to `server`.
-    pub fn in_flight(&self, server: u32) -> u64 {
+    pub fn in_flight_tokens(&self, server: u32) -> u64 {
         self.servers[server as usize].tokens
     }
 
     /// Records that a request with this prompt was sent to `server` (`begins`) or has ended.
-    pub fn note(&mut self, server: ServerId, prompt: u64, begins: bool) {
+    pub fn record(&mut self, server: ServerId, prompt: u64, begins: bool) {
         let (size, unshared_tokens) = (self.size(prompt), self.unshared_tokens(prompt));
         let uncached = if begins {
-            size - self.found(server.0, prompt)
+            size - self.cached_tokens(server.0, prompt)
         } else {
             0
         };
@@ -129,13 +129,13 @@ impl SentPrompts {
         if begins {
             if !*uses_events {
                 sent.memory
-                    .keep(&sent.limits, parts, parts.asked(prompt), 0);
+                    .insert(&sent.limits, parts, parts.after_prefill(prompt), 0);
             }
             sent.pending_prefills.push((prompt, uncached));
-            sent.shared.keep(
-                &MemoryLimits {
+            sent.shared.insert(
+                &CacheLimits {
                     size: u64::MAX,
-                    keep_ns: None,
+                    ttl_ns: None,
                 },
                 parts,
                 prompt,
@@ -148,19 +148,19 @@ impl SentPrompts {
             sent.tokens -= size;
             sent.unshared_tokens -= unshared_tokens;
         }
-        sent.shared.hold(parts, prompt, begins);
-        sent.shared.shrink(sent.shared.held);
+        sent.shared.set_pinned(parts, prompt, begins);
+        sent.shared.shrink(sent.shared.pinned);
     }
 
     /// Applies a server's first-token or cache event. Ignores other load signals.
-    pub fn hear(&mut self, signal: &SignalMessage) {
+    pub fn on_load_signal(&mut self, signal: &SignalMessage) {
         let sent = &mut self.servers[signal.server as usize];
         match signal.kind {
-            NoteKind::FirstToken => sent.finish_prefill(signal.memory),
-            NoteKind::Remembers => sent
+            SignalKind::FirstToken => sent.finish_prefill(signal.cache_entry),
+            SignalKind::CacheInsert => sent
                 .memory
-                .keep(&sent.limits, &self.parts, signal.memory, 0),
-            NoteKind::Forgets => sent.memory.forget(signal.memory),
+                .insert(&sent.limits, &self.parts, signal.cache_entry, 0),
+            SignalKind::CacheEvict => sent.memory.remove(signal.cache_entry),
             _ => {}
         }
     }
@@ -181,8 +181,8 @@ impl ServerPrompts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::setup::Setup;
-    use crate::tests::fleet;
+    use crate::config::setup::RunParams;
+    use crate::tests::base_scenario_with;
 
     const PROMPTS: &str = "duration = '1s'
         nodes.count = 1
@@ -192,38 +192,38 @@ mod tests {
     /// Two questions of 200 tokens share a document of 1,000 tokens.
     #[test]
     fn a_shared_prefix_is_prefilled_and_stored_once() {
-        let setup = Setup::new(&fleet(PROMPTS), 0, 0);
+        let setup = RunParams::new(&base_scenario_with(PROMPTS), 0, 0);
         let [first, second] = [1, 2];
         let signal = |kind, memory| SignalMessage {
             kind,
-            memory,
+            cache_entry: memory,
             ..SignalMessage::default()
         };
         for uses_events in [false, true] {
-            let mut prompts = SentPrompts::new(&setup.fleet, uses_events);
-            let state = |prompts: &SentPrompts| {
+            let mut prompts = PromptTracker::new(&setup.fleet, uses_events);
+            let state = |prompts: &PromptTracker| {
                 [0, 1].map(|server| {
                     (
-                        prompts.to_read(server, second),
-                        prompts.in_use(server, second),
+                        prompts.tokens_to_prefill(server, second),
+                        prompts.context_tokens(server, second),
                     )
                 })
             };
             assert_eq!(state(&prompts), [(1200, 1200); 2]);
-            prompts.note(ServerId(0), first, true);
+            prompts.record(ServerId(0), first, true);
             // With events, the document counts as uncached until the server announces it.
             let both = if uses_events { 2400 } else { 1400 };
             assert_eq!(state(&prompts), [(both, 1400), (1200, 1200)]);
-            prompts.hear(&signal(NoteKind::FirstToken, first));
-            prompts.hear(&signal(NoteKind::Remembers, first));
+            prompts.on_load_signal(&signal(SignalKind::FirstToken, first));
+            prompts.on_load_signal(&signal(SignalKind::CacheInsert, first));
             assert_eq!(state(&prompts), [(200, 1400), (1200, 1200)]);
-            prompts.note(ServerId(0), first, false);
+            prompts.record(ServerId(0), first, false);
             assert_eq!(state(&prompts), [(200, 1200), (1200, 1200)]);
             // The server restarts with an empty cache.
-            let mut memory = Memory::new(true);
+            let mut memory = PartCache::new(true);
             memory.reset();
-            for name in memory.forgotten.into_iter().flatten() {
-                prompts.hear(&signal(NoteKind::Forgets, name));
+            for name in memory.evicted.into_iter().flatten() {
+                prompts.on_load_signal(&signal(SignalKind::CacheEvict, name));
             }
             assert_eq!(state(&prompts), [(1200, 1200); 2]);
         }

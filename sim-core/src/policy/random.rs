@@ -8,20 +8,20 @@ settings! {
     /// Settings of the `random` policy.
     pub struct RandomConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for RandomConfig {
-    fn build(&self, _: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
-        SelectionIndex::Random(self.clone())
+    fn build(&self, _: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
+        PolicyState::Random(self.clone())
     }
 }
 
 /// The policy has no state, so its settings serve as the instance.
 impl Policy for RandomConfig {
     #[inline]
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         candidates
             .draw_eligible(self.capacity_gate, stream)
             .map(ServerId)

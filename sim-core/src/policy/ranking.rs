@@ -5,10 +5,10 @@
 //! the view changed without the policy being notified.
 
 use super::prelude::*;
-use super::view::Outlook;
-use crate::base::queues::Queues;
-use crate::base::ties::Ties;
-use crate::base::tournament::Tournament;
+use super::view::ScanValidity;
+use crate::util::bucket_queue::BucketQueue;
+use crate::util::min_set::MinSet;
+use crate::util::tournament_tree::TournamentTree;
 
 /// Debug builds verify about one update in this many against a full scan.
 const VERIFY_ONE_IN: Nanos = 64;
@@ -16,18 +16,18 @@ const VERIFY_ONE_IN: Nanos = 64;
 /// Collects the servers that may have changed since the last selection. Return it from
 /// [`Policy::change_tracker`] to have events recorded automatically.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct ChangeTracker {
     changed: Vec<u32>,
     /// How long the other servers stay unchanged. `None` forces a full scan.
-    validity: Option<Outlook>,
+    validity: Option<ScanValidity>,
     /// Total number of servers. With more changes than this, a full scan is cheaper.
     servers: usize,
 }
 
-impl Watch {
+impl ChangeTracker {
     /// Marks a server as changed for a reason that the view does not count, such as a sent request.
     #[inline]
-    pub fn note(&mut self, server: ServerId) {
+    pub fn mark(&mut self, server: ServerId) {
         if self.validity.is_some() {
             self.changed.push(server.0);
             if self.changed.len() > self.servers {
@@ -38,16 +38,16 @@ impl Watch {
 
     /// Marks a server as changed after a change that the view counts, such as a merged heartbeat.
     #[inline]
-    pub fn note_report(&mut self, server: ServerId, state: &ServerState) {
+    pub fn mark_view_change(&mut self, server: ServerId, state: &ServerState) {
         if let Some(validity) = &mut self.validity {
-            validity.follow(state);
-            self.note(server);
+            validity.record_change(state);
+            self.mark(server);
         }
     }
 
     /// Marks a server as changed after one of its requests ended.
     #[inline]
-    pub fn note_response(
+    pub fn mark_response(
         &mut self,
         server: ServerId,
         state: &ServerState,
@@ -55,9 +55,9 @@ impl Watch {
     ) {
         if response.status == Some(Status::Full) {
             // The load balancer is about to mark the server as full, which the view counts.
-            self.note_report(server, state);
+            self.mark_view_change(server, state);
         } else {
-            self.note(server);
+            self.mark(server);
         }
     }
 
@@ -66,7 +66,7 @@ impl Watch {
     pub fn update(&mut self, candidates: &Candidates<'_>, mut refresh: impl FnMut(u32) -> bool) {
         if self
             .validity
-            .is_some_and(|validity| candidates.is_within(&validity))
+            .is_some_and(|validity| candidates.is_scan_valid(&validity))
         {
             // Sort, because events arrive in no fixed order and may repeat a server.
             self.changed.extend(candidates.excluded());
@@ -85,7 +85,7 @@ impl Watch {
             self.changed.clear();
             self.changed.extend(0..candidates.len());
             self.servers = candidates.len() as usize;
-            self.validity = Some(candidates.outlook());
+            self.validity = Some(candidates.scan_validity());
         }
         for &server in &self.changed {
             refresh(server);
@@ -106,20 +106,20 @@ impl Watch {
 #[derive(Debug)]
 pub struct Ranking {
     /// The servers whose keys must be recomputed before the next selection.
-    pub tracker: Watch,
+    pub tracker: ChangeTracker,
     order: Order,
 }
 
 #[derive(Debug)]
 enum Order {
-    First(Tournament),
-    Oldest(Queues),
-    Random(Ties),
+    First(TournamentTree),
+    Oldest(BucketQueue),
+    Random(MinSet),
 }
 
 /// How a [`Ranking`] chooses among servers with the same key.
 #[derive(Clone, Copy, Debug)]
-pub enum Winner {
+pub enum TieBreak {
     /// The lowest sequence number wins, then the lowest ID. Efficient if most keys differ.
     First,
     /// The lowest sequence number wins. Efficient if there are few distinct keys.
@@ -130,15 +130,15 @@ pub enum Winner {
 
 impl Ranking {
     /// Creates an empty ranking. The first selection fills it.
-    pub fn new(context: &Fleet, tie_break: Winner) -> Self {
+    pub fn new(context: &PolicyContext, tie_break: TieBreak) -> Self {
         let servers = context.servers as usize;
         let order = match tie_break {
-            Winner::First => Order::First(Tournament::new(servers)),
-            Winner::Oldest => Order::Oldest(Queues::new(servers)),
-            Winner::Random => Order::Random(Ties::new(servers)),
+            TieBreak::First => Order::First(TournamentTree::new(servers)),
+            TieBreak::Oldest => Order::Oldest(BucketQueue::new(servers)),
+            TieBreak::Random => Order::Random(MinSet::new(servers)),
         };
         Self {
-            tracker: Watch::default(),
+            tracker: ChangeTracker::default(),
             order,
         }
     }
@@ -149,13 +149,13 @@ impl Ranking {
         &mut self,
         candidates: &Candidates<'_>,
         gate: bool,
-        stream: &mut Stream,
+        stream: &mut SimRng,
         mut rank: impl FnMut(u32, &ServerState) -> (f64, u64),
     ) -> Option<ServerId> {
         let Self { tracker, order } = self;
         tracker.update(candidates, |server| {
             let state = candidates.state(server);
-            let is_eligible = candidates.is_eligible_by(server, state, gate);
+            let is_eligible = candidates.is_eligible_with_state(server, state, gate);
             let entry = is_eligible.then(|| rank(server, state));
             match order {
                 Order::First(tournament) => {

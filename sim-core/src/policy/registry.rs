@@ -6,29 +6,29 @@ use std::ops::{Deref, DerefMut};
 
 use super::prelude::*;
 use super::presets;
-use crate::document::settings::Settings;
+use crate::settings::schema::Settings;
 
 pub use super::custom::CustomPolicy;
 pub use super::lowest_latency::LatencyTies;
-pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, Setting, System, Variant};
+pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, PresetSetting, System, SystemVariant};
 
 /// The inputs that a policy needs besides the view and its in-flight counts.
 ///
 /// Inputs that are not requested are not simulated and cost no time. The default requests none.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct Requirements {
     /// The policy cannot work without heartbeats. A scenario that turns them off is rejected.
     pub heartbeats: bool,
     /// The policy selects by the load or latency in heartbeats, if servers send any. Several load
     /// balancers can then herd, because they act on the same stale values.
     pub reported_load: bool,
     /// When servers should send load signals without being asked.
-    pub notes: Option<Notice>,
+    pub push_signals: Option<SignalTrigger>,
     /// Interval at which load balancers poll for the `push_signals` if heartbeats are off.
-    pub poll_ns: Option<Nanos>,
+    pub poll_interval_ns: Option<Nanos>,
     /// Servers attach a load signal to each response.
-    pub feedback: bool,
+    pub response_signals: bool,
     /// The load balancer calls [`Policy::select_probe_targets`] and sends the probes.
     pub probes: bool,
     /// Load signals that accompany responses or heartbeats include the server's totals of completed
@@ -41,25 +41,25 @@ pub struct Needs {
     pub prompts: bool,
     /// Which load balancers receive load signals about first tokens and the contents of server
     /// caches.
-    pub memory: Option<Listeners>,
+    pub cache_events: Option<CacheEventScope>,
     /// Each response carries the time at which its request was sent, which
     /// [`AttemptResult::latency_ns`] needs.
-    pub timed_answers: bool,
+    pub response_times: bool,
 }
 
-impl Needs {
+impl Requirements {
     /// Returns whether servers must send load signals of any kind.
-    pub const fn messages(self) -> bool {
-        self.notes.is_some() || self.feedback || self.probes || self.memory.is_some()
+    pub const fn uses_load_signals(self) -> bool {
+        self.push_signals.is_some() || self.response_signals || self.probes || self.cache_events.is_some()
     }
 }
 
 /// How the CPU time of a selection grows with the number of servers. The simulator uses this to
 /// plan its work; it does not affect results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Growth {
+pub enum SelectionCost {
     /// Constant or logarithmic time.
-    Small,
+    Sublinear,
     /// Each selection examines every server.
     Linear,
 }
@@ -73,37 +73,37 @@ pub trait Parameters: Settings + Debug + Send + Sync {
     fn check(&self, _checker: &mut Checker) {}
 
     /// Returns the optional inputs that the policy needs with these settings.
-    fn needs(&self) -> Needs {
-        Needs::default()
+    fn requirements(&self) -> Requirements {
+        Requirements::default()
     }
 
     /// Returns how the time of a selection grows with the number of servers.
-    fn growth(&self) -> Growth {
-        Growth::Small
+    fn selection_cost(&self) -> SelectionCost {
+        SelectionCost::Sublinear
     }
 
     /// Returns whether the policy detects failed servers itself, as NGINX does. If such a policy
     /// selects no server in one priority level, the load balancer tries the next level.
-    fn judges_servers(&self) -> bool {
+    fn detects_failures(&self) -> bool {
         false
     }
 
     /// Returns whether [`Candidates::load`] should account for the requests that this load balancer
     /// has sent and completed since the last heartbeat. If not, it is the load as reported.
-    fn corrects_own_sends(&self) -> bool {
+    fn corrects_reported_load(&self) -> bool {
         true
     }
 
     /// Returns whether the policy implements slow start itself, by scaling weights with
     /// [`Candidates::slow_start_factor`]. If not, the load balancer discards a fraction of the
     /// selections of a server in slow start.
-    fn scales_weights(&self) -> bool {
+    fn handles_slow_start(&self) -> bool {
         false
     }
 
     /// Creates the policy instance for load balancer `node`, at the start of a run and after each
     /// restart of that load balancer. Random initial state must come from `stream`.
-    fn build(&self, context: &Fleet, node: NodeId, stream: &mut Stream) -> SelectionIndex;
+    fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState;
 }
 
 /// Generates [`PolicyConfig`] and [`POLICIES`] from the list of built-in policies.
@@ -215,18 +215,18 @@ registry! {
 
 impl PolicyConfig {
     /// Returns the built-in policy, preset or system with this name and default settings.
-    pub fn called(name: &str) -> Option<Self> {
-        Self::named(name).or_else(|| presets::called(name, None, &[]))
+    pub fn resolve(name: &str) -> Option<Self> {
+        Self::named(name).or_else(|| presets::resolve(name, None, &[]))
     }
 
     /// Returns a one-line description of the policy, or the title of a preset or system.
-    pub fn about(&self) -> &'static str {
+    pub fn description(&self) -> &'static str {
         match self {
-            Self::Custom(policy) => policy.about,
-            Self::Preset(PresetPolicy { of, policy, .. }) => Preset::named(of)
+            Self::Custom(policy) => policy.description,
+            Self::Preset(PresetPolicy { base_name: of, policy, .. }) => Preset::named(of)
                 .map(|preset| preset.system)
-                .or_else(|| System::of(of).map(|system| system.title))
-                .unwrap_or_else(|| policy.about()),
+                .or_else(|| System::for_policy(of).map(|system| system.title))
+                .unwrap_or_else(|| policy.description()),
             policy => {
                 let listed = POLICIES.iter().find(|(name, _)| *name == policy.name());
                 listed.map_or("", |(_, about)| about)
@@ -238,7 +238,7 @@ impl PolicyConfig {
     /// scenario gave it.
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Preset(preset) => preset.of,
+            Self::Preset(preset) => preset.base_name,
             policy => policy.name(),
         }
     }
@@ -251,7 +251,7 @@ impl PolicyConfig {
             Self::Preset(preset) => PresetPolicy { name, ..preset },
             policy => PresetPolicy {
                 name,
-                of,
+                base_name: of,
                 policy: Box::new(policy),
                 variant: None,
             },
@@ -259,9 +259,9 @@ impl PolicyConfig {
     }
 
     /// Returns the underlying policy, without the preset or scenario name that wraps it.
-    pub fn plain(&self) -> &Self {
+    pub fn underlying(&self) -> &Self {
         match self {
-            Self::Preset(preset) => preset.policy.plain(),
+            Self::Preset(preset) => preset.policy.underlying(),
             policy => policy,
         }
     }

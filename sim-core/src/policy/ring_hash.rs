@@ -4,7 +4,7 @@
 //! Cost: O(log ring size) while most servers are eligible. Source: Karger et al. 1997. Ring sizes
 //! and weights follow Envoy's `ring_hash` and gRFC A42, whose maximum size is 4,096.
 
-use super::keyed::{Keyed, KeyedConfig};
+use super::hash_policy::{HashPolicy, HashPolicyConfig};
 use super::prelude::*;
 use crate::model::hashing::Ring;
 
@@ -16,16 +16,16 @@ settings! {
     pub struct RingHashConfig {
         /// Minimum number of points on the ring. A larger ring follows the weights more closely but
         /// uses more memory.
-        "minimum_ring_size" => minimum_ring_size: u32 = 1_024, count(1..=MAX_RING_SIZE).of("points");
+        "minimum_ring_size" => minimum_ring_size: u32 = 1_024, count(1..=MAX_RING_SIZE).with_unit("points");
         /// Maximum number of points on the ring. If it is too low, some servers get no points.
         "maximum_ring_size" => maximum_ring_size: u32 = 8_388_608,
-            Within("minimum_ring_size to 8388608", count(1..=MAX_RING_SIZE).of("points"));
+            WithRangeText("minimum_ring_size to 8388608", count(1..=MAX_RING_SIZE).with_unit("points"));
         /// Ring points per unit of server weight, as in HAProxy and NGINX. `off`: use
         /// `minimum_ring_size` instead.
         "points_per_weight" => points_per_weight: Option<u32> = None,
-            Or("off", count(1..=10_000).of("points"));
+            OrWord("off", count(1..=10_000).with_unit("points"));
         /// The load bound and the capacity gate.
-        .. keyed: KeyedConfig = KeyedConfig::default();
+        .. keyed: HashPolicyConfig = HashPolicyConfig::default();
     }
 }
 
@@ -42,14 +42,14 @@ impl Parameters for RingHashConfig {
         );
     }
 
-    fn needs(&self) -> Needs {
-        Needs {
+    fn requirements(&self) -> Requirements {
+        Requirements {
             keys: true,
-            ..Needs::default()
+            ..Requirements::default()
         }
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let min_size = self.size(context.weights.iter().sum());
         let make = || {
             Ring::new(
@@ -59,7 +59,7 @@ impl Parameters for RingHashConfig {
                 &context.hasher,
             )
         };
-        boxed(Keyed::new(context, context.table.get(make), &self.keyed))
+        boxed(HashPolicy::new(context, context.hash_table.get_or_build(make), &self.keyed))
     }
 }
 

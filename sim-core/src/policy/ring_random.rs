@@ -25,24 +25,24 @@ settings! {
     #[derive(Eq)]
     pub struct RingRandomConfig {
         /// Number of servers drawn for each request, by weight and with replacement.
-        "draws" => draws: u32 = 2, count(1..=1_000).of("servers");
+        "draws" => draws: u32 = 2, count(1..=1_000).with_unit("servers");
         /// How to choose among servers with equal load per weight. `rate`: the one with the lower
         /// request rate over the last second, as in HAProxy 3.4 and later. `later`: the one drawn
         /// later, as in HAProxy up to 3.3.
         "ties" => compares_rates: bool = true, Words(&[("rate", true), ("later", false)]);
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for RingRandomConfig {
-    fn scales_weights(&self) -> bool {
+    fn handles_slow_start(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(RingRandom {
-            ring: context.table.get(|| Ring::new(&context.weights)),
+            ring: context.hash_table.get_or_build(|| Ring::new(&context.weights)),
             weights: Arc::clone(&context.weights),
             rates: vec![RateCounter::default(); context.servers as usize],
             config: self.clone(),
@@ -169,10 +169,10 @@ impl RateCounter {
 
 impl RingRandom {
     /// Draws an eligible server from the ring. A server in slow start uses only some of its points.
-    fn draw(&self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
+    fn draw(&self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
         let Self { ring, weights, .. } = self;
         let accepts = |point: &Point| {
-            let share = candidates.weight_share(point.server);
+            let share = candidates.slow_start_factor(point.server);
             let points = || ring.density * weights[point.server as usize] * share;
             candidates.is_eligible(point.server, false)
                 && (share >= 1.0 || f64::from(point.number) < points())
@@ -186,10 +186,10 @@ impl RingRandom {
         reason = "equal fractions of small numbers are equal to the bit"
     )]
     fn loses(&self, candidates: &Candidates<'_>, later: u32, best: u32) -> bool {
-        let weight = |s: u32| self.weights[s as usize] * candidates.weight_share(s);
+        let weight = |s: u32| self.weights[s as usize] * candidates.slow_start_factor(s);
         // Fractions are compared by cross multiplication.
         let (later_factor, best_factor) = (weight(best), weight(later));
-        let in_flight = |server| f64::from(candidates.state(server).own);
+        let in_flight = |server| f64::from(candidates.state(server).local_in_flight);
         let (a, b) = (
             in_flight(later) * later_factor,
             in_flight(best) * best_factor,
@@ -203,7 +203,7 @@ impl RingRandom {
 }
 
 impl Policy for RingRandom {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let mut best = self.draw(candidates, stream)?;
         for _ in 1..self.config.draws {
             let later = self.draw(candidates, stream)?;

@@ -11,18 +11,18 @@ settings! {
         /// same server and move in lockstep.
         "random_start" => random_start: bool = true, Flag;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for RoundRobinConfig {
-    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
         let next = if self.random_start {
-            below(stream, context.servers)
+            uniform_below(stream, context.servers)
         } else {
             0
         };
-        SelectionIndex::RoundRobin(RoundRobin {
+        PolicyState::RoundRobin(RoundRobin {
             next,
             capacity_gate: self.capacity_gate,
         })
@@ -39,8 +39,8 @@ pub struct RoundRobin {
 
 impl Policy for RoundRobin {
     #[inline]
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
-        let servers = candidates.choosable();
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
+        let servers = candidates.server_count();
         for _ in 0..servers {
             // The subset may have shrunk since the last selection.
             let position = if self.next < servers {

@@ -8,7 +8,7 @@
 //! whose weights are available as presets.
 
 use super::prelude::*;
-use super::prompts::{CACHE_SOURCES, SentPrompts};
+use super::prompts::{CACHE_SOURCES, PromptTracker};
 use crate::policy::view::draw_weighted;
 
 settings! {
@@ -60,12 +60,12 @@ settings! {
         "only_above" => only_above: f64 = 0.0, at_least(0.0).to(1.0), "0";
         /// Ignore `only_above` if this load balancer's in-flight prompts would take this much
         /// longer to prefill on the best matching server than on the least busy other server.
-        "give_up_after" => give_up_ns: Option<Nanos> = None, Or("never", POSITIVE_TIME);
+        "give_up_after" => give_up_ns: Option<Nanos> = None, OrWord("never", POSITIVE_TIME);
         /// How cache contents are known. `own`: inferred from the requests that this load balancer
         /// has sent. `events`: servers report them to all load balancers.
         "knows" => uses_events: bool = false, CACHE_SOURCES;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 
     /// How the `score` policy picks a server from the scores.
@@ -94,7 +94,7 @@ impl Parameters for ScoreConfig {
         );
     }
 
-    fn needs(&self) -> Needs {
+    fn requirements(&self) -> Requirements {
         let ScoreWeights {
             matching,
             queue,
@@ -106,37 +106,37 @@ impl Parameters for ScoreConfig {
             ..
         } = self.weights;
         let needs_prompts = matching + tokens + prefill + context + self.only_above > 0.0;
-        let notes = (queue + running + memory > 0.0).then_some(Notice::Heartbeats);
+        let notes = (queue + running + memory > 0.0).then_some(SignalTrigger::Heartbeats);
         let listeners = if self.uses_events {
-            Listeners::All
+            CacheEventScope::All
         } else {
-            Listeners::Sender
+            CacheEventScope::Sender
         };
         let memory = (self.uses_events || prefill > 0.0).then_some(listeners);
         let (keys, poll_ns) = (needs_prompts, notes.map(|_| self.poll_ns));
-        Needs {
+        Requirements {
             keys,
             prompts: keys,
-            notes,
-            poll_ns,
-            memory,
-            ..Needs::default()
+            push_signals: notes,
+            poll_interval_ns: poll_ns,
+            cache_events: memory,
+            ..Requirements::default()
         }
     }
 
-    fn growth(&self) -> Growth {
-        Growth::Linear
+    fn selection_cost(&self) -> SelectionCost {
+        SelectionCost::Linear
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let reported = vec![ReportedLoad::default(); context.servers as usize];
-        let prompts = SentPrompts::new(context, self.uses_events);
+        let prompts = PromptTracker::new(context, self.uses_events);
         boxed(Score {
             config: *self,
             prompts,
             prompt: 0,
             reported,
-            prefill_ns: context.prefill_ns,
+            prefill_ns: context.prefill_ns_per_token,
             scores: Vec::new(),
         })
     }
@@ -152,7 +152,7 @@ struct ReportedLoad {
 #[derive(Debug)]
 struct Score {
     config: ScoreConfig,
-    prompts: SentPrompts,
+    prompts: PromptTracker,
     prompt: u64,
     reported: Vec<ReportedLoad>,
     /// Prefill time per prompt token.
@@ -172,12 +172,12 @@ impl Score {
             scores,
             ..
         } = self;
-        let is_match = |server: u32| prompts.share(server, prompt) >= config.only_above;
+        let is_match = |server: u32| prompts.cached_fraction(server, prompt) >= config.only_above;
         let min_in_flight = |matches: bool| {
             let servers = scores
                 .iter()
                 .filter(|(server, _)| is_match(*server) == matches);
-            servers.map(|(server, _)| prompts.in_flight(*server)).min()
+            servers.map(|(server, _)| prompts.in_flight_tokens(*server)).min()
         };
         let Some(matching) = min_in_flight(true) else {
             return;
@@ -215,7 +215,7 @@ impl Score {
 }
 
 impl Policy for Score {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let ScoreConfig {
             weights,
             pick,
@@ -235,13 +235,13 @@ impl Policy for Score {
         }
         while pick == Pick::Two && self.scores.len() > 2 {
             self.scores
-                .swap_remove(below(stream, self.scores.len() as u32) as usize);
+                .swap_remove(uniform_below(stream, self.scores.len() as u32) as usize);
         }
         for (server, score) in &mut self.scores {
             // These two signals are already fractions, so they are not normalized.
             let free = 1.0 - self.reported[*server as usize].memory_used;
             let matching = if weights.matching > 0.0 {
-                self.prompts.share(*server, prompt)
+                self.prompts.cached_fraction(*server, prompt)
             } else {
                 0.0
             };
@@ -254,16 +254,16 @@ impl Policy for Score {
             score.reported[server as usize].running
         });
         self.add_signal(weights.requests, |_, server| {
-            candidates.state(server).own.into()
+            candidates.state(server).local_in_flight.into()
         });
         self.add_signal(weights.tokens, |score, server| {
-            score.prompts.in_flight(server) as f64
+            score.prompts.in_flight_tokens(server) as f64
         });
         self.add_signal(weights.prefill, |score, server| {
-            score.prompts.to_read(server, prompt) as f64
+            score.prompts.tokens_to_prefill(server, prompt) as f64
         });
         self.add_signal(weights.context, |score, server| {
-            score.prompts.in_use(server, prompt) as f64
+            score.prompts.context_tokens(server, prompt) as f64
         });
         self.add_signal(weights.latency, |_, server| {
             candidates.state(server).latency_ns.into()
@@ -280,13 +280,13 @@ impl Policy for Score {
             .reduce(f64::max)?;
         self.scores.retain(|(_, score)| *score >= best);
         Some(ServerId(
-            self.scores[below(stream, self.scores.len() as u32) as usize].0,
+            self.scores[uniform_below(stream, self.scores.len() as u32) as usize].0,
         ))
     }
 
-    fn on_note(&mut self, signal: &SignalMessage, _: Nanos) {
-        self.prompts.hear(signal);
-        if signal.kind == NoteKind::Report {
+    fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
+        self.prompts.on_load_signal(signal);
+        if signal.kind == SignalKind::Heartbeat {
             self.reported[signal.server as usize] = ReportedLoad {
                 waiting: signal.waiting.into(),
                 running: (signal.load - signal.waiting).into(),
@@ -295,12 +295,12 @@ impl Policy for Score {
         }
     }
 
-    fn ask(&mut self, prompt: u64) {
+    fn set_prompt(&mut self, prompt: u64) {
         self.prompt = prompt;
     }
 
     /// Follows Dynamo's routers: decode servers do no prefill, and prefill servers keep no context.
-    fn ask_for_decoder(&mut self, is_decode: bool) {
+    fn set_decode_phase(&mut self, is_decode: bool) {
         let ScoreWeights {
             prefill, context, ..
         } = &mut self.config.weights;
@@ -308,6 +308,6 @@ impl Policy for Score {
     }
 
     fn on_prompt(&mut self, server: ServerId, prompt: u64, begins: bool) {
-        self.prompts.note(server, prompt, begins);
+        self.prompts.record(server, prompt, begins);
     }
 }

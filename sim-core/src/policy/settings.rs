@@ -6,11 +6,11 @@
 //! policy can. A table with the key `of` can have any name, which allows one policy to be compared
 //! with itself under different settings.
 
-use super::presets::{self, PRESETS, SYSTEMS, System, Variant};
+use super::presets::{self, PRESETS, SYSTEMS, System, SystemVariant};
 use super::registry::{POLICIES, PolicyConfig, PresetPolicy};
-use crate::base::text::lasting;
-use crate::document::prelude::*;
-use crate::document::reader::enter;
+use crate::util::format::intern;
+use crate::settings::prelude::*;
+use crate::settings::reader::enter;
 
 /// The key in `[policy]` that lists presets by name.
 const PRESET: &str = "preset";
@@ -19,21 +19,21 @@ pub const OF: &str = "of";
 
 /// The value kind of the `capacity_gate` key, which most policies have. It is a boolean that
 /// supplies its own documentation, so that the text is the same for every policy.
-pub struct Gate;
+pub struct CapacityGate;
 
-impl Kind<bool> for Gate {
+impl ValueType<bool> for CapacityGate {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<bool> {
         Flag.read(reader, item)
     }
 
-    fn write(&self, value: &mut bool) -> Written {
+    fn write(&self, value: &mut bool) -> Serialized {
         Flag.write(value)
     }
 
-    fn list(&self, key: Key, keys: &mut Vec<Key>) {
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let meaning = "Skip servers whose estimated load has reached their capacity. Servers then \
                        reject fewer requests, but no server is selected when all appear full.";
-        Flag.list(Key { meaning, ..key }, keys);
+        Flag.list(KeyDoc { meaning, ..key }, keys);
     }
 }
 
@@ -74,7 +74,7 @@ fn names(custom: &[PolicyConfig]) -> impl Iterator<Item = &'static str> {
 /// Looks up a name among the custom policies, then among built-in policies, presets and systems.
 fn resolve(name: &str, custom: &[PolicyConfig]) -> Option<PolicyConfig> {
     let custom = custom.iter().find(|policy| policy.name() == name);
-    custom.cloned().or_else(|| PolicyConfig::called(name))
+    custom.cloned().or_else(|| PolicyConfig::resolve(name))
 }
 
 /// Reads a name or a list of names, and returns those policies with default settings.
@@ -113,7 +113,7 @@ fn read_tables(
     let renamed = entries
         .iter()
         .filter(|entry| entry.node.get(OF).is_some() || is_expression(entry, custom));
-    section.allow(renamed.map(|entry| lasting(&entry.key)));
+    section.allow(renamed.map(|entry| intern(&entry.key)));
     section.close(reader);
     let mut policies = Vec::new();
     for entry in entries {
@@ -130,21 +130,21 @@ fn read_tables(
         let of = of.or_else(|| is_expression(entry, custom).then_some("expression"));
         let name = of.unwrap_or(&entry.key);
         if let Some(mut policy) = resolve(name, custom) {
-            let variant = System::of(name).map(|system| read_variant(system, reader, &mut section));
+            let variant = System::for_policy(name).map(|system| read_variant(system, reader, &mut section));
             if variant.is_some() {
-                policy = presets::called(name, variant.clone(), &[])
+                policy = presets::resolve(name, variant.clone(), &[])
                     .expect("the name was resolved above");
             }
-            policy.keys(&mut Keys::Read(reader, &mut section));
+            policy.keys(&mut KeyVisitor::Read(reader, &mut section));
             section.close(reader);
             // Reading reset omitted keys to the policy's defaults. Restore those of the preset.
             if let PolicyConfig::Preset(_) = policy {
-                policy = presets::called(name, variant, entry.node.entries())
+                policy = presets::resolve(name, variant, entry.node.entries())
                     .expect("the name was resolved above");
             }
             let is_renamed = entry.key != policy.name() && of.is_some();
             policies.push(if is_renamed {
-                policy.renamed(lasting(&entry.key))
+                policy.renamed(intern(&entry.key))
             } else {
                 policy
             });
@@ -165,8 +165,8 @@ fn read_variant(
     system: &System,
     reader: &mut SettingsReader<'_>,
     section: &mut Section<'_>,
-) -> Variant {
-    section.allow(reader.of_balancers.iter().copied());
+) -> SystemVariant {
+    section.allow(reader.balancer_keys.iter().copied());
     let version = section.read(reader, "version", |reader, item| {
         let version = text(reader, item)?;
         let is_version = version.split('.').all(|number| {
@@ -174,12 +174,12 @@ fn read_variant(
         });
         if !is_version {
             let fix = format!("write version = \"{}\", say", system.version);
-            reader.refuse(item, "is no version").fix = Some(fix);
+            reader.reject(item, "is no version").fix = Some(fix);
         }
         is_version.then_some(version)
     });
     let is_plain = section.read(reader, "plain", |reader, item| Flag.read(reader, item));
-    Variant {
+    SystemVariant {
         version: version.unwrap_or_else(|| system.version.to_owned()),
         is_plain: is_plain.unwrap_or_default(),
     }
@@ -187,30 +187,30 @@ fn read_variant(
 
 impl PolicyConfig {
     /// Returns the documentation of the policy's keys.
-    pub fn listed(&self) -> Vec<Key> {
+    pub fn key_docs(&self) -> Vec<KeyDoc> {
         let mut keys = Vec::new();
         let path = format!("policy.{}", self.name());
-        self.clone().keys(&mut Keys::List(&mut keys, &path));
+        self.clone().keys(&mut KeyVisitor::List(&mut keys, &path));
         keys
     }
 
     /// Returns the policy's keys and values as they are written to a scenario file.
-    pub(crate) fn written(&self) -> Vec<(String, Written)> {
-        let mut pairs = Keys::written(|keys| self.clone().keys(keys));
+    pub(crate) fn to_key_values(&self) -> Vec<(String, Serialized)> {
+        let mut pairs = KeyVisitor::serialize(|keys| self.clone().keys(keys));
         let Self::Preset(PresetPolicy {
-            name, of, variant, ..
+            name, base_name: of, variant, ..
         }) = self
         else {
             return pairs;
         };
         if name != of {
-            pairs.insert(0, (OF.to_owned(), Written::text(of)));
+            pairs.insert(0, (OF.to_owned(), Serialized::text(of)));
         }
         if let Some(variant) = variant {
-            pairs.push(("version".to_owned(), Written::text(&variant.version)));
+            pairs.push(("version".to_owned(), Serialized::text(&variant.version)));
             pairs.push((
                 "plain".to_owned(),
-                Written::Value(variant.is_plain.to_string()),
+                Serialized::Value(variant.is_plain.to_string()),
             ));
         }
         pairs
@@ -223,7 +223,7 @@ impl PolicyConfig {
 
     /// Returns each parameter as `key=value`, without quotes.
     pub fn param_list(&self) -> Vec<String> {
-        let pairs = self.written().into_iter();
+        let pairs = self.to_key_values().into_iter();
         let pairs = pairs.map(|(key, value)| format!("{key}={value}").replace('"', ""));
         pairs.collect()
     }

@@ -18,11 +18,11 @@ settings! {
 }
 
 impl Parameters for SmoothWeightedRoundRobinConfig {
-    fn judges_servers(&self) -> bool {
+    fn detects_failures(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(Peers::new(context, self.nginx))
     }
 }

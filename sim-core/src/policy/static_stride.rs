@@ -24,16 +24,16 @@ settings! {
         /// move in lockstep.
         "random_start" => random_start: bool = true, Flag;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for StaticStrideConfig {
-    fn needs(&self) -> Needs {
-        self.weights.needs()
+    fn requirements(&self) -> Requirements {
+        self.weights.requirements()
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, stream: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, stream: &mut SimRng) -> PolicyState {
         let counter = if self.random_start {
             stream.next_u32()
         } else {
@@ -57,7 +57,7 @@ struct StaticStride {
 }
 
 impl Policy for StaticStride {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let Self {
             weights,
             strides,
@@ -73,8 +73,8 @@ impl Policy for StaticStride {
         picked.map(|position| ServerId(server(position)))
     }
 
-    fn on_note(&mut self, note: &SignalMessage, at_ns: Nanos) {
-        self.weights.on_note(note, at_ns);
+    fn on_load_signal(&mut self, note: &SignalMessage, at_ns: Nanos) {
+        self.weights.on_load_signal(note, at_ns);
     }
 }
 
@@ -136,7 +136,7 @@ impl Strides {
             return None;
         }
         let mut last = 0;
-        for _ in 0..BLIND_DRAWS {
+        for _ in 0..MAX_RANDOM_DRAWS {
             last = self.step();
             if is_eligible(last) {
                 return Some(last);

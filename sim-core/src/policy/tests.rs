@@ -3,32 +3,32 @@
 
 use std::sync::Arc;
 
-use super::keyed::KeyedConfig;
+use super::hash_policy::HashPolicyConfig;
 use super::nginx::NginxConfig;
 use super::prelude::*;
 use super::registry::{
     ExpressionConfig, LeastConnectionsConfig, LeastConnectionsInTurnsConfig, LeastTimeConfig,
     RingHashConfig, SmoothWeightedRoundRobinConfig, TwoChoicesConfig,
 };
-use super::two_choices::{DrawTies, LoadSignal};
-use super::view::barred::Reasons;
+use super::two_choices::{DrawTies, LoadMetric};
+use super::view::blocklist::BlockReasons;
 use super::view::{Freshness, View};
-use crate::base::rng::{Purpose, stream};
-use crate::base::time_grid::Ticks;
+use crate::util::rng::{Purpose, stream};
+use crate::util::time_grid::TimeGrid;
 use crate::config::Scenario;
-use crate::config::setup::Setup;
-use crate::messages::Report;
+use crate::config::setup::RunParams;
+use crate::messages::Heartbeat;
 use crate::model::failure::FailureKind;
 use crate::model::hashing::bound::Overflow;
 
 /// Returns the context of a scenario with `servers` identical servers.
-pub fn fleet(servers: u32, capacity: u16) -> Fleet {
+pub fn fleet(servers: u32, capacity: u16) -> PolicyContext {
     let text = format!(
         "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\ncapacity = {capacity}\n\
          service.constant.mean = \"1ms\"\n[workload]\narrivals.poisson.rate = \"1/s\"\n"
     );
     let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("valid");
-    Setup::new(&scenario, 0, 0).fleet
+    RunParams::new(&scenario, 0, 0).fleet
 }
 
 /// Returns a view in which all servers are known and idle.
@@ -38,7 +38,7 @@ pub fn view(servers: u32, capacity: u16) -> View {
 
 /// Returns candidates for which no heartbeat has timed out.
 pub fn candidates(view: &View, at_ns: Nanos, excluded: Option<ServerId>) -> Candidates<'_> {
-    let freshness = Freshness::new(&Ticks::new(1, 1), 0, Nanos::MAX / 2);
+    let freshness = Freshness::new(&TimeGrid::new(1, 1), 0, Nanos::MAX / 2);
     Candidates::new(view, &freshness, at_ns, excluded)
 }
 
@@ -73,7 +73,7 @@ impl Scan {
 }
 
 impl Policy for Scan {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let key = |server| (self.key)(candidates, server, self.weights[server as usize]);
         let lowest = candidates
             .eligible(self.gate)
@@ -88,7 +88,7 @@ impl Policy for Scan {
         }
         let is_drawn = self.ties == Ties::Random && tied.len() > 1;
         let turn = if is_drawn {
-            below(stream, tied.len() as u32)
+            uniform_below(stream, tied.len() as u32)
         } else {
             0
         };
@@ -126,7 +126,7 @@ struct Peer {
 }
 
 impl Policy for NginxScan {
-    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, _: &mut SimRng) -> Option<ServerId> {
         let NginxConfig {
             max_fails,
             fail_timeout_ns,
@@ -145,7 +145,7 @@ impl Policy for NginxScan {
             if self.is_round_robin {
                 0
             } else {
-                candidates.state(server).own
+                candidates.state(server).local_in_flight
             }
         };
         let mut best: Option<(u32, f64)> = None;
@@ -198,7 +198,7 @@ impl Policy for NginxScan {
         };
         if !response
             .status
-            .and_then(FailureKind::of)
+            .and_then(FailureKind::from_status)
             .is_some_and(counts)
         {
             if peer.failed_ns < peer.checked_ns {
@@ -224,15 +224,15 @@ const QUANTUM_NS: Nanos = 50 * MILLISECOND;
 /// Half of the steps only make changes that the policy is notified of, so that its sort order is
 /// reused across selections instead of being rebuilt.
 fn compare(
-    context: &Fleet,
+    context: &PolicyContext,
     parameters: &dyn Parameters,
     mut scan: Option<&mut dyn Policy>,
     seed: u64,
 ) {
-    let ticks = Ticks::new(QUANTUM_NS, QUANTUM_NS);
+    let ticks = TimeGrid::new(QUANTUM_NS, QUANTUM_NS);
     let mut rng = stream(seed, 0, Purpose::Chaos, 0);
     let mut draws = stream(seed, 0, Purpose::Policy, 0);
-    let mut view = View::new(context, parameters.corrects_own_sends());
+    let mut view = View::new(context, parameters.corrects_reported_load());
     let mut policy = parameters.build(context, NodeId(0), &mut draws);
     let mut selected = None;
     for step in 1..600_u32 {
@@ -241,29 +241,29 @@ fn compare(
         let events = if step % 200 < 100 { 16 } else { 24_u32 };
         match rng.random_range(0..events) {
             0..8 => {
-                let report = Report {
+                let report = Heartbeat {
                     server: server.0,
                     version: step,
                     sent_quantum: step,
                     load: rng.random_range(0..4),
                     latency_ns: f32::from(rng.random_range(0..4_u8)),
                     capacity: 3,
-                    ..Report::default()
+                    ..Heartbeat::default()
                 };
                 assert!(view.merge(&report));
-                policy.on_report(server, &view.states[server]);
+                policy.on_heartbeat(server, &view.states[server]);
             }
             8..12 => {
                 // Retries and persistent connections may use a server other than the selected one.
                 let server = selected.filter(|_| rng.random_bool(0.7)).unwrap_or(server);
-                view.states[server].own += 1;
+                view.states[server].local_in_flight += 1;
                 policy.on_send(server, &view.states[server], at_ns);
                 if let Some(scan) = &mut scan {
                     scan.on_send(server, &view.states[server], at_ns);
                 }
             }
-            12..16 if view.states[server].own > 0 => {
-                view.states[server].own -= 1;
+            12..16 if view.states[server].local_in_flight > 0 => {
+                view.states[server].local_in_flight -= 1;
                 let status = [
                     Status::Ok,
                     Status::Ok,
@@ -287,9 +287,9 @@ fn compare(
                 }
             }
             16 => view.mark_full(server),
-            17 => view.bar(server, Reasons::EJECTED),
-            18 if view.unbar(server, Reasons::EJECTED) => {
-                policy.on_report(server, &view.states[server]);
+            17 => view.block(server, BlockReasons::EJECTED),
+            18 if view.unblock(server, BlockReasons::EJECTED) => {
+                policy.on_heartbeat(server, &view.states[server]);
             }
             _ => {}
         }
@@ -310,11 +310,11 @@ fn compare(
 
 #[test]
 fn sorted_policies_agree_with_a_linear_scan() {
-    let in_flight: Key = |candidates, server, _| candidates.state(server).own.into();
+    let in_flight: Key = |candidates, server, _| candidates.state(server).local_in_flight.into();
     let load: Key = |candidates, server, _| candidates.load(server).into();
     // HAProxy's key: 0 if idle, otherwise (in_flight + 1) / weight in steps of 1/256.
     let haproxy_key: Key = |candidates, server, weight| {
-        let in_flight = candidates.state(server).own;
+        let in_flight = candidates.state(server).local_in_flight;
         if in_flight == 0 {
             0.0
         } else {
@@ -352,9 +352,9 @@ fn sorted_policies_agree_with_a_linear_scan() {
             (DrawTies::Random, Ties::Random),
         ][seed % 2];
         for (signal, key) in [
-            (LoadSignal::Own, in_flight),
-            (LoadSignal::Combined, load),
-            (LoadSignal::Reported, load),
+            (LoadMetric::Own, in_flight),
+            (LoadMetric::Combined, load),
+            (LoadMetric::Reported, load),
         ] {
             let (choices, replacement) = (None, Some(false));
             let all = TwoChoicesConfig {
@@ -419,7 +419,7 @@ fn sorted_policies_agree_with_a_linear_scan() {
             None,
         );
         let overflow = [Overflow::Next, Overflow::Jump][seed / 2 % 2];
-        let keyed = KeyedConfig {
+        let keyed = HashPolicyConfig {
             hash_balance_factor: Some(110),
             overflow,
             capacity_gate: gate,

@@ -7,9 +7,9 @@
 
 use super::least_loaded::LeastLoaded;
 use super::prelude::*;
-use super::ranking::{Ranking, Winner};
+use super::ranking::{Ranking, TieBreak};
 use super::view::View;
-use crate::base::rng::distinct_pair;
+use crate::util::rng::distinct_pair;
 
 settings! {
     /// Settings of the `two_choices` policy.
@@ -17,24 +17,24 @@ settings! {
         /// Number of servers drawn for each request. More choices balance better if load data is
         /// fresh, but cause herding if it is stale.
         "choices" => choices: Option<u32> = Some(2),
-            Or("all", Within("1 to the servers", count(..).of("servers")));
+            OrWord("all", WithRangeText("1 to the servers", count(..).with_unit("servers")));
         /// Whether the same server can be drawn twice, which balances slightly worse. `next`:
         /// replace a repeated draw with the next server in the list, as Traefik does.
-        "replacement" => replacement: Option<bool> = Some(false), Or("next", Flag);
+        "replacement" => replacement: Option<bool> = Some(false), OrWord("next", Flag);
         /// The load that is compared. `own`: this load balancer's in-flight requests, which are
         /// exact but ignore other load balancers. `reported`: the load in the last heartbeat, which
         /// may be stale. `combined`: the reported load, corrected for this load balancer's requests
         /// since then.
-        "signal" => signal: LoadSignal = LoadSignal::Combined, OneOf;
+        "signal" => signal: LoadMetric = LoadMetric::Combined, OneOf;
         /// How to choose among servers with equal loads: at random, or the first one drawn.
         "ties" => ties: DrawTies = DrawTies::Random, OneOf;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 
     /// The measure of load that `two_choices` compares.
     #[derive(Copy, Eq)]
-    pub enum LoadSignal {
+    pub enum LoadMetric {
         /// The reported load, corrected for the local requests since the heartbeat.
         "combined" => Combined;
         /// The local in-flight requests only.
@@ -53,14 +53,14 @@ settings! {
     }
 }
 
-impl LoadSignal {
+impl LoadMetric {
     /// Returns a server's load by this measure. The view already distinguishes `Combined` from
     /// `Reported`.
     pub(super) fn load(self, candidates: &Candidates<'_>, state: &ServerState) -> u32 {
         if self == Self::Own {
-            state.own
+            state.local_in_flight
         } else {
-            candidates.load_by(state)
+            candidates.load_from_state(state)
         }
     }
 }
@@ -76,27 +76,27 @@ impl Parameters for TwoChoicesConfig {
         let message = ErrorMessage::new("there are not that many different servers")
             .allowed(format!("1 to {servers}, or \"all\""))
             .help("write choices = \"all\", or replacement = true");
-        checker.check(is_valid, "choices", &SERVER_COUNTS, message);
+        checker.check(is_valid, "choices", &SERVER_COUNT_KEYS, message);
     }
 
-    fn needs(&self) -> Needs {
-        Needs {
-            reported_load: self.signal != LoadSignal::Own,
-            ..Needs::default()
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            reported_load: self.signal != LoadMetric::Own,
+            ..Requirements::default()
         }
     }
 
-    fn corrects_own_sends(&self) -> bool {
-        self.signal != LoadSignal::Reported
+    fn corrects_reported_load(&self) -> bool {
+        self.signal != LoadMetric::Reported
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let config = self.clone();
         if self.choices.is_none() {
             let tie_break = if self.ties == DrawTies::Random {
-                Winner::Random
+                TieBreak::Random
             } else {
-                Winner::First
+                TieBreak::First
             };
             let ranking = Ranking::new(context, tie_break);
             return boxed(LeastLoaded { config, ranking });
@@ -105,7 +105,7 @@ impl Parameters for TwoChoicesConfig {
         let uses_all_servers = !context.has_subsets && context.sets.is_none();
         let distinct_pair =
             self.choices == Some(2) && self.replacement == Some(false) && uses_all_servers;
-        SelectionIndex::TwoChoices(TwoChoices {
+        PolicyState::TwoChoices(TwoChoices {
             config,
             distinct_pair,
             drawn: Vec::new(),
@@ -128,7 +128,7 @@ impl TwoChoices {
     fn choose_sequentially(
         &mut self,
         candidates: &Candidates<'_>,
-        stream: &mut Stream,
+        stream: &mut SimRng,
     ) -> Option<ServerId> {
         let TwoChoicesConfig {
             choices,
@@ -137,7 +137,7 @@ impl TwoChoices {
             ties,
             capacity_gate,
         } = self.config;
-        let mut best = Least::default();
+        let mut best = MinTracker::default();
         self.drawn.clear();
         for _ in 0..choices.unwrap_or(0) {
             let drawn = match replacement {
@@ -159,7 +159,7 @@ impl TwoChoices {
     }
 
     /// Draws an eligible server. If it was drawn before, returns the next eligible one instead.
-    fn draw_or_next(&self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
+    fn draw_or_next(&self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
         let gate = self.config.capacity_gate;
         let server = candidates.draw_eligible(gate, stream)?;
         if !self.drawn.contains(&ServerId(server)) {
@@ -175,22 +175,22 @@ impl TwoChoices {
 
 /// Tracks the server with the lowest key among those offered.
 #[derive(Default)]
-pub(super) struct Least<K> {
+pub(super) struct MinTracker<K> {
     best: Option<(K, u32)>,
     tied: u32,
 }
 
-impl<K: PartialOrd> Least<K> {
+impl<K: PartialOrd> MinTracker<K> {
     /// Considers `server`. With a `stream`, all tied servers are equally likely to be kept
     /// (reservoir sampling); without one, the first is kept.
     #[inline]
-    pub(super) fn offer(&mut self, key: K, server: u32, stream: Option<&mut Stream>) {
+    pub(super) fn offer(&mut self, key: K, server: u32, stream: Option<&mut SimRng>) {
         match &mut self.best {
             Some((lowest, _)) if key > *lowest => {}
             Some((lowest, best)) if key == *lowest => {
                 if let Some(stream) = stream {
                     self.tied += 1;
-                    if below(stream, self.tied) == 0 {
+                    if uniform_below(stream, self.tied) == 0 {
                         *best = server;
                     }
                 }
@@ -214,15 +214,15 @@ impl Policy for TwoChoices {
         reason = "a call saves every register: 20 instructions"
     )]
     #[inline(always)]
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        if self.distinct_pair && candidates.reach() >= 2 {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+        if self.distinct_pair && candidates.id_limit() >= 2 {
             // If both are eligible, the pair is uniform among the eligible ones.
-            let (a, b) = distinct_pair(stream, candidates.reach());
+            let (a, b) = distinct_pair(stream, candidates.id_limit());
             let (state_a, state_b) = (candidates.state(a), candidates.state(b));
             // Both are nearly always eligible, so `&` is faster than a short-circuiting `&&`.
             let are_eligible = |gate| {
-                candidates.is_eligible_by(a, state_a, gate)
-                    & candidates.is_eligible_by(b, state_b, gate)
+                candidates.is_eligible_with_state(a, state_a, gate)
+                    & candidates.is_eligible_with_state(b, state_b, gate)
             };
             let is_gated = self.config.capacity_gate;
             let are_eligible = if is_gated {
@@ -234,7 +234,7 @@ impl Policy for TwoChoices {
                 let load_a = self.config.signal.load(candidates, state_a);
                 let load_b = self.config.signal.load(candidates, state_b);
                 if load_a == load_b && self.config.ties == DrawTies::Random {
-                    return Some(ServerId(if below(stream, 2) == 0 { b } else { a }));
+                    return Some(ServerId(if uniform_below(stream, 2) == 0 { b } else { a }));
                 }
                 // Avoid a branch, because the CPU cannot predict this comparison.
                 return Some(ServerId(std::hint::select_unpredictable(
@@ -249,13 +249,13 @@ impl Policy for TwoChoices {
         self.choose_sequentially(&candidates, stream)
     }
 
-    fn touch_ahead(&self, view: &View, stream: &Stream, arrivals: usize) {
+    fn prefetch_for_selections(&self, view: &View, stream: &SimRng, arrivals: usize) {
         if self.distinct_pair {
             let mut stream = stream.clone();
-            let servers = view.reach();
+            let servers = view.id_limit();
             let touch = |sum, _| {
                 let (a, b) = distinct_pair(&mut stream, servers);
-                sum ^ view.states[ServerId(a)].own ^ view.states[ServerId(b)].own
+                sum ^ view.states[ServerId(a)].local_in_flight ^ view.states[ServerId(b)].local_in_flight
             };
             std::hint::black_box((0..arrivals).fold(0, touch));
         }

@@ -13,12 +13,12 @@ settings! {
     /// Settings of the `weighted_random` policy.
     pub struct WeightedRandomConfig {
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for WeightedRandomConfig {
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let capacity_gate = self.capacity_gate;
         boxed(WeightedRandom {
             draw: WeightedDraw::new(context),
@@ -36,8 +36,8 @@ struct WeightedRandom {
 impl Policy for WeightedRandom {
     /// Tries a few draws from all servers, then scans. Both methods follow the weights of the
     /// eligible servers.
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        for _ in 0..BLIND_DRAWS {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+        for _ in 0..MAX_RANDOM_DRAWS {
             let server = self.draw.draw(candidates, stream)?;
             if candidates.is_eligible(server, self.capacity_gate) {
                 return Some(ServerId(server));
@@ -61,7 +61,7 @@ pub struct WeightedDraw {
 
 impl WeightedDraw {
     /// Creates the sampler. Its table is built on the first draw.
-    pub fn new(context: &Fleet) -> Self {
+    pub fn new(context: &PolicyContext) -> Self {
         Self {
             weights: Arc::clone(&context.weights),
             ..Self::default()
@@ -75,8 +75,8 @@ impl WeightedDraw {
 
     /// Draws a server, eligible or not, or returns `None` if there are no servers. O(1) unless the
     /// list of servers has changed.
-    pub fn draw(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
-        if self.members.has_changed(candidates) {
+    pub fn draw(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
+        if self.members.refresh(candidates) {
             let weights: Vec<f64> = self.members.iter().map(|s| self.weight(s)).collect();
             self.table = AliasTable::new(&weights);
         }

@@ -9,7 +9,7 @@
 
 use super::nginx::{NginxConfig, Peers};
 use super::prelude::*;
-use super::ranking::Watch;
+use super::ranking::ChangeTracker;
 use super::weighted_random::WeightedDraw;
 
 /// Number of unsuccessful draws that NGINX tolerates before it falls back to round robin.
@@ -24,11 +24,11 @@ settings! {
 }
 
 impl Parameters for WeightedTwoChoicesConfig {
-    fn judges_servers(&self) -> bool {
+    fn detects_failures(&self) -> bool {
         true
     }
 
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         let peers = Peers::new(context, self.nginx);
         boxed(WeightedTwoChoices {
             peers,
@@ -44,24 +44,24 @@ struct WeightedTwoChoices {
 }
 
 impl Policy for WeightedTwoChoices {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let peers = &mut self.peers;
         let mut first = None;
-        let mut tries = if candidates.choosable() < 2 {
+        let mut tries = if candidates.server_count() < 2 {
             MAX_TRIES + 1
         } else {
             0
         };
         while tries <= MAX_TRIES {
             let server = self.draw.draw(candidates, stream)?;
-            if first == Some(server) || !peers.is_fit(candidates, server) {
+            if first == Some(server) || !peers.is_usable(candidates, server) {
                 tries += 1;
             } else if let Some(first) = first {
-                let in_flight = |server| f64::from(candidates.state(server).own);
+                let in_flight = |server| f64::from(candidates.state(server).local_in_flight);
                 let is_first_less = in_flight(server) * peers.weight(first)
                     > in_flight(first) * peers.weight(server);
                 let server = if is_first_less { first } else { server };
-                return Some(peers.select(server, candidates.at_ns()));
+                return Some(peers.record_selection(server, candidates.at_ns()));
             } else {
                 first = Some(server);
             }
@@ -69,8 +69,8 @@ impl Policy for WeightedTwoChoices {
         peers.choose(candidates, stream)
     }
 
-    fn watch(&mut self) -> Option<&mut Watch> {
-        self.peers.watch()
+    fn change_tracker(&mut self) -> Option<&mut ChangeTracker> {
+        self.peers.change_tracker()
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {

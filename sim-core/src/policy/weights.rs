@@ -20,7 +20,7 @@
 
 use super::members::Members;
 use super::prelude::*;
-use crate::messages::load_signal::Counters;
+use crate::messages::load_signal::ServerTotals;
 
 settings! {
     /// Settings that say where a weighted round robin policy gets its weights.
@@ -52,14 +52,14 @@ settings! {
 
 impl WeightsConfig {
     /// Returns the load signals that these settings require.
-    pub(super) fn needs(&self) -> Needs {
-        let notes = (self.are_reported && self.with_heartbeats).then_some(Notice::Heartbeats);
+    pub(super) fn requirements(&self) -> Requirements {
+        let notes = (self.are_reported && self.with_heartbeats).then_some(SignalTrigger::Heartbeats);
         let feedback = self.are_reported && !self.with_heartbeats;
-        Needs {
+        Requirements {
             counters: self.are_reported,
-            notes,
-            feedback,
-            ..Needs::default()
+            push_signals: notes,
+            response_signals: feedback,
+            ..Requirements::default()
         }
     }
 }
@@ -81,15 +81,15 @@ pub struct Weights {
 #[derive(Clone, Debug, Default)]
 struct LoadReports {
     /// The report from which the weight was computed.
-    used: Counters,
-    newest: Counters,
+    used: ServerTotals,
+    newest: ServerTotals,
     /// When the first and the last usable report arrived.
     usable_ns: Option<(Nanos, Nanos)>,
     weight: f64,
 }
 
 impl LoadReports {
-    fn add(&mut self, counters: Counters, at_ns: Nanos) {
+    fn add(&mut self, counters: ServerTotals, at_ns: Nanos) {
         if counters > self.newest {
             self.newest = counters;
             if self.is_usable() {
@@ -127,7 +127,7 @@ impl LoadReports {
 }
 
 /// Returns the request rate divided by the penalized utilization between two reports.
-fn weight(from: &Counters, to: &Counters, error_penalty: f64) -> f64 {
+fn weight(from: &ServerTotals, to: &ServerTotals, error_penalty: f64) -> f64 {
     let failed = f64::from(to.failed - from.failed);
     let requests = f64::from(to.completed - from.completed) + failed;
     let elapsed_ns = (to.at_ns - from.at_ns) as f64;
@@ -139,7 +139,7 @@ fn weight(from: &Counters, to: &Counters, error_penalty: f64) -> f64 {
 
 impl Weights {
     /// Creates the weights. Reported weights start as unknown.
-    pub fn new(context: &Fleet, config: &WeightsConfig) -> Self {
+    pub fn new(context: &PolicyContext, config: &WeightsConfig) -> Self {
         let servers = context.weights.len();
         let (by_id, reported) = if config.are_reported {
             (vec![0.0; servers], vec![LoadReports::default(); servers])
@@ -163,7 +163,7 @@ impl Weights {
     }
 
     /// Records the load report in a signal. Does nothing if weights are configured.
-    pub fn on_note(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+    pub fn on_load_signal(&mut self, signal: &SignalMessage, at_ns: Nanos) {
         if let Some(reported) = self.reported.get_mut(signal.server as usize) {
             reported.add(signal.counters, at_ns);
         }
@@ -173,7 +173,7 @@ impl Weights {
     /// anything may have changed.
     #[inline]
     pub fn update(&mut self, candidates: &Candidates<'_>) -> bool {
-        let members_changed = self.members.has_changed(candidates);
+        let members_changed = self.members.refresh(candidates);
         let is_due = self.config.are_reported
             && (members_changed || candidates.at_ns() >= self.next_update_ns);
         if is_due {
@@ -222,9 +222,9 @@ mod tests {
     }
 
     /// Returns the counters of a server with two slots. Times are in seconds.
-    fn counters(second: u64, completed: u32, failed: u32, busy: u64) -> Counters {
+    fn counters(second: u64, completed: u32, failed: u32, busy: u64) -> ServerTotals {
         let (at_ns, busy_ns) = (second * SECOND, busy * SECOND);
-        Counters {
+        ServerTotals {
             at_ns,
             completed,
             failed,
@@ -247,7 +247,7 @@ mod tests {
             (60, counters(60, 50, 0, 3), &[(212, 20.0), (213, 0.0)]),
             (215, counters(215, 60, 0, 4), &[(224, 0.0), (225, 20.0)]),
         ] {
-            weights.on_note(
+            weights.on_load_signal(
                 &SignalMessage {
                     counters,
                     ..SignalMessage::default()
@@ -274,7 +274,7 @@ mod tests {
             assert!(
                 weights
                     .members
-                    .has_changed(&candidates(&view(5, 1), 0, None))
+                    .refresh(&candidates(&view(5, 1), 0, None))
             );
             weights.fill_with_median();
             assert_eq!(weights.by_id, expected);

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use super::Events;
 use super::server::{Attempt, Server};
-use crate::base::rng::mix;
-use crate::base::time::Nanos;
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
 use crate::config::{CallsConfig, WhenBusy};
 use crate::messages::Status;
 use crate::model::session::Session;
-use crate::server::event::calls::{Call, answer_after, demand_of_call, number_of_calls};
-use crate::server::{Meters, overlap_ns};
+use crate::server::event::calls::{Call, status_after_call, call_demand, number_of_calls};
+use crate::server::{ServiceTotals, window_overlap_ns};
 
 /// A server's calls to its dependency.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub struct Caller {
 
 impl<'a> Server<'a> {
     fn calls(&self) -> Option<&'a CallsConfig> {
-        self.group.conduct.as_ref()?.calls.as_ref()
+        self.group.behavior.as_ref()?.calls.as_ref()
     }
 
     /// Returns the random bits that determine the number and size of an attempt's calls.
@@ -52,7 +52,7 @@ impl<'a> Server<'a> {
     fn caller_id(&self, admission: u64) -> Session {
         Session {
             number: self.id.0,
-            earlier: admission as u32 - 1,
+            generation: admission as u32 - 1,
         }
     }
 
@@ -61,7 +61,7 @@ impl<'a> Server<'a> {
         &mut self,
         attempt: Attempt,
         events: &mut Events,
-        totals: &mut Meters,
+        totals: &mut ServiceTotals,
     ) -> bool {
         let Some(calls) = self.calls() else {
             return false;
@@ -91,13 +91,13 @@ impl<'a> Server<'a> {
     }
 
     /// Makes a caller's next call. At the call limit, the call is queued or fails.
-    fn call(&mut self, admission: u64, events: &mut Events, totals: &mut Meters) {
+    fn call(&mut self, admission: u64, events: &mut Events, totals: &mut ServiceTotals) {
         let Some(calls) = self.calls() else { return };
         if self.is_at_call_limit(calls) {
             match calls.when_full {
                 WhenBusy::Wait => self.dependency_calls.queue.push_back(admission),
                 WhenBusy::Fail => {
-                    self.end_calls(admission, answer_after(calls, Status::Full), events, totals);
+                    self.end_calls(admission, status_after_call(calls, Status::Full), events, totals);
                 }
             }
             return;
@@ -111,7 +111,7 @@ impl<'a> Server<'a> {
         let caller = caller.expect("a caller is removed from the queue when it leaves");
         caller.is_in_flight = true;
         let (attempt, remaining) = (caller.attempt, caller.remaining);
-        let demand = Some(demand_of_call(self.random_bits(&attempt), remaining));
+        let demand = Some(call_demand(self.random_bits(&attempt), remaining));
         events.calls.push(Call {
             at_ns: events.now_ns,
             caller: self.caller_id(admission),
@@ -125,7 +125,7 @@ impl<'a> Server<'a> {
         admission: u64,
         status: Status,
         events: &mut Events,
-        totals: &mut Meters,
+        totals: &mut ServiceTotals,
     ) {
         let Some(calls) = self.calls() else { return };
         let mut callers = self.dependency_calls.callers.iter_mut();
@@ -136,7 +136,7 @@ impl<'a> Server<'a> {
         if status == Status::Ok && caller.remaining > 0 {
             self.call(admission, events, totals);
         } else {
-            self.end_calls(admission, answer_after(calls, status), events, totals);
+            self.end_calls(admission, status_after_call(calls, status), events, totals);
         }
         self.send_queued_calls(events);
     }
@@ -158,7 +158,7 @@ impl<'a> Server<'a> {
         admission: u64,
         status: Status,
         events: &mut Events,
-        totals: &mut Meters,
+        totals: &mut ServiceTotals,
     ) {
         let index = self
             .dependency_calls
@@ -173,7 +173,7 @@ impl<'a> Server<'a> {
         let Caller {
             attempt, since_ns, ..
         } = self.dependency_calls.callers.remove(index);
-        let waited_ns = overlap_ns(self.setup, since_ns, at_ns);
+        let waited_ns = window_overlap_ns(self.setup, since_ns, at_ns);
         self.result.busy_ns += u128::from(waited_ns);
         Attempt {
             served_ns: attempt.served_ns + waited_ns,
@@ -218,6 +218,6 @@ impl<'a> Server<'a> {
         self.dependency_calls
             .callers
             .iter()
-            .map(move |caller| overlap_ns(self.setup, caller.since_ns, at_ns))
+            .map(move |caller| window_overlap_ns(self.setup, caller.since_ns, at_ns))
     }
 }

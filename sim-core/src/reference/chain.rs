@@ -2,12 +2,12 @@
 //! multi-tier system. Each fleet has its own event queue.
 
 use super::{Event, NewChanges, Reference};
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 use crate::config::Scenario;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::traffic::Arrival;
-use crate::server::event::calls::{Call, answer_to};
+use crate::server::event::calls::{Call, call_status};
 
 /// Describes which fleet calls which. Each vector is indexed by fleet.
 struct CallGraph {
@@ -23,7 +23,7 @@ struct CallGraph {
 
 impl CallGraph {
     fn new(fleets: &[Reference<'_>], scenario: &Scenario) -> Self {
-        let callers = scenario.behind.iter().map(|fleet| Some(fleet.caller));
+        let callers = scenario.dependencies.iter().map(|fleet| Some(fleet.caller));
         let callers: Vec<_> = std::iter::once(None).chain(callers).collect();
         let nodes = |(fleet, caller): (&Reference<'_>, &Option<usize>)| {
             let setup = fleet.setup;
@@ -31,7 +31,7 @@ impl CallGraph {
             nodes_of_callers(setup.nodes, setup.zones.as_ref(), front)
         };
         let nodes = fleets.iter().zip(&callers).map(nodes).collect();
-        let called_by_group = scenario.called_by_group();
+        let called_by_group = scenario.callees_by_group();
         Self {
             hop_ns: scenario.hop_ns(),
             callers,
@@ -53,7 +53,7 @@ impl CallGraph {
             for (at_ns, caller_id, outcome) in ended {
                 let event = Event::CallEnded {
                     caller: caller_id,
-                    status: answer_to(outcome),
+                    status: call_status(outcome),
                 };
                 fleets[caller].events.add(at_ns + self.hop_ns, event);
             }

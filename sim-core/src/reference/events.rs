@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::server::{Attempt, Check};
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::messages::Status;
 use crate::model::arrivals::TraceRecord;
 use crate::model::session::Session;
@@ -79,7 +79,7 @@ impl Events {
         let order = match event {
             Event::Completion { server, admission } => [0, server, 0, admission as u32],
             Event::CallEnded { caller, status } => {
-                [0, caller.number, 1 + status as u32, caller.earlier]
+                [0, caller.number, 1 + status as u32, caller.generation]
             }
             Event::Attempt { server, attempt } => [1, server, attempt.node, attempt.number],
             Event::Cancel {
@@ -96,13 +96,13 @@ impl Events {
             Event::AttemptTimeout { node, number, .. } => [4, node, number, 0],
             Event::Retry { node, request } => [5, node, request, 0],
             Event::Hedge { node, number, .. } => [6, node, number, 0],
-            Event::CallerCanceled { caller } => [7, caller.earlier, caller.number, 0],
+            Event::CallerCanceled { caller } => [7, caller.generation, caller.number, 0],
             Event::QueueTimeout { node, serial } => [8, node, serial, 0],
             Event::Arrival { node, .. } => [9, node, 0, 0],
             Event::Call {
                 node,
                 arrival: Arrival { session, .. },
-            } => [9, node, session.number, session.earlier],
+            } => [9, node, session.number, session.generation],
         };
         self.added += 1;
         self.queue.insert((at_ns, order, self.added), event);

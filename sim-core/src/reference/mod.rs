@@ -26,35 +26,35 @@ use self::events::{Event, Events};
 use self::node::Node;
 use self::requests::Request;
 use self::server::Server;
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::latency_table::{LatencyTable, bucket_of};
-use crate::base::time::Nanos;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::histogram::{LatencyHistogram, bucket_index};
+use crate::util::time::Nanos;
 use crate::config::Scenario;
-use crate::config::fault_schedule::{Change, NodeChange, Planned};
-use crate::config::setup::Setup;
+use crate::config::fault_schedule::{ServerChange, NodeChange, Planned};
+use crate::config::setup::RunParams;
 use crate::engine::autoscale::Autoscaler;
 use crate::engine::collect;
 use crate::engine::recorders::{NodeSample, Recorders};
 use crate::engine::systems::gossip::draw_peers;
-use crate::messages::Report;
+use crate::messages::Heartbeat;
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{Outcome, RunResult};
 use crate::model::session::Session;
-use crate::node::counters::RecentTable;
-use crate::node::gossip::Message;
-use crate::node::health::track::Now;
-use crate::node::name_service;
+use crate::node::counters::CoarseHistogram;
+use crate::node::gossip::GossipMessage;
+use crate::node::health::detection::ControlStep;
+use crate::node::service_discovery;
 use crate::node::partitions::Links;
-use crate::node::peer_messages::{Letter, Payload, Postage};
-use crate::node::reachable::ActualState;
-use crate::node::roster::{Destination, NodeStatuses};
-use crate::node::sessions::tell_clients;
+use crate::node::peer_messages::{Envelope, Payload, Transmission};
+use crate::node::actual_state::ActualState;
+use crate::node::statuses::{Destination, NodeStatuses};
+use crate::node::sessions::deliver_cookies;
 use crate::node::traffic::Arrival;
-use crate::server::{Meters, Snapshot};
+use crate::server::{ServiceTotals, ServerSnapshot};
 
 /// The simulation state of one fleet.
 struct Reference<'a> {
-    setup: &'a Setup,
+    setup: &'a RunParams,
     events: Events,
     servers: Vec<Server<'a>>,
     nodes: Vec<Node<'a>>,
@@ -63,30 +63,30 @@ struct Reference<'a> {
     truth: ActualState,
     autoscalers: Vec<Autoscaler>,
     /// Heartbeats in transit, keyed by arrival quantum and receiving node.
-    heartbeats: BTreeMap<(u64, u32), Vec<Report>>,
+    heartbeats: BTreeMap<(u64, u32), Vec<Heartbeat>>,
     /// Gossip messages in transit, keyed by arrival quantum, receiver, sender and sequence number.
     messages: BTreeMap<(u64, u32, u32, u32), Payload>,
     /// Number of attempts that were dropped by a network partition.
     cut_off: u64,
-    totals: Meters,
+    totals: ServiceTotals,
     recorders: Recorders,
     /// Latencies of the requests that arrived in the measurement window.
-    latency: LatencyTable,
-    recent: RecentTable,
+    latency: LatencyHistogram,
+    recent: CoarseHistogram,
 }
 
 /// Autoscaler decisions that are not yet part of a fleet's fault schedule.
 struct NewChanges {
     /// Index of the fleet.
     fleet: usize,
-    changes: Vec<Planned<Change>>,
+    changes: Vec<Planned<ServerChange>>,
 }
 
 /// Runs the first policy of `scenario`. `trace` holds the arrivals if the scenario replays a trace.
 fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
-    let mut setups = vec![Setup::new(scenario, 0, 0)];
-    for (index, fleet) in scenario.behind.iter().enumerate() {
-        let setup = Setup::new(&scenario.to_run(index), 0, 0).called_by(&setups[fleet.caller]);
+    let mut setups = vec![RunParams::new(scenario, 0, 0)];
+    for (index, fleet) in scenario.dependencies.iter().enumerate() {
+        let setup = RunParams::new(&scenario.dependency_scenario(index), 0, 0).called_by(&setups[fleet.caller]);
         setups.push(setup);
     }
     // Whenever an autoscaler makes a new decision, the run restarts with that decision scheduled.
@@ -100,7 +100,7 @@ fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
 
 /// Runs all fleets to the end, or until an autoscaler makes a decision that is not yet scheduled.
 fn try_run(
-    setups: &[Setup],
+    setups: &[RunParams],
     scenario: &Scenario,
     trace: &[TraceRecord],
 ) -> Result<RunResult, NewChanges> {
@@ -113,13 +113,13 @@ fn try_run(
     let mut results = fleets.into_iter().map(|fleet| fleet.finish(end_ns));
     let front = results.next().expect("every scenario has a front fleet");
     Ok(RunResult {
-        behind: results.map(Arc::new).collect(),
+        dependencies: results.map(Arc::new).collect(),
         ..front
     })
 }
 
 /// Creates a fleet and schedules its first arrivals.
-fn new_fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -> Reference<'a> {
+fn new_fleet<'a>(setup: &'a RunParams, scenario: &Scenario, trace: &[TraceRecord]) -> Reference<'a> {
     let statuses = NodeStatuses::new(setup);
     let node = |id| Node::new(setup, &scenario.workload.arrivals, NodeId(id), &statuses);
     let mut reference = Reference {
@@ -136,13 +136,13 @@ fn new_fleet<'a>(setup: &'a Setup, scenario: &Scenario, trace: &[TraceRecord]) -
         heartbeats: BTreeMap::new(),
         messages: BTreeMap::new(),
         cut_off: 0,
-        totals: Meters::default(),
+        totals: ServiceTotals::default(),
         recorders: Recorders::default(),
-        latency: LatencyTable::default(),
-        recent: RecentTable::default(),
+        latency: LatencyHistogram::default(),
+        recent: CoarseHistogram::default(),
     };
     for (index, record) in (0..).zip(trace) {
-        let node = setup.split.node_of(index, record.at_ns);
+        let node = setup.split.node_for(index, record.at_ns);
         let arrival = Event::Arrival {
             node,
             record: Some(*record),
@@ -162,7 +162,7 @@ impl Reference<'_> {
     }
 
     /// Runs everything that happens at the start of a quantum.
-    fn control_step(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<Change>>> {
+    fn control_step(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<ServerChange>>> {
         let setup = self.setup;
         self.events.now_ns = at_ns;
         self.autoscale(quantum, at_ns)?;
@@ -178,9 +178,9 @@ impl Reference<'_> {
         self.truth.advance(setup, quantum);
         for node in &mut self.nodes {
             node.apply_health_rules(
-                &Now {
+                &ControlStep {
                     setup,
-                    truth: &self.truth,
+                    actual: &self.truth,
                     links: &self.links,
                     quantum,
                 },
@@ -195,7 +195,7 @@ impl Reference<'_> {
     }
 
     /// Advances the autoscalers that are due. Returns their unscheduled decisions as the error.
-    fn autoscale(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<Change>>> {
+    fn autoscale(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<ServerChange>>> {
         let Self {
             setup,
             servers,
@@ -237,12 +237,12 @@ impl Reference<'_> {
         }
         for fault in setup
             .plan
-            .reports
+            .heartbeats
             .iter()
             .filter(|fault| fault.quantum == quantum)
         {
             for server in &mut servers[fault.first as usize..fault.end as usize] {
-                server.misreport.change(fault.change);
+                server.misreport.apply_change(fault.change);
             }
         }
     }
@@ -257,7 +257,7 @@ impl Reference<'_> {
             .nodes
             .iter_mut()
             .filter_map(|node| Some((&mut **node.sessions.as_mut()?, &mut node.counters)));
-        tell_clients(self.setup, &mut cookies, sessions);
+        deliver_cookies(self.setup, &mut cookies, sessions);
         self.nodes
             .iter_mut()
             .for_each(|node| node.cookies.clone_from(&cookies));
@@ -272,13 +272,13 @@ impl Reference<'_> {
             links,
             ..
         } = self;
-        let now = Now {
+        let now = ControlStep {
             setup,
-            truth,
+            actual: truth,
             links,
             quantum,
         };
-        while statuses.change(setup, quantum, |id, change, starts| {
+        while statuses.apply_next_change(setup, quantum, |id, change, starts| {
             let node = &mut nodes[id as usize];
             match change {
                 NodeChange::Leave => node.gossip.pause(),
@@ -295,10 +295,10 @@ impl Reference<'_> {
         for (id, node) in (0..).zip(&mut self.nodes) {
             node.listen(at_ns);
             let mut heartbeats = self.heartbeats.remove(&(quantum, id)).unwrap_or_default();
-            heartbeats.retain(|heartbeat| !self.links.cut_to_node(heartbeat.server, id));
-            heartbeats.sort_by_key(Report::order);
+            heartbeats.retain(|heartbeat| !self.links.is_blocked_to_node(heartbeat.server, id));
+            heartbeats.sort_by_key(Heartbeat::sort_key);
             if self.statuses.is_running(id) {
-                node.merge_announcements(&name_service::announced(self.setup, quantum));
+                node.merge_announcements(&service_discovery::announcements(self.setup, quantum));
                 for heartbeat in &heartbeats {
                     node.merge(heartbeat);
                 }
@@ -315,7 +315,7 @@ impl Reference<'_> {
             let Payload::Gossip(message) = message else {
                 continue;
             };
-            if self.statuses.is_up(id) && !self.links.cut_between(from, id) {
+            if self.statuses.is_up(id) && !self.links.is_blocked_between(from, id) {
                 let Node {
                     gossip,
                     view,
@@ -323,7 +323,7 @@ impl Reference<'_> {
                     ..
                 } = &mut self.nodes[id as usize];
                 let response = gossip.receive(config, view, from, &message, |server, state| {
-                    index.on_report(server, state);
+                    index.on_heartbeat(server, state);
                 });
                 if let Some(response) = response {
                     self.send_gossip(quantum, id, from, response);
@@ -339,8 +339,8 @@ impl Reference<'_> {
             } = &mut self.nodes[id as usize];
             if gossip.rounds.due == Some(quantum) {
                 let peers = draw_peers(setup, config, id, cluster, gossip);
-                let open = |&peer: &u32| gossip.open(config, peer, &view.versions);
-                let opened: Vec<Message> = peers.iter().map(open).collect();
+                let open = |&peer: &u32| gossip.start_exchange(config, peer, &view.versions);
+                let opened: Vec<GossipMessage> = peers.iter().map(open).collect();
                 gossip.rounds.advance(setup, config, quantum);
                 for (peer, message) in peers.into_iter().zip(opened) {
                     self.send_gossip(quantum, id, peer, message);
@@ -349,14 +349,14 @@ impl Reference<'_> {
         }
     }
 
-    fn send_gossip(&mut self, quantum: u64, from: u32, to: u32, message: Message) {
+    fn send_gossip(&mut self, quantum: u64, from: u32, to: u32, message: GossipMessage) {
         let Some(config) = &self.setup.gossip else {
             return;
         };
         let Node {
             outbox, counters, ..
         } = &mut self.nodes[from as usize];
-        let postage = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
+        let postage = Transmission::new(message.bytes(), config.mtu_bytes.into(), config.loss);
         outbox.send(
             self.setup,
             counters,
@@ -365,12 +365,12 @@ impl Reference<'_> {
             Payload::Gossip(message),
             postage,
         );
-        for Letter {
+        for Envelope {
             to,
             arrival,
             sequence,
             payload,
-        } in outbox.letters.drain(..)
+        } in outbox.envelopes.drain(..)
         {
             self.messages.insert((arrival, to, from, sequence), payload);
         }
@@ -380,7 +380,7 @@ impl Reference<'_> {
     fn record_latencies(&mut self) {
         for node in &mut self.nodes {
             for (is_measured, latency_ns) in node.latencies_ns.drain(..) {
-                self.recent.record(bucket_of(latency_ns));
+                self.recent.record(bucket_index(latency_ns));
                 if is_measured {
                     self.latency.record(latency_ns);
                 }
@@ -402,7 +402,7 @@ impl Reference<'_> {
         let known_version = |node: usize, server: u32| {
             nodes[node]
                 .view
-                .held(ServerId(server))
+                .known_version(ServerId(server))
                 .filter(|_| statuses.is_running(node as u32))
         };
         let newest = |server: u32| servers[server as usize].reported;
@@ -421,7 +421,7 @@ impl Reference<'_> {
             recorders.record_herding(setup, at_ns, *busiest.unwrap_or(&0), total.into());
         }
         if quantum.is_multiple_of(setup.sample_quanta) || at_ns == setup.window_end_ns {
-            let snapshots: Vec<Snapshot> = servers
+            let snapshots: Vec<ServerSnapshot> = servers
                 .iter()
                 .map(|server| server.snapshot(at_ns))
                 .collect();
@@ -458,11 +458,11 @@ impl Reference<'_> {
             Event::Completion { server, admission } => {
                 servers[server as usize].complete(admission, events, &mut self.totals);
             }
-            Event::Attempt { server, attempt } if links.cut_to_server(attempt.node, server) => {
+            Event::Attempt { server, attempt } if links.is_blocked_to_server(attempt.node, server) => {
                 self.cut_off += 1;
             }
             Event::Attempt { server, attempt } => servers[server as usize].arrive(attempt, events),
-            Event::Cancel { server, node, .. } if links.cut_to_server(node, server) => {}
+            Event::Cancel { server, node, .. } if links.is_blocked_to_server(node, server) => {}
             Event::Cancel {
                 server,
                 node,
@@ -470,16 +470,16 @@ impl Reference<'_> {
             } => {
                 servers[server as usize].cancel(node, number, events);
             }
-            Event::Check { server, check } if links.cut_to_server(check.node, server) => {}
+            Event::Check { server, check } if links.is_blocked_to_server(check.node, server) => {}
             Event::Check { server, check } => servers[server as usize].check(check, events),
             Event::CheckResponse {
                 server,
                 check,
                 status,
             } => {
-                if !links.cut_to_node(server, check.node) {
+                if !links.is_blocked_to_node(server, check.node) {
                     let rules = &mut nodes[check.node as usize].rules;
-                    rules.check_answered(ServerId(server), check.number, events.now_ns, status);
+                    rules.on_check_response(ServerId(server), check.number, events.now_ns, status);
                 }
             }
             Event::Response { attempt, status } => {
@@ -487,7 +487,7 @@ impl Reference<'_> {
                 let Some(sent) = node.awaited(attempt.request, attempt.number) else {
                     return node.count_late_response(status, attempt.served_ns);
                 };
-                if links.cut_to_node(sent.server.0, attempt.node) {
+                if links.is_blocked_to_node(sent.server.0, attempt.node) {
                     node.counters.answers_cut += 1;
                     return;
                 }
@@ -495,7 +495,7 @@ impl Reference<'_> {
                 node.serve_waiting(events);
             }
             Event::RequestTimeout { node, request } => {
-                let is_blamed = self.setup.workload.attempts.blames_late_servers();
+                let is_blamed = self.setup.workload.attempts.deadline_counts_as_failure();
                 nodes[node as usize].time_out(request, is_blamed, events);
             }
             Event::AttemptTimeout {
@@ -519,7 +519,7 @@ impl Reference<'_> {
             Event::Arrival { node, record } => self.arrive(node, record),
             Event::Call { node, arrival } => self.route(node, &arrival),
             Event::CallEnded {
-                caller: Session { number, earlier },
+                caller: Session { number, generation: earlier },
                 status,
             } => {
                 let totals = &mut self.totals;
@@ -559,11 +559,11 @@ impl Reference<'_> {
             ..
         } = self;
         let request = Request::new(self.setup, arrival);
-        match statuses.place(id, events.now_ns) {
-            Destination::Here => nodes[id as usize].arrive(request, events),
-            Destination::At(other) => nodes[other as usize].arrive(request, events),
+        match statuses.route(id, events.now_ns) {
+            Destination::Original => nodes[id as usize].arrive(request, events),
+            Destination::Redirected(other) => nodes[other as usize].arrive(request, events),
             Destination::Lost => nodes[id as usize].end_unrouted(&request, Outcome::Lost),
-            Destination::Nowhere => nodes[id as usize].end_unrouted(&request, Outcome::Rejected),
+            Destination::NoNode => nodes[id as usize].end_unrouted(&request, Outcome::Rejected),
         }
     }
 
@@ -581,9 +581,9 @@ impl Reference<'_> {
         let setup = self.setup;
         let quantum = end_ns / setup.ticks.quantum_ns;
         self.truth.advance(setup, quantum);
-        let now = Now {
+        let now = ControlStep {
             setup,
-            truth: &self.truth,
+            actual: &self.truth,
             links: &self.links,
             quantum,
         };

@@ -6,7 +6,7 @@
 use rayon::prelude::*;
 
 use super::tests::{assert_engines_agree, random_scenario};
-use crate::base::rng::{Purpose, RngExt, Stream, stream};
+use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 use crate::config::Scenario;
 use crate::model::result::{Outcome, RunResult};
 use crate::tests::{is_campaign, is_chosen};
@@ -21,7 +21,7 @@ const CALLS: &[&str] = &[
 ];
 
 /// Makes one or both server groups of a random scenario call the dependency named `fleet`.
-fn with_calls(text: &str, fleet: &str, rng: &mut Stream) -> String {
+fn with_calls(text: &str, fleet: &str, rng: &mut SimRng) -> String {
     let calls = CALLS[rng.random_range(0..CALLS.len())].replace("FLEET", fleet);
     let both = text.replace("{ name = '", &format!("{{ {calls}, name = '"));
     if rng.random_bool(0.5) {
@@ -41,7 +41,7 @@ fn parse(text: &str) -> Result<Scenario, Vec<String>> {
 }
 
 /// Generates a front fleet with one or two dependencies. Keys that are invalid there are dropped.
-fn random_fleets(seed: u64, rng: &mut Stream) -> (String, Scenario) {
+fn random_fleets(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
     let names = ["back", "last"];
     let count = rng.random_range(1..=2);
     let mut text = with_calls(&random_scenario(seed, rng).0, names[0], rng);
@@ -86,13 +86,13 @@ type Occurrence = (&'static str, usize, fn(&RunResult) -> bool);
 
 #[rustfmt::skip] // One entry per line.
 const OCCURRENCES: &[Occurrence] = &[
-    ("succeeded", 75, |r| r.total.of(Outcome::Ok) > 0),
-    ("timed out", 10, |r| r.total.of(Outcome::TimedOut) > 0),
-    ("no server", 5, |r| r.total.of(Outcome::Rejected) > 0),
-    ("lost", 5, |r| r.total.of(Outcome::Lost) > 0),
+    ("succeeded", 75, |r| r.total.count(Outcome::Ok) > 0),
+    ("timed out", 10, |r| r.total.count(Outcome::TimedOut) > 0),
+    ("no server", 5, |r| r.total.count(Outcome::Rejected) > 0),
+    ("lost", 5, |r| r.total.count(Outcome::Lost) > 0),
     ("retried", 10, |r| r.nodes.iter().any(|node| node.retried > 0)),
     ("cancelled", 3, |r| r.servers.iter().any(|server| server.cancelled > 0)),
-    ("still in flight at the end", 5, |r| r.total.of(Outcome::InFlight) > 0),
+    ("still in flight at the end", 5, |r| r.total.count(Outcome::InFlight) > 0),
 ];
 
 /// Compares the engines on one scenario. Returns which of [`OCCURRENCES`] occurred in it.
@@ -102,7 +102,7 @@ fn compare(seed: u64) -> Vec<bool> {
     let expected = assert_engines_agree(seed, &text, &scenario, &mut rng);
     OCCURRENCES
         .iter()
-        .map(|(.., occurs)| expected.behind.iter().any(|run| occurs(run)))
+        .map(|(.., occurs)| expected.dependencies.iter().any(|run| occurs(run)))
         .collect()
 }
 

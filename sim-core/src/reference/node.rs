@@ -5,43 +5,43 @@ use std::collections::{BTreeMap, VecDeque};
 use super::requests::Request;
 use super::server::Check;
 use super::{Event, Events};
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::Stream;
-use crate::base::time::Nanos;
-use crate::config::setup::Setup;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::SimRng;
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
 use crate::config::{Arrivals, LatencyTies, LowestLatencyConfig, OnNoServer, PolicyConfig};
 use crate::engine::collect;
 use crate::engine::components::NodeStreams;
-use crate::messages::{Dispatch, Report};
+use crate::messages::{Dispatch, Heartbeat};
 use crate::model::result::{Outcome, RunResult};
 use crate::model::session::Session;
 use crate::node::counters::{KindCounters, NodeCounters};
 use crate::node::gossip::GossipState;
-use crate::node::health::HealthRules;
-use crate::node::health::pacing::MISSES;
-use crate::node::health::track::Now;
-use crate::node::member::Cluster;
-use crate::node::name_service;
+use crate::node::health::HealthMonitor;
+use crate::node::health::pacing::MAX_FULL_SELECTIONS;
+use crate::node::health::detection::ControlStep;
+use crate::node::cluster::ClusterView;
+use crate::node::service_discovery;
 use crate::node::peer_messages::PeerOutbox;
 use crate::node::requests::budget::Budget;
 use crate::node::requests::hedge_delay::HedgeDelay;
-use crate::node::roster::NodeStatuses;
-use crate::node::sessions::{LastServers, SessionNotes};
+use crate::node::statuses::NodeStatuses;
+use crate::node::sessions::{LastServers, NodeSessions};
 use crate::node::traffic::Traffic;
 use crate::policy::view::{Candidates, Freshness, View};
-use crate::policy::{SelectionIndex, fallback, tie_step};
+use crate::policy::{PolicyState, fallback, tie_step};
 
 /// The state of one load balancer.
 pub struct Node<'a> {
-    pub setup: &'a Setup,
+    pub setup: &'a RunParams,
     pub id: u32,
     pub view: View,
-    pub index: SelectionIndex,
+    pub index: PolicyState,
     /// Replaces `index` for the `lowest_latency` policy.
     scan: Option<LatencyScan>,
-    pub rules: HealthRules,
+    pub rules: HealthMonitor,
     pub gossip: GossipState,
-    pub cluster: Cluster,
+    pub cluster: ClusterView,
     pub outbox: PeerOutbox,
     pub counters: NodeCounters,
     /// Latencies not yet in the histograms, each with whether the request is measured.
@@ -58,7 +58,7 @@ pub struct Node<'a> {
     next_serial: u32,
     /// Number of attempts sent, which is also the number of the next attempt.
     pub attempts: u32,
-    pub sessions: Option<Box<SessionNotes>>,
+    pub sessions: Option<Box<NodeSessions>>,
     /// The server that each client's cookie names.
     pub cookies: LastServers,
     pub retry_budget: Budget,
@@ -67,10 +67,10 @@ pub struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn new(setup: &'a Setup, arrivals: &Arrivals, id: NodeId, statuses: &NodeStatuses) -> Self {
+    pub fn new(setup: &'a RunParams, arrivals: &Arrivals, id: NodeId, statuses: &NodeStatuses) -> Self {
         let mut streams = NodeStreams::new(setup, id);
         let (index, scan) = new_policy_state(setup, id, &mut streams.policy);
-        let mut rules = HealthRules::new(setup, id);
+        let mut rules = HealthMonitor::new(setup, id);
         rules.is_running = statuses.is_running(id.0);
         let mut gossip = GossipState::new(setup, id);
         if !statuses.is_up(id.0) {
@@ -80,12 +80,12 @@ impl<'a> Node<'a> {
         Self {
             setup,
             id: id.0,
-            view: View::new(setup, setup.policy.corrects_own_sends()),
+            view: View::new(setup, setup.policy.corrects_reported_load()),
             index,
             scan,
             rules,
             gossip,
-            cluster: Cluster::new(setup, id, statuses),
+            cluster: ClusterView::new(setup, id, statuses),
             outbox: PeerOutbox::new(setup, id),
             counters: NodeCounters::default(),
             latencies_ns: Vec::new(),
@@ -97,7 +97,7 @@ impl<'a> Node<'a> {
             waiting: VecDeque::new(),
             next_serial: 0,
             attempts: 0,
-            sessions: SessionNotes::new(setup),
+            sessions: NodeSessions::new(setup),
             cookies: LastServers::default(),
             retry_budget: Budget::new(setup.workload.attempts.retries.budget_ppm),
             hedge_budget: Budget::new(hedge.map(|hedge| hedge.budget_ppm)),
@@ -106,7 +106,7 @@ impl<'a> Node<'a> {
     }
 
     /// Stops the node. All of its requests are lost.
-    pub fn stop(&mut self, now: &Now<'_>) {
+    pub fn stop(&mut self, now: &ControlStep<'_>) {
         let waiting = std::mem::take(&mut self.waiting)
             .into_iter()
             .map(|(_, request)| request);
@@ -134,10 +134,10 @@ impl<'a> Node<'a> {
     pub fn start(&mut self, starts: u32, quantum: u64) {
         let setup = self.setup;
         self.rules.start(quantum);
-        self.view = View::empty(setup, setup.policy.corrects_own_sends());
+        self.view = View::empty(setup, setup.policy.corrects_reported_load());
         (self.index, self.scan) =
             new_policy_state(setup, NodeId(self.id), &mut self.streams.policy);
-        self.merge_announcements(&name_service::known(setup, quantum));
+        self.merge_announcements(&service_discovery::initial_list(setup, quantum));
         self.gossip.reset(setup, starts, quantum);
     }
 
@@ -150,31 +150,31 @@ impl<'a> Node<'a> {
         if self.rules.in_panic_mode {
             return Freshness::ALL;
         }
-        Freshness::new(&self.setup.ticks, at_ns, self.setup.silence_ns)
+        Freshness::new(&self.setup.ticks, at_ns, self.setup.heartbeat_timeout_ns)
     }
 
     /// Prepares the view for the heartbeats of this control step.
     pub fn listen(&mut self, at_ns: Nanos) {
-        let freshness = Freshness::new(&self.setup.ticks, at_ns, self.setup.silence_ns);
-        self.view.listen(freshness.oldest_live(at_ns));
+        let freshness = Freshness::new(&self.setup.ticks, at_ns, self.setup.heartbeat_timeout_ns);
+        self.view.start_control_step(freshness.oldest_live(at_ns));
     }
 
     /// Merges announcements from service discovery into the view.
-    pub fn merge_announcements(&mut self, announcements: &[Report]) {
+    pub fn merge_announcements(&mut self, announcements: &[Heartbeat]) {
         for announcement in announcements {
             if self.view.merge(announcement) {
                 let server = ServerId(announcement.server);
-                self.index.on_report(server, &self.view.states[server]);
+                self.index.on_heartbeat(server, &self.view.states[server]);
             }
         }
     }
 
     /// Merges a heartbeat into the view, and logs it for gossip if it is new.
-    pub fn merge(&mut self, heartbeat: &Report) {
+    pub fn merge(&mut self, heartbeat: &Heartbeat) {
         self.counters.reports += 1;
         if self.view.merge(heartbeat) {
             let server = ServerId(heartbeat.server);
-            self.index.on_report(server, &self.view.states[server]);
+            self.index.on_heartbeat(server, &self.view.states[server]);
             if self.setup.gossip.is_some() {
                 self.gossip.log.push(heartbeat, None, &self.view.versions);
             }
@@ -182,13 +182,13 @@ impl<'a> Node<'a> {
     }
 
     /// Applies the health rules. Unlike the real engine, this runs in every quantum.
-    pub fn apply_health_rules(&mut self, now: &Now<'_>, events: &mut Events) {
+    pub fn apply_health_rules(&mut self, now: &ControlStep<'_>, events: &mut Events) {
         let rules = &mut self.rules;
         rules.apply(now, &mut self.view);
         for (arrival_ns, message) in rules
             .checks
             .iter_mut()
-            .flat_map(|checks| checks.sent.drain(..))
+            .flat_map(|checks| checks.outgoing.drain(..))
         {
             let Dispatch {
                 server,
@@ -204,11 +204,11 @@ impl<'a> Node<'a> {
             events.add(arrival_ns, Event::Check { server, check });
         }
         if rules.is_running {
-            for server in rules.freed.drain(..) {
-                self.index.on_report(server, &self.view.announce(server));
+            for server in rules.readmitted.drain(..) {
+                self.index.on_heartbeat(server, &self.view.count_notification(server));
             }
             rules
-                .forgotten
+                .dropped
                 .drain(..)
                 .for_each(|server| self.gossip.forget(server));
         }
@@ -235,7 +235,7 @@ impl<'a> Node<'a> {
         let candidates = Candidates::new(&self.view, &self.freshness(at_ns), at_ns, avoid);
         self.sessions
             .as_ref()?
-            .keeper(self.setup, &self.cookies, session, &candidates)
+            .sticky_server(self.setup, &self.cookies, session, &candidates)
     }
 
     fn select(&mut self, at_ns: Nanos, key: u64, avoid: Option<ServerId>) -> Option<ServerId> {
@@ -243,7 +243,7 @@ impl<'a> Node<'a> {
         let candidates = Candidates::new(&self.view, &freshness, at_ns, avoid)
             .with_key(key)
             .with_slow_starts(self.rules.slow_starts(at_ns));
-        if candidates.choosable() == 0 {
+        if candidates.server_count() == 0 {
             return None;
         }
         match &mut self.scan {
@@ -266,10 +266,10 @@ impl<'a> Node<'a> {
         };
         let slow_start = self
             .rules
-            .warming
+            .slow_start
             .as_mut()
-            .filter(|_| !self.setup.policy.scales_weights());
-        if slow_start.is_none_or(|slow_start| slow_start.stands(server, at_ns)) {
+            .filter(|_| !self.setup.policy.handles_slow_start());
+        if slow_start.is_none_or(|slow_start| slow_start.accepts(server, at_ns)) {
             return Some(server);
         }
         self.select(at_ns, key, Some(server)).or(Some(server))
@@ -278,7 +278,7 @@ impl<'a> Node<'a> {
     /// Records the outcome and latency of a request.
     pub fn record_end(&mut self, request: &Request, outcome: Outcome, at_ns: Nanos) {
         let is_measured = self.is_measured(request);
-        self.counters.end(is_measured, outcome);
+        self.counters.record_outcome(is_measured, outcome);
         self.ended.push((at_ns, request.session, outcome));
         self.kinds.record(
             self.setup,
@@ -305,22 +305,22 @@ impl<'a> Node<'a> {
         let (setup, at_ns) = (self.setup, events.now_ns);
         let is_measured = self.is_measured(&request);
         self.counters.counts[usize::from(is_measured)].arrived += 1;
-        self.retry_budget.earn();
-        self.hedge_budget.earn();
+        self.retry_budget.deposit();
+        self.hedge_budget.deposit();
         let number = setup.workload.sessions.map(|_| request.session.number);
         let connections = self.rules.connections.as_mut();
-        request.connection = connections.map_or(0, |pool| pool.draw(setup, number, at_ns));
-        let connected = self.rules.connected(request.connection, at_ns);
+        request.connection = connections.map_or(0, |pool| pool.assign(setup, number, at_ns));
+        let connected = self.rules.connection_server(request.connection, at_ns);
         let in_flight = self.requests.len() + self.waiting.len();
         if setup
             .health
-            .most_under_way()
+            .max_in_flight()
             .is_some_and(|limit| in_flight >= limit)
         {
             self.counters.over_limit += 1;
             return self.record_end(&request, Outcome::Rejected, at_ns);
         }
-        if setup.health.has_no_connection(in_flight) {
+        if setup.health.connections_exhausted(in_flight) {
             return self.wait(request, events);
         }
         if let Some(server) = connected.or_else(|| self.sticky_server(at_ns, request.session, None))
@@ -338,7 +338,7 @@ impl<'a> Node<'a> {
                 is_only_for_full,
                 ..
             } if self.waiting.len() < limit as usize
-                && !(is_only_for_full && self.view.healthy() == 0) =>
+                && !(is_only_for_full && self.view.healthy_count() == 0) =>
             {
                 self.wait(request, events);
             }
@@ -350,7 +350,7 @@ impl<'a> Node<'a> {
         let serial = self.next_serial;
         self.next_serial += 1;
         self.waiting.push_back((serial, request));
-        self.rules.track.detection.queued += 1;
+        self.rules.tracker.stats.queued += 1;
         let at_ns = events.now_ns.saturating_add(wait_limit(self.setup).0);
         events.add(
             at_ns,
@@ -392,10 +392,10 @@ impl<'a> Node<'a> {
         let (health, at_ns) = (&self.setup.health, events.now_ns);
         // Without `on_no_server.queue`, queued requests are waiting only for a connection.
         while !matches!(health.on_no_server, OnNoServer::Queue { .. })
-            && !health.has_no_connection(self.requests.len())
+            && !health.connections_exhausted(self.requests.len())
             && let Some((_, request)) = self.waiting.pop_front()
         {
-            let connected = self.rules.connected(request.connection, at_ns);
+            let connected = self.rules.connection_server(request.connection, at_ns);
             let bound = connected.or_else(|| self.sticky_server(at_ns, request.session, None));
             match bound.or_else(|| self.choose_first(at_ns, request.key)) {
                 Some(server) => self.start_request(request, server, events),
@@ -403,12 +403,12 @@ impl<'a> Node<'a> {
             }
         }
         let mut misses = 0;
-        while misses < MISSES
-            && !health.has_no_connection(self.requests.len())
+        while misses < MAX_FULL_SELECTIONS
+            && !health.connections_exhausted(self.requests.len())
             && let Some((_, request)) = self.waiting.front().cloned()
             && let Some(server) = self
                 .rules
-                .connected(request.connection, events.now_ns)
+                .connection_server(request.connection, events.now_ns)
                 .or_else(|| self.choose(events.now_ns, request.key, request.session, None))
         {
             let state = &self.view.states[server];
@@ -420,13 +420,13 @@ impl<'a> Node<'a> {
             self.waiting.pop_front();
             self.start_request(request, server, events);
             if let Some(pacing) = &mut self.rules.pacing {
-                pacing.send(server, free_slots, &mut self.view);
+                pacing.on_send(server, free_slots, &mut self.view);
             }
         }
     }
 
     /// Adds the node's counters and unfinished requests to `result`.
-    pub fn finish(&mut self, now: &Now<'_>, result: &mut RunResult) {
+    pub fn finish(&mut self, now: &ControlStep<'_>, result: &mut RunResult) {
         let waiting = self.waiting.iter().map(|(_, request)| request);
         let unfinished = self.requests.values().chain(waiting);
         for Request {
@@ -454,7 +454,7 @@ impl<'a> Node<'a> {
 }
 
 /// Returns how long a request may be queued at a node, and its outcome if that time runs out.
-fn wait_limit(setup: &Setup) -> (Nanos, Outcome) {
+fn wait_limit(setup: &RunParams) -> (Nanos, Outcome) {
     let client = (
         setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX),
         Outcome::TimedOut,
@@ -469,16 +469,16 @@ fn wait_limit(setup: &Setup) -> (Nanos, Outcome) {
 
 /// Creates the policy state, plus a linear scan that replaces it for `lowest_latency`.
 fn new_policy_state(
-    setup: &Setup,
+    setup: &RunParams,
     id: NodeId,
-    stream: &mut Stream,
-) -> (SelectionIndex, Option<LatencyScan>) {
+    stream: &mut SimRng,
+) -> (PolicyState, Option<LatencyScan>) {
     let config = match &setup.policy {
         PolicyConfig::LowestLatency(config) if setup.sets.is_none() => config.clone(),
-        _ => return (SelectionIndex::new(setup, id, stream), None),
+        _ => return (PolicyState::new(setup, id, stream), None),
     };
     let mut stream_copy = stream.clone();
-    let index = SelectionIndex::new(setup, id, stream);
+    let index = PolicyState::new(setup, id, stream);
     let rank = |_| {
         if config.ties == LatencyTies::Random {
             tie_step(&mut stream_copy)
@@ -505,7 +505,7 @@ struct LatencyScan {
 }
 
 impl LatencyScan {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let eligible =
             (0..candidates.len()).filter(|&s| candidates.is_eligible(s, self.config.capacity_gate));
         let latency = |s: u32| candidates.state(s).latency_ns.to_bits();

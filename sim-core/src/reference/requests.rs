@@ -3,9 +3,9 @@
 use super::node::Node;
 use super::server::Attempt;
 use super::{Event, Events};
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
-use crate::config::setup::Setup;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
 use crate::config::{Avoid, RetryConcurrency};
 use crate::messages::Status;
 use crate::messages::attempt_result::AttemptResult;
@@ -13,9 +13,9 @@ use crate::model::failure::FailureKind;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
 use crate::node::health::Blame;
-use crate::node::sessions::Visit;
+use crate::node::sessions::SessionVisit;
 use crate::node::traffic::Arrival;
-use crate::policy::view::barred::Reasons;
+use crate::policy::view::blocklist::BlockReasons;
 
 /// A client request, from its arrival at a node until it ends.
 #[derive(Clone, Default)]
@@ -45,14 +45,14 @@ pub struct SentAttempt {
 }
 
 impl Request {
-    pub fn new(setup: &Setup, arrival: &Arrival) -> Self {
+    pub fn new(setup: &RunParams, arrival: &Arrival) -> Self {
         let Arrival {
             at_ns: arrived_ns,
             demand,
             key,
             session,
         } = *arrival;
-        let demand = setup.demand_of(demand, key, session, None);
+        let demand = setup.demand_with_key(demand, key, session, None);
         let key = if setup.hashes_sessions {
             session.id()
         } else {
@@ -100,19 +100,19 @@ impl Node<'_> {
         let retry_config = &setup.workload.attempts.retries;
         self.attempts += 1;
         self.counters.dispatched += 1;
-        self.counters.crossed += u64::from(setup.crosses(node, server.0));
-        self.view.states[server].own += 1;
+        self.counters.cross_zone += u64::from(setup.crosses_zones(node, server.0));
+        self.view.states[server].local_in_flight += 1;
         self.index.on_send(server, &self.view.states[server], at_ns);
-        self.rules.sent(server, at_ns, &mut self.view);
+        self.rules.on_send(server, at_ns, &mut self.view);
         let connection = Some(self.request(request_id).connection).filter(|_| !is_hedge);
         let opens = self
             .rules
             .connect(setup, connection, server, at_ns, &mut self.counters);
         let session = self.request(request_id).session;
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
-            sessions.send(
+            sessions.on_send(
                 setup,
-                &Visit {
+                &SessionVisit {
                     at_ns,
                     session,
                     server,
@@ -120,7 +120,7 @@ impl Node<'_> {
             );
         }
         let request = self.request(request_id);
-        let demand = setup.sent_demand((request.demand, None), request.sent.len(), server, opens);
+        let demand = setup.demand_to_send((request.demand, None), request.sent.len(), server, opens);
         request.sent.push(SentAttempt {
             number,
             server,
@@ -183,9 +183,9 @@ impl Node<'_> {
 
     /// Counts a successful response to an abandoned attempt as wasted work.
     pub fn count_late_response(&mut self, status: Status, served_ns: Nanos) {
-        if status == Status::Ok && self.setup.has_active_clients {
-            self.counters.efforts.unawaited += 1;
-            self.counters.efforts.wasted_ns += u128::from(served_ns);
+        if status == Status::Ok && self.setup.has_advanced_clients {
+            self.counters.extra_attempts.unawaited += 1;
+            self.counters.extra_attempts.wasted_ns += u128::from(served_ns);
         }
     }
 
@@ -199,11 +199,11 @@ impl Node<'_> {
     ) {
         let at_ns = events.now_ns;
         self.rules
-            .response(sent.at_ns, sent.server, at_ns, Some(status), &mut self.view);
+            .on_attempt_end(sent.at_ns, sent.server, at_ns, Some(status), &mut self.view);
         self.release(request_id, sent, Some(status), at_ns);
         let session = self.request(request_id).session;
         if let (Some(sessions), Status::Ok | Status::Failed) = (&mut self.sessions, status) {
-            sessions.answered.push(Visit {
+            sessions.responses.push(SessionVisit {
                 at_ns,
                 session,
                 server: sent.server,
@@ -224,7 +224,7 @@ impl Node<'_> {
                     let queued_ns = request.sent[0].at_ns - request.arrived_ns;
                     self.counters.queued_ns += u128::from(queued_ns);
                 }
-                self.counters.efforts.hedges_won += u64::from(sent.is_hedge);
+                self.counters.extra_attempts.hedges_won += u64::from(sent.is_hedge);
                 while let Some(other) = self.requests[&request_id].newest_awaited() {
                     self.rules.abandon(other.server, other.at_ns);
                     self.release(request_id, &other, None, at_ns);
@@ -276,7 +276,7 @@ impl Node<'_> {
         if wait_ns > 0 && at_ns.saturating_add(wait_ns) >= deadline_ns {
             return self.end(request_id, outcome, at_ns);
         }
-        if self.has_too_many_retries(request_id) || !self.retry_budget.spend() {
+        if self.has_too_many_retries(request_id) || !self.retry_budget.try_withdraw() {
             self.counters.retries_denied += 1;
             return self.end(request_id, outcome, at_ns);
         }
@@ -294,7 +294,7 @@ impl Node<'_> {
             if retry_config.avoid == Avoid::Others {
                 self.request(request_id).held_by = Some(sent.server);
                 self.index
-                    .on_report(sent.server, &self.view.hold(sent.server, true));
+                    .on_heartbeat(sent.server, &self.view.update_retry_reservation(sent.server, true));
             }
         }
     }
@@ -306,7 +306,7 @@ impl Node<'_> {
             .get_mut(&request_id)
             .and_then(|r| r.held_by.take())
         {
-            self.index.on_report(server, &self.view.hold(server, false));
+            self.index.on_heartbeat(server, &self.view.update_retry_reservation(server, false));
         }
     }
 
@@ -332,10 +332,10 @@ impl Node<'_> {
         };
         let (key, session, at_ns) = (request.key, request.session, events.now_ns);
         let (kind, last) = request.last_failure.expect("a retry follows a failure");
-        let connected = self.rules.connected(request.connection, at_ns);
+        let connected = self.rules.connection_server(request.connection, at_ns);
         let server = match self.setup.workload.attempts.retries.avoid {
             _ if connected.is_some() => connected,
-            Avoid::Nobody => self.choose(at_ns, key, session, None),
+            Avoid::Nothing => self.choose(at_ns, key, session, None),
             Avoid::Last => self.choose(
                 at_ns,
                 key,
@@ -359,7 +359,7 @@ impl Node<'_> {
             return self.end(request_id, kind.outcome(), at_ns);
         };
         self.counters.retried += 1;
-        self.counters.efforts.retried_for[kind as usize] += 1;
+        self.counters.extra_attempts.retried_for[kind as usize] += 1;
         self.dispatch(request_id, server, false, events);
     }
 
@@ -375,10 +375,10 @@ impl Node<'_> {
         if !is_newest || request.newest_awaited().is_none() {
             return;
         }
-        if !self.hedge_budget.spend() {
-            self.counters.efforts.hedges_denied += 1;
+        if !self.hedge_budget.try_withdraw() {
+            self.counters.extra_attempts.hedges_denied += 1;
         } else if let Some(server) = self.choose_untried(request_id, events.now_ns) {
-            self.counters.efforts.hedges += 1;
+            self.counters.extra_attempts.hedges += 1;
             self.dispatch(request_id, server, true, events);
         }
     }
@@ -388,12 +388,12 @@ impl Node<'_> {
         let (key, session) = (request.key, request.session);
         let tried: Vec<ServerId> = request.sent.iter().map(|sent| sent.server).collect();
         for &server in &tried {
-            self.view.bar(server, Reasons::TRIED);
+            self.view.block(server, BlockReasons::TRIED);
         }
         let chosen = self.choose(at_ns, key, session, None);
         for &server in tried.iter().rev() {
-            if self.view.unbar(server, Reasons::TRIED) {
-                self.index.on_report(server, &self.view.states[server]);
+            if self.view.unblock(server, BlockReasons::TRIED) {
+                self.index.on_heartbeat(server, &self.view.states[server]);
             }
         }
         chosen
@@ -421,7 +421,7 @@ impl Node<'_> {
             && !self.setup.is_connecting(sent.server, sent.at_ns)
         {
             self.abandon(request_id, &sent, Some(Status::TimedOut), true, events);
-            self.counters.efforts.attempts_timed_out += 1;
+            self.counters.extra_attempts.attempts_timed_out += 1;
             self.fail(request_id, &sent, FailureKind::TimedOut, events);
             self.serve_waiting(events);
         }
@@ -436,7 +436,7 @@ impl Node<'_> {
         events: &mut Events,
     ) {
         let blame = Blame::server_if(is_blamed);
-        self.rules.give_up(
+        self.rules.on_timeout(
             sent.server,
             sent.at_ns,
             events.now_ns,
@@ -447,7 +447,7 @@ impl Node<'_> {
         self.rules
             .connections
             .iter_mut()
-            .for_each(|pool| pool.give_up(connection, sent.at_ns));
+            .for_each(|pool| pool.abandon(connection, sent.at_ns));
         self.release(request_id, sent, status, events.now_ns);
         if self.setup.workload.attempts.cancel_on_timeout {
             self.cancel(sent, events);
@@ -455,7 +455,7 @@ impl Node<'_> {
     }
 
     fn cancel(&mut self, sent: &SentAttempt, events: &mut Events) {
-        self.counters.efforts.cancels += 1;
+        self.counters.extra_attempts.cancels += 1;
         let SentAttempt {
             server: ServerId(server),
             number,
@@ -493,7 +493,7 @@ impl Node<'_> {
             hedge_delay.measure(at_ns, at_ns - sent.at_ns);
         }
         let state = &mut self.view.states[sent.server];
-        state.own -= 1;
+        state.local_in_flight -= 1;
         let response = AttemptResult {
             at_ns,
             sent_ns: sent.at_ns,

@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::calls::DependencyCalls;
 use super::events::{Event, Events};
-use crate::base::ids::ServerId;
-use crate::base::rng::{Purpose, RngExt, Stream};
-use crate::base::time::Nanos;
-use crate::config::fault_schedule::{Change, End};
-use crate::config::setup::{GroupSetup, Setup};
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
+use crate::config::fault_schedule::{ServerChange, CrashMode};
+use crate::config::setup::{GroupParams, RunParams};
 use crate::config::{HealthChecks, Slowdown};
-use crate::messages::{Report, Stage, Status};
+use crate::messages::{Heartbeat, Lifecycle, Status};
 use crate::model::result::ServerResult;
-use crate::server::connecting::Connecting;
-use crate::server::false_reports::{self, Misreport};
-use crate::server::{LatencyMean, Meters, Snapshot, fails_check, heartbeats, overlap_ns};
+use crate::server::connect_timeouts::PendingConnections;
+use crate::server::heartbeat_faults::{self, HeartbeatFaults};
+use crate::server::{LatencyEwma, ServiceTotals, ServerSnapshot, fails_check, heartbeats, window_overlap_ns};
 
 /// An attempt on its way from a node to a server and back.
 #[derive(Clone, Copy, Default)]
@@ -45,9 +45,9 @@ pub struct Check {
 
 /// The state of one backend server.
 pub struct Server<'a> {
-    pub setup: &'a Setup,
+    pub setup: &'a RunParams,
     pub id: ServerId,
-    pub group: &'a GroupSetup,
+    pub group: &'a GroupParams,
     pub active: Vec<Attempt>,
     pub waiting: VecDeque<Attempt>,
     pub dependency_calls: DependencyCalls,
@@ -58,32 +58,32 @@ pub struct Server<'a> {
     /// True if the server has not been added yet or has been removed.
     is_absent: bool,
     /// How the server crashed, or `None` if it is running.
-    down: Option<End>,
-    connecting: Connecting,
-    stage: Stage,
+    down: Option<CrashMode>,
+    connecting: PendingConnections,
+    stage: Lifecycle,
     slots: u32,
     slowdown: Option<Slowdown>,
     /// Probability that an attempt fails immediately.
     fail_probability: f64,
     passes_checks: bool,
     is_stopping: bool,
-    fail_stream: Stream,
-    response_stream: Stream,
-    latency: LatencyMean,
+    fail_stream: SimRng,
+    response_stream: SimRng,
+    latency: LatencyEwma,
     /// Total busy time of all slots since the start of the run, excluding attempts still in
     /// service.
     worked_ns: Nanos,
     pub result: ServerResult,
-    heartbeat_stream: Stream,
+    heartbeat_stream: SimRng,
     /// Exact due time of the next heartbeat, and the quantum in which it is sent.
     heartbeat_due: (Nanos, u64),
     /// Quantum of the newest heartbeat.
     pub reported: u32,
-    pub misreport: Misreport,
+    pub misreport: HeartbeatFaults,
 }
 
 impl<'a> Server<'a> {
-    pub fn new(setup: &'a Setup, id: ServerId) -> Self {
+    pub fn new(setup: &'a RunParams, id: ServerId) -> Self {
         let group = &setup.groups[setup.group_of(id)];
         let mut heartbeat_stream = setup.server_stream(Purpose::Heartbeat, id);
         let due_ns = heartbeats::first_due_ns(setup, &mut heartbeat_stream);
@@ -96,10 +96,10 @@ impl<'a> Server<'a> {
             dependency_calls: DependencyCalls::default(),
             checks: Vec::new(),
             arrived: 0,
-            is_absent: id.0 >= setup.configured,
+            is_absent: id.0 >= setup.initial_servers,
             down: None,
-            connecting: Connecting::default(),
-            stage: Stage::Serving,
+            connecting: PendingConnections::default(),
+            stage: Lifecycle::Serving,
             slots: group.capacity,
             slowdown: None,
             fail_probability: 0.0,
@@ -107,7 +107,7 @@ impl<'a> Server<'a> {
             is_stopping: false,
             fail_stream: setup.server_stream(Purpose::ServerFault, id),
             response_stream: setup.server_stream(Purpose::NetworkBack, id),
-            latency: LatencyMean::default(),
+            latency: LatencyEwma::default(),
             worked_ns: 0,
             result: ServerResult::default(),
             heartbeat_stream,
@@ -120,7 +120,7 @@ impl<'a> Server<'a> {
                 },
             ),
             reported: 0,
-            misreport: Misreport::new(setup.server_stream(false_reports::STREAM, id)),
+            misreport: HeartbeatFaults::new(setup.server_stream(heartbeat_faults::STREAM_PURPOSE, id)),
         }
     }
 
@@ -141,7 +141,7 @@ impl<'a> Server<'a> {
         if self.down.is_some() || self.is_absent {
             self.result.arrived_dead += 1;
             // A server that hangs never responds.
-            let mut hangs = matches!(self.down, Some(End::Hanging | End::Vanished));
+            let mut hangs = matches!(self.down, Some(CrashMode::Hanging | CrashMode::Unreachable));
             let end = self.down.unwrap_or_default();
             if let Some(wait_ns) = self.connecting.wait_ns(setup, end, attempt.node, at_ns) {
                 attempt.response_delay_ns = wait_ns.max(attempt.response_delay_ns);
@@ -156,7 +156,7 @@ impl<'a> Server<'a> {
             self.result.failed += 1;
             self.latency.observe(at_ns, 0.0);
             events.respond(attempt, Status::Failed);
-        } else if self.load() >= self.group.room_with(self.slots) {
+        } else if self.load() >= self.group.max_in_system_with(self.slots) {
             self.result.full += 1;
             events.respond(attempt, Status::Full);
         } else {
@@ -173,8 +173,8 @@ impl<'a> Server<'a> {
     pub fn check(&mut self, check: Check, events: &mut Events) {
         let checks = self.setup.health.health_checks.as_ref();
         let are_requests = checks.is_some_and(HealthChecks::are_requests);
-        let is_accepted = self.down == Some(End::Hanging) && !self.is_absent;
-        if is_accepted && checks.is_some_and(HealthChecks::only_connect) {
+        let is_accepted = self.down == Some(CrashMode::Hanging) && !self.is_absent;
+        if is_accepted && checks.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(check, Status::Ok, events);
         }
         let status = if self.down.is_some() || self.is_absent {
@@ -185,13 +185,13 @@ impl<'a> Server<'a> {
             || !self.passes_checks && fails_check(self.fail_probability, check.node, check.number)
         {
             Status::Failed
-        } else if self.load() >= self.group.room_with(self.slots) {
+        } else if self.load() >= self.group.max_in_system_with(self.slots) {
             Status::Full
         } else {
             self.checks.push((self.result.admitted, check));
             return self.respond_to_queued_checks(events);
         };
-        if self.down.is_none_or(|end| end == End::Refusing) {
+        if self.down.is_none_or(|end| end == CrashMode::Refusing) {
             self.respond_to_check(check, status, events);
         }
     }
@@ -256,7 +256,7 @@ impl<'a> Server<'a> {
 
     fn end_service(&mut self, at_ns: Nanos, index: usize) -> Attempt {
         let attempt = self.active.remove(index);
-        let served_ns = overlap_ns(self.setup, attempt.started_ns, at_ns);
+        let served_ns = window_overlap_ns(self.setup, attempt.started_ns, at_ns);
         self.result.busy_ns += u128::from(served_ns);
         self.worked_ns += at_ns - attempt.started_ns;
         Attempt {
@@ -266,7 +266,7 @@ impl<'a> Server<'a> {
     }
 
     /// Completes an attempt's local work, unless it was lost in a crash or canceled.
-    pub fn complete(&mut self, admission: u64, events: &mut Events, totals: &mut Meters) {
+    pub fn complete(&mut self, admission: u64, events: &mut Events, totals: &mut ServiceTotals) {
         let index = self
             .active
             .iter()
@@ -285,7 +285,7 @@ impl<'a> Server<'a> {
         attempt: Attempt,
         status: Status,
         events: &mut Events,
-        totals: &mut Meters,
+        totals: &mut ServiceTotals,
     ) {
         let at_ns = events.now_ns;
         let Attempt {
@@ -295,7 +295,7 @@ impl<'a> Server<'a> {
         } = attempt;
         self.result.completed += 1;
         self.latency.observe(at_ns, (at_ns - arrived_ns) as f32);
-        totals.complete(self.setup, arrived_ns, started_ns, at_ns);
+        totals.record(self.setup, arrived_ns, started_ns, at_ns);
         events.respond(attempt, status);
         self.start_waiting(events);
     }
@@ -317,38 +317,38 @@ impl<'a> Server<'a> {
     }
 
     /// Applies a scheduled fault, recovery or lifecycle change.
-    pub fn change(&mut self, change: Change, events: &mut Events) {
+    pub fn change(&mut self, change: ServerChange, events: &mut Events) {
         match change {
-            Change::Slow(slowdown) => self.slowdown = Some(slowdown),
-            Change::Heal => self.slowdown = None,
-            Change::Recover => self.down = None,
-            Change::FailFast {
+            ServerChange::Slow(slowdown) => self.slowdown = Some(slowdown),
+            ServerChange::EndSlow => self.slowdown = None,
+            ServerChange::Recover => self.down = None,
+            ServerChange::FailFast {
                 share,
                 passes_checks,
             } => {
                 (self.fail_probability, self.passes_checks) = (share, passes_checks);
             }
-            Change::Sound => self.fail_probability = 0.0,
-            Change::Slots(slots) => self.slots = slots,
-            Change::AllSlots => self.slots = self.group.capacity,
-            Change::Join => {
-                (self.is_absent, self.down, self.stage) = (false, None, Stage::Serving);
-                (self.is_stopping, self.latency) = (false, LatencyMean::default());
+            ServerChange::EndFailFast => self.fail_probability = 0.0,
+            ServerChange::SetCapacity(slots) => self.slots = slots,
+            ServerChange::RestoreCapacity => self.slots = self.group.capacity,
+            ServerChange::Join => {
+                (self.is_absent, self.down, self.stage) = (false, None, Lifecycle::Serving);
+                (self.is_stopping, self.latency) = (false, LatencyEwma::default());
             }
-            Change::Drain => self.stage = Stage::Draining,
-            Change::Resume => self.stage = Stage::Serving,
-            Change::Leave => self.stage = Stage::Leaving,
-            Change::Stop => self.is_stopping = true,
-            Change::Close => self.is_absent = true,
-            Change::Open => {
-                (self.is_absent, self.down, self.stage) = (false, None, Stage::Serving);
+            ServerChange::Drain => self.stage = Lifecycle::Draining,
+            ServerChange::Resume => self.stage = Lifecycle::Serving,
+            ServerChange::Leave => self.stage = Lifecycle::Leaving,
+            ServerChange::Stop => self.is_stopping = true,
+            ServerChange::Close => self.is_absent = true,
+            ServerChange::Open => {
+                (self.is_absent, self.down, self.stage) = (false, None, Lifecycle::Serving);
                 self.is_stopping = false;
             }
-            Change::Crash(end) => {
-                let silent = end != End::Refusing;
+            ServerChange::Crash(end) => {
+                let silent = end != CrashMode::Refusing;
                 self.down = Some(end);
-                self.is_absent |= self.stage == Stage::Leaving;
-                self.latency = LatencyMean::default();
+                self.is_absent |= self.stage == Lifecycle::Leaving;
+                self.latency = LatencyEwma::default();
                 self.result.lost += u64::from(self.load());
                 let mut lost = Vec::new();
                 while !self.active.is_empty() {
@@ -377,8 +377,8 @@ impl<'a> Server<'a> {
         is_up.then(|| self.worked_ns + in_service.sum::<Nanos>())
     }
 
-    pub fn snapshot(&self, at_ns: Nanos) -> Snapshot {
-        Snapshot {
+    pub fn snapshot(&self, at_ns: Nanos) -> ServerSnapshot {
+        ServerSnapshot {
             active: self.occupied_slots() as u32,
             waiting: self.waiting.len() as u32,
             capacity: self.slots,
@@ -396,7 +396,7 @@ impl<'a> Server<'a> {
         &mut self,
         quantum: u64,
         at_ns: Nanos,
-        in_transit: &mut BTreeMap<(u64, u32), Vec<Report>>,
+        in_transit: &mut BTreeMap<(u64, u32), Vec<Heartbeat>>,
     ) {
         let (due_ns, due_quantum) = self.heartbeat_due;
         if due_quantum != quantum {
@@ -407,8 +407,8 @@ impl<'a> Server<'a> {
         let stream = &mut self.heartbeat_stream;
         if snapshot.up {
             self.reported = quantum as u32;
-            let mut report = snapshot.report(self.id, quantum);
-            let mut misreport = Some(&mut self.misreport).filter(|misreport| misreport.is_on());
+            let mut report = snapshot.to_heartbeat(self.id, quantum);
+            let mut misreport = Some(&mut self.misreport).filter(|misreport| misreport.is_active());
             if let Some(misreport) = &mut misreport {
                 report = misreport.distort(report);
             }
@@ -432,7 +432,7 @@ impl<'a> Server<'a> {
         let served_ns = self
             .active
             .iter()
-            .map(|a| overlap_ns(self.setup, a.started_ns, end_ns));
+            .map(|a| window_overlap_ns(self.setup, a.started_ns, end_ns));
         ServerResult {
             active: self.occupied_slots() as u64,
             waiting: self.waiting.len() as u64,

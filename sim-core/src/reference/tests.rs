@@ -10,15 +10,15 @@
 use rayon::prelude::*;
 
 use super::simulate as simulate_reference;
-use crate::base::rng::{Purpose, RngExt, Stream, stream};
+use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 use crate::config::POLICIES;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 use crate::config::{Arrivals, PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{NodeResult, RunResult};
 use crate::tests::keys::check_keys;
-use crate::tests::{Recorded, assert_round_trips, is_campaign};
+use crate::tests::{InMemoryTrace, assert_round_trips, is_campaign};
 
 /// Optional settings. A scenario takes at most one fragment from each row, and skips a fragment
 /// that conflicts with earlier ones.
@@ -127,12 +127,12 @@ fn parse(text: &str) -> Option<Scenario> {
 }
 
 /// Generates a random valid scenario, and returns its TOML text and its parsed form.
-pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
+pub fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
     let mut pick = |choices: &[&str]| choices[rng.random_range(0..choices.len())].to_owned();
     // The reference engine supports neither load signals nor request keys.
     let is_supported = |name: &&str| {
-        let needs = PolicyConfig::named(name).expect("a policy").needs();
-        !needs.messages() && !needs.counters && !needs.keys
+        let needs = PolicyConfig::named(name).expect("a policy").requirements();
+        !needs.uses_load_signals() && !needs.counters && !needs.keys
     };
     let defaults: Vec<&str> = POLICIES
         .iter()
@@ -197,7 +197,7 @@ pub fn random_scenario(seed: u64, rng: &mut Stream) -> (String, Scenario) {
 
 /// Generates a trace if the scenario replays one. Requests arrive in bursts on tick boundaries,
 /// except for 10% that arrive between ticks.
-pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
+pub fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
     let Arrivals::Trace(config) = &scenario.workload.arrivals else {
         return Vec::new();
     };
@@ -212,7 +212,7 @@ pub fn random_trace(scenario: &Scenario, rng: &mut Stream) -> Vec<TraceRecord> {
             0
         };
         let service_ns = config
-            .states_service()
+            .has_service_times()
             .then(|| 500_000 * rng.random_range(1..12));
         TraceRecord {
             at_ns: burst_ns + offset_ns,
@@ -235,7 +235,7 @@ pub fn options(variant: u64) -> Options {
             ..Options::default()
         },
         2 => Options {
-            events: true,
+            force_server_events: true,
             ..Options::default()
         },
         _ => Options {
@@ -268,7 +268,7 @@ pub fn first_difference(expected: &RunResult, actual: &RunResult) -> String {
 
 /// A situation that the scenarios must cover: its name, the minimum number of scenarios per 300,
 /// and a predicate that detects it.
-type Occurrence = (&'static str, usize, fn(&Setup, &RunResult) -> bool);
+type Occurrence = (&'static str, usize, fn(&RunParams, &RunResult) -> bool);
 
 fn any_node(result: &RunResult, occurs: fn(&NodeResult) -> bool) -> bool {
     result.nodes.iter().any(occurs)
@@ -278,8 +278,8 @@ fn any_node(result: &RunResult, occurs: fn(&NodeResult) -> bool) -> bool {
 const OCCURRENCES: &[Occurrence] = &[
     ("simple request loop", 10, |s, _| !s.needs_general_loop),
     ("general request loop", 30, |s, _| s.needs_general_loop),
-    ("first-in first-out servers", 30, |s, _| !s.all_need_events),
-    ("servers in the order of heartbeats", 10, |s, _| s.is_by_phase()),
+    ("first-in first-out servers", 30, |s, _| !s.all_servers_need_event_model),
+    ("servers in the order of heartbeats", 10, |s, _| s.orders_servers_by_phase()),
     ("queue at a server", 30, |_, r| r.waited > 0),
     ("full", 30, |_, r| r.servers.iter().any(|server| server.full > 0)),
     ("lost at a server", 10, |_, r| r.servers.iter().any(|server| server.lost > 0)),
@@ -287,10 +287,10 @@ const OCCURRENCES: &[Occurrence] = &[
     ("cut off", 3, |_, r| r.cut_off > 0),
     ("retried", 30, |_, r| any_node(r, |node| node.retried > 0)),
     ("retry denied", 10, |_, r| any_node(r, |node| node.retries_denied > 0)),
-    ("attempt timed out", 10, |_, r| any_node(r, |node| node.efforts.attempts_timed_out > 0)),
-    ("hedge won", 10, |_, r| any_node(r, |node| node.efforts.hedges_won > 0)),
-    ("hedge denied", 3, |_, r| any_node(r, |node| node.efforts.hedges_denied > 0)),
-    ("late response", 10, |_, r| any_node(r, |node| node.efforts.unawaited > 0)),
+    ("attempt timed out", 10, |_, r| any_node(r, |node| node.extra_attempts.attempts_timed_out > 0)),
+    ("hedge won", 10, |_, r| any_node(r, |node| node.extra_attempts.hedges_won > 0)),
+    ("hedge denied", 3, |_, r| any_node(r, |node| node.extra_attempts.hedges_denied > 0)),
+    ("late response", 10, |_, r| any_node(r, |node| node.extra_attempts.unawaited > 0)),
     ("gossip", 30, |_, r| any_node(r, |node| node.peer_messages > 0)),
     ("failure detected", 10, |_, r| any_node(r, |node| !node.detection.detection_ns.is_empty())),
     ("false failure", 10, |_, r| any_node(r, |node| node.detection.false_failures > 0)),
@@ -308,7 +308,7 @@ const OCCURRENCES: &[Occurrence] = &[
         let sizes = r.series.iter().map(|bin| bin.servers);
         !s.scaled.is_empty() && sizes.clone().min() < sizes.max()
     }),
-    ("across zones", 30, |_, r| any_node(r, |node| node.crossed > 0)),
+    ("across zones", 30, |_, r| any_node(r, |node| node.cross_zone > 0)),
     ("concurrency limit reached", 10, |_, r| any_node(r, |node| node.over_limit > 0)),
     ("waits for a connection", 10, |s, r| s.health.max_connections.is_some() && any_node(r, |node| node.detection.queued > 0)),
     ("kinds of requests", 20, |_, r| r.kinds.iter().filter(|kind| kind.measured.arrived > 0).count() == 3),
@@ -321,7 +321,7 @@ pub(super) fn assert_engines_agree(
     seed: u64,
     text: &str,
     scenario: &Scenario,
-    rng: &mut Stream,
+    rng: &mut SimRng,
 ) -> RunResult {
     // A mean derived from a median is not a whole number of nanoseconds, so it does not round-trip.
     if !text.contains("median") {
@@ -331,7 +331,7 @@ pub(super) fn assert_engines_agree(
     let expected = simulate_reference(scenario, &trace);
     for variant in [0, 1 + seed % 3] {
         let records: Vec<_> = trace.iter().copied().map(Ok).collect();
-        let recorded = Box::new(Recorded(records.into_iter()));
+        let recorded = Box::new(InMemoryTrace(records.into_iter()));
         let options = Options {
             trace: Some(recorded),
             ..options(variant)
@@ -351,7 +351,7 @@ fn compare(seed: u64) -> (String, Vec<bool>) {
     let mut rng = stream(seed, 0, Purpose::Policy, 0);
     let (text, scenario) = random_scenario(seed, &mut rng);
     let expected = assert_engines_agree(seed, &text, &scenario, &mut rng);
-    let setup = Setup::new(&scenario, 0, 0);
+    let setup = RunParams::new(&scenario, 0, 0);
     (
         text,
         OCCURRENCES

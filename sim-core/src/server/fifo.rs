@@ -5,14 +5,14 @@
 //! 1955, applied to finish times instead of slots). The response can therefore be scheduled
 //! immediately, without a completion event.
 
-use crate::base::event_order::Sorter;
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
-use crate::config::setup::Setup;
-use crate::messages::{Dispatch, Message, ServiceTime, Stage, Status};
+use crate::util::event_order::EventSorter;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
+use crate::messages::{Dispatch, ServerMessage, ServiceTime, Lifecycle, Status};
 use crate::model::result::ServerResult;
 
-use super::{LatencyMean, Meters, Shift, Snapshot, overlap_ns};
+use super::{LatencyEwma, ServiceTotals, ServeContext, ServerSnapshot, window_overlap_ns};
 
 /// Up to this many servers fit in the L2 cache, so prefetching would only add instructions.
 const MAX_SERVERS_WITHOUT_PREFETCH: usize = 2_048;
@@ -20,7 +20,7 @@ const MAX_SERVERS_WITHOUT_PREFETCH: usize = 2_048;
 /// The servers of one shard in the FIFO model.
 #[derive(Debug)]
 pub struct FifoServers {
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<FifoServer>,
     /// Number of arrivals at each server in this tick, capped at 2.
     arrival_counts: Vec<u8>,
     /// This tick's attempts for servers with several arrivals, which must be sorted by time.
@@ -29,9 +29,9 @@ pub struct FifoServers {
 
 /// One server in the FIFO model.
 #[derive(Debug, Default)]
-pub(super) struct Server {
+pub(super) struct FifoServer {
     attempts: Attempts,
-    latency: LatencyMean,
+    latency: LatencyEwma,
     /// Total service time within the measurement window.
     busy_ns: u64,
     /// Number of attempts received, including rejected ones, modulo 2^32.
@@ -84,11 +84,11 @@ impl Attempts {
 
 impl FifoServers {
     /// Creates an idle server for each ID.
-    pub fn new(setup: &Setup, ids: impl ExactSizeIterator<Item = ServerId>) -> Self {
+    pub fn new(setup: &RunParams, ids: impl ExactSizeIterator<Item = ServerId>) -> Self {
         let arrival_counts = vec![0; ids.len()];
-        let server = |id| Server {
+        let server = |id| FifoServer {
             group: setup.group_of(id) as u32,
-            ..Server::default()
+            ..FifoServer::default()
         };
         Self {
             servers: ids.map(server).collect(),
@@ -102,9 +102,9 @@ impl FifoServers {
     /// Most messages are the only one for their server in the tick. Only the others are sorted.
     pub(super) fn serve(
         &mut self,
-        context: &mut Shift<'_>,
+        context: &mut ServeContext<'_>,
         inbox: &[Dispatch],
-        sorter: &mut Sorter<Dispatch>,
+        sorter: &mut EventSorter<Dispatch>,
     ) {
         let Self {
             servers,
@@ -154,17 +154,17 @@ impl FifoServers {
     }
 
     /// Returns the state of server `index` at the tick boundary `at_ns`.
-    pub fn snapshot(&mut self, setup: &Setup, index: u32, at_ns: Nanos) -> Snapshot {
+    pub fn snapshot(&mut self, setup: &RunParams, index: u32, at_ns: Nanos) -> ServerSnapshot {
         let server = &mut self.servers[index as usize];
         server.complete_before(at_ns);
         let capacity = setup.groups[server.group as usize].capacity;
         let in_server = server.attempts.in_system().len() as u32;
         let active = in_server.min(capacity);
-        Snapshot {
+        ServerSnapshot {
             active,
             waiting: in_server - active,
             capacity,
-            stage: Stage::Serving,
+            stage: Lifecycle::Serving,
             latency_ns: server
                 .latency
                 .reported_ns(at_ns, setup.heartbeat.latency_decay_ns),
@@ -173,8 +173,8 @@ impl FifoServers {
     }
 
     /// Returns the results of server `index` for a run that ends at `end_ns`.
-    pub fn result(&mut self, setup: &Setup, index: usize, end_ns: Nanos) -> ServerResult {
-        let Snapshot {
+    pub fn result(&mut self, setup: &RunParams, index: usize, end_ns: Nanos) -> ServerResult {
+        let ServerSnapshot {
             active, waiting, ..
         } = self.snapshot(setup, index as u32, end_ns);
         let server = &self.servers[index];
@@ -191,7 +191,7 @@ impl FifoServers {
     }
 }
 
-impl Server {
+impl FifoServer {
     /// Adds the attempts that finish before `limit_ns` to the mean latency.
     #[inline]
     fn complete_before(&mut self, limit_ns: Nanos) {
@@ -216,7 +216,7 @@ impl Server {
     /// Processes an attempt or a health check, and schedules its response.
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
-    pub(super) fn serve(&mut self, context: &mut Shift<'_>, dispatch: &Dispatch) {
+    pub(super) fn serve(&mut self, context: &mut ServeContext<'_>, dispatch: &Dispatch) {
         let Dispatch {
             offset_ns,
             server,
@@ -225,10 +225,10 @@ impl Server {
             ..
         } = *dispatch;
         let at_ns = context.start_ns + Nanos::from(offset_ns);
-        if let Message::Check(delay_ns) = dispatch.message() {
+        if let ServerMessage::HealthCheck(delay_ns) = dispatch.message() {
             return self.check(context, at_ns, dispatch, delay_ns);
         }
-        let (status, done_ns, spent_ns) = self.admit(context.setup, context.meters, at_ns, demand);
+        let (status, done_ns, spent_ns) = self.admit(context.setup, context.totals, at_ns, demand);
         let network = &mut context.network[(server - context.first) as usize];
         let setup = context.setup;
         // Checking for a constant delay first saves five instructions per request.
@@ -237,7 +237,7 @@ impl Server {
         let response_ns = done_ns + delay_ns;
         let time = ServiceTime {
             service_ns: spent_ns,
-            writing_ns: 0,
+            decode_ns: 0,
         };
         context
             .out
@@ -250,7 +250,7 @@ impl Server {
     #[inline(never)]
     fn check(
         &mut self,
-        context: &mut Shift<'_>,
+        context: &mut ServeContext<'_>,
         at_ns: Nanos,
         dispatch: &Dispatch,
         delay_ns: Nanos,
@@ -263,7 +263,7 @@ impl Server {
             .health_checks
             .is_some_and(|checks| checks.are_requests())
         {
-            if self.attempts.earliest_below_ns(group.room, at_ns) > at_ns {
+            if self.attempts.earliest_below_ns(group.max_in_system, at_ns) > at_ns {
                 status = Status::Full;
             } else {
                 done_ns = self.attempts.earliest_below_ns(group.capacity, at_ns);
@@ -282,8 +282,8 @@ impl Server {
     #[inline(always)]
     fn admit(
         &mut self,
-        setup: &Setup,
-        meters: &mut Meters,
+        setup: &RunParams,
+        meters: &mut ServiceTotals,
         at_ns: Nanos,
         demand: u64,
     ) -> (Status, Nanos, Nanos) {
@@ -293,16 +293,16 @@ impl Server {
         self.arrivals = self.arrivals.wrapping_add(1);
         let group = &setup.groups[self.group as usize];
         // At equal times, completions come before arrivals.
-        if self.attempts.earliest_below_ns(group.room, at_ns) > at_ns {
+        if self.attempts.earliest_below_ns(group.max_in_system, at_ns) > at_ns {
             self.full += 1;
             return (Status::Full, at_ns, 0);
         }
         let begin_ns = self.attempts.earliest_below_ns(group.capacity, at_ns);
         let finish_ns = begin_ns + group.service_ns(demand, setup.demand_is_service, None);
-        let spent_ns = if meters.complete(setup, at_ns, begin_ns, finish_ns) {
+        let spent_ns = if meters.record(setup, at_ns, begin_ns, finish_ns) {
             finish_ns - begin_ns
         } else {
-            overlap_ns(setup, begin_ns, finish_ns)
+            window_overlap_ns(setup, begin_ns, finish_ns)
         };
         self.busy_ns += spent_ns;
         // Converting from `i64` is one instruction, whereas `u64` needs a branch.

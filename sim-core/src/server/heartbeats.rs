@@ -4,42 +4,42 @@ use std::collections::BTreeMap;
 
 use bevy_ecs::prelude::Component;
 
-use super::false_reports::{Misreport, Misreports};
-use crate::base::ids::ServerId;
-use crate::base::rng::{Purpose, RngExt, Stream};
-use crate::base::server_columns::Places;
-use crate::base::time::Nanos;
-use crate::base::timing_wheel::Wheel;
+use super::heartbeat_faults::{HeartbeatFaults, ShardHeartbeatFaults};
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::server_columns::ServerLayout;
+use crate::util::time::Nanos;
+use crate::util::timing_wheel::TimingWheel;
 use crate::config::Fanout;
-use crate::config::setup::Setup;
-use crate::messages::{Mailbox, Report};
+use crate::config::setup::RunParams;
+use crate::messages::{Mailbox, Heartbeat};
 
 /// The heartbeat schedule and the heartbeats in transit for one shard of servers.
 #[derive(Component, Debug)]
 pub struct Heartbeats {
     /// Upcoming heartbeats by quantum, as `(index in the shard, exact due time)`.
-    pub due: Wheel<(u32, Nanos)>,
+    pub due: TimingWheel<(u32, Nanos)>,
     /// For each server that is not in the fleet, the `(exact due time, quantum)` of the heartbeat
     /// that it skipped first.
     pub absent: BTreeMap<u32, (Nanos, u64)>,
     /// Each server's random stream for heartbeat timing, loss and recipients.
-    pub streams: Vec<Stream>,
+    pub streams: Vec<SimRng>,
     /// The active heartbeat faults.
-    pub misreports: Misreports,
+    pub faults: ShardHeartbeatFaults,
     /// Heartbeats that reach all nodes at the same time, ordered by [`ServerLayout`].
-    pub to_all: Mailbox<Report>,
+    pub to_all: Mailbox<Heartbeat>,
     /// Heartbeats for a single node, as `(node, heartbeat)`.
-    pub to_one: Mailbox<(u32, Report)>,
+    pub to_one: Mailbox<(u32, Heartbeat)>,
 }
 
 impl Heartbeats {
     /// Schedules the first heartbeat of the servers `first..first + len`.
-    pub fn new(setup: &Setup, first: u32, len: u32) -> Self {
-        let mut due = Wheel::new(2 * setup.heartbeat.interval_ns / setup.ticks.quantum_ns);
+    pub fn new(setup: &RunParams, first: u32, len: u32) -> Self {
+        let mut due = TimingWheel::new(2 * setup.heartbeat.interval_ns / setup.ticks.quantum_ns);
         let streams = (0..len).map(|server| {
             let mut stream = setup.server_stream(Purpose::Heartbeat, ServerId(first + server));
             let at_ns = first_due_ns(setup, &mut stream);
-            if setup.heartbeat.is_on || setup.needs.poll_ns.is_some() {
+            if setup.heartbeat.is_on || setup.needs.poll_interval_ns.is_some() {
                 due.push(quantum_after(setup, at_ns, 0), (server, at_ns));
             }
             stream
@@ -48,7 +48,7 @@ impl Heartbeats {
             streams: streams.collect(),
             due,
             absent: BTreeMap::new(),
-            misreports: Misreports::default(),
+            faults: ShardHeartbeatFaults::default(),
             to_all: Mailbox::new(64),
             to_one: Mailbox::new(64),
         }
@@ -58,7 +58,7 @@ impl Heartbeats {
     ///
     /// The server keeps the schedule that it would have had if it had been present all along. Does
     /// nothing if it was present.
-    pub fn resume(&mut self, setup: &Setup, server: u32, quantum: u64) {
+    pub fn resume(&mut self, setup: &RunParams, server: u32, quantum: u64) {
         let Some((mut due_ns, mut next)) = self.absent.remove(&server) else {
             return;
         };
@@ -71,7 +71,7 @@ impl Heartbeats {
 }
 
 /// Returns the time of a server's first heartbeat.
-pub fn first_due_ns(setup: &Setup, stream: &mut Stream) -> Nanos {
+pub fn first_due_ns(setup: &RunParams, stream: &mut SimRng) -> Nanos {
     let interval_ns = setup.heartbeat.interval_ns;
     if setup.heartbeat.synchronised {
         interval_ns
@@ -82,9 +82,9 @@ pub fn first_due_ns(setup: &Setup, stream: &mut Stream) -> Nanos {
 
 /// Returns the storage order of per-server arrays: by first heartbeat if the run benefits from
 /// that, otherwise by ID.
-pub fn places(setup: &Setup) -> Places {
-    if !setup.is_by_phase() {
-        return Places::default();
+pub fn server_layout(setup: &RunParams) -> ServerLayout {
+    if !setup.orders_servers_by_phase() {
+        return ServerLayout::default();
     }
     let first_quantum = |server| {
         let mut stream = setup.server_stream(Purpose::Heartbeat, ServerId(server));
@@ -92,12 +92,12 @@ pub fn places(setup: &Setup) -> Places {
     };
     let mut servers: Vec<u32> = (0..setup.servers).collect();
     servers.sort_by_cached_key(|&server| first_quantum(server));
-    Places::in_order(&servers)
+    ServerLayout::from_order(&servers)
 }
 
 /// Returns the time of the heartbeat after the one at `at_ns`, which is `interval * U(1 - jitter, 1
 /// + jitter)` later.
-pub fn next_due_ns(setup: &Setup, at_ns: Nanos, stream: &mut Stream) -> Nanos {
+pub fn next_due_ns(setup: &RunParams, at_ns: Nanos, stream: &mut SimRng) -> Nanos {
     let heartbeat = &setup.heartbeat;
     if heartbeat.jitter == 0.0 {
         return at_ns + heartbeat.interval_ns;
@@ -108,12 +108,12 @@ pub fn next_due_ns(setup: &Setup, at_ns: Nanos, stream: &mut Stream) -> Nanos {
 
 /// Returns the quantum in which a heartbeat due at `due_ns` is sent. It is after `previous`,
 /// because a server sends at most one heartbeat per quantum.
-pub fn quantum_after(setup: &Setup, due_ns: Nanos, previous: u64) -> u64 {
+pub fn quantum_after(setup: &RunParams, due_ns: Nanos, previous: u64) -> u64 {
     setup.ticks.quantum_from(due_ns).max(previous + 1)
 }
 
 /// Returns the quantum in which a heartbeat sent in `quantum` is merged after a network delay.
-pub fn arrival_quantum(setup: &Setup, quantum: u64, delay_ns: Nanos) -> u64 {
+pub fn arrival_quantum(setup: &RunParams, quantum: u64, delay_ns: Nanos) -> u64 {
     setup
         .ticks
         .quantum_from(quantum * setup.ticks.quantum_ns + delay_ns)
@@ -122,21 +122,21 @@ pub fn arrival_quantum(setup: &Setup, quantum: u64, delay_ns: Nanos) -> u64 {
 /// Chooses the recipients of one heartbeat, and calls `deliver(node, arrival quantum)` for each
 /// copy that is not lost.
 pub fn send(
-    setup: &Setup,
+    setup: &RunParams,
     server: ServerId,
     quantum: u64,
-    stream: &mut Stream,
-    mut misreport: Option<&mut Misreport>,
+    stream: &mut SimRng,
+    mut misreport: Option<&mut HeartbeatFaults>,
     mut deliver: impl FnMut(u32, u64),
 ) {
-    let mut send_to = |node: u32, stream: &mut Stream| {
+    let mut send_to = |node: u32, stream: &mut SimRng| {
         if setup.heartbeat.loss > 0.0 && stream.random_bool(setup.heartbeat.loss) {
             return;
         }
         let delay_ns = setup.to_node_ns(server.0, node, stream);
         let extra_ns = misreport
             .as_mut()
-            .map_or(Some(0), |misreport| misreport.extra_ns());
+            .map_or(Some(0), |misreport| misreport.draw_extra_delay_ns());
         if let Some(extra_ns) = extra_ns {
             deliver(node, arrival_quantum(setup, quantum, delay_ns + extra_ns));
         }

@@ -3,13 +3,13 @@
 use rayon::prelude::*;
 use toml::{Table, Value};
 
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::POLICIES;
 use crate::config::{PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::model::result::RunResult;
-use crate::report::columns::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric};
-use crate::report::results::{Figures, Place};
+use crate::metrics::columns::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric};
+use crate::metrics::results::{RunMetrics, MetricIndex};
 
 #[test]
 fn fleets_behave_as_described() {
@@ -119,7 +119,7 @@ fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<Stri
                         .iter()
                         .for_each(|(name, bound)| compare(name, bound));
                 }
-                Value::Table(_) => assert!(PolicyConfig::called(name).is_some(), "{name}"),
+                Value::Table(_) => assert!(PolicyConfig::resolve(name).is_some(), "{name}"),
                 bound => compare(name, bound),
             }
         }
@@ -131,8 +131,8 @@ fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<Stri
 /// (`server[0].picks`), or the sum over a range (`server[0..5].picks`).
 pub fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64> {
     let Some((part, column)) = name.split_once("].") else {
-        if let Some(place) = Place::of(scenario, name).filter(|_| name.contains('.')) {
-            return Figures::of(scenario, result).value_at(place);
+        if let Some(place) = MetricIndex::from_name(scenario, name).filter(|_| name.contains('.')) {
+            return RunMetrics::from_result(scenario, result).value_at(place);
         }
         return (metric(name)
             .unwrap_or_else(|| panic!("no metric {name}"))

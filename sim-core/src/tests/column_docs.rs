@@ -5,26 +5,26 @@
 
 use std::fs;
 
-use crate::base::statistics::ranking::Direction;
-use crate::report::columns::tables::{
-    BASELINE_KEY, PAIRED_KEYS, PAIRED_PARTS, POINT_KEY, POINT_KEYS, POINT_PARTS, RUN_KEYS,
+use crate::util::statistics::ranking::Direction;
+use crate::metrics::columns::tables::{
+    BASELINE_KEY, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS, POINT_SUFFIXES, RUN_KEYS,
 };
-use crate::report::columns::{
-    Key, METRICS, NODE_COLUMNS, PART_KEYS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
+use crate::metrics::columns::{
+    KeyColumn, METRICS, NODE_COLUMNS, DETAIL_KEYS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
     SERVER_SERIES_COLUMNS,
 };
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/README.md");
 const START: &str = "<!-- columns of runs: written by `cargo xtask docs` -->\n";
 const END: &str = "<!-- end of columns of runs -->\n";
-const AXIS: Key = Key {
+const AXIS: KeyColumn = KeyColumn {
     name: "an axis",
     meaning: "A column a key of the axes, under its dotted name: its value as in the file. Rates are numbers: `60%` is 60 \
               in `<key>_percent`, `600/s` is 600 in `<key>_per_s`.",
 };
 
 /// Formats a Markdown table with one row per key column, followed by `rows`.
-fn table(title: &str, keys: &[&[Key]], rows: impl Iterator<Item = String>) -> String {
+fn table(title: &str, keys: &[&[KeyColumn]], rows: impl Iterator<Item = String>) -> String {
     let keys = keys
         .concat()
         .into_iter()
@@ -35,13 +35,13 @@ fn table(title: &str, keys: &[&[Key]], rows: impl Iterator<Item = String>) -> St
 
 fn part_table(title: &str, columns: &[PartColumn]) -> String {
     let row = |c: &PartColumn| format!("| `{}` | {} | {} |\n", c.name, c.unit, c.meaning);
-    table(title, &[&PART_KEYS], columns.iter().map(row))
+    table(title, &[&DETAIL_KEYS], columns.iter().map(row))
 }
 
 /// Formats the table of a file that summarizes the metrics of `runs.csv`. Only the suffixes added
 /// to the metric names need explaining.
-fn point_table(title: &str, keys: &[&[Key]], suffixes: &[Key]) -> String {
-    let row = |suffix: &Key| {
+fn point_table(title: &str, keys: &[&[KeyColumn]], suffixes: &[KeyColumn]) -> String {
+    let row = |suffix: &KeyColumn| {
         format!(
             "| `<metric>{}` | that of the metric | {} |\n",
             suffix.name, suffix.meaning
@@ -74,12 +74,12 @@ fn tables() -> String {
         point_table(
             "`points.csv`: a row a point",
             &[&[POINT_KEY, AXIS], &POINT_KEYS],
-            &POINT_PARTS,
+            &POINT_SUFFIXES,
         ),
         point_table(
             "`paired.csv`: a row a point that has a baseline",
             &[&[POINT_KEY, BASELINE_KEY, AXIS], &PAIRED_KEYS],
-            &PAIRED_PARTS,
+            &PAIRED_SUFFIXES,
         ),
         "\n".to_owned(),
     ]

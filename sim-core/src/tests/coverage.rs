@@ -3,14 +3,14 @@
 //! Each experiment does what a user would do: it runs a few replications of an M/M/1 queue,
 //! discards the warmup, and applies Student's t to the replication means.
 
-use super::{fleet, is_campaign};
-use crate::base::statistics::target::{HalfWidth, Target, counts};
-use crate::base::statistics::{CONFIDENCE, Interval, mean_interval};
+use super::{base_scenario_with, is_campaign};
+use crate::util::statistics::stopping_rule::{HalfWidth, PrecisionTarget, checkpoints};
+use crate::util::statistics::{CONFIDENCE, Interval, mean_interval};
 use crate::engine::simulation::{Options, simulate};
 
 /// Returns the mean latency in milliseconds of each replication: about 2,500 requests at 50% load.
 fn means(experiment: u32, replications: std::ops::Range<u32>) -> impl Iterator<Item = f64> {
-    let mut scenario = fleet(
+    let mut scenario = base_scenario_with(
         "policy = 'random'
          nodes.count = 1
          duration = '50s'
@@ -50,13 +50,13 @@ fn confidence_intervals_have_their_nominal_coverage() {
     assert!(accepted.contains(&fixed), "{fixed}");
 
     // Stopping as soon as the interval is narrow enough lowers the coverage slightly.
-    let target = Target {
+    let target = PrecisionTarget {
         metric: String::new(),
         half_width: HalfWidth::Percent(6.0),
     };
     let stopped = covered(experiments, |experiment| {
         let mut values = Vec::new();
-        for count in counts(5, 50) {
+        for count in checkpoints(5, 50) {
             values.extend(means(experiment, values.len() as u32..count));
             if target.is_met(&values) {
                 break;

@@ -1,12 +1,12 @@
 //! Tests of exact equality: equivalent scenarios give identical results, and scenarios that are
 //! compared with each other see identical requests.
 
-use super::{Recorded, fleet, run};
-use crate::base::time::{MILLISECOND, Nanos, SECOND};
+use super::{InMemoryTrace, base_scenario_with, run};
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
 use crate::config::{Scenario, ServerGroup};
 use crate::engine::simulation::{Options, RunError, simulate};
 use crate::model::arrivals::{TraceRecord, TraceSource};
-use crate::model::result::{Condition, RunResult, ServerFrame};
+use crate::model::result::{ServerCondition, RunResult, ServerFrame};
 
 /// Overrides that use many random streams: random delays and heartbeats, full and crashing servers,
 /// timeouts and retries.
@@ -23,7 +23,7 @@ const EVENTFUL: &str = "duration = '1.5s'
 #[test]
 fn a_result_depends_only_on_scenario_seed_and_replication() {
     for policy in 0..4 {
-        let scenario = fleet(EVENTFUL);
+        let scenario = base_scenario_with(EVENTFUL);
         let run_with = |scenario: &Scenario, replication| {
             simulate(scenario, policy, replication, Options::default(), &|_| {}).expect("no trace")
         };
@@ -70,7 +70,7 @@ fn only_the_ratios_of_times_matter() {
         drain = '10000ms'
         servers.0.service.exponential.mean = '10ms'";
     for policy in ["random", "round_robin", "two_choices"] {
-        let run_with = |times: &str| run(&fleet(&format!("policy = '{policy}'\n{times}")));
+        let run_with = |times: &str| run(&base_scenario_with(&format!("policy = '{policy}'\n{times}")));
         let (fast, slow) = (run_with(times), run_with(&times.replace("ms'", "s'")));
         let picks = |r: &RunResult| r.servers.iter().map(|s| s.picks).collect::<Vec<_>>();
         assert_eq!(
@@ -91,7 +91,7 @@ fn service_models_without_effect_are_a_plain_queue() {
         duration = '80s'
         servers.0 = { capacity = 3, backlog = 'unbounded', service.exponential.mean = '10ms' }
         workload.arrivals.poisson.rate = '240/s'";
-    let plain = run(&fleet(queue));
+    let plain = run(&base_scenario_with(queue));
     for change in [
         "servers.0.antagonist = { factor = 1, normal = '10ms', slow = '10ms' }",
         "servers.0.slowdown = { knee = 4000000000, slope = 1 }",
@@ -99,7 +99,7 @@ fn service_models_without_effect_are_a_plain_queue() {
         "servers.0.shed = { queue_timeout = '1h', adaptive_lifo.above = 4000000000 }",
         "servers.0.shed.codel = { target = '1h', interval = '2h' }",
     ] {
-        let mut result = run(&fleet(&format!("{queue}\n{change}")));
+        let mut result = run(&base_scenario_with(&format!("{queue}\n{change}")));
         let slowed_ns = std::mem::take(&mut result.servers[0].slowed_ns);
         assert_eq!(slowed_ns > 0, change.contains("antagonist"));
         assert!(result == plain, "{change}");
@@ -112,13 +112,13 @@ fn service_models_without_effect_are_a_plain_queue() {
 #[test]
 fn requests_are_the_same_for_every_policy_and_fleet() {
     let ample_capacity = "servers.0.capacity = 10000\nworkload.arrivals.poisson.rate = '5000/s'";
-    let expected = run(&fleet(ample_capacity));
+    let expected = run(&base_scenario_with(ample_capacity));
     for change in [
         "policy = 'two_choices'",
         "policy = 'maglev'\nworkload.keys = { zipf = { count = 1000, exponent = 1 } }",
         "servers.0.count = 35",
     ] {
-        let result = run(&fleet(&format!("{ample_capacity}\n{change}")));
+        let result = run(&base_scenario_with(&format!("{ample_capacity}\n{change}")));
         assert!(result.latency == expected.latency, "{change}");
         let arrived = |r: &RunResult| r.nodes.iter().map(|n| n.total.arrived).collect::<Vec<_>>();
         assert_eq!(arrived(&result), arrived(&expected), "{change}");
@@ -128,7 +128,7 @@ fn requests_are_the_same_for_every_policy_and_fleet() {
 /// Replays `rows` of arrival time and service time, with the measurement window starting at
 /// `from_ns`.
 fn replay(from_ns: Nanos, rows: &[Result<(Nanos, Nanos), String>]) -> Result<RunResult, RunError> {
-    let mut scenario = fleet(
+    let mut scenario = base_scenario_with(
         "policy = 'round_robin'
          nodes.count = 3
          workload.arrivals = { trace = { file = 'memory', service = 'service' } }",
@@ -140,7 +140,7 @@ fn replay(from_ns: Nanos, rows: &[Result<(Nanos, Nanos), String>]) -> Result<Run
         ..TraceRecord::default()
     };
     let records: Vec<_> = rows.iter().map(|row| row.clone().map(record)).collect();
-    let trace: Option<Box<dyn TraceSource>> = Some(Box::new(Recorded(records.into_iter())));
+    let trace: Option<Box<dyn TraceSource>> = Some(Box::new(InMemoryTrace(records.into_iter())));
     simulate(
         &scenario,
         0,
@@ -194,14 +194,14 @@ fn a_trace_that_cannot_be_read_is_an_error() {
     let error = "line 7: not a number".to_owned();
     let rows = [Ok((0, 1_000)), Err(error.clone()), Ok((SECOND, 1_000))];
     assert_eq!(replay(0, &rows).err(), Some(RunError::Trace(error)));
-    let scenario = fleet("workload.arrivals = { trace = { file = 'memory' } }");
+    let scenario = base_scenario_with("workload.arrivals = { trace = { file = 'memory' } }");
     let missing = simulate(&scenario, 0, 0, Options::default(), &|_| {});
     assert_eq!(missing.err(), Some(RunError::NoTrace));
 }
 
 #[test]
 fn frames_add_up() {
-    let scenario = fleet("policy = 'random'");
+    let scenario = base_scenario_with("policy = 'random'");
     for every in [1, 2] {
         let frame_ns = Some(every as Nanos * scenario.engine.sample_interval_ns);
         let options = Options {
@@ -237,7 +237,7 @@ fn recording_frames_does_not_change_the_result() {
         "policy = 'peak_ewma'\nworkload.timeout = '300ms'\nnodes.count = 3",
         "policy = 'prequal'\nfaults = [{ at = '1s', for = '1s', crash = { servers = '0..1', silent = true } }]",
     ] {
-        let scenario = fleet(changes);
+        let scenario = base_scenario_with(changes);
         for threads in [1, 3] {
             let frame_ns = Some(33 * scenario.engine.quantum_ns);
             let options = Options {
@@ -259,7 +259,7 @@ fn recording_frames_does_not_change_the_result() {
 /// requests hang until their connection is reset.
 #[test]
 fn frames_show_hung_servers_and_waiting_requests() {
-    let scenario = fleet(
+    let scenario = base_scenario_with(
         "duration = '6s'
          policy = 'round_robin'
          servers.0.count = 2
@@ -281,15 +281,15 @@ fn frames_show_hung_servers_and_waiting_requests() {
     assert_eq!(
         states,
         [
-            Condition::Serving,
-            Condition::Hanging,
-            Condition::Serving,
-            Condition::Down
+            ServerCondition::Serving,
+            ServerCondition::Hanging,
+            ServerCondition::Serving,
+            ServerCondition::Down
         ]
     );
     assert_eq!(
         [4.5, 5.5].map(|s| condition(s, 2)),
-        [Condition::Absent, Condition::Serving]
+        [ServerCondition::Absent, ServerCondition::Serving]
     );
     // Half of the requests go to the hung server.
     let hanging = [1.5, 2.5].map(|s| at(s).servers[0].hanging);

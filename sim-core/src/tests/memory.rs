@@ -1,8 +1,8 @@
 //! Tests of the memory estimate and of the errors it produces. The `lbsim` integration tests
 //! compare the estimate with actual memory use.
 
-use super::fleet;
-use crate::report::memory;
+use super::base_scenario_with;
+use crate::metrics::memory;
 
 const LARGE: &str = "policy = ['random', 'lowest_latency']
     nodes.count = 50
@@ -10,9 +10,9 @@ const LARGE: &str = "policy = ['random', 'lowest_latency']
 
 #[test]
 fn the_key_that_needs_too_much_memory_is_named() {
-    let run = memory::estimate(&fleet(LARGE));
+    let run = memory::estimate(&base_scenario_with(LARGE));
     // Each replication has two runs, one per policy. Ten results are held during the last run.
-    let results = run.bytes + 10 * run.result_bytes;
+    let results = run.total_bytes + 10 * run.result_bytes;
     for (change, memory_bytes, key) in [
         ("", 20 << 20, Some("nodes.count")),
         ("", 1 << 30, None),
@@ -25,7 +25,7 @@ fn the_key_that_needs_too_much_memory_is_named() {
             Some("replications_max"),
         ),
     ] {
-        let error = memory::error(&fleet(&format!("{LARGE}{change}")), memory_bytes);
+        let error = memory::check_fits(&base_scenario_with(&format!("{LARGE}{change}")), memory_bytes);
         assert_eq!(error.map(|error| error.key).as_deref(), key, "{change}");
     }
 }
@@ -49,7 +49,7 @@ fn the_estimate_includes_queue_growth() {
             16_000 * 200,
         ),
     ] {
-        let estimate = memory::estimate(&fleet(changes)).queues_bytes;
+        let estimate = memory::estimate(&base_scenario_with(changes)).queues_bytes;
         assert!(
             (min_bytes..=max_bytes).contains(&estimate),
             "{changes}: {estimate}"

@@ -52,7 +52,7 @@ pub fn assert_round_trips(scenario: &Scenario) {
 
 /// Returns the base scenario of `behavior.toml` with overrides, given as one `key = value` per
 /// line.
-pub fn fleet(changes: &str) -> Scenario {
+pub fn base_scenario_with(changes: &str) -> Scenario {
     let changes = changes
         .lines()
         .map(|line| line.trim().split_once(" = ").expect("key = value"));
@@ -68,9 +68,9 @@ fn run(scenario: &Scenario) -> RunResult {
 }
 
 /// An in-memory trace. An `Err` item represents an unreadable line.
-pub struct Recorded(pub std::vec::IntoIter<Result<TraceRecord, String>>);
+pub struct InMemoryTrace(pub std::vec::IntoIter<Result<TraceRecord, String>>);
 
-impl TraceSource for Recorded {
+impl TraceSource for InMemoryTrace {
     fn next(&mut self) -> Result<Option<TraceRecord>, String> {
         self.0.next().transpose()
     }

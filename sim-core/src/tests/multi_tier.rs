@@ -14,7 +14,7 @@ fn attempts_sent(result: &RunResult) -> f64 {
 }
 
 fn last_tier(result: &RunResult) -> &RunResult {
-    result.behind.last().expect("a fleet behind")
+    result.dependencies.last().expect("a fleet behind")
 }
 
 /// Attempts sent to the last tier per client request.
@@ -39,11 +39,11 @@ const SLOTS: Metric = |result| {
 };
 
 fn fraction(result: &RunResult, outcome: Outcome) -> f64 {
-    result.measured.of(outcome) as f64 / result.measured.arrived as f64
+    result.measured.count(outcome) as f64 / result.measured.arrived as f64
 }
 
 /// Number of client requests that did not succeed.
-const FAILED: Metric = |result| (result.measured.arrived - result.measured.of(Outcome::Ok)) as f64;
+const FAILED: Metric = |result| (result.measured.arrived - result.measured.count(Outcome::Ok)) as f64;
 /// Number of servers in the front fleet at the end of the run.
 const SERVERS: Metric = |result| result.series.last().expect("a bin").servers as f64;
 

@@ -7,7 +7,7 @@
 
 use serde::Serialize;
 use sim_core::config::keys::KEYS;
-use sim_core::report::stability::Verdict;
+use sim_core::metrics::stability::Verdict;
 
 use super::{Alternative, Setting, Standing, TRAFFIC_KEY};
 
@@ -114,7 +114,7 @@ impl Alternative<'_> {
     ///
     /// A queue that grows without any fault would miss the goals in a longer run.
     pub fn meets_goal(&self) -> Option<bool> {
-        let is_sustainable = self.point.is_steady() || !self.point.scenario.is_calm();
+        let is_sustainable = self.point.is_steady() || !self.point.scenario.is_fault_free();
         self.point
             .late_share()
             .map(|_| !self.misses_goal() && is_sustainable)
@@ -124,7 +124,7 @@ impl Alternative<'_> {
     fn is_healthy(&self) -> bool {
         let is_stable = self.point.verdict() == Some(Verdict::Stable);
         // Faults cause some errors at any load and fleet size, so being ranked is enough then.
-        let has_faults = !self.point.scenario.is_calm();
+        let has_faults = !self.point.scenario.is_fault_free();
         let is_ranked = self.standing != Standing::NotRanked;
         self.meets_goal()
             .unwrap_or(is_stable || has_faults && is_ranked)

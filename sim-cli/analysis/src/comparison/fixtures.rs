@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sim_core::config::Scenario;
-use sim_core::report::results::{Figures, Run};
-use sim_core::report::{MetricId, Point, Results};
+use sim_core::metrics::results::{RunMetrics, Run};
+use sim_core::metrics::{MetricId, Point, Results};
 
 /// One server at half load for one second, without faults.
 const SCENARIO: &str = "name = 'example'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
@@ -27,10 +27,10 @@ pub fn results_from_csv(csv: &str) -> Results {
     let mut points: Vec<Point> = Vec::new();
     for row in rows {
         let (values, policy) = (&row[..policy_column], &row[policy_column]);
-        let is_same_point = |point: &Point| point.policy == *policy && point.values == values;
+        let is_same_point = |point: &Point| point.policy == *policy && point.axis_values == values;
         if !points.last().is_some_and(is_same_point) {
             points.push(Point {
-                values: values.to_vec(),
+                axis_values: values.to_vec(),
                 ..Point::new(Arc::clone(&scenario), 0, policy.clone())
             });
         }
@@ -47,7 +47,7 @@ pub fn results_from_csv(csv: &str) -> Results {
         let outcome = if metrics.is_empty() {
             Err("it failed".to_owned())
         } else {
-            Ok(Figures::from_values(metrics))
+            Ok(RunMetrics::from_values(metrics))
         };
         let runs = &mut points.last_mut().expect("a point was added").runs;
         runs.push(Run {

@@ -1,9 +1,9 @@
 //! Chooses the metric on which alternatives are ranked.
 
 use serde::{Serialize, Serializer};
-use sim_core::base::statistics::ranking::Direction;
-use sim_core::config::{Scenario, USUAL};
-use sim_core::report::{Metric, MetricId, MetricRef, Results};
+use sim_core::util::statistics::ranking::Direction;
+use sim_core::config::{Scenario, DEFAULT_KIND};
+use sim_core::metrics::{Metric, MetricId, MetricRef, Results};
 
 /// Returns the latency metric that matters most to the users of the scenario's service.
 ///
@@ -13,7 +13,7 @@ pub fn default_latency_metric(scenario: &Scenario) -> MetricRef<'static> {
     match (scenario.workload.tokens, scenario.requests.is_empty()) {
         (None, _) => MetricId::LatencyMsP99.into(),
         (_, true) => MetricId::FirstTokenMsP99.into(),
-        (_, false) => MetricId::FirstTokenMsP99.in_scope(USUAL),
+        (_, false) => MetricId::FirstTokenMsP99.in_scope(DEFAULT_KIND),
     }
 }
 
@@ -57,7 +57,7 @@ impl Default for RankingMetric {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::report::metric;
+    use sim_core::metrics::metric;
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use bench_harness::sweep::plan;
 use serde::Serialize;
-use sim_core::base::statistics::ranking::{Finding, Ranking};
-use sim_core::base::statistics::{Interval, PairedDifference};
-use sim_core::document::{RawRate, parse_rate};
-use sim_core::report::{Inputs, Point, Results};
+use sim_core::util::statistics::ranking::{Finding, Ranking};
+use sim_core::util::statistics::{Interval, PairedDifference};
+use sim_core::settings::{RawRate, parse_rate};
+use sim_core::metrics::{Inputs, Point, Results};
 
 use super::winner::{FAR_BETTER_FACTOR, GuardrailViolation, Outcome, pick_winner};
 use super::{CapacityAxis, POLICY_KEY, RankingMetric, TRAFFIC_KEY};
@@ -92,9 +92,9 @@ impl From<Finding> for Standing {
     fn from(finding: Finding) -> Self {
         match finding {
             Finding::NoDifference => Self::NoDifference,
-            Finding::Costly => Self::Costly,
+            Finding::Disqualified => Self::Costly,
             Finding::Worse => Self::Worse,
-            Finding::TooFew => Self::TooFewReplications,
+            Finding::TooFewReplications => Self::TooFewReplications,
         }
     }
 }
@@ -125,7 +125,7 @@ fn keys(results: &Results) -> impl Iterator<Item = &str> {
 }
 
 fn key_value(point: &Point, key_index: usize) -> &str {
-    let mut values = point.values.iter().chain([&point.policy]);
+    let mut values = point.axis_values.iter().chain([&point.policy]);
     values
         .nth(key_index)
         .expect("a point has a value for each key")
@@ -296,7 +296,7 @@ fn rank_alternatives<'r>(
 /// The rates come from the scenario's canonical TOML form, which has resolved percentages of the
 /// capacity and names the keys of every arrival process.
 fn base_arrival_rates(inputs: &Inputs) -> Option<Vec<ArrivalRate>> {
-    let scenario = plan::scenario(inputs, crate::custom_policies()).ok()?;
+    let scenario = plan::parse_scenario(inputs, crate::custom_policies()).ok()?;
     let document: toml::Table = scenario.to_toml().parse().ok()?;
     let mut rates = Vec::new();
     for (process, settings) in document.get("workload")?.get("arrivals")?.as_table()? {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sim_core::config::Scenario;
-use sim_core::report::{MetricId, Results};
+use sim_core::metrics::{MetricId, Results};
 
 use super::fixtures::{add_latency_goal, results_from_csv};
 use super::*;
@@ -134,7 +134,7 @@ fn a_loss_against_an_unsteady_alternative_counts_above_one_percent() {
 
 #[test]
 fn percentiles_within_two_histogram_buckets_are_tied() {
-    use sim_core::base::latency_table::RESOLUTION;
+    use sim_core::util::histogram::RESOLUTION;
     for (buckets, metric, expected) in [
         (1.9, MetricId::LatencyMsP99, Standing::NoDifference),
         (2.1, MetricId::LatencyMsP99, Standing::Worse),

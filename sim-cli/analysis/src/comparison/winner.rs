@@ -9,9 +9,9 @@
 //! alternative without a violation.
 
 use serde::Serialize;
-use sim_core::base::latency_table::RESOLUTION;
-use sim_core::base::statistics::ranking::{Candidate, Direction, Finding, Ranking, ranking};
-use sim_core::report::{Metric, MetricId, Point};
+use sim_core::util::histogram::RESOLUTION;
+use sim_core::util::statistics::ranking::{Candidate, Direction, Finding, Ranking, rank};
+use sim_core::metrics::{Metric, MetricId, Point};
 
 use super::RankingMetric;
 
@@ -110,7 +110,7 @@ impl Guardrail {
         tolerance: f64,
     ) -> Vec<(usize, GuardrailViolation)> {
         let candidates = candidates(points, self.metric(), included, may_win);
-        let Some(Ranking { best, rivals }) = ranking(self.better(), 0.0, &candidates) else {
+        let Some(Ranking { best, rivals }) = rank(self.better(), 0.0, &candidates) else {
             return Vec::new();
         };
         let mean = |index: usize| points[index].mean(self.metric()).unwrap_or(f64::NAN);
@@ -165,7 +165,7 @@ pub(super) fn pick_winner(ranked_on: RankingMetric, points: &[&Point]) -> Outcom
     let RankingMetric { metric, better } = ranked_on;
     let is_comparable = |point: &&Point| !metric.id.needs_steady_state() || point.is_steady();
     let comparable: Vec<bool> = points.iter().map(is_comparable).collect();
-    let has_value = |point: &&Point| !point.values_of(metric).is_empty();
+    let has_value = |point: &&Point| !point.values_by_replication(metric).is_empty();
     let mut may_win: Vec<bool> = points.iter().map(has_value).collect();
     let mut violations = vec![Vec::new(); points.len()];
 
@@ -213,7 +213,7 @@ pub(super) fn pick_winner(ranked_on: RankingMetric, points: &[&Point]) -> Outcom
     };
     let candidates = candidates(points, metric, &comparable, &may_win);
     Outcome {
-        ranking: ranking(better, resolution, &candidates),
+        ranking: rank(better, resolution, &candidates),
         violations,
     }
 }
@@ -226,9 +226,9 @@ fn candidates(
     may_win: &[bool],
 ) -> Vec<Candidate> {
     let candidate = |(index, point): (usize, &&Point)| Candidate {
-        values: point.values_of(metric),
+        values: point.values_by_replication(metric),
         is_ranked: included[index],
-        may_lead: may_win[index],
+        can_win: may_win[index],
     };
     points.iter().enumerate().map(candidate).collect()
 }

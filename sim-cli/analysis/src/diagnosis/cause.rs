@@ -1,11 +1,11 @@
 //! Classifies why a policy performs badly, from its verdict and the means of its metrics.
 
 use serde::Serialize;
-use sim_core::base::time::seconds;
+use sim_core::util::time::seconds;
 use sim_core::config::{FaultKind, PolicyConfig, Scenario};
 use sim_core::model::result::{Counts, Outcome};
-use sim_core::report::stability::{BUSY, Verdict};
-use sim_core::report::{MetricId, Point};
+use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
+use sim_core::metrics::{MetricId, Point};
 
 /// Highest server utilization, relative to the mean, at which the load still counts as even.
 const MAX_EVEN_IMBALANCE: f64 = 1.25;
@@ -95,7 +95,7 @@ impl Cause {
 
     /// Returns the cause that the most frequent failure in `counts` suggests.
     pub(super) fn from_counts(counts: &Counts) -> Self {
-        Self::from_most_frequent_failure(|outcome, _| counts.of(outcome) as f64)
+        Self::from_most_frequent_failure(|outcome, _| counts.count(outcome) as f64)
     }
 
     fn from_most_frequent_failure(count: impl Fn(Outcome, MetricId) -> f64) -> Self {
@@ -109,7 +109,7 @@ impl Cause {
     pub(super) fn adjust_for_faults(self, scenario: &Scenario) -> Self {
         let faults = &scenario.faults;
         let only_balancers_fail =
-            !faults.is_empty() && faults.iter().all(|fault| fault.kind.hits_nodes());
+            !faults.is_empty() && faults.iter().all(|fault| fault.kind.targets_nodes());
         match self {
             Self::ServerCrashes | Self::NoServerAvailable | Self::ReportedFull
                 if only_balancers_fail =>
@@ -154,15 +154,15 @@ impl Context {
     fn for_point(point: &Point) -> Self {
         let scenario = &point.scenario;
         let policy = point.config();
-        let has_heartbeats = scenario.balancer(point.index).has_reports;
+        let has_heartbeats = scenario.balancer(point.policy_index).has_heartbeats;
         // A custom policy can read the heartbeats without declaring it.
         let selects_by_heartbeats =
-            policy.needs().reported_load || matches!(policy.plain(), PolicyConfig::Custom(_));
+            policy.requirements().reported_load || matches!(policy.underlying(), PolicyConfig::Custom(_));
         // A slow server does not add cache misses under a policy that ignores prompts, so the slow
         // server is the better explanation there.
         let mut faults = scenario.faults.iter();
         let blames_slow_server = faults.any(|fault| matches!(fault.kind, FaultKind::Slow { .. }))
-            && !policy.needs().prompts;
+            && !policy.requirements().prompts;
         let window = scenario.window();
         Self {
             has_heartbeats,
@@ -193,11 +193,11 @@ fn classify(verdict: Verdict, context: Context, mean: Mean<'_>) -> Option<Cause>
         Verdict::Backlogged => cache_misses.unwrap_or(Cause::Backlog),
         // Rejected clients that retry immediately inflate the offered load, but not the
         // utilization.
-        Verdict::Overloaded if hit_balancer_limit(mean) && mean(MetricId::Utilization) < BUSY => {
+        Verdict::Overloaded if hit_balancer_limit(mean) && mean(MetricId::Utilization) < SATURATED_UTILIZATION => {
             Cause::BalancerLimit
         }
         // The requests would fit without their additional attempts.
-        Verdict::Overloaded if load < BUSY && load * mean(MetricId::Amplification) > BUSY => {
+        Verdict::Overloaded if load < SATURATED_UTILIZATION && load * mean(MetricId::Amplification) > SATURATED_UTILIZATION => {
             if mean(MetricId::RetriedTotal) > mean(MetricId::HedgedTotal) {
                 Cause::RetryStorm
             } else {
@@ -235,7 +235,7 @@ fn classify_refusals(context: Context, mean: Mean<'_>) -> Cause {
     // The time for which all requests would have to be refused to reach the observed number.
     let refusing_s = full.max(rejected) / mean(MetricId::Arrived) * context.window_s;
     let lacks_servers = mean(MetricId::ShortOfServersS) > MIN_COVERAGE * refusing_s;
-    if is_uneven && mean(MetricId::ZoneUtilizationMax) > BUSY {
+    if is_uneven && mean(MetricId::ZoneUtilizationMax) > SATURATED_UTILIZATION {
         Cause::FullZone
     } else if full <= rejected {
         if hit_balancer_limit(mean) {
@@ -279,12 +279,12 @@ fn hit_balancer_limit(mean: Mean<'_>) -> bool {
 /// Returns `None` unless those misses cost a significant part of the latency or the server time.
 pub(super) fn costly_miss_share(point: &Point) -> Option<f64> {
     let scenario = &point.scenario;
-    let miss_share = scenario.findable_share()? - point.mean(MetricId::HitShare)?;
-    let penalty_ns = miss_share * scenario.reading_ns();
+    let miss_share = scenario.best_hit_ratio()? - point.mean(MetricId::HitShare)?;
+    let penalty_ns = miss_share * scenario.full_miss_ns();
     let latency_ms = point
         .mean(MetricId::FirstTokenMsP50)
         .or_else(|| point.mean(MetricId::LatencyMsMean))?;
-    let added_utilization = penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.readers();
+    let added_utilization = penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.miss_concurrency();
     let is_costly =
         penalty_ns / 1e6 > SIGNIFICANT_SHARE * latency_ms || added_utilization > SIGNIFICANT_SHARE;
     (miss_share > MIN_AVOIDABLE_MISS_SHARE && is_costly).then_some(miss_share)

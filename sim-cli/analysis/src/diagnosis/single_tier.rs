@@ -1,13 +1,13 @@
 //! Refines a general [`Cause`] with what is known about the configuration and the faults.
 
 use serde::Serialize;
-use sim_core::base::time::seconds;
+use sim_core::util::time::seconds;
 use sim_core::config::{Avoid, Fault, FaultKind, HealthConfig, PolicyConfig, Scenario};
-use sim_core::messages::load_signal::Listeners;
+use sim_core::messages::load_signal::CacheEventScope;
 use sim_core::model::result::Counts;
-use sim_core::report::stability::BUSY;
-use sim_core::report::worst::worst;
-use sim_core::report::{MetricId, Point};
+use sim_core::metrics::stability::SATURATED_UTILIZATION;
+use sim_core::metrics::worst_period::find_worst_period;
+use sim_core::metrics::{MetricId, Point};
 
 use super::cause::{Cause, SIGNIFICANT_SHARE, costly_miss_share};
 
@@ -124,7 +124,7 @@ impl Diagnosis {
     /// Diagnoses the tier of `point` in isolation. Returns `None` if the policy performs well or
     /// all of its runs failed.
     pub fn for_point(point: &Point) -> Option<Self> {
-        let worst_period = worst(&point.scenario, &point.details().collect::<Vec<_>>());
+        let worst_period = find_worst_period(&point.scenario, &point.details().collect::<Vec<_>>());
         Self::with_worst_period(point, worst_period.as_ref().map(|period| &period.counts))
     }
 
@@ -132,7 +132,7 @@ impl Diagnosis {
     pub(crate) fn with_worst_period(point: &Point, worst_period: Option<&Counts>) -> Option<Self> {
         let cause = choose_cause(Cause::for_point(point)?, worst_period);
         let is_outage =
-            worst_period.is_some_and(|counts| counts.failed_share() > OUTAGE_ERROR_RATE);
+            worst_period.is_some_and(|counts| counts.error_rate() > OUTAGE_ERROR_RATE);
         let diagnosis = check_autoscaler(point)
             .or_else(|| check_connections(point).filter(|_| cause.is_capacity_problem()))
             .unwrap_or_else(|| {
@@ -159,7 +159,7 @@ enum Extent {
 /// Prefers the cause of the failures in the worst period to that of the whole run, unless the
 /// metrics of the whole run say more.
 fn choose_cause(whole_run: Cause, worst_period: Option<&Counts>) -> Cause {
-    let failures = worst_period.filter(|counts| counts.failed_share() > 0.0);
+    let failures = worst_period.filter(|counts| counts.error_rate() > 0.0);
     match failures.map(Cause::from_counts) {
         _ if whole_run == Cause::CascadingCrashes => whole_run,
         None | Some(Cause::FullServers | Cause::Timeouts | Cause::NoServerAvailable) => whole_run,
@@ -171,30 +171,30 @@ fn choose_cause(whole_run: Cause, worst_period: Option<&Counts>) -> Cause {
 fn refine(point: &Point, cause: Cause, extent: Extent) -> Diagnosis {
     let scenario = &point.scenario;
     let policy = point.config();
-    let balancer = scenario.balancer(point.index);
+    let balancer = scenario.balancer(point.policy_index);
     let health = &balancer.health;
-    let has_faults = !scenario.is_calm();
+    let has_faults = !scenario.is_fault_free();
     let is_outage = extent == Extent::Outage;
     let prefers_idle = matches!(
-        policy.plain(),
+        policy.underlying(),
         PolicyConfig::LeastConnections(_)
             | PolicyConfig::LeastConnectionsInTurns(_)
             | PolicyConfig::LeastTime(_)
     );
-    let detects_failures = balancer.has_reports
+    let detects_failures = balancer.has_heartbeats
         || health.health_checks.is_some()
-        || health.outlier_ejection.is_some()
-        || health.discovery.tells_crashes;
+        || health.outlier_detection.is_some()
+        || health.discovery.reports_crashes;
     let only_partial_errors = scenario
         .faults
         .iter()
         .all(|fault| matches!(fault.kind, FaultKind::FailFast { share, .. } if share < 1.0));
     let total_faults = || {
         let faults = scenario.faults.iter().enumerate();
-        faults.filter_map(|(index, fault)| fault.hits_all(scenario, index).then_some(fault))
+        faults.filter_map(|(index, fault)| fault.affects_all(scenario, index).then_some(fault))
     };
-    let hits_all_balancers = || total_faults().any(|fault: &Fault| fault.kind.hits_nodes());
-    let hits_all_servers = || total_faults().any(|fault: &Fault| !fault.kind.hits_nodes());
+    let hits_all_balancers = || total_faults().any(|fault: &Fault| fault.kind.targets_nodes());
+    let hits_all_servers = || total_faults().any(|fault: &Fault| !fault.kind.targets_nodes());
 
     match cause {
         Cause::CacheMisses => Diagnosis::CacheMisses {
@@ -202,14 +202,14 @@ fn refine(point: &Point, cause: Cause, extent: Extent) -> Diagnosis {
             is_llm: scenario.workload.tokens.is_some(),
             reason: cache_miss_reason(point),
         },
-        Cause::Herding if matches!(policy.plain(), PolicyConfig::TwoChoices(_)) => {
+        Cause::Herding if matches!(policy.underlying(), PolicyConfig::TwoChoices(_)) => {
             Diagnosis::HerdingDespiteTwoChoices
         }
         Cause::Unfinished if has_faults => Diagnosis::HungServer,
         Cause::BalancerCrashes if hits_all_balancers() => Diagnosis::AllBalancersDown,
         Cause::ServerErrors if hits_all_servers() => Diagnosis::AllServersReturnErrors,
         Cause::NoServerAvailable
-            if only_partial_errors && hits_all_servers() && policy.judges_servers() =>
+            if only_partial_errors && hits_all_servers() && policy.detects_failures() =>
         {
             Diagnosis::AllServersMarkedDown
         }
@@ -225,7 +225,7 @@ fn refine(point: &Point, cause: Cause, extent: Extent) -> Diagnosis {
         | Cause::FullServers
         | Cause::TooFewServers
         | Cause::NoServerAvailable
-            if has_faults && policy.judges_servers() =>
+            if has_faults && policy.detects_failures() =>
         {
             Diagnosis::FailTimeoutOverload
         }
@@ -236,7 +236,7 @@ fn refine(point: &Point, cause: Cause, extent: Extent) -> Diagnosis {
         }
         Cause::ServersDown if !detects_failures => Diagnosis::NoFailureDetection,
         Cause::ServersDown | Cause::ServerErrors
-            if health.outlier_ejection.is_some() && health.health_checks.is_none() =>
+            if health.outlier_detection.is_some() && health.health_checks.is_none() =>
         {
             Diagnosis::OutlierDetectionOnly
         }
@@ -256,9 +256,9 @@ fn refine(point: &Point, cause: Cause, extent: Extent) -> Diagnosis {
 }
 
 fn cache_miss_reason(point: &Point) -> CacheMissReason {
-    let policy = point.config().plain();
-    let needs = policy.needs();
-    if needs.memory == Some(Listeners::All) {
+    let policy = point.config().underlying();
+    let needs = policy.requirements();
+    if needs.cache_events == Some(CacheEventScope::All) {
         CacheMissReason::PrefersEvenLoad
     } else if needs.prompts && point.scenario.nodes.count > 1 {
         CacheMissReason::PartialKnowledge
@@ -281,7 +281,7 @@ fn restrictive_server_limit(scenario: &Scenario) -> Option<u32> {
 /// Checks whether an autoscaler provides too few servers in a scenario without faults.
 fn check_autoscaler(point: &Point) -> Option<Diagnosis> {
     let scenario = &point.scenario;
-    if !scenario.is_scaled() || !scenario.is_calm() {
+    if !scenario.is_autoscaled() || !scenario.is_fault_free() {
         return None;
     }
     let servers = point.mean(MetricId::ServersMax)?;
@@ -304,12 +304,12 @@ fn check_connections(point: &Point) -> Option<Diagnosis> {
         max_requests,
         max_pending,
         ..
-    } = scenario.balancer(point.index).health;
+    } = scenario.balancer(point.policy_index).health;
     let significant_requests = SIGNIFICANT_SHARE * mean(MetricId::Arrived);
     if let Some(max_connections) = max_connections
         && max_requests.is_none_or(|max_requests| max_connections <= max_requests)
         && mean(MetricId::QueuedTotal) + mean(MetricId::OverLimitTotal) > significant_requests
-        && mean(MetricId::Utilization) < BUSY
+        && mean(MetricId::Utilization) < SATURATED_UTILIZATION
         && restrictive_server_limit(scenario).is_none()
     {
         return Some(Diagnosis::ConnectionLimit {
@@ -319,7 +319,7 @@ fn check_connections(point: &Point) -> Option<Diagnosis> {
     }
     let handshakes_ns =
         scenario.servers[0].handshake_ns? as f64 * mean(MetricId::ConnectionsOpenedTotal);
-    (handshakes_ns > significant_requests * scenario.service_ns_mean())
+    (handshakes_ns > significant_requests * scenario.mean_service_ns())
         .then_some(Diagnosis::HandshakeLoad)
 }
 

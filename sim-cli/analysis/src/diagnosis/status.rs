@@ -1,8 +1,8 @@
 //! The verdict on a policy, together with its general cause.
 
 use serde::Serialize;
-use sim_core::report::stability::Verdict;
-use sim_core::report::{MetricId, Point};
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{MetricId, Point};
 
 use super::cause::Cause;
 use super::tiers::failing_tier;
@@ -43,7 +43,7 @@ impl Status {
         };
         let blame = match failing_tier(point) {
             Some(tier @ 1..) if verdict != Verdict::Stable => Some(Blame::Dependency(
-                point.scenario.behind[tier - 1].name.clone(),
+                point.scenario.dependencies[tier - 1].name.clone(),
             )),
             _ => Cause::for_point(point).map(Blame::Cause),
         };

@@ -6,9 +6,9 @@
 use std::iter::{once, successors};
 
 use serde::Serialize;
-use sim_core::base::time::{MILLISECOND, Nanos};
+use sim_core::util::time::{MILLISECOND, Nanos};
 use sim_core::config::{FRONT, FaultKind, Scenario, WhenBusy};
-use sim_core::report::{MetricId, Point};
+use sim_core::metrics::{MetricId, Point};
 
 use super::single_tier::Diagnosis;
 use crate::dependencies::PoolOversubscription;
@@ -38,7 +38,7 @@ pub struct Tier {
 impl Tier {
     /// Lists the tiers of `point` from the front. The list is empty if there are no dependencies.
     pub fn all(point: &Point) -> Vec<Self> {
-        if point.scenario.behind.is_empty() {
+        if point.scenario.dependencies.is_empty() {
             return Vec::new();
         }
         let client_requests = point.mean(MetricId::Arrived).unwrap_or(0.0).max(1.0);
@@ -52,7 +52,7 @@ impl Tier {
                 caller,
             }
         };
-        let dependencies = (point.scenario.behind.iter().zip(point.behind()))
+        let dependencies = (point.scenario.dependencies.iter().zip(point.dependencies()))
             .map(|(dependency, point)| tier(&dependency.name, Some(dependency.caller), point));
         once(tier(FRONT, None, point.clone()))
             .chain(dependencies)
@@ -72,7 +72,7 @@ impl Tier {
 
     /// Returns how long the tier's load balancers wait for a server's response.
     fn timeout_ns(&self) -> Option<Nanos> {
-        let attempts = self.point.scenario.balancer(self.point.index).attempts;
+        let attempts = self.point.scenario.balancer(self.point.policy_index).attempts;
         attempts.retries.attempt_timeout_ns.or(attempts.timeout_ns)
     }
 }
@@ -164,7 +164,7 @@ impl TierDiagnosis {
 /// Returns the number of the tier in which the clients' errors originate, or `None` if clients
 /// notice none. Callers pass errors on, so this is the last tier with a comparable error rate.
 pub(super) fn failing_tier(point: &Point) -> Option<usize> {
-    let success_rates = point.by_fleet(MetricId::SuccessRate);
+    let success_rates = point.mean_by_tier(MetricId::SuccessRate);
     let front = success_rates[0].filter(|rate| *rate < MIN_HEALTHY_SUCCESS_RATE)?;
     let threshold = 1.0 - MIN_ORIGIN_FRACTION * (1.0 - front);
     success_rates
@@ -183,7 +183,7 @@ fn check_pool_exhaustion(tier: &Tier) -> Option<TierProblem> {
     } = &*tier.point.scenario;
     let calls = servers
         .iter()
-        .filter_map(|group| group.conduct.calls.as_ref())
+        .filter_map(|group| group.behavior.calls.as_ref())
         .find(|calls| calls.when_full == WhenBusy::Fail)?;
     let limit = calls.limit?;
     // An exhausted pool shows as errors, which an injected fault would explain better.
@@ -202,9 +202,9 @@ fn check_lost_sidecar(tiers: &[Tier], index: usize) -> Option<TierProblem> {
     let scenario = &tiers[index].point.scenario;
     let caller = &tiers[tiers[index].caller?];
     let has_sidecars = scenario.nodes.count == caller.point.scenario.server_count();
-    let only_some_balancers_fail = !scenario.is_calm()
+    let only_some_balancers_fail = !scenario.is_fault_free()
         && (scenario.faults.iter().enumerate())
-            .all(|(number, fault)| fault.kind.hits_nodes() && !fault.hits_all(scenario, number));
+            .all(|(number, fault)| fault.kind.targets_nodes() && !fault.affects_all(scenario, number));
     (has_sidecars && only_some_balancers_fail).then(|| TierProblem::LostSidecar {
         caller: caller.name.clone(),
     })
@@ -263,7 +263,7 @@ fn check_blocking(tiers: &[Tier], index: usize) -> Option<TierProblem> {
     let callee = callees(tiers, index).next()?;
     let group = &tier.point.scenario.servers[0];
     let work_ns = group.service.mean_ns() / group.speed;
-    let calls = group.conduct.calls.as_ref();
+    let calls = group.behavior.calls.as_ref();
     let normal_wait_ns = calls.map_or(0.0, |calls| calls.each * calls.latency_ns);
     let held_ns = tier.mean(MetricId::ServiceMsMean) * MILLISECOND as f64;
     (tier.mostly_fails_with(MetricId::Full) && held_ns > 2.0 * (work_ns + normal_wait_ns)).then(
@@ -276,7 +276,7 @@ fn check_blocking(tiers: &[Tier], index: usize) -> Option<TierProblem> {
 
 fn check_oversubscription(tiers: &[Tier], index: usize) -> Option<TierProblem> {
     let front = &tiers[0].point.scenario;
-    PoolOversubscription::check(front, &front.behind[index.checked_sub(1)?])
+    PoolOversubscription::check(front, &front.dependencies[index.checked_sub(1)?])
         .filter(|_| tiers[index].mostly_fails_with(MetricId::Full))
         .map(TierProblem::PoolOversubscribed)
 }

@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 use sim_core::config::FaultKind;
-use sim_core::report::MetricId;
+use sim_core::metrics::MetricId;
 
 use super::measurement::{Measurement, TestResult};
 use super::scenario_builder::has_restart;

@@ -15,7 +15,7 @@ pub fn candidates(builder: &ScenarioBuilder<'_>) -> Vec<Change> {
     // A policy that hashes request keys stays. With another one, clients would lose the state that
     // their server keeps for them. LLM routers only lose cached prompts, which is simulated.
     let policy = &builder.base.policies[0];
-    let needs = policy.needs();
+    let needs = policy.requirements();
     let must_keep_policy = policy.system().is_some() && needs.keys && !needs.prompts;
 
     let is_worth_trying = |change: &Change| {
@@ -40,7 +40,7 @@ pub fn candidates(builder: &ScenarioBuilder<'_>) -> Vec<Change> {
 /// Returns the scenario with `change` in a normal form, which is equal for changes that behave the
 /// same. Returns `None` if the scenario is invalid.
 fn behavior(builder: &ScenarioBuilder<'_>, change: &Change) -> Option<Scenario> {
-    let mut scenario = builder.build_without_fault(change).ok()?.nameless(0);
+    let mut scenario = builder.build_without_fault(change).ok()?.canonical_for(0);
     if scenario.zone_names().is_empty() {
         scenario.zones = ZoneRule::All;
     }

@@ -1,10 +1,10 @@
 //! A change to a load balancer's configuration: the directives that the user writes, and the
 //! scenario settings that simulate them.
 
-use lbsim_import::proxy::edit::{Advice, Configured, Edit};
+use lbsim_import::proxy::patch::{RecommendedDirective, ConfigFile, Edit};
 use serde::Serialize;
-use sim_core::document::reader::covers;
-use sim_core::document::tables::lay;
+use sim_core::settings::reader::path_covers;
+use sim_core::settings::tables::merge_into;
 use toml::{Table, Value};
 
 use super::safety::{Hazard, Risk};
@@ -95,7 +95,7 @@ impl Change {
         let conflicts = |setting: &(String, String)| {
             let (key, _) = setting;
             let overlaps = |(other_key, _): &(String, String)| {
-                covers(other_key, key) || covers(key, other_key)
+                path_covers(other_key, key) || path_covers(key, other_key)
             };
             !first.contains(setting) && first.iter().any(overlaps)
         };
@@ -105,7 +105,7 @@ impl Change {
         }
 
         let mut combined = self.clone();
-        lay(&mut combined.settings, other.settings.clone());
+        merge_into(&mut combined.settings, other.settings.clone());
         let (shared, added): (Vec<&Directive>, Vec<&Directive>) = other
             .directives
             .iter()
@@ -164,11 +164,11 @@ impl Change {
     /// Returns the edits that apply the change to the user's configuration file.
     ///
     /// Returns `None` if the file has no place for the change, or if the change has placeholders.
-    pub fn edits(&self, file: &Configured) -> Option<Vec<Edit>> {
+    pub fn edits(&self, file: &ConfigFile) -> Option<Vec<Edit>> {
         if self.has_placeholders() {
             return None;
         }
-        let directives = self.directives.iter().map(|directive| Advice {
+        let directives = self.directives.iter().map(|directive| RecommendedDirective {
             text: &directive.text,
             spot: &directive.section,
             path: &directive.yaml_path,

@@ -1,7 +1,7 @@
 //! Classifies what a change does to each test.
 
 use serde::Serialize;
-use sim_core::base::time::Nanos;
+use sim_core::util::time::Nanos;
 
 use super::change::Change;
 use super::measurement::{Measurement, TestResult};
@@ -124,7 +124,7 @@ impl MainDifference {
             Direction::Worse => (current, changed),
         };
         if worse.has_more_errors_than(better) {
-            if !result.test.counts_after || worse.violation_ns < better.violation_ns {
+            if !result.test.measures_recovery || worse.violation_ns < better.violation_ns {
                 return Self::ErrorRate;
             }
             let scenario = &current.point.scenario;
@@ -154,7 +154,7 @@ impl MainDifference {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::base::time::SECOND;
+    use sim_core::util::time::SECOND;
 
     use super::*;
     use crate::drill::fixtures::{measured, test_result, with_errors, with_p99};
@@ -217,7 +217,7 @@ mod tests {
     fn errors_during_recovery_are_expressed_as_outage_time() {
         // The measurement window of the fixture lasts 10 s.
         let mut result = test_result(with_errors(0.5), []);
-        result.test.counts_after = true;
+        result.test.measures_recovery = true;
         let difference = MainDifference::find(&result, &with_errors(0.25), Direction::Better);
         let difference_ns = 2.5e9;
         assert_eq!(difference, MainDifference::OutageDuration { difference_ns });

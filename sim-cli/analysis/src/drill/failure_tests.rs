@@ -4,11 +4,11 @@
 //! fleet lacks what a variable stands for, or if the resulting scenario is invalid. The user's
 //! custom tests follow the built-in ones.
 
-use bench_harness::error::Checked;
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::config::{ACCIDENTS, Accident, Arrivals, ConfigError, FaultKind, Origin, Scenario};
-use sim_core::document;
-use sim_core::document::units::format_duration;
+use bench_harness::error::ConfigResult;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::config::{BUILT_IN_TESTS, FailureTest, Arrivals, ConfigError, FaultKind, Origin, Scenario};
+use sim_core::settings;
+use sim_core::settings::units::format_duration;
 use sim_core::model::key_parts::KeysConfig;
 use toml::Value;
 
@@ -30,18 +30,18 @@ const P99_TO_MEAN_RATIO: f64 = 4.6;
 /// A test that applies to a fleet.
 pub struct SelectedTest {
     /// The test, with all variables expanded.
-    pub test: Accident,
+    pub test: FailureTest,
     /// The built-in template that the test was made from. `None` for a custom test.
-    template: Option<&'static Accident>,
+    template: Option<&'static FailureTest>,
 }
 
 /// Returns the built-in tests that apply to the fleet, followed by the user's custom tests.
-pub fn select(builder: &ScenarioBuilder<'_>) -> Checked<Suite<SelectedTest>> {
+pub fn select(builder: &ScenarioBuilder<'_>) -> ConfigResult<Suite<SelectedTest>> {
     builder.build_without_fault(&builder.current)?;
     let variables = front_variables(builder);
     let mut selected = Vec::new();
     let mut scenarios = Vec::new();
-    for template in ACCIDENTS.iter() {
+    for template in BUILT_IN_TESTS.iter() {
         if custom_replacement(&builder.base, template).is_some() {
             continue;
         }
@@ -56,7 +56,7 @@ pub fn select(builder: &ScenarioBuilder<'_>) -> Checked<Suite<SelectedTest>> {
             }
         }
     }
-    for (index, test) in builder.base.drill.accidents.iter().enumerate() {
+    for (index, test) in builder.base.drill.tests.iter().enumerate() {
         if let Err(errors) = validate_custom_test(builder, test, &selected) {
             let locate = |error| locate_error(builder, index, error);
             return Err(errors.into_iter().map(locate).collect());
@@ -71,7 +71,7 @@ pub fn select(builder: &ScenarioBuilder<'_>) -> Checked<Suite<SelectedTest>> {
 
 /// Returns the test of this fleet that corresponds to the test `other` of another fleet, such as
 /// the loss of its own first zone. Returns `None` if the test does not apply to this fleet.
-pub fn counterpart(builder: &ScenarioBuilder<'_>, other: &SelectedTest) -> Option<Accident> {
+pub fn counterpart(builder: &ScenarioBuilder<'_>, other: &SelectedTest) -> Option<FailureTest> {
     let template = other
         .template
         .or_else(|| template_named_like(&other.test.name));
@@ -89,8 +89,8 @@ pub fn counterpart(builder: &ScenarioBuilder<'_>, other: &SelectedTest) -> Optio
 
 /// Returns the built-in template that a custom test stands in for, judging by the name that the
 /// user gave it. A variable in the template's name matches any text.
-fn template_named_like(custom_name: &str) -> Option<&'static Accident> {
-    ACCIDENTS.iter().find(|template| {
+fn template_named_like(custom_name: &str) -> Option<&'static FailureTest> {
+    BUILT_IN_TESTS.iter().find(|template| {
         let Some((prefix, rest)) = template.name.split_once('{') else {
             return template.name == custom_name;
         };
@@ -101,45 +101,45 @@ fn template_named_like(custom_name: &str) -> Option<&'static Accident> {
 
 /// Returns the custom test that replaces `template` by having the same name. The baseline, which is
 /// the first template, cannot be replaced.
-fn custom_replacement<'s>(scenario: &'s Scenario, template: &Accident) -> Option<&'s Accident> {
-    if ACCIDENTS.first() == Some(template) {
+fn custom_replacement<'s>(scenario: &'s Scenario, template: &FailureTest) -> Option<&'s FailureTest> {
+    if BUILT_IN_TESTS.first() == Some(template) {
         return None;
     }
-    let mut custom_tests = scenario.drill.accidents.iter();
+    let mut custom_tests = scenario.drill.tests.iter();
     custom_tests.find(|test| test.name == template.name)
 }
 
 /// Builds the scenario for `test` with the current configuration. Returns `None` if it is invalid,
 /// or if it crashes a whole tier, which no configuration can survive.
-fn survivable_scenario(builder: &ScenarioBuilder<'_>, test: &Accident) -> Option<Scenario> {
+fn survivable_scenario(builder: &ScenarioBuilder<'_>, test: &FailureTest) -> Option<Scenario> {
     let scenario = builder.build(test, &builder.current).ok()?;
     (!crashes_whole_tier(&scenario)).then_some(scenario)
 }
 
 /// Returns whether a fault crashes all servers or all load balancers of a tier.
 fn crashes_whole_tier(scenario: &Scenario) -> bool {
-    let mut dependencies = scenario.behind.iter();
+    let mut dependencies = scenario.dependencies.iter();
     dependencies.any(|dependency| crashes_whole_tier(&dependency.scenario))
         || scenario.faults.iter().enumerate().any(|(index, fault)| {
             let is_crash = matches!(
                 fault.kind,
                 FaultKind::Crash { .. } | FaultKind::NodeCrash { .. }
             );
-            is_crash && fault.hits_all(scenario, index)
+            is_crash && fault.affects_all(scenario, index)
         })
 }
 
 fn validate_custom_test(
     builder: &ScenarioBuilder<'_>,
-    test: &Accident,
+    test: &FailureTest,
     selected: &[SelectedTest],
-) -> Checked<()> {
+) -> ConfigResult<()> {
     if selected.iter().any(|other| other.test.name == test.name) {
         let error = ConfigError::new("name", "is the name of another accident");
         return Err(vec![error]);
     }
     if let Some(dependency) = &test.fleet
-        && builder.base.place_of(dependency).is_none()
+        && builder.base.dependency_index(dependency).is_none()
     {
         let error = ConfigError::new("fleet", format!("there is no [fleet.{dependency}]"));
         return Err(vec![error]);
@@ -153,14 +153,14 @@ fn locate_error(builder: &ScenarioBuilder<'_>, index: usize, error: ConfigError)
     let drill_table = builder.stated.get("drill");
     let tests = drill_table.and_then(|table| table.get("accidents"));
     let node = tests.and_then(|tests| match &tests.value {
-        document::Value::List(nodes) => nodes.get(index),
+        settings::Value::List(nodes) => nodes.get(index),
         _ => None,
     });
-    match node.filter(|node| node.place.text == document::Text::File) {
+    match node.filter(|node| node.location.layer == settings::SourceLayer::File) {
         Some(node) => ConfigError {
             key,
             origin: Origin::File,
-            span: Some(node.place.span.clone()),
+            span: Some(node.location.span.clone()),
             found: None,
             ..error
         },
@@ -172,15 +172,15 @@ fn locate_error(builder: &ScenarioBuilder<'_>, index: usize, error: ConfigError)
 /// dependency, at most one for each dependency.
 fn instantiate_all(
     builder: &ScenarioBuilder<'_>,
-    template: &Accident,
+    template: &FailureTest,
     front_variables: &[Variable],
-) -> Vec<Accident> {
+) -> Vec<FailureTest> {
     if template.fleet.is_none() {
         return Vec::from_iter(instantiate(builder, template, front_variables));
     }
     let front_group = &builder.base.servers[0];
-    let front_calls = front_group.conduct.calls.as_ref();
-    let tests = builder.base.behind.iter().filter_map(|dependency| {
+    let front_calls = front_group.behavior.calls.as_ref();
+    let tests = builder.base.dependencies.iter().filter_map(|dependency| {
         let servers = dependency.scenario.configured_count();
         // Only the front tier can be doubled, so that test needs a dependency which it calls.
         let doubled_callers = front_calls
@@ -202,9 +202,9 @@ fn instantiate_all(
 /// Expands the variables of a template. Returns `None` if it uses one that has no value.
 fn instantiate(
     builder: &ScenarioBuilder<'_>,
-    template: &Accident,
+    template: &FailureTest,
     variables: &[Variable],
-) -> Option<Accident> {
+) -> Option<FailureTest> {
     let mut test = template.clone();
     test.name = expand_text(&test.name, variables)?;
     if let Some(dependency) = &mut test.fleet {
@@ -226,7 +226,7 @@ fn front_variables(builder: &ScenarioBuilder<'_>) -> Vec<Variable> {
     let servers = base.configured_count();
     let group = &base.servers[0];
     let tenth = format!("0..{}", (servers / 10).max(1));
-    let is_llm = group.conduct.tokens.is_some();
+    let is_llm = group.behavior.tokens.is_some();
     let are_pods = are_pods(builder.system, group);
 
     let connections = base.balancer(0).attempts.connections;
@@ -238,7 +238,7 @@ fn front_variables(builder: &ScenarioBuilder<'_>) -> Vec<Variable> {
     let prefill_servers = base.prefill_servers;
     let first_decoder =
         (prefill_servers > 0).then(|| format!("{prefill_servers}..{}", prefill_servers + 1));
-    let hot_keys = base.workload.keys.as_ref().and_then(KeysConfig::hot);
+    let hot_keys = base.workload.keys.as_ref().and_then(KeysConfig::hot_key_toml);
     vec![
         Variable::optional("{clients}", client_connections),
         Variable::optional("{scaled}", scaled_at),
@@ -268,11 +268,11 @@ fn client_timeout_ns(base: &Scenario) -> Option<Nanos> {
     scenario.workload.arrivals = Arrivals::Nothing;
     let group = &scenario.servers[0];
     let service_ns = if scenario.workload.tokens.is_some() {
-        scenario.service_ns_mean() as Nanos
+        scenario.mean_service_ns() as Nanos
     } else {
-        scenario.unqueued(group)?.quantile_ns(0.99)?
+        scenario.unqueued_latencies(group)?.quantile_ns(0.99)?
     };
-    let calls = group.conduct.calls.as_ref();
+    let calls = group.behavior.calls.as_ref();
     let calls_ns = calls.map_or(0.0, |calls| {
         P99_TO_MEAN_RATIO * calls.each * calls.latency_ns
     });

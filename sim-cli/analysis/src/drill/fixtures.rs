@@ -3,11 +3,11 @@
 use std::sync::{Arc, LazyLock};
 
 use lbsim_import::proxy;
-use sim_core::base::time::{MILLISECOND, SECOND};
-use sim_core::config::{Accident, Scenario};
-use sim_core::model::result::{Bin, Outcome, RunResult};
-use sim_core::report::results::{Figures, Run};
-use sim_core::report::{MetricId, Point, Results};
+use sim_core::util::time::{MILLISECOND, SECOND};
+use sim_core::config::{FailureTest, Scenario};
+use sim_core::model::result::{SeriesBin, Outcome, RunResult};
+use sim_core::metrics::results::{RunMetrics, Run};
+use sim_core::metrics::{MetricId, Point, Results};
 
 use super::change::Change;
 use super::measurement::{Measurement, TestResult};
@@ -43,7 +43,7 @@ fn to_overrides(settings: &Settings<'_>) -> Vec<(String, String)> {
     settings.iter().map(to_owned).collect()
 }
 
-fn read(overrides: &Overrides) -> bench_harness::error::Checked<Scenario> {
+fn read(overrides: &Overrides) -> bench_harness::error::ConfigResult<Scenario> {
     Scenario::parse(FLEET, overrides, &|_| Err(String::new()))
 }
 
@@ -91,7 +91,7 @@ pub fn with_scenario<T>(toml: &str, work: impl FnOnce(&DrillTarget<'_>) -> T) ->
 /// Converts the text of a proxy's configuration file to a scenario.
 pub fn import(file: &str) -> String {
     let fleets = proxy::read(file).expect("a configuration").expect(file);
-    proxy::imported(&fleets, None).expect(file).scenario()
+    proxy::import_upstream(&fleets, None).expect(file).to_toml()
 }
 
 /// The results of one invented run.
@@ -144,7 +144,7 @@ impl Metrics {
         point(scenario(settings), &[self])
     }
 
-    fn figures(&self) -> Figures {
+    fn figures(&self) -> RunMetrics {
         let success_rate = 1.0 - self.error_rate;
         let values = [
             (MetricId::SuccessRate, success_rate),
@@ -158,7 +158,7 @@ impl Metrics {
         let hit_ratio = self
             .cache_hit_ratio
             .map(|ratio| (MetricId::HitShare, ratio));
-        Figures::from_values(values.into_iter().chain(hit_ratio))
+        RunMetrics::from_values(values.into_iter().chain(hit_ratio))
     }
 
     fn details(&self, scenario: &Scenario) -> RunResult {
@@ -174,9 +174,9 @@ impl Metrics {
             let bin = |index: u64| {
                 let is_slow = index * interval_ns < slow_until_ns;
                 let p99_ms = self.p99_ms * if is_slow { 10.0 } else { 1.0 };
-                Bin {
+                SeriesBin {
                     latency_p99_ns: p99_ms as u64 * MILLISECOND,
-                    ..Bin::default()
+                    ..SeriesBin::default()
                 }
             };
             result.series = (0..scenario.duration_ns / interval_ns).map(bin).collect();
@@ -225,7 +225,7 @@ pub fn test_result(
     with_changes: impl IntoIterator<Item = Measurement>,
 ) -> TestResult {
     TestResult {
-        test: Accident::calm(SECOND),
+        test: FailureTest::baseline(SECOND),
         current,
         with_changes: with_changes.into_iter().collect(),
     }

@@ -5,7 +5,7 @@
 //! failed, by simulating a few evenly spaced levels per round.
 
 use serde::Serialize;
-use sim_core::config::{Accident, Scenario};
+use sim_core::config::{FailureTest, Scenario};
 
 use super::change::Change;
 use super::measurement::Measurement;
@@ -58,11 +58,11 @@ impl StressAxis {
     /// Returns the axes that apply to `scenario`. There are none if its utilization is only
     /// assumed.
     pub(super) fn all(scenario: &Scenario) -> Vec<Self> {
-        if !scenario.guesses_of_load().is_empty() {
+        if !scenario.load_assumptions().is_empty() {
             return Vec::new();
         }
         // With an autoscaler or closed-loop clients, the utilization adapts and sets no limit.
-        let is_load_fixed = !scenario.is_scaled() && scenario.closed_loops().flatten().count() == 0;
+        let is_load_fixed = !scenario.is_autoscaled() && scenario.closed_loops().flatten().count() == 0;
         let max_load_factor = match scenario.offered_per_s() {
             Some(offered) if is_load_fixed && offered > 0.0 => {
                 (MAX_UTILIZATION * scenario.capacity_per_s() / offered).max(1.0)
@@ -86,7 +86,7 @@ impl StressAxis {
         }
         let spare_percent = (100.0 * (max_load_factor - 1.0) / TRAFFIC_STEP).floor() * TRAFFIC_STEP;
         axes.push(Self {
-            stress: if scenario.is_scaled() {
+            stress: if scenario.is_autoscaled() {
                 Stress::TrafficBeforeScaling
             } else {
                 Stress::SustainedTraffic
@@ -123,7 +123,7 @@ impl StressAxis {
     }
 
     /// Returns the test that applies the stress at `level`.
-    fn test_at(&self, level: f64, builder: &ScenarioBuilder<'_>) -> Accident {
+    fn test_at(&self, level: f64, builder: &ScenarioBuilder<'_>) -> FailureTest {
         match self.stress {
             Stress::ServerLoss => {
                 let servers = format!("0..{level}");

@@ -2,9 +2,9 @@
 //! results.
 
 use serde::{Serialize, Serializer};
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::config::Accident;
-use sim_core::report::Point;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::config::FailureTest;
+use sim_core::metrics::Point;
 
 /// An error rate that rises by no more than this is attributed to chance.
 const ERROR_RATE_TOLERANCE: f64 = 2e-3;
@@ -143,7 +143,7 @@ impl RoundedRate {
 pub struct TestResult {
     /// The test. It is serialized as its name.
     #[serde(serialize_with = "serialize_name")]
-    pub test: Accident,
+    pub test: FailureTest,
     /// The result with the current configuration.
     pub current: Measurement,
     /// The result with each recommendation, in the order of the recommendations.
@@ -167,7 +167,7 @@ impl TestResult {
     }
 }
 
-fn serialize_name<S: Serializer>(test: &Accident, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_name<S: Serializer>(test: &FailureTest, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&test.name)
 }
 

@@ -7,8 +7,8 @@
 //! survive. It ends when the count has survived two rounds in a row, each with a new seed.
 
 use serde::Serialize;
-use sim_core::config::{Accident, Expectation, Scenario};
-use sim_core::report::MetricId;
+use sim_core::config::{FailureTest, Expectation, Scenario};
+use sim_core::metrics::MetricId;
 
 use super::change::Change;
 use super::error::DrillError;
@@ -204,13 +204,13 @@ fn utilization(scenario: &Scenario) -> f64 {
 /// Returns the reason why `group` cannot be sized, if the scenario alone shows one.
 fn obstacle(scenario: &Scenario, group: usize) -> Option<SizingUnavailable> {
     let group = &scenario.servers[group];
-    let calls = group.conduct.calls.as_ref();
+    let calls = group.behavior.calls.as_ref();
     let utilization = utilization(scenario);
-    if !scenario.guesses_of_load().is_empty() {
+    if !scenario.load_assumptions().is_empty() {
         Some(SizingUnavailable::UtilizationAssumed)
     } else if calls.is_some_and(|calls| calls.passes_errors) {
         Some(SizingUnavailable::ProxyTier)
-    } else if scenario.is_scaled() {
+    } else if scenario.is_autoscaled() {
         Some(SizingUnavailable::Autoscaled)
     } else if utilization < MIN_PLAUSIBLE_UTILIZATION {
         Some(SizingUnavailable::UtilizationTooLow {
@@ -263,7 +263,7 @@ fn counts_to_try(scenario: &Scenario, group: usize) -> Vec<u32> {
 /// A test and its result with the current number of servers.
 #[derive(Clone, Copy)]
 struct Reference<'a> {
-    test: &'a Accident,
+    test: &'a FailureTest,
     measurement: &'a Measurement,
 }
 
@@ -347,7 +347,7 @@ impl SizeSearch<'_> {
         count: u32,
         load: Load,
     ) -> Result<Vec<Reference<'r>>, DrillError> {
-        let tests: Vec<&Accident> = undecided.iter().map(|reference| reference.test).collect();
+        let tests: Vec<&FailureTest> = undecided.iter().map(|reference| reference.test).collect();
         let measurements = self.measure_all(&tests, count, load, SINGLE_RUN)?;
         let is_one_run_enough = self.runner.replications() == SINGLE_RUN;
         let mut suspects = Vec::new();
@@ -428,7 +428,7 @@ impl SizeSearch<'_> {
     /// Runs one test with `count` servers in the group. Returns `None` if the test needs more.
     fn measure(
         &self,
-        test: &Accident,
+        test: &FailureTest,
         count: u32,
         load: Load,
         replications: u32,
@@ -441,7 +441,7 @@ impl SizeSearch<'_> {
     /// more.
     fn measure_all(
         &self,
-        tests: &[&Accident],
+        tests: &[&FailureTest],
         count: u32,
         load: Load,
         replications: u32,
@@ -463,7 +463,7 @@ impl SizeSearch<'_> {
 
     /// Builds the scenario for `test` with `count` servers in the group. Its faults hit as many
     /// servers as in the current fleet, so the scenario is invalid if there are too few.
-    fn scenario(&self, test: &Accident, count: u32, load: Load) -> Option<Scenario> {
+    fn scenario(&self, test: &FailureTest, count: u32, load: Load) -> Option<Scenario> {
         let builder = &self.runner.target.builder;
         let group = &builder.base.servers[self.group];
         let value = if group.by_zone.is_empty() {
@@ -499,7 +499,7 @@ fn distribute(count: u32, zones: &[(String, u32)]) -> Vec<(&str, u64)> {
 
 /// Returns the factor by which the traffic of `test` is raised. A traffic spike gets no margin on
 /// top.
-fn traffic_margin(test: &Accident) -> f64 {
+fn traffic_margin(test: &FailureTest) -> f64 {
     if test.traffic > 1.0 {
         1.0
     } else {

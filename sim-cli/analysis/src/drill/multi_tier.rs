@@ -1,6 +1,6 @@
 //! Changes for scenarios with dependencies, in which each tier has its own load balancers.
 
-use sim_core::config::{FRONT, FleetBehind, Scenario};
+use sim_core::config::{FRONT, Dependency, Scenario};
 use toml::Table;
 
 use super::change::Change;
@@ -31,13 +31,13 @@ impl TierChanges {
 pub fn changes_for_all_tiers(front: &Scenario) -> Vec<Change> {
     let mut front_changes = for_tier(system_name(front), front, front);
     front_changes.extend(call_limit(front));
-    if !front.behind.is_empty() {
+    if !front.dependencies.is_empty() {
         for change in &mut front_changes {
             label_directives(change, FRONT);
         }
     }
     let mut tiers = vec![TierChanges::new(front, front_changes)];
-    for dependency in &front.behind {
+    for dependency in &front.dependencies {
         let changes = for_dependency(dependency, front);
         tiers.push(TierChanges::new(&dependency.scenario, changes));
     }
@@ -47,7 +47,7 @@ pub fn changes_for_all_tiers(front: &Scenario) -> Vec<Change> {
 }
 
 /// Returns the changes for one dependency, with their settings nested under its key.
-fn for_dependency(dependency: &FleetBehind, front: &Scenario) -> Vec<Change> {
+fn for_dependency(dependency: &Dependency, front: &Scenario) -> Vec<Change> {
     let (name, tier) = (dependency.name.as_str(), &dependency.scenario);
     let system = system_name(tier);
     let tier_path = [DEPENDENCIES_KEY, name];
@@ -134,7 +134,7 @@ fn first_in_each<'t>(
 ///
 /// Returns `None` if these servers call no dependency.
 fn call_limit(tier: &Scenario) -> Option<Change> {
-    let calls = tier.servers[0].conduct.calls.as_ref()?;
+    let calls = tier.servers[0].behavior.calls.as_ref()?;
     let calls_per_s = calls.each * tier.arrivals_per_s() / f64::from(tier.server_count());
     let new_limit = (CALL_LIMIT_FACTOR * calls_per_s * calls.latency_ns / 1e9)
         .ceil()

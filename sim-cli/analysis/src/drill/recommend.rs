@@ -14,8 +14,8 @@
 
 use std::iter::successors;
 
-use sim_core::config::Accident;
-use sim_core::report::Point;
+use sim_core::config::FailureTest;
+use sim_core::metrics::Point;
 
 use super::change::Change;
 use super::effects::Recommendation;
@@ -58,7 +58,7 @@ pub fn search(
 /// A test in which changes are scored.
 #[derive(Clone)]
 struct ScoredTest {
-    test: Accident,
+    test: FailureTest,
     /// The impact of the test if no change can alter it. Such a test is not simulated.
     constant_impact: Option<f64>,
 }
@@ -71,7 +71,7 @@ struct ChangeSearch<'a> {
     /// The tests that fail with the current configuration.
     failing: Vec<ScoredTest>,
     /// The tests that pass with the current configuration.
-    passing: Vec<Accident>,
+    passing: Vec<FailureTest>,
     /// The results of the current configuration in `failing`.
     current: Candidate,
 }
@@ -118,7 +118,7 @@ impl<'a> ChangeSearch<'a> {
     ) -> Result<Vec<Candidate>, DrillError> {
         let builder = &self.runner.target.builder;
         changes.retain(|change| builder.build_without_fault(change).is_ok());
-        let fixable: Vec<&Accident> = tests
+        let fixable: Vec<&FailureTest> = tests
             .iter()
             .filter(|scored| scored.constant_impact.is_none())
             .map(|scored| &scored.test)
@@ -171,7 +171,7 @@ impl<'a> ChangeSearch<'a> {
     ) -> Result<Vec<Recommendation>, DrillError> {
         for shortlist in self.shortlists(candidates)? {
             let finalists = self.without_regressions(&shortlist)?;
-            let tests: Vec<&Accident> = results.iter().map(|result| &result.test).collect();
+            let tests: Vec<&FailureTest> = results.iter().map(|result| &result.test).collect();
             let replications = self.runner.replications();
             let rows = self.runner.measure_all(&tests, &finalists, replications)?;
             for (result, row) in results.iter_mut().zip(rows) {
@@ -231,7 +231,7 @@ impl<'a> ChangeSearch<'a> {
         pairs.retain(|pair| pair.score() < max_score);
         pairs.sort_by(Candidate::by_score);
 
-        let is_multi_tier = !self.runner.target.builder.base.behind.is_empty();
+        let is_multi_tier = !self.runner.target.builder.base.dependencies.is_empty();
         let across_tiers = is_multi_tier
             .then(|| combine_greedily(singles, current))
             .flatten();
@@ -281,8 +281,8 @@ impl<'a> ChangeSearch<'a> {
     fn clear_failures(
         &self,
         change: &Change,
-        tests: &[Accident],
-    ) -> Result<Vec<Accident>, DrillError> {
+        tests: &[FailureTest],
+    ) -> Result<Vec<FailureTest>, DrillError> {
         let cases = tests.iter().map(|test| (test, change));
         let measurements = self.runner.measure(cases, SINGLE_RUN)?;
         let failures = tests
@@ -297,7 +297,7 @@ impl<'a> ChangeSearch<'a> {
     fn with_compensating_change(
         &self,
         change: &Change,
-        regressed: Vec<Accident>,
+        regressed: Vec<FailureTest>,
     ) -> Result<Option<Change>, DrillError> {
         let to_scored = |test| ScoredTest {
             test,

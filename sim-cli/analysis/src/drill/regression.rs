@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
-use lbsim_import::proxy::edit::Configured;
+use lbsim_import::proxy::patch::ConfigFile;
 use serde::Serialize;
-use sim_core::config::Accident;
+use sim_core::config::FailureTest;
 use toml::Table;
 
 use super::error::DrillError;
@@ -105,8 +105,8 @@ impl TestComparison {
 
 /// One test as it applies to each fleet. At least one side is present.
 struct TestPair {
-    old: Option<Accident>,
-    new: Option<Accident>,
+    old: Option<FailureTest>,
+    new: Option<FailureTest>,
 }
 
 /// Runs the tests of both fleets on both, as far as they apply, with the current configuration of
@@ -116,12 +116,12 @@ pub fn check_regressions(
     new: &DrillTarget<'_>,
 ) -> Result<RegressionReport, DrillError> {
     let pairs = pair_tests(old, new);
-    let old_tests: Suite<&Accident> = pairs.iter().filter_map(|pair| pair.old.as_ref()).collect();
-    let new_tests: Suite<&Accident> = pairs.iter().filter_map(|pair| pair.new.as_ref()).collect();
+    let old_tests: Suite<&FailureTest> = pairs.iter().filter_map(|pair| pair.old.as_ref()).collect();
+    let new_tests: Suite<&FailureTest> = pairs.iter().filter_map(|pair| pair.new.as_ref()).collect();
 
     let (Runner { mut slo, .. }, mut old_results) =
         Runner::evaluate_current(old, &old_tests, None)?;
-    let new_bounds = &new.builder.base.objective;
+    let new_bounds = &new.builder.base.slo;
     if !new_bounds.is_empty() {
         slo = Slo::new(new_bounds, &old_results.baseline.current.point);
         (_, old_results) = Runner::evaluate_current(old, &old_tests, Some(&slo))?;
@@ -157,7 +157,7 @@ fn pair_tests(old: &DrillTarget<'_>, new: &DrillTarget<'_>) -> Vec<TestPair> {
     }
     for selected in old.suite.iter() {
         let in_new = counterpart(&new.builder, selected);
-        let is_paired = |test: &Accident| new.tests().any(|paired| paired.name == test.name);
+        let is_paired = |test: &FailureTest| new.tests().any(|paired| paired.name == test.name);
         if !in_new.as_ref().is_some_and(is_paired) {
             pairs.push(TestPair {
                 old: Some(selected.test.clone()),
@@ -169,8 +169,8 @@ fn pair_tests(old: &DrillTarget<'_>, new: &DrillTarget<'_>) -> Vec<TestPair> {
     // comparable.
     for pair in &mut pairs {
         if let (Some(old), Some(new)) = (&mut pair.old, &mut pair.new) {
-            old.lasts_ns = old.lasts_ns.max(new.lasts_ns);
-            new.lasts_ns = old.lasts_ns;
+            old.duration_ns = old.duration_ns.max(new.duration_ns);
+            new.duration_ns = old.duration_ns;
         }
     }
     pairs
@@ -180,7 +180,7 @@ fn pair_tests(old: &DrillTarget<'_>, new: &DrillTarget<'_>) -> Vec<TestPair> {
 #[derive(Clone, Copy)]
 pub struct FleetVersion<'a> {
     /// The configuration file.
-    pub file: &'a Configured,
+    pub file: &'a ConfigFile,
     /// The settings of the imported scenario.
     pub settings: &'a Table,
 }

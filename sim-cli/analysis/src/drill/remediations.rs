@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use sim_core::config::{Avoid, NextCheck, Protocol, Scenario, ServerGroup};
-use sim_core::document::tables::{at, set};
-use sim_core::document::toml_tree::name;
+use sim_core::settings::tables::{at, set};
+use sim_core::settings::toml_tree::format_key;
 use toml::{Table, Value};
 
 use super::change::{Change, Directive};
@@ -51,7 +51,7 @@ impl Condition {
         let checks = balancer.health.health_checks;
         let checks = checks.filter(|checks| !matches!(checks.next, NextCheck::Reconnect(_)));
         match self {
-            Self::Dependencies => !front.behind.is_empty(),
+            Self::Dependencies => !front.dependencies.is_empty(),
             Self::Http => tier.protocol == Protocol::Http,
             Self::Checks => checks.is_some(),
             Self::NoChecks => checks.is_none(),
@@ -193,7 +193,7 @@ fn double_each_zone(settings: &mut Table, group: &ServerGroup) {
         return;
     }
     for (zone, count) in &group.by_zone {
-        let key = format!("servers.0.count.{}", name(zone));
+        let key = format!("servers.0.count.{}", format_key(zone));
         set(settings, &key, &(2 * count).to_string());
     }
 }

@@ -1,7 +1,7 @@
 //! Simulates tests with changes, evaluates the results, and decides how many replications to run.
 
-use sim_core::config::Accident;
-use sim_core::report::Point;
+use sim_core::config::FailureTest;
+use sim_core::metrics::Point;
 
 use super::change::Change;
 use super::error::DrillError;
@@ -22,7 +22,7 @@ const REPLICATION_STEPS: [u32; 3] = [DEFAULT_REPLICATIONS, 6, 12];
 /// A test to simulate, and the configuration to simulate it with.
 pub struct Case<'a> {
     /// The failure test.
-    pub test: Accident,
+    pub test: FailureTest,
     /// The configuration.
     pub change: &'a Change,
 }
@@ -49,7 +49,7 @@ impl<'a> Runner<'a> {
     /// inconclusive. `slo` defaults to the SLO of the scenario.
     pub fn evaluate_current(
         target: &'a DrillTarget<'a>,
-        tests: &Suite<&Accident>,
+        tests: &Suite<&FailureTest>,
         slo: Option<&Slo>,
     ) -> Result<(Self, Suite<TestResult>), DrillError> {
         let (runner, mut results) = Self::start(target, tests, slo, initial_replications(target))?;
@@ -60,7 +60,7 @@ impl<'a> Runner<'a> {
     /// Runs each test once with the current configuration and the SLO of the scenario.
     pub fn evaluate_once(
         target: &'a DrillTarget<'a>,
-        tests: &Suite<&Accident>,
+        tests: &Suite<&FailureTest>,
     ) -> Result<(Self, Suite<TestResult>), DrillError> {
         Self::start(target, tests, None, SINGLE_RUN)
     }
@@ -69,7 +69,7 @@ impl<'a> Runner<'a> {
     /// result of the baseline.
     fn start(
         target: &'a DrillTarget<'a>,
-        tests: &Suite<&Accident>,
+        tests: &Suite<&FailureTest>,
         slo: Option<&Slo>,
         replications: u32,
     ) -> Result<(Self, Suite<TestResult>), DrillError> {
@@ -77,7 +77,7 @@ impl<'a> Runner<'a> {
         let points: Suite<Point> = simulate(target, cases, replications)?.into_iter().collect();
         let slo = slo
             .cloned()
-            .unwrap_or_else(|| Slo::new(&target.builder.base.objective, &points.baseline));
+            .unwrap_or_else(|| Slo::new(&target.builder.base.slo, &points.baseline));
         let results = tests
             .iter()
             .zip(points.iter())
@@ -98,7 +98,7 @@ impl<'a> Runner<'a> {
     /// Runs each test with each change. Returns one row per test, with one result per change.
     pub fn measure_all(
         &self,
-        tests: &[&Accident],
+        tests: &[&FailureTest],
         changes: &[Change],
         replications: u32,
     ) -> Result<Vec<Vec<Measurement>>, DrillError> {
@@ -113,7 +113,7 @@ impl<'a> Runner<'a> {
     /// Runs each pair of a test and a change, and returns the results in the same order.
     pub fn measure<'c>(
         &self,
-        cases: impl Iterator<Item = (&'c Accident, &'c Change)>,
+        cases: impl Iterator<Item = (&'c FailureTest, &'c Change)>,
         replications: u32,
     ) -> Result<Vec<Measurement>, DrillError> {
         let points = simulate(self.target, cases, replications)?.into_iter();
@@ -137,7 +137,7 @@ impl<'a> Runner<'a> {
                 .iter_mut()
                 .filter(|result| result.measurements().any(needs_more))
                 .collect();
-            let tests: Vec<&Accident> = inconclusive.iter().map(|result| &result.test).collect();
+            let tests: Vec<&FailureTest> = inconclusive.iter().map(|result| &result.test).collect();
             let rows = self.measure_all(&tests, &configurations, replications)?;
             for (result, mut row) in inconclusive.into_iter().zip(rows) {
                 result.current = row.remove(0);
@@ -182,7 +182,7 @@ fn initial_replications(target: &DrillTarget<'_>) -> u32 {
 /// Builds and simulates the scenario for each pair of a test and a change.
 fn simulate<'c>(
     target: &DrillTarget<'_>,
-    cases: impl Iterator<Item = (&'c Accident, &'c Change)>,
+    cases: impl Iterator<Item = (&'c FailureTest, &'c Change)>,
     replications: u32,
 ) -> Result<Vec<Point>, DrillError> {
     let scenarios = cases.map(|(test, change)| match target.builder.build(test, change) {

@@ -6,10 +6,10 @@
 //! measurements on real proxies that they rest on.
 
 use serde::Serialize;
-use sim_core::base::time::{Nanos, SECOND};
+use sim_core::util::time::{Nanos, SECOND};
 use sim_core::config::{KeptSetting, Scenario};
-use sim_core::document::tables::at;
-use sim_core::document::units::parse_duration;
+use sim_core::settings::tables::at;
+use sim_core::settings::units::parse_duration;
 use sim_core::model::failure::FailureKind;
 use toml::{Table, Value};
 
@@ -111,7 +111,7 @@ pub fn assess(
     }
     let ejects_most = balancer
         .health
-        .outlier_ejection
+        .outlier_detection
         .is_some_and(|detection| detection.max_ejected > MAX_EJECTED_FRACTION);
     if ejects_most && (adds_retries_after(FailureKind::Failed) || shorter_timeout_ns.is_some()) {
         return Err(Hazard::MassEjection);

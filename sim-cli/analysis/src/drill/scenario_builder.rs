@@ -6,16 +6,16 @@
 //! A run has three phases: a warm-up, the test's faults, and a recovery period. The measurement
 //! covers the last two, or only the recovery period if the test says `counts = "after"`.
 
-use bench_harness::error::Checked;
-use sim_core::base::time::{Nanos, SECOND};
+use bench_harness::error::ConfigResult;
+use sim_core::util::time::{Nanos, SECOND};
 use sim_core::config::{
-    Accident, DrillConfig, FOR_ALL, FaultKind, OF_BALANCERS, PolicyConfig, Scenario, is_below,
-    stated, states_tokens,
+    FailureTest, DrillConfig, SHARED_KEYS, FaultKind, BALANCER_KEYS, PolicyConfig, Scenario, is_in_tables,
+    raw_tree, has_traced_tokens,
 };
-use sim_core::document::Node;
-use sim_core::document::tables::lay;
-use sim_core::document::toml_tree::name;
-use sim_core::document::units::{format_duration, parse_duration};
+use sim_core::settings::TomlNode;
+use sim_core::settings::tables::merge_into;
+use sim_core::settings::toml_tree::format_key;
+use sim_core::settings::units::{format_duration, parse_duration};
 use toml::{Table, Value};
 
 use super::change::{Change, flatten};
@@ -41,7 +41,7 @@ pub const DEPENDENCIES_KEY: &str = "fleet";
 pub const GENERIC_SYSTEM: &str = "lbsim";
 
 /// Reads the user's scenario with the given overrides.
-pub type ReadScenario<'a> = dyn Fn(&Overrides) -> Checked<Scenario> + 'a;
+pub type ReadScenario<'a> = dyn Fn(&Overrides) -> ConfigResult<Scenario> + 'a;
 
 /// Derives the scenarios of a drill from the user's scenario.
 pub struct ScenarioBuilder<'a> {
@@ -55,7 +55,7 @@ pub struct ScenarioBuilder<'a> {
     /// The approximate number of requests that arrive during a test.
     pub requests_per_test: f64,
     /// The keys that the user has stated, without defaults.
-    pub(super) stated: Node,
+    pub(super) stated: TomlNode,
     /// The factor by which all durations are stretched for a fleet with few or slow requests.
     pub(super) time_scale: u64,
     read: &'a ReadScenario<'a>,
@@ -80,11 +80,11 @@ impl<'a> ScenarioBuilder<'a> {
         text: &str,
         overrides: &Overrides,
         read: &'a ReadScenario<'a>,
-    ) -> Checked<Self> {
+    ) -> ConfigResult<Self> {
         let base = read(overrides)?;
         let system = system_name(&base);
         let policy_name = base.policies[0].name();
-        let stated = stated(text, overrides);
+        let stated = raw_tree(text, overrides);
         let policy_node = stated.get("policy").and_then(|all| all.get(policy_name));
         let current_policy_table = policy_node.and_then(|node| {
             let value: Value = node.value.to_string().parse().ok()?;
@@ -93,7 +93,7 @@ impl<'a> ScenarioBuilder<'a> {
 
         let default_test_s = (DEFAULT_TEST_NS / SECOND) as f64;
         let unscaled_requests = default_test_s * base.offered_per_s().unwrap_or(MIN_REQUESTS);
-        let needed_scale = (MIN_REQUESTS / unscaled_requests).max(base.service_ns_mean() / 1e9);
+        let needed_scale = (MIN_REQUESTS / unscaled_requests).max(base.mean_service_ns() / 1e9);
         let time_scale = if needed_scale.is_finite() {
             (needed_scale.ceil() as u64).clamp(1, MAX_TIME_SCALE)
         } else {
@@ -125,53 +125,53 @@ impl<'a> ScenarioBuilder<'a> {
 
     /// Returns the simulated time at which the faults of a test begin.
     pub fn fault_start_ns(&self) -> Nanos {
-        let cache_warmup_s = self.base.memory_fills_s().clamp(0.0, MAX_CACHE_WARMUP_S);
+        let cache_warmup_s = self.base.cache_fill_time_s().clamp(0.0, MAX_CACHE_WARMUP_S);
         WARMUP_NS * self.time_scale + cache_warmup_s.ceil() as Nanos * SECOND
     }
 
     /// Creates an unnamed test of the default duration. `traffic` multiplies the request rate.
-    pub(super) fn new_test(&self, faults: Vec<Table>, traffic: f64) -> Accident {
-        self.fit_duration(Accident {
+    pub(super) fn new_test(&self, faults: Vec<Table>, traffic: f64) -> FailureTest {
+        self.fit_duration(FailureTest {
             faults,
             traffic,
-            ..Accident::calm(DEFAULT_TEST_NS)
+            ..FailureTest::baseline(DEFAULT_TEST_NS)
         })
     }
 
     /// Makes a built-in test last as long as this fleet needs.
-    pub(super) fn fit_duration(&self, mut test: Accident) -> Accident {
-        test.lasts_ns = test.lasts_ns.saturating_mul(self.time_scale);
-        if !test.faults.is_empty() && !test.counts_after {
+    pub(super) fn fit_duration(&self, mut test: FailureTest) -> FailureTest {
+        test.duration_ns = test.duration_ns.saturating_mul(self.time_scale);
+        if !test.faults.is_empty() && !test.measures_recovery {
             // The fault must outlast its detection, or the health checks would have no effect.
             let checks = self.base.balancer(0).health.health_checks;
-            let detection_ns = checks.and_then(|checks| checks.noticed_within_ns());
-            test.lasts_ns = test.lasts_ns.max(detection_ns.unwrap_or(0) / 2 * 3);
+            let detection_ns = checks.and_then(|checks| checks.max_detection_ns());
+            test.duration_ns = test.duration_ns.max(detection_ns.unwrap_or(0) / 2 * 3);
         }
         test
     }
 
     /// Builds the scenario for `test` with `change` as its only policy.
-    pub fn build(&self, test: &Accident, change: &Change) -> Checked<Scenario> {
+    pub fn build(&self, test: &FailureTest, change: &Change) -> ConfigResult<Scenario> {
         self.build_side_by_side(test, std::slice::from_ref(change))
     }
 
     /// Builds a short scenario without faults, to find out whether `change` is valid.
-    pub(super) fn build_without_fault(&self, change: &Change) -> Checked<Scenario> {
-        self.build(&Accident::calm(SECOND), change)
+    pub(super) fn build_without_fault(&self, change: &Change) -> ConfigResult<Scenario> {
+        self.build(&FailureTest::baseline(SECOND), change)
     }
 
     /// Returns whether `change` can be simulated in one scenario with the current configuration.
     pub fn can_run_beside_current(&self, change: &Change) -> bool {
-        self.split_settings(change).scenario.is_empty() && self.base.behind.is_empty()
+        self.split_settings(change).scenario.is_empty() && self.base.dependencies.is_empty()
     }
 
     /// Builds the scenario for `test` with one policy for each of `changes`.
-    pub fn build_side_by_side(&self, test: &Accident, changes: &[Change]) -> Checked<Scenario> {
+    pub fn build_side_by_side(&self, test: &FailureTest, changes: &[Change]) -> ConfigResult<Scenario> {
         let mut scenario = (self.read)(&self.overrides(test, changes))?;
         scenario.chaos = None;
         // Clear what does not affect the runs, so that equivalent scenarios compare as equal.
         scenario.expect = Vec::new();
-        scenario.objective = Vec::new();
+        scenario.slo = Vec::new();
         scenario.drill = DrillConfig::default();
         for fault in &mut scenario.faults {
             if let FaultKind::FailFast { passes_checks, .. } = &mut fault.kind {
@@ -183,14 +183,14 @@ impl<'a> ScenarioBuilder<'a> {
 
     /// Returns the overrides that turn the user's scenario into `test`, with one policy for each of
     /// `changes`. Later overrides take precedence.
-    pub fn overrides(&self, test: &Accident, changes: &[Change]) -> Vec<(String, String)> {
+    pub fn overrides(&self, test: &FailureTest, changes: &[Change]) -> Vec<(String, String)> {
         let mut overrides = self.user_overrides.clone();
         overrides.push(("policy".to_owned(), self.policies_toml(changes)));
         overrides.extend(self.timeline_overrides(test));
         overrides.extend(self.fault_overrides(test));
         let workload = &self.base.workload;
-        let keeps_trace = states_tokens(&workload.arrivals);
-        if workload.keys.is_none() && workload.asks_for_keys() && !keeps_trace {
+        let keeps_trace = has_traced_tokens(&workload.arrivals);
+        if workload.keys.is_none() && workload.has_request_keys() && !keeps_trace {
             // Poisson arrivals replace the trace, which was also the source of the request keys.
             let keys = "{ zipf = { count = 10000, exponent = 1.0 } }";
             overrides.push(("workload.keys".to_owned(), keys.to_owned()));
@@ -201,12 +201,12 @@ impl<'a> ScenarioBuilder<'a> {
         overrides.extend(self.autoscaler_overrides(test));
         for (key, value) in &test.settings {
             let is_proxy_setting = self.system != GENERIC_SYSTEM
-                && is_below(key, &OF_BALANCERS)
-                && !FOR_ALL.contains(key);
+                && is_in_tables(key, &BALANCER_KEYS)
+                && !SHARED_KEYS.contains(key);
             if is_proxy_setting {
                 // A key in `[policy.NAME]` takes precedence over the same key at the top level.
                 for change in changes {
-                    let key = format!("policy.{}.{key}", name(&change.name));
+                    let key = format!("policy.{}.{key}", format_key(&change.name));
                     overrides.push((key, value.clone()));
                 }
             } else {
@@ -217,10 +217,10 @@ impl<'a> ScenarioBuilder<'a> {
     }
 
     /// Returns the overrides for the traffic, the duration and the measurement window.
-    fn timeline_overrides(&self, test: &Accident) -> [(String, String); 4] {
+    fn timeline_overrides(&self, test: &FailureTest) -> [(String, String); 4] {
         let fault_start_ns = self.fault_start_ns();
-        let fault_end_ns = fault_start_ns.saturating_add(test.lasts_ns);
-        let (window_start_ns, recovery_ns) = match (test.counts_after, &test.fleet) {
+        let fault_end_ns = fault_start_ns.saturating_add(test.duration_ns);
+        let (window_start_ns, recovery_ns) = match (test.measures_recovery, &test.fleet) {
             (false, _) => {
                 let lead_ns = measurement_lead_ns(&self.base);
                 (fault_start_ns.saturating_sub(lead_ns), RECOVERY_NS)
@@ -233,7 +233,7 @@ impl<'a> ScenarioBuilder<'a> {
         let duration = |ns| Value::from(format_duration(ns)).to_string();
         let arrivals = self
             .base
-            .busier(test.traffic, fault_start_ns, test.lasts_ns);
+            .scaled_arrivals_toml(test.traffic, fault_start_ns, test.duration_ns);
         [
             ("workload.arrivals", arrivals),
             ("duration", duration(end_ns)),
@@ -244,15 +244,15 @@ impl<'a> ScenarioBuilder<'a> {
     }
 
     /// Returns the overrides that replace the user's faults in all tiers with those of `test`.
-    fn fault_overrides(&self, test: &Accident) -> Vec<(String, String)> {
+    fn fault_overrides(&self, test: &FailureTest) -> Vec<(String, String)> {
         let no_faults = |prefix: &str| (format!("{prefix}faults"), "[]".to_owned());
         let mut overrides = vec![no_faults("")];
-        for dependency in &self.base.behind {
-            if !dependency.scenario.is_calm() {
+        for dependency in &self.base.dependencies {
+            if !dependency.scenario.is_fault_free() {
                 overrides.push(no_faults(&key_prefix(Some(&dependency.name))));
             }
         }
-        let faults = schedule_faults(&test.faults, self.fault_start_ns(), test.lasts_ns);
+        let faults = schedule_faults(&test.faults, self.fault_start_ns(), test.duration_ns);
         let key = format!("{}faults", key_prefix(test.fleet.as_deref()));
         overrides.push((key, Value::from(faults).to_string()));
         overrides
@@ -260,11 +260,11 @@ impl<'a> ScenarioBuilder<'a> {
 
     /// Returns the overrides that turn off autoscaling in a tier that `test` restarts. An
     /// autoscaler could otherwise remove a server while it restarts.
-    fn autoscaler_overrides(&self, test: &Accident) -> Vec<(String, String)> {
+    fn autoscaler_overrides(&self, test: &FailureTest) -> Vec<(String, String)> {
         if !has_restart(test) {
             return Vec::new();
         }
-        let mut dependencies = self.base.behind.iter();
+        let mut dependencies = self.base.dependencies.iter();
         let dependency = dependencies.find(|tier| test.fleet.as_ref() == Some(&tier.name));
         let groups = dependency.map_or(&self.base.servers, |tier| &tier.scenario.servers);
         let prefix = key_prefix(test.fleet.as_deref());
@@ -283,7 +283,7 @@ impl<'a> ScenarioBuilder<'a> {
         // The text is joined by hand, because a `toml::Table` would sort the policies by name.
         let entries = changes.iter().map(|change| {
             let table = Value::Table(self.policy_table(change));
-            format!("{} = {table}", name(&change.name))
+            format!("{} = {table}", format_key(&change.name))
         });
         format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
     }
@@ -293,11 +293,11 @@ impl<'a> ScenarioBuilder<'a> {
     fn policy_table(&self, change: &Change) -> Table {
         let current_kind = self.base.policies[0].kind();
         let kind = change.new_policy().unwrap_or(current_kind);
-        let parameters = PolicyConfig::called(kind)
-            .map(|policy| policy.listed())
+        let parameters = PolicyConfig::resolve(kind)
+            .map(|policy| policy.key_docs())
             .unwrap_or_default();
         let is_accepted = |key: &str| {
-            OF_BALANCERS.contains(&key)
+            BALANCER_KEYS.contains(&key)
                 || ["version", "plain"].contains(&key)
                 || parameters
                     .iter()
@@ -305,7 +305,7 @@ impl<'a> ScenarioBuilder<'a> {
         };
         let mut table = self.current_policy_table.clone();
         table.retain(|key, _| kind == current_kind || is_accepted(key));
-        lay(&mut table, self.split_settings(change).policy);
+        merge_into(&mut table, self.split_settings(change).policy);
         table.insert("of".to_owned(), kind.into());
         table
     }
@@ -337,7 +337,7 @@ pub fn zone_table<'z>(zones: impl IntoIterator<Item = (&'z str, u64)>) -> String
 }
 
 /// Returns whether `test` restarts servers.
-pub fn has_restart(test: &Accident) -> bool {
+pub fn has_restart(test: &FailureTest) -> bool {
     test.kinds()
         .any(|kind| matches!(kind, FaultKind::Restart { .. }))
 }
@@ -345,14 +345,14 @@ pub fn has_restart(test: &Accident) -> bool {
 /// Returns how long before the fault the measurement starts. It is nonzero if requests take more
 /// than a second, because a fault then hits many requests that arrived before it.
 pub fn measurement_lead_ns(scenario: &Scenario) -> Nanos {
-    let service_ns = scenario.service_ns_mean() as Nanos;
+    let service_ns = scenario.mean_service_ns() as Nanos;
     if service_ns > SECOND { service_ns } else { 0 }
 }
 
 /// Returns the prefix of the scenario keys of a dependency. It is empty for the front tier.
 fn key_prefix(dependency: Option<&str>) -> String {
     dependency.map_or_else(String::new, |dependency| {
-        format!("{DEPENDENCIES_KEY}.{}.", name(dependency))
+        format!("{DEPENDENCIES_KEY}.{}.", format_key(dependency))
     })
 }
 
@@ -370,7 +370,7 @@ fn schedule_faults(faults: &[Table], start_ns: Nanos, test_duration_ns: Nanos) -
             .keys()
             .find(|key| !["at", "for"].contains(&key.as_str()))
             .and_then(|key| FaultKind::named(key));
-        let takes_duration = kind.is_some_and(|kind| kind.undone_by().is_none());
+        let takes_duration = kind.is_some_and(|kind| kind.no_duration_hint().is_none());
         if takes_duration && !fault.contains_key("for") {
             let remaining_ns = test_duration_ns.saturating_sub(offset_ns);
             fault.insert("for".to_owned(), format_duration(remaining_ns).into());

@@ -6,9 +6,9 @@
 
 use bench_harness::simulate::is_without_failures;
 use serde::Serialize;
-use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos};
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos};
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario};
-use sim_core::document::units::format_duration;
+use sim_core::settings::units::format_duration;
 use sim_core::policy::view::sets::ZoneRule;
 
 use super::measurement::{Measurement, TestResult};
@@ -161,19 +161,19 @@ pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
     let (scenario, stated) = (&builder.base, &builder.stated);
     let nodes = &scenario.nodes;
     let is_from_user =
-        |key: &str| stated.has(key) && scenario.guessed.iter().all(|assumed| assumed.key != key);
+        |key: &str| stated.has(key) && scenario.assumptions.iter().all(|assumed| assumed.key != key);
 
     let mut assumptions: Vec<Assumption> = scenario
-        .guesses_of_load()
+        .load_assumptions()
         .into_iter()
         .map(|assumed| Assumption::Load {
             key: assumed.key.clone(),
             value: assumed.value.clone(),
-            hint: assumed.ask.clone(),
+            hint: assumed.hint.clone(),
             is_service_time: assumed.key.starts_with("servers.0.service."),
         })
         .collect();
-    if !scenario.is_calm() {
+    if !scenario.is_fault_free() {
         assumptions.push(Assumption::FaultsIgnored);
     }
     if scenario.policies.len() > 1 || !is_from_user("policy") {
@@ -182,7 +182,7 @@ pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
     }
     match &scenario.workload.arrivals {
         Arrivals::Burst { .. } => assumptions.push(Assumption::BurstIgnored),
-        Arrivals::Trace(trace) if !trace.states_tokens() => {
+        Arrivals::Trace(trace) if !trace.has_token_counts() => {
             let rate_per_s = trace.stated_rate();
             assumptions.push(Assumption::TraceAveraged { rate_per_s });
         }

@@ -2,11 +2,11 @@
 
 use bench_harness::simulate::is_without_failures;
 use serde::Serialize;
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Expectation, Fault, FaultKind, Scenario};
 use sim_core::model::result::RunResult;
-use sim_core::report::trouble::{Limits, trouble_ns};
-use sim_core::report::{MetricId, MetricRef, Point};
+use sim_core::metrics::recovery_time::{RecoveryThresholds, recovery_time_ns};
+use sim_core::metrics::{MetricId, MetricRef, Point};
 
 use super::measurement::{Measurement, SloStatus};
 use super::scenario_builder::measurement_lead_ns;
@@ -51,7 +51,7 @@ pub struct Slo {
     max_p99_ms: f64,
     /// The bounds that can be checked for each second of a run.
     #[serde(skip)]
-    interval_limits: Limits,
+    interval_limits: RecoveryThresholds,
     /// Whether queues grow even at baseline. A latency bound derived from such a baseline says
     /// little, so a test then also has to reach a steady state to pass.
     #[serde(skip)]
@@ -95,8 +95,8 @@ impl Slo {
         };
         Self {
             max_p99_ms: limit(latency_metric).unwrap_or(f64::INFINITY),
-            interval_limits: Limits {
-                failed_share: limit(MetricId::SuccessRate.into())
+            interval_limits: RecoveryThresholds {
+                error_rate: limit(MetricId::SuccessRate.into())
                     .map_or(1.0, |success_rate| 1.0 - success_rate),
                 // The time series has the latency of whole responses, but no time to first token.
                 p99_ns: limit(MetricId::LatencyMsP99.into())
@@ -174,20 +174,20 @@ impl Slo {
                 .kinds
                 .last()
                 .map_or(&run.first_token, |kind| &kind.first_token);
-            Some(first_token.share_above((self.max_p99_ms * MILLISECOND as f64) as Nanos))
+            Some(first_token.fraction_above((self.max_p99_ms * MILLISECOND as f64) as Nanos))
         };
-        Some(point.estimate_of(late_rate)?.mean)
+        Some(point.estimate_with(late_rate)?.mean)
     }
 
     /// Returns the time from the start of the fault to the end of the last violation, or 0.
     fn violation_ns(&self, point: &Point, unavoidable_error_rate: f64) -> Nanos {
         let runs: Vec<&RunResult> = point.details().collect();
-        let limits = Limits {
+        let limits = RecoveryThresholds {
             // Within a single second, chance can double the unavoidable errors.
-            failed_share: self.interval_limits.failed_share + 2.0 * unavoidable_error_rate,
+            error_rate: self.interval_limits.error_rate + 2.0 * unavoidable_error_rate,
             ..self.interval_limits
         };
-        trouble_ns(&point.scenario, &runs, limits)
+        recovery_time_ns(&point.scenario, &runs, limits)
             .saturating_sub(measurement_lead_ns(&point.scenario))
     }
 }
@@ -265,7 +265,7 @@ fn first_token_goal_ms(scenario: &Scenario) -> Option<f64> {
 
 /// Returns the fraction of client requests that fail because a fault hits all servers of a tier.
 fn unavoidable_error_rate(front: &Scenario) -> f64 {
-    let from_dependencies = front.behind.iter().map(|dependency| {
+    let from_dependencies = front.dependencies.iter().map(|dependency| {
         let tier = &dependency.scenario;
         let calling_fraction = (tier.arrivals_per_s() / front.arrivals_per_s()).min(1.0);
         calling_fraction * tier_unavoidable_error_rate(tier)
@@ -296,7 +296,7 @@ fn tier_unavoidable_error_rate(tier: &Scenario) -> f64 {
         };
         let lost_ns = failing_fraction * overlap_ns as f64 + detection_ns as f64;
         fault
-            .hits_all(tier, index)
+            .affects_all(tier, index)
             .then_some((lost_ns / window_ns).min(1.0))
     };
     let error_rates = tier.faults.iter().enumerate().filter_map(error_rate);

@@ -2,10 +2,10 @@
 
 use std::error::Error;
 
-use bench_harness::error::Checked;
-use sim_core::config::{Accident, ConfigError, Scenario};
-use sim_core::document::did_you_mean;
-use sim_core::report::{Point, Results};
+use bench_harness::error::ConfigResult;
+use sim_core::config::{FailureTest, ConfigError, Scenario};
+use sim_core::settings::did_you_mean;
+use sim_core::metrics::{Point, Results};
 
 use super::candidates::candidates;
 use super::change::Change;
@@ -37,7 +37,7 @@ impl<'a> DrillTarget<'a> {
         overrides: &Overrides,
         read: &'a ReadScenario<'a>,
         simulate: &'a Simulate<'a>,
-    ) -> Checked<Self> {
+    ) -> ConfigResult<Self> {
         let builder = ScenarioBuilder::new(text, overrides, read)?;
         Ok(Self {
             suite: select(&builder)?,
@@ -47,24 +47,24 @@ impl<'a> DrillTarget<'a> {
     }
 
     /// Returns the test that injects no fault.
-    pub const fn baseline(&self) -> &Accident {
+    pub const fn baseline(&self) -> &FailureTest {
         &self.suite.baseline.test
     }
 
     /// Iterates over all tests, starting with the baseline.
-    pub fn tests(&self) -> impl Iterator<Item = &Accident> {
+    pub fn tests(&self) -> impl Iterator<Item = &FailureTest> {
         self.suite.iter().map(|selected| &selected.test)
     }
 
     /// Returns whether the scenario lists `test` under `drill.must`, the tests that have to pass.
-    pub fn requires(&self, test: &Accident) -> bool {
-        self.builder.base.drill.must.contains(&test.name)
+    pub fn requires(&self, test: &FailureTest) -> bool {
+        self.builder.base.drill.required.contains(&test.name)
     }
 
     /// Checks that each name under `drill.must` is the name of a test.
-    pub fn validate_required_tests(&self) -> Checked<()> {
+    pub fn validate_required_tests(&self) -> ConfigResult<()> {
         let names: Vec<&str> = self.tests().map(|test| test.name.as_str()).collect();
-        let mut required = self.builder.base.drill.must.iter();
+        let mut required = self.builder.base.drill.required.iter();
         let Some(unknown) = required.find(|name| !names.contains(&name.as_str())) else {
             return Ok(());
         };

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use sim_core::base::time::SECOND;
-use sim_core::model::result::{Bin, RunResult};
+use sim_core::util::time::SECOND;
+use sim_core::model::result::{SeriesBin, RunResult};
 
 use super::*;
 use crate::test_points::{point, results, scenario};
@@ -127,9 +127,9 @@ fn littles_law_is_only_checked_with_enough_data() {
         ];
         let details = RunResult {
             served: requests,
-            series: vec![Bin {
+            series: vec![SeriesBin {
                 active: requests,
-                ..Bin::default()
+                ..SeriesBin::default()
             }],
             ..RunResult::default()
         };
@@ -147,7 +147,7 @@ fn a_trace_ends_early_if_the_last_five_percent_are_silent() {
     let changes = "workload.arrivals = { trace = { file = 'trace.csv', rate = '100/s' } }
                    engine.sample_interval = '1s'";
     for (busy_s, expected) in [(95, Some(95 * SECOND)), (96, None)] {
-        let mut series = vec![Bin::default(); 100];
+        let mut series = vec![SeriesBin::default(); 100];
         series[busy_s - 1].counts.arrived = 1;
         let point = with_details(
             point(changes, &[]),

@@ -4,11 +4,11 @@
 //! rewritten to NGINX syntax and passed to that parser.
 
 use super::nginx::{Block, directives, has_statement, parse_blocks};
-use super::{Directive, Fleet, NotHttp, Server};
+use super::{Directive, Upstream, NotHttp, ServerEntry};
 use crate::Diagnostic;
 
 /// Returns the upstreams of a Caddyfile, or `None` if `text` is not one.
-pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     has_statement(text, "reverse_proxy ").then(|| {
         let lines: Vec<String> = text.lines().map(to_nginx_syntax).collect();
         Ok(reverse_proxies(&parse_blocks(&lines.join("\n"))?))
@@ -30,7 +30,7 @@ fn to_nginx_syntax(line: &str) -> String {
 
 /// Returns an upstream for each `reverse_proxy` at any depth. Its servers are the arguments of the
 /// directive and of the `to` statements within it.
-fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
+fn reverse_proxies(file: &[Block]) -> Vec<Upstream> {
     let proxies = file.iter().flat_map(|block| {
         if block
             .words
@@ -43,17 +43,17 @@ fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
         let names = to.chain([block]).flat_map(|block| &block.words[1..]);
         // These arguments are request matchers.
         let names = names.filter(|name| !name.starts_with(['/', '*', '@']));
-        let server = |name: &String| Server {
+        let server = |name: &String| ServerEntry {
             name: name.clone(),
             count: 1,
-            ..Server::default()
+            ..ServerEntry::default()
         };
         let is_other_transport = |inner: &Block| match &inner.words[..] {
             [name, transport, ..] => name == "transport" && transport != "http",
             _ => false,
         };
         let is_other = block.inner.iter().any(is_other_transport);
-        vec![Fleet {
+        vec![Upstream {
             system: "caddy",
             not_http: is_other.then_some(NotHttp::OtherProtocol),
             kind: "reverse_proxy".to_owned(),
@@ -61,7 +61,7 @@ fn reverse_proxies(file: &[Block]) -> Vec<Fleet> {
             line: block.line,
             directives: block.inner.iter().flat_map(with_inner).collect(),
             servers: names.map(server).collect(),
-            ..Fleet::default()
+            ..Upstream::default()
         }]
     });
     proxies.collect()

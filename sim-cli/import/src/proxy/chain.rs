@@ -1,21 +1,21 @@
 //! Two tiers of proxies: detects which configuration forwards to the other, and merges their
 //! scenarios.
 
-use sim_core::base::time::SECOND;
-use sim_core::document::tables::{at, set, take};
+use sim_core::util::time::SECOND;
+use sim_core::settings::tables::{at, set, take};
 use toml::{Table, Value};
 
 use super::directives::time_ns;
 use super::yaml::{self, Node};
-use super::{Fleet, Server, host, rest};
-use crate::{Diagnostic, Imported, NODES_KEY, server_groups};
+use super::{Upstream, ServerEntry, host, strip_directive};
+use crate::{Diagnostic, ImportedScenario, NODES_KEY, server_groups};
 
 /// A parsed configuration.
 pub struct Configuration {
     /// The file name in messages.
     pub name: String,
     /// The upstreams that it defines.
-    pub upstreams: Vec<Fleet>,
+    pub upstreams: Vec<Upstream>,
     /// The ports and Unix socket paths on which the proxy listens.
     ports: Vec<String>,
 }
@@ -89,11 +89,11 @@ fn ports(text: &str) -> Vec<String> {
         .collect();
     if text.contains("filter_chains") {
         let listener_port =
-            |node: Node<'_>| node.text_of("address.socket_address.port_value").to_owned();
+            |node: Node<'_>| node.text_at("address.socket_address.port_value").to_owned();
         let listeners = yaml::read(text, |documents| {
             let all = documents
                 .iter()
-                .flat_map(|document| document.with(&["filter_chains"]));
+                .flat_map(|document| document.find_with_keys(&["filter_chains"]));
             all.map(listener_port).collect::<Vec<_>>()
         });
         ports.extend(listeners.unwrap_or_default());
@@ -103,7 +103,7 @@ fn ports(text: &str) -> Vec<String> {
 
 impl Configuration {
     /// Creates a configuration from its `text` and the upstreams that were parsed from it.
-    pub fn new(name: String, upstreams: Vec<Fleet>, text: &str) -> Self {
+    pub fn new(name: String, upstreams: Vec<Upstream>, text: &str) -> Self {
         Self {
             name,
             upstreams,
@@ -113,9 +113,9 @@ impl Configuration {
 
     /// Returns the upstream whose servers are the proxies that `to` configures. A server that `to`
     /// also lists is a shared backend, not a proxy.
-    fn upstream_forwarding_to(&self, to: &Self) -> Option<&Fleet> {
+    fn upstream_forwarding_to(&self, to: &Self) -> Option<&Upstream> {
         let servers = || to.upstreams.iter().flat_map(|upstream| &upstream.servers);
-        let is_proxy = |server: &Server| {
+        let is_proxy = |server: &ServerEntry| {
             to.ports
                 .iter()
                 .any(|listening| listening == port(server.address()))
@@ -155,7 +155,7 @@ impl Configuration {
     }
 }
 
-impl Server {
+impl ServerEntry {
     fn address(&self) -> &str {
         if self.address.is_empty() {
             &self.name
@@ -171,10 +171,10 @@ impl Server {
     }
 }
 
-impl Fleet {
+impl Upstream {
     /// Builds the scenario of the front tier, if there is one. Warns if the idle timeouts of the
     /// two tiers race.
-    pub(super) fn import_front_tier(&self) -> Result<Option<Imported>, Diagnostic> {
+    pub(super) fn import_front_tier(&self) -> Result<Option<ImportedScenario>, Diagnostic> {
         let Some(front) = &self.front else {
             return Ok(None);
         };
@@ -186,7 +186,7 @@ impl Fleet {
         ) && keeps
             && closed_s <= kept_s
         {
-            imported.open.push(format!(
+            imported.warnings.push(format!(
                 "{} closes idle connections after {closed_s} s, and {} keeps them for {kept_s} s: a request that meets the \
                  end gets a 502 now and then; let {0} keep them longer",
                 self.name, front.name
@@ -200,7 +200,7 @@ impl Fleet {
         self.directives
             .iter()
             .rev()
-            .find_map(|candidate| rest(&candidate.text, directive))
+            .find_map(|candidate| strip_directive(&candidate.text, directive))
     }
 
     /// Returns the idle timeout in seconds, or `None` if `rows` has no entry for this system.
@@ -252,15 +252,15 @@ fn move_to_top_level(dependency: &mut Table, top_level: &mut Table, name: &str) 
     dependency.retain(|_, value| value.as_table().is_none_or(|table| !table.is_empty()));
 }
 
-impl Imported {
+impl ImportedScenario {
     /// Returns the scenario of both tiers: `front` at the top level, calling `self` as a
     /// dependency.
     pub(crate) fn with_front_tier(mut self, front: Self) -> Self {
         let Self {
             mut settings,
-            found: mut notes,
-            open: mut warnings,
-            guessed: mut assumptions,
+            notes: mut notes,
+            warnings: mut warnings,
+            assumptions: mut assumptions,
             ..
         } = front;
         // These keys are not among `PROXY_GROUP_KEYS`, so they are dropped below.
@@ -293,23 +293,23 @@ impl Imported {
         }
         assumptions.retain(|assumption| assumption.key == NODES_KEY);
         self.remove_assumption(NODES_KEY);
-        notes.append(&mut self.found);
-        warnings.append(&mut self.open);
-        assumptions.append(&mut self.guessed);
+        notes.append(&mut self.notes);
+        warnings.append(&mut self.warnings);
+        assumptions.append(&mut self.assumptions);
         let behind = Table::from_iter([(name, self.settings.into())]);
         settings.insert("fleet".to_owned(), behind.into());
         Self {
             settings,
-            found: notes,
-            open: warnings,
-            guessed: assumptions,
+            notes: notes,
+            warnings: warnings,
+            assumptions: assumptions,
             fitted: self.fitted,
         }
     }
 
     /// Returns the full scenario key of an assumption. If there is a front tier, `servers.N` refers
     /// to the servers of the dependency.
-    pub fn key(&self, key: &str) -> String {
+    pub fn full_key(&self, key: &str) -> String {
         let dependency = at(&self.settings, "servers.0.calls").and_then(Value::as_str);
         let dependency = dependency.filter(|_| key.starts_with("servers.N."));
         dependency.map_or_else(

@@ -1,13 +1,13 @@
 //! Maps directives to scenario settings, using the table in `directives.txt`.
 
-use sim_core::base::time::Nanos;
-use sim_core::document::tables::{at, set, take};
-use sim_core::document::units::{format_duration, parse_duration};
+use sim_core::util::time::Nanos;
+use sim_core::settings::tables::{at, set, take};
+use sim_core::settings::units::{format_duration, parse_duration};
 use sim_core::model::failure::FailureKind;
 use toml::Table;
 
 use super::report::DirectiveReport;
-use super::{Directive, rest};
+use super::{Directive, strip_directive};
 
 const DIRECTIVES: &str = include_str!("directives.txt");
 
@@ -153,7 +153,7 @@ pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Opti
     // A name such as `log*` also matches the first letters of a secret that is alone on its line.
     let has_arguments = words.iter().skip(1).any(|word| !word.is_empty());
     let known = |word: &str| -> Option<String> {
-        let mut matching = names.iter().filter(|name| rest(word, name) == Some(""));
+        let mut matching = names.iter().filter(|name| strip_directive(word, name) == Some(""));
         if matching
             .clone()
             .any(|name| name.strip_suffix('*').is_none_or(|start| start == word))
@@ -250,7 +250,7 @@ impl DirectiveTable {
         let fitting = self
             .rows
             .iter()
-            .filter_map(|row| Some((row, rest(text, row.directive)?)));
+            .filter_map(|row| Some((row, strip_directive(text, row.directive)?)));
         fitting.max_by_key(|(row, _)| row.directive.len())
     }
 
@@ -274,7 +274,7 @@ impl DirectiveTable {
             let is_known = || {
                 self.rows
                     .iter()
-                    .any(|row| rest(row.directive, key).is_some())
+                    .any(|row| strip_directive(row.directive, key).is_some())
             };
             let name = |words: usize| text.split(' ').take(words).collect::<Vec<_>>().join(" ");
             match self.row(text).map(|(row, _)| row) {
@@ -440,7 +440,7 @@ pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
 mod tests {
     use sim_core::config::Scenario;
 
-    use super::super::{Fleet, Server, imported};
+    use super::super::{Upstream, ServerEntry, import_upstream};
     use super::*;
 
     /// For each system, the directives that others need in order to have an effect.
@@ -504,17 +504,17 @@ mod tests {
                         text: text.to_owned(),
                     };
                     let directives = texts.map(directive).collect();
-                    let servers = vec![Server {
+                    let servers = vec![ServerEntry {
                         count: 1,
                         directives,
-                        ..Server::default()
+                        ..ServerEntry::default()
                     }];
-                    let upstream = Fleet {
+                    let upstream = Upstream {
                         system,
                         servers,
-                        ..Fleet::default()
+                        ..Upstream::default()
                     };
-                    let settings = imported(&[upstream], None)
+                    let settings = import_upstream(&[upstream], None)
                         .expect("a fleet")
                         .settings
                         .to_string();

@@ -2,7 +2,7 @@
 //! control plane response or a config dump.
 
 use super::yaml::{self, Node};
-use super::{Directive, Fleet, NotHttp, Server, rest};
+use super::{Directive, Upstream, NotHttp, ServerEntry, strip_directive};
 use crate::Diagnostic;
 
 const THRESHOLDS: &str = "cluster.circuit_breakers.thresholds";
@@ -17,33 +17,33 @@ const CLUSTER_KEYS: [&str; 4] = [
 ];
 
 /// Returns the upstreams of an Envoy configuration, or `None` if `text` is not one.
-pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let plain = |text: &str| text.replace('_', "").to_ascii_lowercase();
     let words = plain(text);
     let is_envoy = CLUSTER_KEYS.iter().any(|key| words.contains(&plain(key)));
     is_envoy.then(|| yaml::read(text, upstreams))
 }
 
-fn upstreams(documents: &[Node<'_>]) -> Vec<Fleet> {
+fn upstreams(documents: &[Node<'_>]) -> Vec<Upstream> {
     let with = |keys: &[&str]| -> Vec<Node<'_>> {
         documents
             .iter()
-            .flat_map(|document| document.with(keys))
+            .flat_map(|document| document.find_with_keys(keys))
             .collect()
     };
     let (mut routes, assignments) = (Vec::new(), with(&["cluster_name"]));
     for host in with(&["routes", "route"]) {
-        let host_routes = host.with(&["route.cluster", "route.weighted_clusters"]);
+        let host_routes = host.find_with_keys(&["route.cluster", "route.weighted_clusters"]);
         routes.extend(host_routes.into_iter().map(|route| (route, host)));
     }
     // Simulate the route for `/`, which is assumed to get the most requests.
-    routes.sort_by_cached_key(|(route, _)| route.text_of("match.prefix") != "/");
+    routes.sort_by_cached_key(|(route, _)| route.text_at("match.prefix") != "/");
     let mut clusters = with(&CLUSTER_KEYS);
     clusters.sort_by_cached_key(|cluster| {
         let mut routes = routes
             .iter()
-            .filter(|(route, _)| route.text_of("match.prefix") == "/");
-        !routes.any(|(route, _)| leads_to(*route, cluster.text_of("name")))
+            .filter(|(route, _)| route.text_at("match.prefix") == "/");
+        !routes.any(|(route, _)| leads_to(*route, cluster.text_at("name")))
     });
     let listeners = with(&["http_filters"]);
     let listener_directives = listeners
@@ -52,20 +52,20 @@ fn upstreams(documents: &[Node<'_>]) -> Vec<Fleet> {
         .flat_map(|(key, node)| {
             let filter = |filter: Node<'_>| Directive {
                 line: filter.line(),
-                text: filter.text_of("name").to_owned(),
+                text: filter.text_at("name").to_owned(),
             };
             match key {
-                _ if rest(key, "http_filters").is_some() => node.items("").map(filter).collect(),
-                _ if rest(key, "route_config").is_some() => Vec::new(),
+                _ if strip_directive(key, "http_filters").is_some() => node.items("").map(filter).collect(),
+                _ if strip_directive(key, "route_config").is_some() => Vec::new(),
                 _ => node.to_directives(&format!("listener.{key:.100}")),
             }
         });
     let listener_directives: Vec<Directive> = listener_directives.collect();
     let filter_chains = with(&["filters"]);
     let upstream = |cluster: Node<'_>| {
-        let is_other = is_behind_network_filter(cluster.text_of("name"), &filter_chains);
+        let is_other = is_behind_network_filter(cluster.text_at("name"), &filter_chains);
         let not_http = is_other.then_some(NotHttp::OtherProtocol);
-        Fleet {
+        Upstream {
             not_http,
             ..build_upstream(cluster, &routes, &assignments, listener_directives.clone())
         }
@@ -77,9 +77,9 @@ fn upstreams(documents: &[Node<'_>]) -> Vec<Fleet> {
 /// `redis_proxy`, sends traffic to `cluster`.
 fn is_behind_network_filter(cluster: &str, filter_chains: &[Node<'_>]) -> bool {
     let is_http = |filter: &Node<'_>| {
-        !filter.with(&["http_filters"]).is_empty()
+        !filter.find_with_keys(&["http_filters"]).is_empty()
             || filter
-                .text_of("typed_config.@type")
+                .text_at("typed_config.@type")
                 .ends_with("HttpConnectionManager")
     };
     let names_cluster = |filter: Node<'_>| {
@@ -101,8 +101,8 @@ fn is_behind_network_filter(cluster: &str, filter_chains: &[Node<'_>]) -> bool {
 
 fn leads_to(route: Node<'_>, cluster: &str) -> bool {
     let mut weighted = route.items("route.weighted_clusters.clusters");
-    route.text_of("route.cluster") == cluster
-        || weighted.any(|entry| entry.text_of("name") == cluster)
+    route.text_at("route.cluster") == cluster
+        || weighted.any(|entry| entry.text_at("name") == cluster)
 }
 
 /// Builds the upstream of a cluster. `routes` pairs each route with its virtual host. `assignments`
@@ -112,21 +112,21 @@ fn build_upstream(
     routes: &[(Node<'_>, Node<'_>)],
     assignments: &[Node<'_>],
     mut unapplied: Vec<Directive>,
-) -> Fleet {
-    let name = cluster.text_of("name").to_owned();
+) -> Upstream {
+    let name = cluster.text_at("name").to_owned();
     let mut directives = cluster.to_directives("cluster");
     directives.extend(extension(cluster));
     // Limits for high priority do not apply, because routes have the default priority. Connection
     // limits do not apply to HTTP/2, which multiplexes requests.
     let high = cluster
         .items("circuit_breakers.thresholds")
-        .filter(|thresholds| thresholds.text_of("priority") == "HIGH");
+        .filter(|thresholds| thresholds.text_at("priority") == "HIGH");
     let high: Vec<Directive> = high
         .flat_map(|thresholds| thresholds.to_directives(THRESHOLDS))
         .collect();
-    let is_http_2 = !cluster.with(&["http2_protocol_options"]).is_empty();
+    let is_http_2 = !cluster.find_with_keys(&["http2_protocol_options"]).is_empty();
     unapplied.extend(directives.extract_if(.., |directive| {
-        let is_limit = |key| rest(&directive.text, &format!("{THRESHOLDS}.{key}")).is_some();
+        let is_limit = |key| strip_directive(&directive.text, &format!("{THRESHOLDS}.{key}")).is_some();
         high.contains(directive)
             || is_http_2
                 && ["max_connections", "max_pending_requests"]
@@ -166,7 +166,7 @@ fn build_upstream(
         assignments
             .iter()
             .copied()
-            .find(|assignment| assignment.text_of("cluster_name") == service)
+            .find(|assignment| assignment.text_at("cluster_name") == service)
     };
     let assignment = cluster.get("load_assignment").or_else(from_eds);
     let localities = assignment
@@ -178,15 +178,15 @@ fn build_upstream(
             .map(|priority| priority.to_directives("server.priority"));
         let address_field = |endpoint: Node<'_>, key: &str| {
             endpoint
-                .text_of(&format!("endpoint.address.socket_address.{key}"))
+                .text_at(&format!("endpoint.address.socket_address.{key}"))
                 .to_owned()
         };
-        let server = move |endpoint: Node<'_>| Server {
+        let server = move |endpoint: Node<'_>| ServerEntry {
             name: address_field(endpoint, "address"),
             address: address_field(endpoint, "address")
                 + ":"
                 + &address_field(endpoint, "port_value"),
-            zone: locality.text_of("locality.zone").to_owned(),
+            zone: locality.text_at("locality.zone").to_owned(),
             count: 1,
             directives: [
                 endpoint.to_directives("server"),
@@ -197,7 +197,7 @@ fn build_upstream(
         locality.items("lb_endpoints").map(server)
     });
     let (kind, line) = ("cluster".to_owned(), cluster.line());
-    Fleet {
+    Upstream {
         system: "envoy",
         kind,
         line,
@@ -205,7 +205,7 @@ fn build_upstream(
         directives,
         unapplied,
         servers: servers.collect(),
-        ..Fleet::default()
+        ..Upstream::default()
     }
 }
 
@@ -222,7 +222,7 @@ fn extension(cluster: Node<'_>) -> Vec<Directive> {
     // `type.googleapis.com/envoy.extensions.load_balancing_policies.least_request.v3.LeastRequest`
     let kind = extension
         .get("typed_config.@type")
-        .map_or(extension.text_of("name"), Node::text);
+        .map_or(extension.text_at("name"), Node::text);
     let kind = kind.rsplit('.').next().unwrap_or_default();
     let policy = Directive {
         line: extension.line(),

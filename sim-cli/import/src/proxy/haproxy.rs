@@ -4,7 +4,7 @@
 //! returned.
 
 use super::lexer::{Statement, statements};
-use super::{Directive, Fleet, NotHttp, Server, rest};
+use super::{Directive, Upstream, NotHttp, ServerEntry, strip_directive};
 use crate::Diagnostic;
 
 /// The keywords that start a section. Source: HAProxy src/cfgparse.c.
@@ -20,7 +20,7 @@ const FLAGS: &str = "agent-check allow-0rtt backup check check-reuse-pool check-
 const MAX_PRIORITY: usize = 127;
 
 /// Returns the upstreams of an HAProxy configuration, or `None` if `text` is not one.
-pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let mut words = text
         .lines()
         .filter_map(|line| line.split_whitespace().next());
@@ -34,8 +34,8 @@ pub(super) fn is_section(word: &str) -> bool {
     SECTIONS.split(' ').any(|section| section == word)
 }
 
-fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
-    let mut sections: Vec<Fleet> = Vec::new();
+fn sections(lines: Vec<Statement>) -> Vec<Upstream> {
+    let mut sections: Vec<Upstream> = Vec::new();
     for Statement { line, words, .. } in lines {
         if is_section(&words[0]) {
             sections.push(start_section(&sections, line, &words));
@@ -49,7 +49,7 @@ fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
     let upstreams = upstreams
         .map(|upstream| mark_consistent_hashing(with_frontends(upstream.clone(), &sections)));
     upstreams
-        .map(|upstream| Fleet {
+        .map(|upstream| Upstream {
             not_http: not_http(&upstream),
             ..upstream
         })
@@ -58,7 +58,7 @@ fn sections(lines: Vec<Statement>) -> Vec<Fleet> {
 
 /// Returns why a backend does not forward HTTP, if it does not. The default mode is `tcp`. Source:
 /// HAProxy configuration.txt, `mode`.
-fn not_http(backend: &Fleet) -> Option<NotHttp> {
+fn not_http(backend: &Upstream) -> Option<NotHttp> {
     match backend.arguments_of("mode") {
         Some("http") => None,
         Some(_) => Some(NotHttp::OtherProtocol),
@@ -70,7 +70,7 @@ fn not_http(backend: &Fleet) -> Option<NotHttp> {
 ///
 /// Only their `maxconn` is applied, and only if the global `maxconn` is not lower. A `maxconn` in a
 /// `backend` section has no effect.
-fn with_frontends(mut upstream: Fleet, sections: &[Fleet]) -> Fleet {
+fn with_frontends(mut upstream: Upstream, sections: &[Upstream]) -> Upstream {
     let is_limit = |directive: &Directive| directive.text.starts_with("maxconn ");
     if upstream.kind == "backend" {
         upstream
@@ -81,7 +81,7 @@ fn with_frontends(mut upstream: Fleet, sections: &[Fleet]) -> Fleet {
     }
     let sends = |directive: &Directive| {
         let named =
-            rest(&directive.text, "default_backend").or(rest(&directive.text, "use_backend"));
+            strip_directive(&directive.text, "default_backend").or(strip_directive(&directive.text, "use_backend"));
         named.and_then(|named| named.split(' ').next()) == Some(&upstream.name)
     };
     for frontend in sections
@@ -110,15 +110,15 @@ fn with_frontends(mut upstream: Fleet, sections: &[Fleet]) -> Fleet {
 
 /// Prefixes the hashing directives with `hash-type consistent` if that is set, so that they match
 /// the rows for consistent hashing in `directives.txt`.
-fn mark_consistent_hashing(mut upstream: Fleet) -> Fleet {
+fn mark_consistent_hashing(mut upstream: Upstream) -> Upstream {
     let last = |words: &str| {
         upstream
             .directives
             .iter()
             .rev()
-            .find_map(|directive| rest(&directive.text, words))
+            .find_map(|directive| strip_directive(&directive.text, words))
     };
-    let hashes = |algorithm: &str| HASHES.iter().any(|hash| rest(algorithm, hash).is_some());
+    let hashes = |algorithm: &str| HASHES.iter().any(|hash| strip_directive(algorithm, hash).is_some());
     let is_consistent = last("hash-type").is_some_and(|kind| kind.starts_with("consistent"));
     if is_consistent && last("balance").is_some_and(hashes) {
         for Directive { text, .. } in &mut upstream.directives {
@@ -134,9 +134,9 @@ fn mark_consistent_hashing(mut upstream: Fleet) -> Fleet {
 ///
 /// A `defaults` section inherits from `global`. A proxy inherits from the `defaults` section that
 /// `from` names, or else from the most recent one.
-fn start_section(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
+fn start_section(earlier: &[Upstream], line: usize, words: &[String]) -> Upstream {
     let from = words.iter().skip_while(|word| *word != "from").nth(1);
-    let is_base = |base: &&Fleet| match (&*words[0], &*base.kind) {
+    let is_base = |base: &&Upstream| match (&*words[0], &*base.kind) {
         ("global", _) => false,
         (_, "global") => true,
         (kind, "defaults") => kind != "defaults" && from.is_none_or(|from| *from == base.name),
@@ -149,7 +149,7 @@ fn start_section(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
         .cloned()
         .unwrap_or_default();
     let (kind, name) = (words[0].clone(), words.get(1).cloned().unwrap_or_default());
-    Fleet {
+    Upstream {
         system: "haproxy",
         kind,
         name,
@@ -161,12 +161,12 @@ fn start_section(earlier: &[Fleet], line: usize, words: &[String]) -> Fleet {
 fn has_directive(directives: &[Directive], text: &str) -> bool {
     directives
         .iter()
-        .any(|directive| rest(&directive.text, text).is_some())
+        .any(|directive| strip_directive(&directive.text, text).is_some())
 }
 
 /// Adds one statement to a section. `no` removes the matching directives that came before it.
-fn add_statement(section: &mut Fleet, line: usize, words: &[String]) {
-    let Fleet {
+fn add_statement(section: &mut Upstream, line: usize, words: &[String]) {
+    let Upstream {
         kind,
         directives: all,
         servers,
@@ -188,7 +188,7 @@ fn add_statement(section: &mut Fleet, line: usize, words: &[String]) {
                 let needs_observe = |text: &str| {
                     ["server on-error", "server error-limit"]
                         .iter()
-                        .any(|start| rest(text, start).is_some())
+                        .any(|start| strip_directive(text, start).is_some())
                 };
                 for Directive { text, .. } in directives
                     .iter_mut()
@@ -220,12 +220,12 @@ fn add_statement(section: &mut Fleet, line: usize, words: &[String]) {
                 .get(2 + usize::from(is_template))
                 .cloned()
                 .unwrap_or_default();
-            servers.push(Server {
+            servers.push(ServerEntry {
                 name,
                 address,
                 count,
                 directives,
-                ..Server::default()
+                ..ServerEntry::default()
             });
         }
         "no" => {
@@ -261,7 +261,7 @@ fn options(line: usize, keyword: &str, words: &[String]) -> impl Iterator<Item =
     let mut is_next_value = false;
     words.iter().enumerate().map(move |(number, word)| {
         let is_value = is_next_value && keyword.ends_with("server");
-        is_next_value = !is_value && FLAGS.split(' ').all(|flag| rest(word, flag).is_none());
+        is_next_value = !is_value && FLAGS.split(' ').all(|flag| strip_directive(word, flag).is_none());
         let mark = if is_value { ".value" } else { "" };
         let next = words
             .get(number + 1)

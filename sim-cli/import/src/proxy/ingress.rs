@@ -3,7 +3,7 @@
 
 use super::kubernetes;
 use super::yaml::Node;
-use super::{Directive, Fleet, rest};
+use super::{Directive, Upstream, strip_directive};
 
 /// The known controllers: a word in the class name, the annotation prefix, and the system name. An
 /// annotation without its prefix is a directive.
@@ -23,16 +23,16 @@ fn rules(
     let annotations = || object.entries("metadata.annotations");
     let annotated_class = annotations().filter(|(key, _)| *key == "kubernetes.io/ingress.class");
     let annotated_class = annotated_class.map(|(_, class)| class.text()).next();
-    let class = annotated_class.unwrap_or_else(|| object.text_of("spec.ingress_class_name"));
+    let class = annotated_class.unwrap_or_else(|| object.text_at("spec.ingress_class_name"));
     let has_prefix = |prefix: &str| annotations().any(|(key, _)| key.starts_with(prefix));
     let mut known = CONTROLLERS
         .into_iter()
-        .filter(|_| object.text_of("kind") == "Ingress");
+        .filter(|_| object.text_at("kind") == "Ingress");
     let (word, prefix, system) =
         known.find(|(word, prefix, _)| class.contains(word) || has_prefix(prefix))?;
     // The controller's ConfigMap holds defaults for all its Ingresses.
     let is_config_map = |other: &&Node<'_>| {
-        let name = other.text_of("metadata.name");
+        let name = other.text_at("metadata.name");
         name.contains(word)
             && ["ingress", "-configuration"]
                 .iter()
@@ -71,8 +71,8 @@ fn rules(
 
 /// If the manifests include the controller's own pods, makes them the front tier of the workloads
 /// behind an Ingress.
-pub fn put_controller_in_front(upstreams: &mut Vec<Fleet>) {
-    let is_controller = |upstream: &Fleet| {
+pub fn put_controller_in_front(upstreams: &mut Vec<Upstream>) {
+    let is_controller = |upstream: &Upstream| {
         upstream.name.contains("ingress")
             && CONTROLLERS
                 .iter()
@@ -81,7 +81,7 @@ pub fn put_controller_in_front(upstreams: &mut Vec<Fleet>) {
     let Some(number) = upstreams.iter().position(is_controller) else {
         return;
     };
-    if upstreams.iter().any(Fleet::is_behind_ingress) {
+    if upstreams.iter().any(Upstream::is_behind_ingress) {
         let controller = upstreams.remove(number);
         let behind = upstreams
             .iter_mut()
@@ -90,7 +90,7 @@ pub fn put_controller_in_front(upstreams: &mut Vec<Fleet>) {
     }
 }
 
-impl Fleet {
+impl Upstream {
     /// Makes the controller of the Ingress `object` the load balancer of this upstream. Returns
     /// false, and changes nothing, if `object` is not an Ingress with a known controller.
     pub(super) fn put_behind_ingress(&mut self, object: Node<'_>, others: &[Node<'_>]) -> bool {
@@ -100,13 +100,13 @@ impl Fleet {
         let ingress = kubernetes::object_directives(object);
         self.directives.retain(|directive| {
             let is_read = directive.text.starts_with(prefix) && ingress.contains(directive);
-            !is_read && rest(&directive.text, "Ingress").is_none()
+            !is_read && strip_directive(&directive.text, "Ingress").is_none()
         });
         // The Service's settings no longer apply. An ALB uses its own health checks.
         self.unapplied
             .extend(self.directives.extract_if(.., |Directive { text, .. }| {
-                let is_check = rest(text, "pod.containers.readiness_probe").is_some();
-                rest(text, "service").is_some() || system == "aws_alb" && is_check
+                let is_check = strip_directive(text, "pod.containers.readiness_probe").is_some();
+                strip_directive(text, "service").is_some() || system == "aws_alb" && is_check
             }));
         self.system = system;
         self.directives.extend(rules);

@@ -6,7 +6,7 @@
 
 use sim_core::config::KeptSetting;
 
-use super::{Directive, Fleet, rest};
+use super::{Directive, Upstream, strip_directive};
 
 /// A directive that protects some settings from recommendations.
 pub struct Reliance {
@@ -41,7 +41,7 @@ const INTERCHANGEABLE: [(&str, &str, &[&str]); 5] = [
 ];
 
 /// Returns every reason to keep a setting of `fleet`.
-pub fn reliances(upstream: &Fleet) -> Vec<Reliance> {
+pub fn reliances(upstream: &Upstream) -> Vec<Reliance> {
     let rules = [
         selection_order,
         passive_checks,
@@ -60,18 +60,18 @@ fn last<'d>(directives: &'d [Directive], name: &str) -> Option<(usize, &'d str)>
     directives
         .iter()
         .rev()
-        .find_map(|Directive { line, text }| Some((*line, rest(text, name)?)))
+        .find_map(|Directive { line, text }| Some((*line, strip_directive(text, name)?)))
 }
 
 /// A hashing or ordered algorithm may be needed for affinity or failover.
-fn selection_order(upstream: &Fleet) -> Option<Reliance> {
+fn selection_order(upstream: &Upstream) -> Option<Reliance> {
     let (_, name, algorithms) = INTERCHANGEABLE
         .iter()
         .find(|row| row.0 == upstream.system)?;
     let (line, algorithm) = last(&upstream.directives, name)?;
     algorithms
         .iter()
-        .all(|known| rest(algorithm, known).is_none())
+        .all(|known| strip_directive(algorithm, known).is_none())
         .then_some(Reliance {
             line,
             settings: &[KeptSetting::Policy],
@@ -81,7 +81,7 @@ fn selection_order(upstream: &Fleet) -> Option<Reliance> {
 }
 
 /// HAProxy's `observe` counts error responses against a server, whatever `on-error` says.
-fn passive_checks(upstream: &Fleet) -> Option<Reliance> {
+fn passive_checks(upstream: &Upstream) -> Option<Reliance> {
     let mut servers = upstream.servers.iter();
     let (line, _) = servers.find_map(|server| last(&server.directives, "server observe"))?;
     Some(Reliance {
@@ -93,9 +93,9 @@ fn passive_checks(upstream: &Fleet) -> Option<Reliance> {
 }
 
 /// In HAProxy, `check` on a server switches on whatever check the backend or its `defaults` define.
-fn dormant_checks(upstream: &Fleet) -> Option<Reliance> {
+fn dormant_checks(upstream: &Upstream) -> Option<Reliance> {
     let is_check_option = |directive: &&Directive| {
-        let option = rest(&directive.text, "option").and_then(|words| words.split(' ').next());
+        let option = strip_directive(&directive.text, "option").and_then(|words| words.split(' ').next());
         option.is_some_and(|name| name.ends_with("chk") || name.ends_with("-check"))
     };
     let mut servers = upstream.servers.iter();
@@ -115,10 +115,10 @@ fn dormant_checks(upstream: &Fleet) -> Option<Reliance> {
 }
 
 /// NGINX can be told to retry POST requests. A shorter timeout would then run them again.
-fn non_idempotent_retries(upstream: &Fleet) -> Option<Reliance> {
+fn non_idempotent_retries(upstream: &Upstream) -> Option<Reliance> {
     let allows = |Directive { text, .. }: &&Directive| {
         text.split(' ').any(|word| word == "non_idempotent")
-            || rest(text, "retry_non_idempotent") == Some("true")
+            || strip_directive(text, "retry_non_idempotent") == Some("true")
     };
     Some(Reliance {
         line: upstream.directives.iter().find(allows)?.line,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::yaml::{self, Node};
-use super::{Directive, Fleet, NotHttp, Server, ingress, rest};
+use super::{Directive, Upstream, NotHttp, ServerEntry, ingress, strip_directive};
 use crate::{Diagnostic, sanitize_name};
 
 /// Strings that reveal a service mesh, each with its system name. A mesh balances in place of the
@@ -34,7 +34,7 @@ const MAX_ROLLOUT_S: u32 = 120;
 type Object<'n> = (Node<'n>, Vec<Directive>);
 
 /// Returns the upstreams of Kubernetes manifests, or `None` if `text` has no manifests.
-pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let mesh = MESHES.iter().find(|(mark, _)| text.contains(mark));
     let system = mesh.map_or("kubernetes", |(_, system)| system);
     text.contains("apiVersion").then(|| {
@@ -49,11 +49,11 @@ pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
     })
 }
 
-fn upstreams(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
+fn upstreams(documents: &[Node<'_>], system: &'static str) -> Vec<Upstream> {
     // `kubectl get` puts all objects into a List.
     let objects = documents
         .iter()
-        .flat_map(|document| document.with(&["spec", "endpoints", "data"]));
+        .flat_map(|document| document.find_with_keys(&["spec", "endpoints", "data"]));
     let (workloads, others): (Vec<Node<'_>>, Vec<Node<'_>>) =
         objects.partition(|node| node.get("spec.template").is_some());
     let objects: Vec<Object<'_>> = others
@@ -64,23 +64,23 @@ fn upstreams(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     let is_standalone = |node: &&Node<'_>| {
         node.get("spec.template.spec.containers").is_some()
             && node.get("metadata.owner_references").is_none()
-            && !node.text_of("kind").ends_with("Job")
+            && !node.text_at("kind").ends_with("Job")
     };
     let standalone = workloads.iter().filter(is_standalone);
-    let mut upstreams: Vec<Fleet> = standalone
+    let mut upstreams: Vec<Upstream> = standalone
         .map(|node| build_upstream(*node, &objects, system))
         .collect();
     // Report autoscalers and Ingresses whose target is misspelled or in a missing file.
     let dangling = objects.iter().filter(|object| {
         let is_match = object.0.get("spec.scale_target_ref").is_some()
-            || object.0.text_of("kind") == "Ingress";
+            || object.0.text_at("kind") == "Ingress";
         is_match
             && !workloads
                 .iter()
                 .any(|workload| refers_to(object, *workload, &names(*workload, &objects)))
     });
     for (node, _) in dangling {
-        let text = format!("{}:{}", node.text_of("kind"), node.text_of("metadata.name"));
+        let text = format!("{}:{}", node.text_at("kind"), node.text_at("metadata.name"));
         for upstream in &mut upstreams {
             upstream.unapplied.push(Directive {
                 line: node.line(),
@@ -91,7 +91,7 @@ fn upstreams(documents: &[Node<'_>], system: &'static str) -> Vec<Fleet> {
     ingress::put_controller_in_front(&mut upstreams);
     for route in others
         .iter()
-        .flat_map(|node| node.with(&["route", "backend_refs"]))
+        .flat_map(|node| node.find_with_keys(&["route", "backend_refs"]))
     {
         merge_traffic_split(route, &mut upstreams, &workloads, &objects);
     }
@@ -109,7 +109,7 @@ pub(super) fn object_directives(object: Node<'_>) -> Vec<Directive> {
     let kind = if object.get("spec.template").is_some() {
         "workload"
     } else {
-        object.text_of("kind")
+        object.text_at("kind")
     };
     // Directives for the object itself let an unknown kind be reported once, not key by key.
     let tables = object.get("spec").into_iter().flat_map(|spec| {
@@ -133,7 +133,7 @@ pub(super) fn object_directives(object: Node<'_>) -> Vec<Directive> {
 fn numbers(directives: &[Directive], words: &str) -> impl Iterator<Item = u32> {
     directives
         .iter()
-        .filter_map(move |directive| rest(&directive.text, words)?.parse().ok())
+        .filter_map(move |directive| strip_directive(&directive.text, words)?.parse().ok())
 }
 
 /// Returns whether the pods of `workload` have all of `labels`. An empty set matches nothing.
@@ -167,7 +167,7 @@ fn names<'n>(workload: Node<'n>, others: &[Object<'n>]) -> Vec<&'n str> {
         .filter(|node| selects(*node, workload));
     services
         .chain([workload])
-        .map(|node| node.text_of("metadata.name"))
+        .map(|node| node.text_at("metadata.name"))
         .collect()
 }
 
@@ -175,7 +175,7 @@ fn names<'n>(workload: Node<'n>, others: &[Object<'n>]) -> Vec<&'n str> {
 /// canary, into one upstream. Each workload becomes a weighted zone.
 fn merge_traffic_split(
     route: Node<'_>,
-    upstreams: &mut Vec<Fleet>,
+    upstreams: &mut Vec<Upstream>,
     workloads: &[Node<'_>],
     others: &[Object<'_>],
 ) {
@@ -186,7 +186,7 @@ fn merge_traffic_split(
             .text()
             .split('.')
             .next()?;
-        let version = to.text_of("destination.subset");
+        let version = to.text_at("destination.subset");
         let is_match = |workload: &&Node<'_>| {
             let mut labels = workload.entries("spec.template.metadata.labels");
             names(**workload, others).contains(&host)
@@ -197,26 +197,26 @@ fn merge_traffic_split(
             .iter()
             .position(|upstream| upstream.line == workload.line())?;
         let weight = to
-            .text_of("weight")
+            .text_at("weight")
             .parse()
             .ok()
             .filter(|weight: &u32| *weight > 0)?;
-        let count = workload.text_of("spec.replicas").parse().unwrap_or(1);
+        let count = workload.text_at("spec.replicas").parse().unwrap_or(1);
         let zone = upstreams[number].name.replace('.', "-");
         Some((
             number,
             (
                 weight,
-                Server {
+                ServerEntry {
                     zone,
                     count,
-                    ..Server::default()
+                    ..ServerEntry::default()
                 },
             ),
         ))
     };
     let to = route.items("route").chain(route.items("backend_refs"));
-    let parts: BTreeMap<usize, (u32, Server)> = to.filter_map(part).collect();
+    let parts: BTreeMap<usize, (u32, ServerEntry)> = to.filter_map(part).collect();
     if parts.len() < 2 {
         return;
     }
@@ -250,7 +250,7 @@ fn merge_traffic_split(
 /// namespace matches any namespace.
 fn refers_to((object, directives): &Object<'_>, workload: Node<'_>, names: &[&str]) -> bool {
     let [object_namespace, workload_namespace] =
-        [*object, workload].map(|node| node.text_of("metadata.namespace"));
+        [*object, workload].map(|node| node.text_at("metadata.namespace"));
     let labels = object.entries("metadata.labels");
     let service = labels
         .filter(|(key, _)| key.ends_with("/service-name"))
@@ -263,7 +263,7 @@ fn refers_to((object, directives): &Object<'_>, workload: Node<'_>, names: &[&st
         .filter_map(|directive| directive.text.rsplit(' ').next()?.split('.').next())
         .chain(service);
     let is_match = match object.get("spec.scale_target_ref.name") {
-        Some(target) => target.text() == workload.text_of("metadata.name"),
+        Some(target) => target.text() == workload.text_at("metadata.name"),
         None if object.get("spec.selector").is_some() => selects(*object, workload),
         None => hosts.any(|host| !host.is_empty() && names.contains(&host)),
     };
@@ -303,7 +303,7 @@ fn read_pod(workload: Node<'_>) -> Pod<'_> {
         .filter(|container| main.is_some_and(|main| !main.is(*container)))
         .map(|container| Directive {
             line: container.line(),
-            text: format!("container:{}", container.text_of("name")),
+            text: format!("container:{}", container.text_at("name")),
         })
         .collect();
     Pod {
@@ -313,7 +313,7 @@ fn read_pod(workload: Node<'_>) -> Pod<'_> {
     }
 }
 
-fn build_upstream(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Fleet {
+fn build_upstream(workload: Node<'_>, others: &[Object<'_>], system: &'static str) -> Upstream {
     let names = names(workload, others);
     let objects = || {
         others
@@ -331,7 +331,7 @@ fn build_upstream(workload: Node<'_>, others: &[Object<'_>], system: &'static st
         |key: &str| numbers(&directives, &format!("HorizontalPodAutoscaler.spec.{key}")).next();
     let max_replicas = limit("max_replicas").unwrap_or(u32::MAX).max(1);
     let min_replicas = limit("min_replicas").unwrap_or(1).clamp(1, max_replicas);
-    let stated: u32 = workload.text_of("spec.replicas").parse().unwrap_or(1);
+    let stated: u32 = workload.text_at("spec.replicas").parse().unwrap_or(1);
     let count = stated.clamp(
         if limit("max_replicas").is_some() {
             min_replicas
@@ -341,13 +341,13 @@ fn build_upstream(workload: Node<'_>, others: &[Object<'_>], system: &'static st
         max_replicas,
     );
     let mut zones = BTreeMap::<&str, u32>::new();
-    let slices = objects().filter(|(node, _)| node.text_of("address_type") != "IPv6");
+    let slices = objects().filter(|(node, _)| node.text_at("address_type") != "IPv6");
     let mut pods_by_node = BTreeMap::<&str, u32>::new();
     for endpoint in slices.flat_map(|(node, _)| node.items("endpoints")) {
         *pods_by_node
-            .entry(endpoint.text_of("node_name"))
+            .entry(endpoint.text_at("node_name"))
             .or_default() += 1;
-        *zones.entry(endpoint.text_of("zone")).or_default() += 1;
+        *zones.entry(endpoint.text_at("zone")).or_default() += 1;
     }
     if zones.is_empty() || zones.contains_key("") {
         zones = BTreeMap::from([("", count)]);
@@ -372,33 +372,33 @@ fn build_upstream(workload: Node<'_>, others: &[Object<'_>], system: &'static st
         &directives,
     ));
     read_hooks(&mut directives, workload.line());
-    for (node, _) in objects().filter(|(node, _)| node.text_of("kind") == "HorizontalPodAutoscaler")
+    for (node, _) in objects().filter(|(node, _)| node.text_at("kind") == "HorizontalPodAutoscaler")
     {
         read_autoscaler(*node, pod.main, delay_s, &mut directives);
     }
     let probe = directives
         .iter()
-        .find(|directive| rest(&directive.text, LIVENESS).is_some());
+        .find(|directive| strip_directive(&directive.text, LIVENESS).is_some());
     if let Some(line) = probe.filter(|_| delay_s > 0).map(|probe| probe.line) {
         directives.push(Directive {
             line,
             text: format!("a restart takes {}s", POD_START_S + delay_s),
         });
     }
-    let server = |(zone, count): (&str, u32)| Server {
+    let server = |(zone, count): (&str, u32)| ServerEntry {
         zone: zone.to_owned(),
         count,
-        ..Server::default()
+        ..ServerEntry::default()
     };
     let servers = zones.into_iter().map(server).collect();
-    let [kind, name] = ["kind", "metadata.name"].map(|key| workload.text_of(key).to_owned());
+    let [kind, name] = ["kind", "metadata.name"].map(|key| workload.text_at(key).to_owned());
     let line = workload.line();
     let is_http = speaks_http(
         workload,
         &objects().map(|(node, _)| *node).collect::<Vec<_>>(),
     );
     let not_http = (!is_http).then_some(NotHttp::NoEvidence);
-    let mut upstream = Fleet {
+    let mut upstream = Upstream {
         system,
         kind,
         name,
@@ -437,7 +437,7 @@ fn speaks_http(workload: Node<'_>, objects: &[Node<'_>]) -> bool {
             key.ends_with("/backend-protocol") && !value.text().starts_with("HTTP")
         })
     };
-    let routes_http = |object: &Node<'_>| match object.text_of("kind") {
+    let routes_http = |object: &Node<'_>| match object.text_at("kind") {
         "Ingress" | "HTTPRoute" => true,
         "VirtualService" => object.get("spec.http").is_some(),
         "Service" => object.items("spec.ports").next().is_some_and(is_http_port),
@@ -458,7 +458,7 @@ fn speaks_http(workload: Node<'_>, objects: &[Node<'_>]) -> bool {
 /// sends a request, because only then does it queue behind other requests.
 fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
     let is_hook = |directive: &Directive| {
-        rest(&directive.text, "pod.containers.lifecycle.pre_stop").is_some()
+        strip_directive(&directive.text, "pod.containers.lifecycle.pre_stop").is_some()
     };
     let hook: Vec<&Directive> = directives
         .iter()
@@ -473,14 +473,14 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
         let text = format!("preStop {}s", serves_s.unwrap_or(0));
         directives.push(Directive { line, text });
     }
-    let is_probe = |directive: &Directive| rest(&directive.text, LIVENESS).is_some();
+    let is_probe = |directive: &Directive| strip_directive(&directive.text, LIVENESS).is_some();
     let sends_request = |directive: &Directive| {
         ["http", "grpc", "curl", "wget"]
             .iter()
             .any(|way| directive.text.contains(way))
     };
     let is_port =
-        |directive: &&Directive| rest(&directive.text, &format!("{LIVENESS}.tcp_socket")).is_some();
+        |directive: &&Directive| strip_directive(&directive.text, &format!("{LIVENESS}.tcp_socket")).is_some();
     let probe: Vec<&Directive> = directives
         .iter()
         .filter(|directive| is_probe(directive))
@@ -545,7 +545,7 @@ fn read_autoscaler(
         });
     };
     let cores = |key: &str| {
-        let text = container?.text_of(key);
+        let text = container?.text_at(key);
         let (number, parts) = text
             .strip_suffix('m')
             .map_or((text, 1.0), |number| (number, 1e3));
@@ -563,7 +563,7 @@ fn read_autoscaler(
         .collect();
     for metric in hpa.items("spec.metrics") {
         let resource = metric.get("resource").or(metric.get("container_resource"));
-        let cpu = resource.filter(|resource| resource.text_of("name") == "cpu");
+        let cpu = resource.filter(|resource| resource.text_at("name") == "cpu");
         match cpu.and_then(|cpu| {
             cpu.get("target.average_utilization")
                 .or(cpu.get("target_average_utilization"))
@@ -589,7 +589,7 @@ fn read_autoscaler(
         };
         add(target, format!("averageUtilization {basis} {share}"));
     }
-    let grows = hpa.text_of("spec.behavior.scale_up.select_policy") != "Disabled";
+    let grows = hpa.text_at("spec.behavior.scale_up.select_policy") != "Disabled";
     for policy in hpa
         .items("spec.behavior.scale_up.policies")
         .filter(|_| grows)
@@ -598,13 +598,13 @@ fn read_autoscaler(
             policy,
             format!(
                 "scaleUp.{} {}",
-                policy.text_of("type").to_lowercase(),
-                policy.text_of("value")
+                policy.text_at("type").to_lowercase(),
+                policy.text_at("value")
             ),
         );
         add(
             policy,
-            format!("scaleUp.every {}", policy.text_of("period_seconds")),
+            format!("scaleUp.every {}", policy.text_at("period_seconds")),
         );
     }
     if delay_s > 0 && hpa.get("spec.max_replicas").is_some() {
@@ -631,7 +631,7 @@ fn budget(count: u32, directives: &[Directive]) -> Option<(u32, usize)> {
         let pods = |key: &str| {
             pod_count(
                 count,
-                rest(text, &format!("PodDisruptionBudget.spec.{key}"))?,
+                strip_directive(text, &format!("PodDisruptionBudget.spec.{key}"))?,
                 f64::ceil,
             )
         };
@@ -655,8 +655,8 @@ fn rollout(
     let strategy = workload
         .get("spec.strategy")
         .or(workload.get("spec.update_strategy"));
-    let rules = strategy.map(|strategy| strategy.with(&["max_surge", "max_unavailable"]));
-    let default = if workload.text_of("kind") == "StatefulSet" {
+    let rules = strategy.map(|strategy| strategy.find_with_keys(&["max_surge", "max_unavailable"]));
+    let default = if workload.text_at("kind") == "StatefulSet" {
         "0"
     } else {
         "25%"
@@ -665,7 +665,7 @@ fn rollout(
         let text = rules
             .iter()
             .flatten()
-            .map(|rules| rules.text_of(key))
+            .map(|rules| rules.text_at(key))
             .next()
             .unwrap_or("");
         pod_count(count, if text.is_empty() { default } else { text }, round).unwrap_or(0)
@@ -674,14 +674,14 @@ fn rollout(
         part("max_surge", f64::ceil),
         part("max_unavailable", f64::floor),
     ) {
-        _ if strategy.is_some_and(|strategy| strategy.text_of("type") == "Recreate") => (0, count),
+        _ if strategy.is_some_and(|strategy| strategy.text_at("type") == "Recreate") => (0, count),
         (0, 0) => (0, 1),
         parts => parts,
     };
     let ready_s = POD_START_S
         + delay_s
         + workload
-            .text_of("spec.min_ready_seconds")
+            .text_at("spec.min_ready_seconds")
             .parse()
             .unwrap_or(0)
             .min(MAX_DELAY_S);
@@ -702,7 +702,7 @@ fn rollout(
     let text = format!(
         "strategy [{{ name = \"a new version of {}\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"100%\", \
          every = \"{}ms\", down = \"{ready_s}s\"{}, grace = \"0s\" }} }}] }}{}]",
-        sanitize_name(workload.text_of("metadata.name")),
+        sanitize_name(workload.text_at("metadata.name")),
         duration_s.min(MAX_ROLLOUT_S),
         (every_s * 1e3) as u32 + 1,
         if surge > 0 {

@@ -7,7 +7,7 @@
 mod caddy;
 mod chain;
 mod directives;
-pub mod edit;
+pub mod patch;
 mod envoy;
 mod haproxy;
 mod ingress;
@@ -21,7 +21,7 @@ pub mod traefik;
 pub mod yaml;
 
 pub(crate) use chain::Configuration;
-pub use to_scenario::{chosen, imported};
+pub use to_scenario::{select_upstream, import_upstream};
 pub(crate) use to_scenario::{default_scenario, import_front_tier};
 
 use crate::Diagnostic;
@@ -38,7 +38,7 @@ pub struct Directive {
 
 /// One server entry of an upstream.
 #[derive(Clone, Debug, Default)]
-pub struct Server {
+pub struct ServerEntry {
     name: String,
     /// Empty if the name is the address.
     address: String,
@@ -53,7 +53,7 @@ pub struct Server {
 /// A group of servers behind a load balancer: an HAProxy backend, an NGINX upstream, an Envoy
 /// cluster, or the pods of a Kubernetes workload.
 #[derive(Clone, Debug, Default)]
-pub struct Fleet {
+pub struct Upstream {
     /// The name of the load balancer in `lbsim list systems`.
     pub system: &'static str,
     /// The configuration's term for an upstream, such as `backend` or `Deployment`.
@@ -68,7 +68,7 @@ pub struct Fleet {
     /// route.
     unapplied: Vec<Directive>,
     /// The server entries, in file order.
-    pub servers: Vec<Server>,
+    pub servers: Vec<ServerEntry>,
     /// Why HTTP directives may not apply to these servers. `None` if the proxy forwards HTTP.
     not_http: Option<NotHttp>,
     /// The front tier: the upstream whose servers are the load balancers of this one.
@@ -108,7 +108,7 @@ impl NotHttp {
 
 /// Parses the upstreams of one kind of configuration. Returns `None` if the text is of another
 /// kind.
-type Parser = fn(&str) -> Option<Result<Vec<Fleet>, Diagnostic>>;
+type Parser = fn(&str) -> Option<Result<Vec<Upstream>, Diagnostic>>;
 
 /// The parsers in the order in which they are tried. Kubernetes comes early because a manifest can
 /// embed the configuration of a proxy.
@@ -123,7 +123,7 @@ const PARSERS: [Parser; 6] = [
 
 /// Parses the upstreams of a configuration. Returns `None` if `text` is in no known format. An
 /// error names the line and the fix.
-pub fn read(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn read(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let text = text.trim_start_matches('\u{feff}');
     PARSERS.iter().find_map(|parse| parse(text))
 }
@@ -150,7 +150,7 @@ fn host(address: &str) -> &str {
 ///
 /// The comparison ignores case, `_` and `-`. A trailing `*` in `words` matches anything. The result
 /// is empty for such a match, and for a key that is nested below `words`.
-pub fn rest<'t>(text: &'t str, words: &str) -> Option<&'t str> {
+pub fn strip_directive<'t>(text: &'t str, words: &str) -> Option<&'t str> {
     let (mut remaining, is_significant) = (text.chars(), |c: &char| !matches!(c, '_' | '-'));
     for word in words.chars().filter(is_significant) {
         if word == '*' {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::lexer::{Statement, statements};
-use super::{Directive, Fleet, NotHttp, Server, host};
+use super::{Directive, Upstream, NotHttp, ServerEntry, host};
 use crate::Diagnostic;
 
 /// Maximum nesting depth of blocks. Real files have about 5 levels.
@@ -26,7 +26,7 @@ pub(super) struct Block {
 }
 
 /// Returns the upstreams of an NGINX configuration, or `None` if `text` is not one.
-pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let is_nginx = has_statement(text, "upstream ") || has_statement(text, "proxy_pass ");
     is_nginx.then(|| Ok(upstreams(&parse_blocks(text)?)))
 }
@@ -128,7 +128,7 @@ fn nest(statements: Vec<Statement>) -> Result<Vec<Block>, Diagnostic> {
 }
 
 /// Returns each `upstream` block, and an upstream with one server for each other pass target.
-fn upstreams(file: &[Block]) -> Vec<Fleet> {
+fn upstreams(file: &[Block]) -> Vec<Upstream> {
     let is_context = |block: &&Block| matches!(&*block.words[0], "http" | "stream");
     let inside = file
         .iter()
@@ -138,7 +138,7 @@ fn upstreams(file: &[Block]) -> Vec<Fleet> {
         .iter()
         .chain(inside)
         .filter(|block| block.words[0] == "upstream");
-    let mut upstreams: Vec<Fleet> = upstreams
+    let mut upstreams: Vec<Upstream> = upstreams
         .map(|upstream| build_upstream(file, upstream))
         .collect();
     let mut targets = Vec::new();
@@ -181,7 +181,7 @@ fn collect_targets<'b>(blocks: &'b [Block], targets: &mut Vec<(usize, &'b str)>)
     }
 }
 
-fn build_upstream(file: &[Block], upstream: &Block) -> Fleet {
+fn build_upstream(file: &[Block], upstream: &Block) -> Upstream {
     let name = upstream.words.get(1).cloned().unwrap_or_default();
     let (servers, rules): (Vec<_>, Vec<_>) = upstream
         .inner
@@ -209,13 +209,13 @@ fn build_upstream(file: &[Block], upstream: &Block) -> Fleet {
         .map(|statement| (&*statement.words[0], statement))
         .collect();
     let limit = connection_limit(file, effective.contains_key("zone"));
-    let server = |server: &Block| Server {
+    let server = |server: &Block| ServerEntry {
         name: server.words.get(1).cloned().unwrap_or_default(),
         count: 1,
         directives: directives(server),
-        ..Server::default()
+        ..ServerEntry::default()
     };
-    Fleet {
+    Upstream {
         system: "nginx",
         kind: "upstream".to_owned(),
         name,

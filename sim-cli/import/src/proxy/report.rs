@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::base::text::counted;
+use sim_core::util::format::pluralize;
 
-use crate::{Diagnostic, Imported};
+use crate::{Diagnostic, ImportedScenario};
 
 /// Maximum number of directives that one warning lists.
 const MAX_NAMES: usize = 30;
@@ -79,12 +79,12 @@ impl Remarks {
     }
 }
 
-impl From<DirectiveReport> for Imported {
+impl From<DirectiveReport> for ImportedScenario {
     fn from(report: DirectiveReport) -> Self {
         let mut notes = report.notes.into_diagnostics();
         let ignored = report.ignored.into_sorted();
         if !ignored.is_empty() {
-            let count = counted(ignored.len() as u64, "other setting");
+            let count = pluralize(ignored.len() as u64, "other setting");
             let examples: Vec<String> = ignored
                 .iter()
                 .take(MAX_EXAMPLES)
@@ -106,8 +106,8 @@ impl From<DirectiveReport> for Imported {
         );
         warnings.extend(report.unread.into_list("not read, and not simulated: "));
         Self {
-            found: notes,
-            open: warnings,
+            notes: notes,
+            warnings: warnings,
             ..Self::default()
         }
     }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use proptest::prelude::*;
 use sim_core::config::Scenario;
-use sim_core::document::tables::take;
+use sim_core::settings::tables::take;
 use toml::Table;
 
 use super::*;
@@ -37,7 +37,7 @@ fn scenario(text: &str) -> Scenario {
 fn configurations_become_scenarios() {
     for [file, expected] in CASES.values() {
         let upstreams = read(file).expect("a configuration").expect("valid");
-        let imported = imported(&upstreams, None)
+        let imported = import_upstream(&upstreams, None)
             .expect("a fleet")
             .settings
             .to_string();
@@ -55,14 +55,14 @@ fn configurations_are_imported_as_in_the_table() {
         let text = CASES.get(text).map_or(text, |[file, _]| file);
         let upstreams = read(text).expect("a configuration");
         if let Some(backend) = take(&mut case, "backend") {
-            let Fleet { name, servers, .. } = &upstreams.as_ref().expect("valid")[0];
+            let Upstream { name, servers, .. } = &upstreams.as_ref().expect("valid")[0];
             let servers: Vec<&str> = servers.iter().map(|server| &*server.name).collect();
             assert_eq!(
                 backend.as_str(),
                 Some(&*format!("{name}: {}", servers.join(" ")))
             );
         }
-        let result = upstreams.and_then(|upstreams| imported(&upstreams, None));
+        let result = upstreams.and_then(|upstreams| import_upstream(&upstreams, None));
         if let Ok(imported) = &result {
             scenario(&imported.settings.to_string());
         }
@@ -194,7 +194,7 @@ proptest! {
         let all: Vec<&str> = text.split_inclusive([' ', '\n', ';']).chain(["0 ", "-1 ", "1e999 ", "\" "]).collect();
         let mixed: String = words.iter().map(|word| *word.get(&all)).collect();
         for text in [&cut, &(cut.clone() + &mixed), &(text.clone() + &mixed)] {
-            drop(read(text).map(|parsed| parsed.and_then(|parsed| imported(&parsed, None))));
+            drop(read(text).map(|parsed| parsed.and_then(|parsed| import_upstream(&parsed, None))));
         }
     }
 }

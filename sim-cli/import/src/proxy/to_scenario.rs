@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sim_core::base::text::{LISTED_MOST, counted};
-use sim_core::config::{FOR_ALL, KeptSetting, OF_BALANCERS, Preset, Setting, System, Variant};
-use sim_core::document::tables::{at, lay, set, take};
+use sim_core::util::format::{MAX_LISTED, pluralize};
+use sim_core::config::{SHARED_KEYS, KeptSetting, BALANCER_KEYS, Preset, PresetSetting, System, SystemVariant};
+use sim_core::settings::tables::{at, merge_into, set, take};
 use toml::{Table, Value};
 
 use super::directives::{DirectiveTable, Effect, Scope, apply};
 use super::keep::{Reliance, reliances};
 use super::report::DirectiveReport;
-use super::{Fleet, Server};
+use super::{Upstream, ServerEntry};
 use crate::{
-    Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, Imported, NODES_KEY, POLICY_HINT, RATE_KEY,
+    Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, ImportedScenario, NODES_KEY, POLICY_HINT, RATE_KEY,
     SERVICE_KEY, UTILIZATION_HINT, is_name_char, sanitize_name,
 };
 
@@ -53,7 +53,7 @@ const ASSUMPTIONS: [(&str, &str); 4] = [
 ];
 
 /// Returns the scenario to start from if there is no configuration. All its values are assumed.
-pub fn default_scenario() -> Imported {
+pub fn default_scenario() -> ImportedScenario {
     let text = format!(
         "name = 'fleet'\npolicy = 'round_robin'\n{ASSUMED_SETTINGS}\n[[servers]]\ncount = 1\n{ASSUMED_SERVER_SETTINGS}"
     );
@@ -65,10 +65,10 @@ pub fn default_scenario() -> Imported {
         ("policy", POLICY_HINT),
     ];
     let hints = [&ASSUMPTIONS[..], &more].concat();
-    Imported {
+    ImportedScenario {
         settings: text.parse().expect("TOML"),
-        guessed: to_assumptions(&hints),
-        ..Imported::default()
+        assumptions: to_assumptions(&hints),
+        ..ImportedScenario::default()
     }
 }
 
@@ -81,8 +81,8 @@ fn to_assumptions(hints: &[(&'static str, &str)]) -> Vec<Assumption> {
 
 /// Returns the upstream called `name` if it has servers, and otherwise the first of those with the
 /// most servers.
-pub fn chosen<'f>(upstreams: &'f [Fleet], name: Option<&str>) -> Option<&'f Fleet> {
-    let is_named = |upstream: &Fleet| upstream.size() > 0 && name == Some(&upstream.name);
+pub fn select_upstream<'f>(upstreams: &'f [Upstream], name: Option<&str>) -> Option<&'f Upstream> {
+    let is_named = |upstream: &Upstream| upstream.size() > 0 && name == Some(&upstream.name);
     upstreams
         .iter()
         .rev()
@@ -91,10 +91,10 @@ pub fn chosen<'f>(upstreams: &'f [Fleet], name: Option<&str>) -> Option<&'f Flee
 
 /// Builds the scenario of the front tier of the selected upstream, if it has one.
 pub fn import_front_tier(
-    upstreams: &[Fleet],
+    upstreams: &[Upstream],
     name: Option<&str>,
-) -> Result<Option<Imported>, Diagnostic> {
-    chosen(upstreams, name).map_or(Ok(None), Fleet::import_front_tier)
+) -> Result<Option<ImportedScenario>, Diagnostic> {
+    select_upstream(upstreams, name).map_or(Ok(None), Upstream::import_front_tier)
 }
 
 /// Builds the scenario of the upstream that [`select_upstream`] returns, with a warning about the
@@ -103,9 +103,9 @@ pub fn import_front_tier(
 /// # Errors
 ///
 /// Fails if the upstream has no enabled servers.
-pub fn imported(upstreams: &[Fleet], name: Option<&str>) -> Result<Imported, Diagnostic> {
+pub fn import_upstream(upstreams: &[Upstream], name: Option<&str>) -> Result<ImportedScenario, Diagnostic> {
     let upstream =
-        chosen(upstreams, name).ok_or("the file lists no servers: add the part that does")?;
+        select_upstream(upstreams, name).ok_or("the file lists no servers: add the part that does")?;
     let mut imported = upstream.to_scenario()?;
     let others = upstreams
         .iter()
@@ -114,7 +114,7 @@ pub fn imported(upstreams: &[Fleet], name: Option<&str>) -> Result<Imported, Dia
         .map(|other| Diagnostic::item(&other.name, other.line))
         .collect();
     if let Some(name) = name.filter(|name| !name.is_empty() && *name != upstream.name) {
-        imported.open.push(
+        imported.warnings.push(
             format!(
                 "none is called {name}, so this is the largest, {}",
                 upstream.name
@@ -123,19 +123,19 @@ pub fn imported(upstreams: &[Fleet], name: Option<&str>) -> Result<Imported, Dia
         );
     }
     if !others.is_empty() {
-        let omitted = others.split_off(others.len().min(LISTED_MOST)).len();
+        let omitted = others.split_off(others.len().min(MAX_LISTED)).len();
         let mut warning = Diagnostic::from("left out: ").then(Diagnostic::list(others));
         if omitted > 0 {
             warning = warning.then(format!(" and {omitted} more"));
         }
         imported
-            .open
+            .warnings
             .push(warning.then("; for another one: --backend NAME"));
     }
     Ok(imported)
 }
 
-impl Fleet {
+impl Upstream {
     fn size(&self) -> u64 {
         self.servers
             .iter()
@@ -158,7 +158,7 @@ impl Fleet {
     }
 
     /// Builds the scenario of this upstream alone, without its front tier.
-    pub(super) fn to_scenario(&self) -> Result<Imported, Diagnostic> {
+    pub(super) fn to_scenario(&self) -> Result<ImportedScenario, Diagnostic> {
         let Self {
             system,
             kind,
@@ -169,13 +169,13 @@ impl Fleet {
             servers,
             ..
         } = self;
-        let system = System::of(system).expect("parsers name known systems");
+        let system = System::for_policy(system).expect("parsers name known systems");
         let (mut report, mut warnings) = (DirectiveReport::default(), Vec::new());
         let mut assumptions = to_assumptions(&ASSUMPTIONS);
         let mut table =
             DirectiveTable::new(system.name, defaults(system, Defaults::Standard, None));
         if self.is_behind_ingress() {
-            let pods = System::of("kubernetes").expect("Kubernetes is a known system");
+            let pods = System::for_policy("kubernetes").expect("Kubernetes is a known system");
             table.extend(DirectiveTable::new(
                 pods.name,
                 defaults(pods, Defaults::Standard, None),
@@ -183,7 +183,7 @@ impl Fleet {
         }
         let shared_effects = table.effects(directives, &mut report);
         table.explain(unapplied, Scope::Unapplied, &mut report);
-        let mut servers: Vec<(&Server, Vec<Effect>)> = servers
+        let mut servers: Vec<(&ServerEntry, Vec<Effect>)> = servers
             .iter()
             .map(|server| (server, table.effects(&server.directives, &mut report)))
             .collect();
@@ -277,7 +277,7 @@ impl Fleet {
                 take(&mut balancer, table);
             }
         }
-        for key in FOR_ALL.iter() {
+        for key in SHARED_KEYS.iter() {
             if let Some(value) = take(&mut balancer, key) {
                 set(&mut settings, key, &value.to_string());
             }
@@ -290,17 +290,17 @@ impl Fleet {
         all.iter()
             .rev()
             .for_each(|effect| effect.report_to(&final_settings, &mut report));
-        let servers = counted(crate::server_count(&settings) as u64, "server");
+        let servers = pluralize(crate::server_count(&settings) as u64, "server");
         let summary = format!(
             "{}: {kind} {name} has {servers} under {policy}",
             system.title
         );
-        let mut imported = Imported::from(report);
-        imported.found.insert(0, summary.into());
-        imported.open.append(&mut warnings);
-        Ok(Imported {
+        let mut imported = ImportedScenario::from(report);
+        imported.notes.insert(0, summary.into());
+        imported.warnings.append(&mut warnings);
+        Ok(ImportedScenario {
             settings,
-            guessed: assumptions,
+            assumptions: assumptions,
             ..imported
         })
     }
@@ -317,9 +317,9 @@ enum Defaults {
 
 /// Returns the default settings of `system`, with the parameters of the preset `policy`.
 fn defaults(system: &System, kind: Defaults, policy: Option<&str>) -> Table {
-    let (_, settings) = system.settings(&Variant {
+    let (_, settings) = system.settings(&SystemVariant {
         is_plain: kind == Defaults::Plain,
-        ..system.variant()
+        ..system.default_variant()
     });
     let parameters = policy
         .and_then(Preset::named)
@@ -328,7 +328,7 @@ fn defaults(system: &System, kind: Defaults, policy: Option<&str>) -> Table {
     let settings = settings
         .into_iter()
         .chain(parameters.filter(|setting| setting.since.is_empty()));
-    let lines = settings.map(|Setting { key, value, .. }| format!("{key} = {value}\n"));
+    let lines = settings.map(|PresetSetting { key, value, .. }| format!("{key} = {value}\n"));
     lines
         .collect::<String>()
         .parse()
@@ -346,14 +346,14 @@ fn add_policy(system: &System, balancer: &mut Table, settings: &mut Table) -> St
     let is_plain = ["health_checks", "outlier_ejection"].iter().any(lacks);
     let parameters = named
         .as_deref()
-        .unwrap_or(system.settings(&system.variant()).0);
+        .unwrap_or(system.settings(&system.default_variant()).0);
     let kind = if is_plain {
         Defaults::Plain
     } else {
         Defaults::Standard
     };
     let defaults = defaults(system, kind, Some(parameters));
-    balancer.retain(|key, _| OF_BALANCERS.contains(&key) || defaults.contains_key(key));
+    balancer.retain(|key, _| BALANCER_KEYS.contains(&key) || defaults.contains_key(key));
     let mut balancer = balancer.clone();
     override_default_retries(&mut balancer, &defaults);
     remove_defaults(&defaults, &mut balancer);
@@ -409,7 +409,7 @@ fn remove_defaults(defaults: &Table, balancer: &mut Table) {
 }
 
 /// Returns a table with the `servers.*` keys of each server. `shared_effects` apply to all servers.
-fn server_settings(servers: &[(&Server, Vec<Effect>)], shared_effects: &[Effect]) -> Vec<Table> {
+fn server_settings(servers: &[(&ServerEntry, Vec<Effect>)], shared_effects: &[Effect]) -> Vec<Table> {
     let settings_of = |(_, effects): &(_, Vec<Effect>)| {
         let mut settings = Table::new();
         let effects = shared_effects
@@ -423,7 +423,7 @@ fn server_settings(servers: &[(&Server, Vec<Effect>)], shared_effects: &[Effect]
 }
 
 /// Returns the `[[servers]]` tables. Servers with equal `settings` form one group.
-fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> {
+fn groups(servers: &[(&ServerEntry, Vec<Effect>)], settings: &[Table]) -> Vec<Table> {
     // The settings, the server count by zone, and the name of each group.
     let mut groups: Vec<(Table, BTreeMap<&str, u32>, &str)> = Vec::new();
     let defaults: Table = "servers = { priority = 0, weight = 1 }"
@@ -447,7 +447,7 @@ fn groups(servers: &[(&Server, Vec<Effect>)], settings: &[Table]) -> Vec<Table> 
     let has_names = groups.len() > 1 && names.len() == groups.len() && !names.contains("");
     let table = |(overrides, counts, name): (Table, BTreeMap<&str, u32>, &str)| {
         let mut group: Table = ASSUMED_SERVER_SETTINGS.parse().expect("TOML");
-        lay(&mut group, overrides);
+        merge_into(&mut group, overrides);
         // If the load balancer sends fewer concurrent requests than the assumed concurrency, the
         // assumed utilization would be an overload.
         if let Some(limit) = group
@@ -502,7 +502,7 @@ fn group_name(server: &str) -> &str {
 
 /// Returns a warning about settings that differ between servers but have a single value in a
 /// scenario.
-fn warn_about_differences(servers: &[(&Server, Vec<Effect>)]) -> Option<String> {
+fn warn_about_differences(servers: &[(&ServerEntry, Vec<Effect>)]) -> Option<String> {
     let (_, first) = servers.first()?;
     let different = servers.iter().flat_map(|(_, other)| {
         let added = other.iter().filter(|effect| !first.contains(effect));

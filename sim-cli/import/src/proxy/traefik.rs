@@ -1,11 +1,11 @@
 //! Parses Traefik's dynamic configuration in YAML or TOML. Each HTTP service is an upstream.
 
 use super::yaml::{self, Node};
-use super::{Fleet, Server, host};
+use super::{Upstream, ServerEntry, host};
 use crate::Diagnostic;
 
 /// Returns the upstreams of a Traefik configuration, or `None` if `text` is not one.
-pub fn parse(text: &str) -> Option<Result<Vec<Fleet>, Diagnostic>> {
+pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let is_traefik = text.contains("loadBalancer") && text.contains("services");
     // The static configuration has no servers, but it may name the files that do.
     if !is_toml(text) && !is_traefik && text.contains("entryPoints") {
@@ -53,12 +53,12 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Dia
     yaml::read(json.as_deref().unwrap_or(text), read)
 }
 
-fn services(document: Node<'_>) -> Vec<Fleet> {
+fn services(document: Node<'_>) -> Vec<Upstream> {
     // The API omits the `http` level and appends the provider to names, as in `retry@file`.
     let all = |kind: &'static str| document.get("http").unwrap_or(document).entries(kind);
     let is_same = |name: &str, other: &str| name.split('@').next() == other.split('@').next();
     let related_directives = |name: &str, service: Node<'_>| {
-        let routers = all("routers").filter(|(_, router)| is_same(router.text_of("service"), name));
+        let routers = all("routers").filter(|(_, router)| is_same(router.text_at("service"), name));
         let routers: Vec<Node<'_>> = routers.map(|(_, router)| router).collect();
         // Without a router, which may be in another file, assume that all middlewares apply.
         let is_used = |(name, _): &(&str, Node<'_>)| {
@@ -70,19 +70,19 @@ fn services(document: Node<'_>) -> Vec<Fleet> {
         let middlewares = all("middlewares")
             .filter(is_used)
             .flat_map(|(_, node)| node.to_directives("middleware"));
-        let transport = service.text_of("load_balancer.servers_transport");
+        let transport = service.text_at("load_balancer.servers_transport");
         let transports = all("servers_transports").filter(|(name, _)| is_same(name, transport));
         middlewares
             .chain(transports.flat_map(|(_, node)| node.to_directives("transport")))
             .collect()
     };
-    let server = |server: Node<'_>| Server {
-        name: host(server.text_of("url")).to_owned(),
+    let server = |server: Node<'_>| ServerEntry {
+        name: host(server.text_at("url")).to_owned(),
         count: 1,
         directives: server.to_directives("server"),
-        ..Server::default()
+        ..ServerEntry::default()
     };
-    let upstream = |(name, service): (&str, Node<'_>)| Fleet {
+    let upstream = |(name, service): (&str, Node<'_>)| Upstream {
         system: "traefik",
         kind: "service".to_owned(),
         name: name.to_owned(),
@@ -93,7 +93,7 @@ fn services(document: Node<'_>) -> Vec<Fleet> {
         ]
         .concat(),
         servers: service.items("load_balancer.servers").map(server).collect(),
-        ..Fleet::default()
+        ..Upstream::default()
     };
     all("services").map(upstream).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use saphyr::{MarkedYaml, YamlData, YamlLoader};
 use saphyr_parser::{Event, Parser, ScalarStyle, SpannedEventReceiver};
 
-use super::{Directive, rest};
+use super::{Directive, strip_directive};
 use crate::Diagnostic;
 
 /// Maximum nesting depth of mappings and sequences.
@@ -112,7 +112,7 @@ impl<'t> Node<'t> {
         }
         let (first, inner) = path.split_once('.').unwrap_or((path, ""));
         self.entries("")
-            .find(|(key, _)| rest(key, first) == Some(""))?
+            .find(|(key, _)| strip_directive(key, first) == Some(""))?
             .1
             .get(inner)
     }
@@ -127,7 +127,7 @@ impl<'t> Node<'t> {
     }
 
     /// Returns the text of the scalar at `path`, or an empty string if there is none.
-    pub fn text_of(self, path: &str) -> &'t str {
+    pub fn text_at(self, path: &str) -> &'t str {
         self.get(path).map_or("", Self::text)
     }
 
@@ -148,15 +148,15 @@ impl<'t> Node<'t> {
 
     /// Formats the node on one line in YAML flow style, omitting the keys in `without` at any
     /// depth.
-    pub fn flow(self, without: &[&str]) -> String {
-        let is_kept = |key: &str| without.iter().all(|omitted| rest(key, omitted) != Some(""));
+    pub fn to_flow_style(self, without: &[&str]) -> String {
+        let is_kept = |key: &str| without.iter().all(|omitted| strip_directive(key, omitted) != Some(""));
         match self.data() {
             YamlData::Mapping(_) => {
                 let entries = self.entries("").filter(|(key, _)| is_kept(key));
-                table(entries.map(|(key, value)| (key, value.flow(without))))
+                table(entries.map(|(key, value)| (key, value.to_flow_style(without))))
             }
             YamlData::Sequence(_) => {
-                let items = self.items("").map(|item| item.flow(without));
+                let items = self.items("").map(|item| item.to_flow_style(without));
                 format!("[{}]", items.collect::<Vec<_>>().join(", "))
             }
             // Numbers and booleans must stay unquoted.
@@ -168,12 +168,12 @@ impl<'t> Node<'t> {
     }
 
     /// Returns the outermost mappings at or below this node that have one of `paths`.
-    pub fn with(self, paths: &[&str]) -> Vec<Self> {
+    pub fn find_with_keys(self, paths: &[&str]) -> Vec<Self> {
         if paths.iter().any(|path| self.get(path).is_some()) {
             return vec![self];
         }
         let inner = self.items("").chain(self.entries("").map(|(_, node)| node));
-        inner.flat_map(|node| node.with(paths)).collect()
+        inner.flat_map(|node| node.find_with_keys(paths)).collect()
     }
 
     /// Flattens the node into directives of the form `name.key value`. A mapping gets a directive

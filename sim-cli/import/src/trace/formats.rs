@@ -1,11 +1,11 @@
 //! Connects a scenario's trace format to the log parser, and converts log entries into trace
 //! records.
 
-use sim_core::base::rng;
-use sim_core::base::time::{Nanos, SECOND};
+use sim_core::util::rng;
+use sim_core::util::time::{Nanos, SECOND};
 use sim_core::config::{CsvColumns, TraceFormat};
 use sim_core::model::arrivals::TraceRecord;
-use sim_core::model::trace::{AUTO, LogKey};
+use sim_core::model::trace::{AUTO_UNIT, LogKey};
 
 use super::log::{Entry, LogFormat, NamedField, Part};
 use crate::REQUESTS_HEADER;
@@ -72,7 +72,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
             request_time_unit_ns,
             key,
         } => {
-            let unit_ns = request_time_unit_ns.filter(|unit_ns| *unit_ns != AUTO);
+            let unit_ns = request_time_unit_ns.filter(|unit_ns| *unit_ns != AUTO_UNIT);
             let took = unit_ns.map(|_| field(Part::Took, "", unit_ns));
             let mut log = LogFormat::recognize(head, took.as_slice())?;
             log.stamp = stamp.unwrap_or(log.stamp);

@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use sim_core::base::time::{Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::TraceConfig;
 use sim_core::model::arrivals::TraceSource;
 
@@ -38,7 +38,7 @@ pub struct Traces {
     open: Open,
     /// The loaded traces by path, format and window. `None` marks a file that can be streamed.
     sorted: Mutex<BTreeMap<String, Option<Arc<Sorted>>>>,
-    skipped: reader::Report,
+    skipped: reader::SkippedByFile,
 }
 
 impl Traces {
@@ -47,7 +47,7 @@ impl Traces {
         Self {
             open,
             sorted: Mutex::default(),
-            skipped: reader::Report::default(),
+            skipped: reader::SkippedByFile::default(),
         }
     }
 
@@ -61,7 +61,7 @@ impl Traces {
             report,
         };
         let sorted = self.sorted(&file)?;
-        if sorted.is_none() && config.states_tokens() {
+        if sorted.is_none() && config.has_token_counts() {
             let file = &config.file;
             return Err(format!(
                 "{file}: prompts are read before the run: write them to a file first"

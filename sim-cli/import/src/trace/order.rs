@@ -47,7 +47,7 @@ impl Sorted {
         let (config, mut reader) = (&file.config, file.read()?);
         // The location of the first line that is out of order. A file with prompts is always
         // loaded, because the run needs them in advance.
-        let mut first_unordered = config.states_tokens().then(|| config.file.clone());
+        let mut first_unordered = config.has_token_counts().then(|| config.file.clone());
         let (mut first_ns, mut last_ns) = (i64::MAX, i64::MIN);
         // In an ordered file, errors are left to the replay, which may end before it reaches them.
         while (first_unordered.is_some() || reader.skipped.lines < MAX_CHECKED_LINES)

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use encoding_rs_io::DecodeReaderBytes;
 use serde::Serialize;
-use sim_core::base::text::counted;
+use sim_core::util::format::pluralize;
 use sim_core::config::TraceConfig;
 
 use super::log::{BadLine, Entry, LogFormat};
@@ -46,17 +46,17 @@ pub struct SkippedLines {
 }
 
 /// The line statistics by file name, from the reader that got furthest in each file.
-pub type Report = Arc<Mutex<BTreeMap<String, SkippedLines>>>;
+pub type SkippedByFile = Arc<Mutex<BTreeMap<String, SkippedLines>>>;
 
 impl SkippedLines {
     /// Returns the number of skipped lines. The unchecked remainder of a long file counts as one.
-    pub fn left_out(&self) -> u64 {
+    pub fn skipped_count(&self) -> u64 {
         self.bad_lines + self.other_lines + u64::from(self.has_unchecked_lines())
     }
 
     /// Returns whether there are skipped lines or warnings to show to the user.
-    pub fn is_news(&self) -> bool {
-        self.left_out() > 0 || !self.notes.is_empty()
+    pub fn is_worth_reporting(&self) -> bool {
+        self.skipped_count() > 0 || !self.notes.is_empty()
     }
 
     const fn has_unchecked_lines(&self) -> bool {
@@ -77,7 +77,7 @@ impl SkippedLines {
             .iter()
             .map(|note| format!("{file}: {note}"))
             .collect();
-        if self.left_out() > 0 {
+        if self.skipped_count() > 0 {
             text.push(format!(
                 "{file}: {lines} lines read, skipped: {bad_lines} bad, {other_lines} about something else"
             ));
@@ -93,7 +93,7 @@ impl SkippedLines {
             text.push(hint.to_owned());
         }
         for (line, (_, count)) in self.first_bad_lines.iter().zip(&self.kinds) {
-            text.push(format!("{line} ({})", counted(*count, "such line")));
+            text.push(format!("{line} ({})", pluralize(*count, "such line")));
         }
         text
     }
@@ -119,7 +119,7 @@ pub struct TraceFile {
     /// The trace settings of the scenario.
     pub config: TraceConfig,
     /// Receives the line statistics of each reader when it is dropped.
-    pub report: Report,
+    pub report: SkippedByFile,
 }
 
 impl TraceFile {
@@ -162,7 +162,7 @@ pub struct Reader {
     bad_lines_max: f64,
     /// The statistics of the lines read so far.
     pub skipped: SkippedLines,
-    report: Report,
+    report: SkippedByFile,
 }
 
 impl Reader {
@@ -188,7 +188,7 @@ impl Reader {
                 file: file.to_owned(),
                 ..SkippedLines::default()
             },
-            report: Report::default(),
+            report: SkippedByFile::default(),
         };
         if head
             .lines()

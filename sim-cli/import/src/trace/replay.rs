@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sim_core::base::time::{Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::TraceConfig;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::model::key_parts::RecordedPrompt;
@@ -75,7 +75,7 @@ impl Replay {
             self.service_ns = record.service_ns.or(self.service_ns);
             // A failed request has no service time and reuses the previous one. Skip it if there is
             // none yet.
-            if self.service_ns.is_none() && self.file.config.states_service() {
+            if self.service_ns.is_none() && self.file.config.has_service_times() {
                 continue;
             }
             if self.count == 0 {

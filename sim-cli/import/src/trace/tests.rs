@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use proptest::prelude::*;
-use sim_core::base::time::{MILLISECOND, Nanos, SECOND};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{CsvColumns, TraceFormat};
 
 use super::order::stream_requests;
@@ -143,7 +143,7 @@ fn joined_logs_are_replayed_in_order_of_time() {
         );
         assert!(joined.times.is_sorted(), "{format}: {:?}", joined.times);
         assert_eq!(
-            (joined.skipped.lines, joined.skipped.left_out()),
+            (joined.skipped.lines, joined.skipped.skipped_count()),
             (2 * requests as u64, 0)
         );
         // Whole-second timestamps are spread differently in the second copy.
@@ -175,7 +175,7 @@ fn late_lines_of_a_stream_are_reported() {
         open,
         path,
         config: csv(),
-        report: reader::Report::default(),
+        report: reader::SkippedByFile::default(),
     };
     let mut next = stream_requests(file.read().expect("a trace"));
     assert_eq!(
@@ -388,7 +388,7 @@ proptest! {
         prop_assert!(read.times.is_sorted(), "{:?}", read.times);
         if !repeat && !window && read.error.is_none() && read.times.len() < 200 {
             let skipped = read.skipped;
-            prop_assert_eq!(skipped.lines, read.times.len() as u64 + skipped.left_out());
+            prop_assert_eq!(skipped.lines, read.times.len() as u64 + skipped.skipped_count());
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Parses timestamps and durations, exactly where possible.
 
-use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
 /// Parses a number of `unit_ns` and rounds it to the nearest nanosecond.
 ///

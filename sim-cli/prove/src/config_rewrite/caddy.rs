@@ -2,7 +2,7 @@
 
 use lbsim_import::proxy::Directive;
 
-use super::{Copied, File, Places, list_contains, name_of};
+use super::{RewrittenConfig, SourceConfig, RewriteTarget, list_contains, name_of};
 
 /// The directives that are copied.
 const KEPT: &str = "lb_policy lb_retries lb_try_duration lb_try_interval health_uri health_interval health_timeout health_status \
@@ -12,8 +12,8 @@ const KEPT: &str = "lb_policy lb_retries lb_try_duration lb_try_interval health_
 const HASHES: &str = "ip_hash client_ip_hash query header cookie";
 
 /// Returns a Caddyfile for the emulated servers.
-pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
-    let mut copied = Copied::default();
+pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+    let mut copied = RewrittenConfig::default();
     let servers: Vec<String> = places.servers.iter().map(ToString::to_string).collect();
     let (host, port) = (places.balancer.ip(), places.balancer.port());
     copied.add(0, "{\nadmin off\nauto_https off\npersist_config off\n}");
@@ -25,7 +25,7 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         ),
     );
     let mut kept = Vec::new();
-    for Directive { line, text } in &file.fleet.directives {
+    for Directive { line, text } in &file.upstream.directives {
         match name_of(text) {
             "dynamic" => {
                 let help = "name the servers instead";

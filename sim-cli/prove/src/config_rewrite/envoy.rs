@@ -2,7 +2,7 @@
 
 use lbsim_import::proxy::yaml::{Node, read};
 
-use super::{Copied, File, Places, entries, server_setting};
+use super::{RewrittenConfig, SourceConfig, RewriteTarget, entries, server_setting};
 
 /// The cluster settings that are copied.
 const CLUSTER_KEYS: &str = "lb_policy load_balancing_policy round_robin_lb_config least_request_lb_config ring_hash_lb_config \
@@ -43,8 +43,8 @@ const HEAD: &str = r#"static_resources:
                   hash_policy: [{header: {header_name: ":path"}}]"#;
 
 /// Returns an Envoy bootstrap file for the emulated servers.
-pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
-    let mut copied = Copied::default();
+pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+    let mut copied = RewrittenConfig::default();
     let head = HEAD.replace("HOST", &places.balancer.ip().to_string());
     copied.add(
         0,
@@ -54,17 +54,17 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         let with = |key: &str| -> Vec<Node<'_>> {
             documents
                 .iter()
-                .flat_map(|document| document.with(&[key]))
+                .flat_map(|document| document.find_with_keys(&[key]))
                 .collect()
         };
-        let name = &file.fleet.name;
+        let name = &file.upstream.name;
         let route = with("route.cluster")
             .into_iter()
             .filter_map(|node| node.get("route"));
-        let route = { route }.find(|route| route.text_of("cluster") == name);
+        let route = { route }.find(|route| route.text_at("cluster") == name);
         let cluster = with("name")
             .into_iter()
-            .find(|node| node.line() == file.fleet.line);
+            .find(|node| node.line() == file.upstream.line);
         let kept = entries(&mut copied, route, ROUTE_KEYS, &DROPPED_KEYS);
         copied.replace(kept, &places.added("route"), "                  ");
         copied.add(0, "  clusters:\n  - name: fleet\n    type: STATIC");
@@ -84,14 +84,14 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         Ok::<_, String>(())
     })??;
     copied
-        .left_out
+        .omitted
         .retain(|name| !["name", "type", "load_assignment", "cluster"].contains(&&**name));
     copied.add(
         0,
         "    load_assignment:\n      cluster_name: fleet\n      endpoints:",
     );
     let mut previous_priority = "";
-    for (server_address, server) in places.emulated(&file.fleet.servers) {
+    for (server_address, server) in places.emulated(&file.upstream.servers) {
         let priority = server_setting(server, "priority").unwrap_or("0");
         if std::mem::replace(&mut previous_priority, priority) != priority {
             copied.add(
@@ -129,7 +129,7 @@ fn format_health_check(check: Node<'_>) -> Result<String, String> {
     }
     let interval = check
         .get("interval")
-        .map_or_else(|| "1s".to_owned(), |interval| interval.flow(&[]));
-    let text = check.flow(&[&DROPPED_KEYS[..], &["no_traffic_interval"]].concat());
+        .map_or_else(|| "1s".to_owned(), |interval| interval.to_flow_style(&[]));
+    let text = check.to_flow_style(&[&DROPPED_KEYS[..], &["no_traffic_interval"]].concat());
     Ok(text.replacen('{', &format!("{{no_traffic_interval: {interval}, "), 1))
 }

@@ -3,9 +3,9 @@
 
 use std::iter::repeat_n;
 
-use lbsim_import::proxy::Server;
+use lbsim_import::proxy::ServerEntry;
 
-use super::{Copied, File, Places, list_contains};
+use super::{RewrittenConfig, SourceConfig, RewriteTarget, list_contains};
 
 /// The keywords that are copied.
 const KEPT: &str = "mode balance hash-type hash-balance-factor option retries retry-on timeout fullconn http-check http-reuse \
@@ -28,13 +28,13 @@ const DROPPED_SERVER_OPTIONS: &str = "verify verifyhost ca-file crl-file crt sni
                     namespace agent-port agent-addr agent-inter agent-send proto check-proto ws cookie id track tcp-ut redir";
 
 /// Returns an HAProxy configuration for the emulated servers.
-pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
-    let mut copied = Copied::default();
+pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+    let mut copied = RewrittenConfig::default();
     copied.add(0, &format!("listen fleet\n  bind {}", places.balancer));
     let raw: Vec<&str> = file.text.lines().collect();
     // Global settings belong to the user's process, not to this one.
     let directives = file
-        .fleet
+        .upstream
         .directives
         .iter()
         .filter(|directive| !directive.text.starts_with("global "));
@@ -68,7 +68,7 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             first => copied.leave_out(first),
         }
     }
-    let servers = file.fleet.servers.iter().flat_map(|server| {
+    let servers = file.upstream.servers.iter().flat_map(|server| {
         let options = options(&server_words(server), &mut copied);
         let is_off = server
             .directives
@@ -102,7 +102,7 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
 
 /// Returns the words after a server's address, or those of `default-server` if it has none. The
 /// parser made one directive per word, with that word in second place.
-fn server_words(server: &Server) -> Vec<&str> {
+fn server_words(server: &ServerEntry) -> Vec<&str> {
     let line = server.directives.last().map(|directive| directive.line);
     server
         .directives
@@ -114,7 +114,7 @@ fn server_words(server: &Server) -> Vec<&str> {
 
 /// Returns the server options in `words` that apply to emulated servers, and records the others as
 /// omitted.
-fn options(words: &[&str], copied: &mut Copied) -> String {
+fn options(words: &[&str], copied: &mut RewrittenConfig) -> String {
     let (mut kept, mut words) = (Vec::new(), words.iter().copied());
     while let Some(word) = words.next() {
         if list_contains(KEPT_SERVER_FLAGS, word) {

@@ -12,49 +12,49 @@ mod traefik;
 use std::net::SocketAddrV4;
 
 use lbsim_import::proxy::yaml::Node;
-use lbsim_import::proxy::{Fleet, Server, rest};
+use lbsim_import::proxy::{Upstream, ServerEntry, strip_directive};
 
 /// The user's configuration, which is never modified.
 #[derive(Clone, Copy)]
-pub struct File<'a> {
+pub struct SourceConfig<'a> {
     /// The text of the file.
     pub text: &'a str,
     /// The upstream to test.
-    pub fleet: &'a Fleet,
+    pub upstream: &'a Upstream,
 }
 
 /// A directive to add to the rewritten configuration.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub struct AddedDirective {
     /// The section or block that it belongs in, as named in the drill's `changes.toml`.
-    pub place: String,
+    pub section: String,
     /// The directive in the proxy's own syntax.
     pub text: String,
 }
 
 /// The addresses and additions that a rewritten configuration must have.
-pub struct Places<'a> {
+pub struct RewriteTarget<'a> {
     /// The address on which the proxy listens.
     pub balancer: SocketAddrV4,
     /// The addresses of the emulated servers.
     pub servers: &'a [SocketAddrV4],
     /// The directives to add.
-    pub lines: &'a [Line],
+    pub lines: &'a [AddedDirective],
 }
 
 /// A rewritten configuration.
 #[derive(Debug, Default)]
-pub struct Copied {
+pub struct RewrittenConfig {
     /// The text of the file.
     pub text: String,
     /// For each line of `text`, its line number in the user's file, or 0 if it was generated.
     pub lines: Vec<usize>,
     /// The names of the directives that were omitted.
-    pub left_out: Vec<String>,
+    pub omitted: Vec<String>,
 }
 
 /// How to configure and start one kind of proxy. Each process runs in its own directory.
-pub struct System {
+pub struct ProxyKind {
     /// The name in `lbsim list systems`.
     pub name: &'static str,
     /// The name in messages.
@@ -67,58 +67,58 @@ pub struct System {
     /// file.
     pub run: &'static str,
     /// Rewrites the user's configuration.
-    pub copy: fn(File<'_>, &Places<'_>) -> Result<Copied, String>,
+    pub rewrite: fn(SourceConfig<'_>, &RewriteTarget<'_>) -> Result<RewrittenConfig, String>,
 }
 
-static SYSTEMS: [System; 5] = [
-    System {
+static SYSTEMS: [ProxyKind; 5] = [
+    ProxyKind {
         name: "haproxy",
         title: "HAProxy",
         file: "haproxy.cfg",
         version: "haproxy -v",
         run: "haproxy -db -f FILE",
-        copy: haproxy::rewrite,
+        rewrite: haproxy::rewrite,
     },
-    System {
+    ProxyKind {
         name: "nginx",
         title: "NGINX",
         file: "nginx.conf",
         version: "nginx -v",
         run: "nginx -p ./ -c FILE",
-        copy: nginx::rewrite,
+        rewrite: nginx::rewrite,
     },
-    System {
+    ProxyKind {
         name: "envoy",
         title: "Envoy",
         file: "envoy.yaml",
         version: "envoy --version",
         run: "envoy --concurrency 1 --disable-hot-restart --log-level error -c FILE",
-        copy: envoy::rewrite,
+        rewrite: envoy::rewrite,
     },
-    System {
+    ProxyKind {
         name: "traefik",
         title: "Traefik",
         file: "dynamic.yaml",
         version: "traefik version",
         run: "traefik --configFile=FILE",
-        copy: traefik::rewrite,
+        rewrite: traefik::rewrite,
     },
-    System {
+    ProxyKind {
         name: "caddy",
         title: "Caddy",
         file: "Caddyfile",
         version: "caddy version",
         run: "caddy run --adapter caddyfile --config FILE",
-        copy: caddy::rewrite,
+        rewrite: caddy::rewrite,
     },
 ];
 
 /// Returns the proxy with this name in `lbsim list systems`, or `None` if it is not supported.
-pub fn system(name: &str) -> Option<&'static System> {
+pub fn system(name: &str) -> Option<&'static ProxyKind> {
     SYSTEMS.iter().find(|system| system.name == name)
 }
 
-impl Copied {
+impl RewrittenConfig {
     /// Appends `text`, which comes from `line` of the user's file, or is generated if `line` is 0.
     fn add(&mut self, line: usize, text: &str) {
         for text in text.lines() {
@@ -144,13 +144,13 @@ impl Copied {
 
     /// Records that the directive `what` was omitted.
     fn leave_out(&mut self, what: &str) {
-        if self.left_out.iter().all(|known| known != what) {
-            self.left_out.push(what.to_owned());
+        if self.omitted.iter().all(|known| known != what) {
+            self.omitted.push(what.to_owned());
         }
     }
 }
 
-impl Places<'_> {
+impl RewriteTarget<'_> {
     /// Pairs each emulated server with a configured one. If their numbers differ, the configured
     /// ones are spread evenly.
     fn emulated<'f, T>(&self, configured: &'f [T]) -> impl Iterator<Item = (&SocketAddrV4, &'f T)> {
@@ -164,7 +164,7 @@ impl Places<'_> {
     fn added(&self, place: &str) -> Vec<&str> {
         self.lines
             .iter()
-            .filter(|line| line.place == place)
+            .filter(|line| line.section == place)
             .map(|line| &*line.text)
             .collect()
     }
@@ -176,11 +176,11 @@ fn name_of(text: &str) -> &str {
 }
 
 /// Returns the value of a server's setting, such as `weight`.
-fn server_setting<'s>(server: &'s Server, key: &str) -> Option<&'s str> {
+fn server_setting<'s>(server: &'s ServerEntry, key: &str) -> Option<&'s str> {
     let mut values = server
         .directives
         .iter()
-        .filter_map(|directive| rest(&directive.text, &format!("server.{key}")));
+        .filter_map(|directive| strip_directive(&directive.text, &format!("server.{key}")));
     values.next()
 }
 
@@ -192,7 +192,7 @@ fn list_contains(list: &str, word: &str) -> bool {
 /// Formats the entries of `table` whose keys are in the space-separated list `kept`, and records
 /// the others as omitted. Nested keys in `without` are dropped.
 fn entries(
-    copied: &mut Copied,
+    copied: &mut RewrittenConfig,
     table: Option<Node<'_>>,
     kept: &str,
     without: &[&str],
@@ -200,12 +200,12 @@ fn entries(
     let entries = table.into_iter().flat_map(|table| table.entries(""));
     let (kept, others): (Vec<_>, Vec<_>) = entries.partition(|(key, _)| {
         kept.split_whitespace()
-            .any(|name| rest(key, name).is_some())
+            .any(|name| strip_directive(key, name).is_some())
     });
     for (key, _) in others {
         copied.leave_out(key);
     }
-    let text = |(key, value): (&str, Node<'_>)| format!("{key}: {}", value.flow(without));
+    let text = |(key, value): (&str, Node<'_>)| format!("{key}: {}", value.to_flow_style(without));
     kept.into_iter()
         .map(|entry| (entry.1.line(), text(entry)))
         .collect()

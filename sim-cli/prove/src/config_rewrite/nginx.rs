@@ -3,7 +3,7 @@
 
 use lbsim_import::proxy::Directive;
 
-use super::{Copied, File, Places, list_contains, name_of};
+use super::{RewrittenConfig, SourceConfig, RewriteTarget, list_contains, name_of};
 
 /// The directives that select an algorithm. An `upstream` has at most one.
 const METHODS: &str = "least_conn random hash ip_hash least_time";
@@ -17,10 +17,10 @@ const LOCATION_DIRECTIVES: &str = "proxy_next_upstream proxy_next_upstream_tries
 const SERVER_PARAMETERS: &str = "weight max_fails fail_timeout max_conns slow_start backup";
 
 /// Returns an NGINX configuration for the emulated servers.
-pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
+pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
     let (mut method, mut upstream, mut location) = (Vec::new(), Vec::new(), Vec::new());
-    let mut copied = Copied::default();
-    for Directive { line, text } in &file.fleet.directives {
+    let mut copied = RewrittenConfig::default();
+    for Directive { line, text } in &file.upstream.directives {
         let statement = (*line, format!("{text};"));
         match name_of(text) {
             "hash" | "ip_hash" => method.push((*line, "hash $uri consistent;".to_owned())),
@@ -46,7 +46,7 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     let options = places.added("server");
     let mut servers = Vec::new();
     for statement in file
-        .fleet
+        .upstream
         .servers
         .iter()
         .filter_map(|server| server.directives.first())

@@ -3,11 +3,11 @@
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-use lbsim_import::proxy::{chosen, read};
+use lbsim_import::proxy::{select_upstream, read};
 use sim_core::config::Scenario;
 
 use super::*;
-use crate::{Program, Proof, Trial, run};
+use crate::{Proxy, Experiment, Trial, run};
 
 /// For each proxy: its name, a configuration, and the section and the directives that enable
 /// retries.
@@ -45,14 +45,14 @@ const SAMPLES: [(&str, &str, &str, &str); 5] = [
 ];
 
 /// Returns the upstream of a sample and the directives to add.
-fn sample((text, place, lines): (&str, &str, &str)) -> (Fleet, Vec<Line>) {
+fn sample((text, place, lines): (&str, &str, &str)) -> (Upstream, Vec<AddedDirective>) {
     let fleets = read(text).expect("a proxy").expect("no error");
-    let line = |text: &str| Line {
-        place: place.to_owned(),
+    let line = |text: &str| AddedDirective {
+        section: place.to_owned(),
         text: text.to_owned(),
     };
     (
-        chosen(&fleets, Some("app")).expect("a fleet").clone(),
+        select_upstream(&fleets, Some("app")).expect("a fleet").clone(),
         lines.lines().map(line).collect(),
     )
 }
@@ -61,15 +61,15 @@ fn sample((text, place, lines): (&str, &str, &str)) -> (Fleet, Vec<Line>) {
 fn rewritten_configurations_match_their_snapshots() {
     for (name, text, place, line) in SAMPLES {
         let (fleet, lines) = sample((text, place, line));
-        let places = Places {
+        let places = RewriteTarget {
             balancer: "127.77.255.1:7000".parse().expect("an address"),
             servers: &[1, 2, 3].map(|i| SocketAddrV4::new([127, 77, 0, i].into(), 8000)),
             lines: &lines,
         };
-        let copied = (system(name).expect(name).copy)(
-            File {
+        let copied = (system(name).expect(name).rewrite)(
+            SourceConfig {
                 text,
-                fleet: &fleet,
+                upstream: &fleet,
             },
             &places,
         );
@@ -79,7 +79,7 @@ fn rewritten_configurations_match_their_snapshots() {
         let shown = format!(
             "{}left out: {}",
             lines.collect::<String>(),
-            copied.left_out.join(", ")
+            copied.omitted.join(", ")
         );
         insta::assert_snapshot!(name, shown);
     }
@@ -104,21 +104,21 @@ fn proxies_behave_as_simulated() {
     let prove = |(name, text, place, line)| {
         let (fleet, lines) = sample((text, place, line));
         let trials = [Vec::new(), lines].map(|lines| Trial::new(&scenario, 0, &[], lines));
-        let proof = Proof {
-            programs: &[Program {
+        let proof = Experiment {
+            programs: &[Proxy {
                 system: system(name).expect(name),
                 path: None,
-                file: File {
+                file: SourceConfig {
                     text,
-                    fleet: &fleet,
+                    upstream: &fleet,
                 },
             }],
             trials: trials.into(),
             stop: &AtomicBool::new(false),
-            told: &|_| {},
+            on_progress: &|_| {},
         };
         let proved = run(&proof).expect(name);
-        let [current, with_retries] = [0, 1].map(|run: usize| proved.runs[run].failed());
+        let [current, with_retries] = [0, 1].map(|run: usize| proved.runs[run].error_rate());
         let is_right = (0.03..0.3).contains(&current) && with_retries < 0.01;
         assert!(
             is_right,

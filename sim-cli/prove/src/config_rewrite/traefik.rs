@@ -4,7 +4,7 @@
 use lbsim_import::proxy::traefik::read;
 use lbsim_import::proxy::yaml::Node;
 
-use super::{Copied, File, Places, entries, server_setting};
+use super::{RewrittenConfig, SourceConfig, RewriteTarget, entries, server_setting};
 
 /// The service settings that are copied.
 const SERVICE_KEYS: &str = "strategy healthCheck passiveHealthCheck";
@@ -20,8 +20,8 @@ log: {level: WARN, noColor: true}
 providers: {file: {filename: dynamic.yaml, watch: false}}";
 
 /// Returns a Traefik configuration for the emulated servers.
-pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
-    let mut copied = Copied::default();
+pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+    let mut copied = RewrittenConfig::default();
     copied.add(
         0,
         &format!(
@@ -31,13 +31,13 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
     );
     read(file.text, |documents| {
         let get = |path: String| documents.iter().find_map(|document| document.get(&path));
-        let name = &*file.fleet.name;
+        let name = &*file.upstream.name;
         let service = get(format!("http.services.{name}.loadBalancer"));
         let mut routers = documents
             .iter()
             .flat_map(|document| document.entries("http.routers"));
         let router =
-            routers.find(|(_, router)| router.text_of("service").split('@').next() == Some(name));
+            routers.find(|(_, router)| router.text_at("service").split('@').next() == Some(name));
         let middlewares = router
             .into_iter()
             .flat_map(|(_, router)| router.items("middlewares"));
@@ -48,7 +48,7 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
             .iter()
             .copied()
             .find(|middleware| middleware.get("retry").is_some());
-        let transport = service.map_or("", |service| service.text_of("serversTransport"));
+        let transport = service.map_or("", |service| service.text_at("serversTransport"));
         let transport = get(format!("http.serversTransports.{transport}"));
         copied.add(
             0,
@@ -85,9 +85,9 @@ pub fn rewrite(file: File<'_>, places: &Places<'_>) -> Result<Copied, String> {
         let copied_entries = entries(&mut copied, service, SERVICE_KEYS, &DROPPED_KEYS);
         copied.replace(copied_entries, &places.added("service"), "        ");
     })?;
-    copied.left_out.retain(|name| name != "servers");
+    copied.omitted.retain(|name| name != "servers");
     copied.add(0, "        servers:");
-    for (address, server) in places.emulated(&file.fleet.servers) {
+    for (address, server) in places.emulated(&file.upstream.servers) {
         let weight = server_setting(server, "weight")
             .map_or_else(String::new, |weight| format!(", weight: {weight}"));
         copied.add(0, &format!("        - {{url: 'http://{address}'{weight}}}"));

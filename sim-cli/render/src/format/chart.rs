@@ -47,13 +47,13 @@ impl Axis {
 
     /// Returns the position of a number, from 0 at the first mark to 1 at the last. Numbers outside
     /// the axis are clamped.
-    pub fn place(&self, number: f64) -> f64 {
+    pub fn position(&self, number: f64) -> f64 {
         let [low, high] = [self.marks[0], self.marks[self.marks.len() - 1]].map(f64::log10);
         ((number.max(f64::MIN_POSITIVE).log10() - low) / (high - low)).clamp(0.0, 1.0)
     }
 
     /// Returns the marks that have room for a label.
-    pub fn labelled(&self) -> impl Iterator<Item = f64> {
+    pub fn labeled_marks(&self) -> impl Iterator<Item = f64> {
         let is_crowded = self.marks.len() > MAX_LABELS;
         let is_power = |mark: &f64| (mark.log10() - mark.log10().round()).abs() < 1e-9;
         self.marks
@@ -80,7 +80,7 @@ pub fn axis<'h>(histograms: impl Iterator<Item = &'h Histogram<u64>>) -> Option<
 pub fn shares(histogram: &Histogram<u64>, axis: &Axis, parts: usize) -> Vec<f64> {
     let mut shares = vec![0.0; parts];
     for step in histogram.iter_recorded() {
-        let part = (axis.place(step.value_iterated_to() as f64) * parts as f64) as usize;
+        let part = (axis.position(step.value_iterated_to() as f64) * parts as f64) as usize;
         let count = step.count_since_last_iteration();
         shares[part.min(parts - 1)] += count as f64 / histogram.len() as f64;
     }
@@ -91,7 +91,7 @@ pub fn shares(histogram: &Histogram<u64>, axis: &Axis, parts: usize) -> Vec<f64>
 ///
 /// This is the highest peak, but at most twice the median of the policies' peaks. Otherwise one
 /// policy whose requests nearly all time out would flatten the others.
-pub fn highest<'s>(all: impl IntoIterator<Item = &'s Vec<f64>>) -> f64 {
+pub fn full_height_share<'s>(all: impl IntoIterator<Item = &'s Vec<f64>>) -> f64 {
     let highest = all
         .into_iter()
         .map(|shares| shares.iter().copied().fold(0.0, f64::max));
@@ -107,7 +107,7 @@ pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
     };
     let shares = |(_, histogram): &(&str, Histogram<u64>)| shares(histogram, &axis, WIDTH);
     let all: Vec<Vec<f64>> = distributions.iter().map(shares).collect();
-    let highest = highest(&all);
+    let highest = full_height_share(&all);
     let label_width = distributions
         .iter()
         .map(|(label, _)| label.len())
@@ -118,15 +118,15 @@ pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
         let block = |share: f64| BLOCKS[(8.0 * (share / highest).min(1.0)).ceil() as usize];
         let mut blocks: Vec<char> = shares.into_iter().map(block).collect();
         for quantile in [0.5, 0.99].into_iter().filter(|_| !histogram.is_empty()) {
-            let position = axis.place(histogram.value_at_quantile(quantile) as f64);
+            let position = axis.position(histogram.value_at_quantile(quantile) as f64);
             blocks[((position * WIDTH as f64) as usize).min(WIDTH - 1)] = MARK;
         }
         let blocks: String = blocks.into_iter().collect();
         let _ = writeln!(text, "{label:label_width$}  {}", blocks.trim_end());
     }
     let mut marks = String::new();
-    for mark in axis.labelled() {
-        let column = (axis.place(mark) * WIDTH as f64) as usize;
+    for mark in axis.labeled_marks() {
+        let column = (axis.position(mark) * WIDTH as f64) as usize;
         let missing = column.checked_sub(marks.chars().count());
         if let Some(missing) = missing.filter(|missing| *missing > 0 || marks.is_empty()) {
             let _ = write!(marks, "{:missing$}|{}", "", number::duration(mark as u64));
@@ -157,13 +157,13 @@ mod tests {
         ] {
             let axis = Axis::new(low, high);
             assert!(
-                axis.labelled().eq(marks.iter().copied()),
+                axis.labeled_marks().eq(marks.iter().copied()),
                 "{:?}",
                 axis.marks
             );
-            assert!(axis.place(-1.0) < 1e-9 && axis.place(1e9) > 1.0 - 1e-9);
+            assert!(axis.position(-1.0) < 1e-9 && axis.position(1e9) > 1.0 - 1e-9);
         }
-        assert!((Axis::new(1.0, 1e4).place(100.0) - 0.5).abs() < 1e-9);
+        assert!((Axis::new(1.0, 1e4).position(100.0) - 0.5).abs() < 1e-9);
     }
 
     #[test]

@@ -18,12 +18,12 @@ pub type Source<'a> = (&'a Path, &'a str);
 
 /// Formats the errors in a `sweep` file and its `base` scenario. For a single scenario, pass the
 /// same file twice.
-pub fn failure(base: Source, sweep: Source, errors: &[ConfigError]) -> CliError {
+pub fn to_cli_error(base: Source, sweep: Source, errors: &[ConfigError]) -> CliError {
     let texts: String = errors
         .iter()
         .map(|error| render(base, sweep, error) + "\n\n")
         .collect();
-    let count = number::counted(errors.len() as u64, "error");
+    let count = number::pluralize(errors.len() as u64, "error");
     CliError {
         code: EXIT_BAD_INPUT,
         text: format!("{texts}{}: {count}\n", sweep.0.display()),

@@ -2,8 +2,8 @@
 //! uses the feature that they measure.
 
 use sim_core::config::Scenario;
-use sim_core::report::results::Place;
-use sim_core::report::{METRICS, Metric, MetricId, metric};
+use sim_core::metrics::results::MetricIndex;
+use sim_core::metrics::{METRICS, Metric, MetricId, metric};
 
 /// Metrics that are shown for every scenario.
 const ALWAYS: [MetricId; 6] = [
@@ -34,11 +34,11 @@ type UsesFeature = fn(&Scenario) -> bool;
 /// A test for each feature, and the metrics that are shown if it passes.
 const FEATURES: [(UsesFeature, &[MetricId]); 16] = [
     (
-        |s| !s.is_calm(),
+        |s| !s.is_fault_free(),
         &[MetricId::DetectionMsMean, MetricId::FalseFailuresTotal],
     ),
     (
-        |s| s.health.outlier_ejection.is_some(),
+        |s| s.health.outlier_detection.is_some(),
         &[MetricId::EjectionsTotal],
     ),
     (|s| s.reports.trust.is_some(), &[MetricId::QuarantinesTotal]),
@@ -62,13 +62,13 @@ const FEATURES: [(UsesFeature, &[MetricId]); 16] = [
             MetricId::ZoneUtilizationMax,
         ],
     ),
-    (Scenario::nodes_talk, &[MetricId::ControlBytesPerS]),
+    (Scenario::has_peer_messages, &[MetricId::ControlBytesPerS]),
     (
         |s| s.membership.is_some(),
         &[MetricId::MembersKnownMsMean, MetricId::FalseDeathsTotal],
     ),
     (
-        Scenario::is_scaled,
+        Scenario::is_autoscaled,
         &[
             MetricId::ServersMean,
             MetricId::ServersMax,
@@ -77,7 +77,7 @@ const FEATURES: [(UsesFeature, &[MetricId]); 16] = [
     ),
     (|s| s.subset.is_some(), &[MetricId::ConnectionsCv]),
     (|s| s.workload.sessions.is_some(), &[MetricId::MovedShare]),
-    (Scenario::has_memory, &[MetricId::HitShare]),
+    (Scenario::has_cache, &[MetricId::HitShare]),
     (
         |s| s.workload.tokens.is_some(),
         &[
@@ -112,7 +112,7 @@ pub fn for_run(
     let events = EVENTS
         .into_iter()
         .filter(|id| largest_mean(id.metric()) > Some(0.0));
-    let features = of_features(scenario).filter(|metric| largest_mean(metric).is_some());
+    let features = for_features(scenario).filter(|metric| largest_mean(metric).is_some());
     always
         .chain(events)
         .map(MetricId::metric)
@@ -122,9 +122,9 @@ pub fn for_run(
 
 /// Lists the metrics for the features that any policy of the scenario uses, followed by the main
 /// metrics of each request kind.
-pub fn of_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric> {
+pub fn for_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric> {
     let per_policy: Vec<_> = (0..scenario.policies.len())
-        .map(|policy| scenario.under(policy))
+        .map(|policy| scenario.resolved_for(policy))
         .collect();
     let features = FEATURES
         .iter()
@@ -149,13 +149,13 @@ pub fn of_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric>
 }
 
 /// Resolves a metric name that a user typed. The error message suggests similar names.
-pub fn named(name: &str, scenario: &Scenario) -> Result<&'static Metric, String> {
-    let is_known = |name: &str| Place::of(scenario, name).is_some();
+pub fn resolve(name: &str, scenario: &Scenario) -> Result<&'static Metric, String> {
+    let is_known = |name: &str| MetricIndex::from_name(scenario, name).is_some();
     if let Some(metric) = metric(name).filter(|metric| is_known(metric.name)) {
         return Ok(metric);
     }
     let similar: Vec<String> = if let Some((_, unscoped)) = name.rsplit_once('.') {
-        let dependencies = scenario.behind.iter().map(|dependency| &*dependency.name);
+        let dependencies = scenario.dependencies.iter().map(|dependency| &*dependency.name);
         dependencies
             .chain(scenario.kind_names())
             .map(|scope| format!("{scope}.{unscoped}"))
@@ -205,7 +205,7 @@ mod tests {
             let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect(feature);
             let names =
                 |shown: Vec<&Metric>| shown.iter().map(|m| m.name).collect::<Vec<_>>().join(" ");
-            assert_eq!(names(of_features(&scenario).collect()), expected);
+            assert_eq!(names(for_features(&scenario).collect()), expected);
             let expected = format!("{} {expected}", ALWAYS.map(MetricId::name).join(" "));
             assert_eq!(
                 names(for_run(&scenario, |_| Some(0.0))),

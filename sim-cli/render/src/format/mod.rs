@@ -8,7 +8,7 @@ pub mod number;
 use std::ops::Range;
 
 use comfy_table::{CellAlignment, Row, Table, presets};
-pub use sim_core::base::text::listed;
+pub use sim_core::util::format::join_truncated;
 
 /// Builds a table without borders. The columns in the range `numbers` are right-aligned.
 pub fn table(rows: impl Iterator<Item: Into<Row>>, numbers: Range<usize>) -> Table {

@@ -1,9 +1,9 @@
 //! Formats numbers and durations.
 
 use lbsim_analysis::assertions::is_rounding_error;
-use sim_core::base::statistics::Interval;
-pub use sim_core::base::text::{counted, rounded};
-pub use sim_core::base::time::show as duration;
+use sim_core::util::statistics::Interval;
+pub use sim_core::util::format::{pluralize, format_rounded_duration};
+pub use sim_core::util::time::format_duration as duration;
 
 /// Formats a mean. If the half-width of its confidence interval is known, it follows with two
 /// significant digits: `12.346 ± 0.023`.
@@ -49,7 +49,7 @@ pub fn estimate_parts(interval: &Interval, unit: &str) -> EstimateParts {
 }
 
 /// Formats an interval with [`estimate`], or returns `-` if it is unknown.
-pub fn if_known(interval: Option<Interval>, unit: &str) -> String {
+pub fn estimate_or_dash(interval: Option<Interval>, unit: &str) -> String {
     interval.map_or("-".to_owned(), |interval| estimate(&interval, unit))
 }
 
@@ -100,7 +100,7 @@ fn decimals(value: f64, significant: i32) -> usize {
 }
 
 /// Formats a rough wall-clock time such as `3 min`, or `?` for NaN.
-pub fn span(seconds: f64) -> String {
+pub fn rough_duration(seconds: f64) -> String {
     match seconds {
         s if s.is_nan() => "?".to_owned(),
         s if s < 100.0 => format!("{:.0} s", s.max(1.0)),
@@ -128,12 +128,12 @@ mod tests {
         };
         let interval = |mean, half_width| with(mean, half_width, false);
         for (actual, expected) in [
-            (span(f64::NAN), "?"),
-            (span(0.2), "1 s"),
-            (span(864_000.0), "10 days"),
+            (rough_duration(f64::NAN), "?"),
+            (rough_duration(0.2), "1 s"),
+            (rough_duration(864_000.0), "10 days"),
             (duration(0), "0 s"),
             (duration(1_500), "1.5 µs"),
-            (rounded(4_123_456_789.0), "4.12 s"),
+            (format_rounded_duration(4_123_456_789.0), "4.12 s"),
             (plain(123_456.7, "ms"), "123457"),
             (plain(0.001_234_56, "ms"), "0.001235"),
             (plain(1e-300, "ms"), "0.000000000"),

@@ -1,9 +1,9 @@
 //! The inputs that all sections of an HTML report share.
 
 use lbsim_analysis::comparison::RankingMetric;
-use sim_core::base::time::MILLISECOND;
+use sim_core::util::time::MILLISECOND;
 use sim_core::config::Scenario;
-use sim_core::report::{Metric, MetricId, Point, Results};
+use sim_core::metrics::{Metric, MetricId, Point, Results};
 
 /// The metrics that every report shows, in addition to the ranking metric.
 const BASIC_METRICS: [MetricId; 3] = [
@@ -68,7 +68,7 @@ impl<'r> ReportContext<'r> {
     pub fn describe_policy(&self, policy: &str) -> String {
         let params = self.distinguishing_params(policy);
         match self.point_of(policy) {
-            Some(point) if params.is_empty() => point.config().about().to_owned(),
+            Some(point) if params.is_empty() => point.config().description().to_owned(),
             _ => params,
         }
     }
@@ -79,7 +79,7 @@ impl<'r> ReportContext<'r> {
             return String::new();
         };
         let siblings: Vec<Vec<String>> = (self.results.points.iter())
-            .filter(|other| other.values == point.values)
+            .filter(|other| other.axis_values == point.axis_values)
             .filter(|other| other.config().name() == point.config().name())
             .map(|other| other.config().param_list())
             .collect();

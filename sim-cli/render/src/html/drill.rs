@@ -7,15 +7,15 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::StoreError;
-use bench_harness::files::write_whole;
+use bench_harness::files::write_atomically;
 use lbsim_analysis::drill::{
     Change, DrillReport, Measurement, Recommendation, ScenarioBuilder, TestResult,
 };
-use lbsim_import::proxy::edit::Configured;
-use sim_core::base::time::seconds;
+use lbsim_import::proxy::patch::ConfigFile;
+use sim_core::util::time::seconds;
 
-use super::{MakeFilm, PAGE_MAX, PLAYER, STAGE, document, escape};
-use crate::format::number::{count, counted};
+use super::{MakeAnimation, MAX_PAGE_BYTES, PLAYER_BYTES, STAGE_START_TAG, wrap_in_document, escape};
+use crate::format::number::{count, pluralize};
 use crate::text::drill::format::{capitalize, letter, status_word};
 use crate::text::drill::sections::{self, ScenarioKeys, Section};
 use crate::text::drill::table::{Cell, column_headings, legend};
@@ -34,12 +34,12 @@ pub struct DrillPage<'a> {
     /// The TOML text of that scenario.
     pub scenario_toml: &'a str,
     /// The user's proxy configuration, if it is known.
-    pub config_file: Option<&'a Configured>,
+    pub config_file: Option<&'a ConfigFile>,
 }
 
 impl DrillPage<'_> {
     /// Writes the report to `path` atomically. `animate` records the animation of a scenario.
-    pub fn write(&self, path: &Path, animate: &MakeFilm<'_>) -> Result<(), StoreError> {
+    pub fn write(&self, path: &Path, animate: &MakeAnimation<'_>) -> Result<(), StoreError> {
         let results = [
             self.header(),
             introduction(self.report),
@@ -55,17 +55,17 @@ impl DrillPage<'_> {
             escape(self.scenario_toml.trim_end()),
             env!("CARGO_PKG_VERSION")
         );
-        let spare_bytes = PAGE_MAX.saturating_sub(results.len() + appendix.len() + PLAYER);
+        let spare_bytes = MAX_PAGE_BYTES.saturating_sub(results.len() + appendix.len() + PLAYER_BYTES);
         let body = results + &self.animations(animate, spare_bytes) + &appendix;
-        let page = document(&self.builder.base.name, &body);
-        write_whole(path, |file| file.write_all(page.as_bytes()))
+        let page = wrap_in_document(&self.builder.base.name, &body);
+        write_atomically(path, |file| file.write_all(page.as_bytes()))
     }
 
     /// Returns the line that identifies the fleet.
     fn header(&self) -> String {
         let scenario = &self.builder.base;
-        let servers = counted(scenario.configured_count().into(), "server");
-        let balancers = counted(scenario.nodes.count.into(), "load balancer");
+        let servers = pluralize(scenario.configured_count().into(), "server");
+        let balancers = pluralize(scenario.nodes.count.into(), "load balancer");
         let rate = scenario
             .offered_per_s()
             .map(|rate| format!(", {} requests/s", count(rate)));
@@ -104,7 +104,7 @@ impl DrillPage<'_> {
     }
 
     /// Returns an animation of each failing test, worst first, until `spare_bytes` are used up.
-    fn animations(&self, animate: &MakeFilm<'_>, mut spare_bytes: usize) -> String {
+    fn animations(&self, animate: &MakeAnimation<'_>, mut spare_bytes: usize) -> String {
         // The report has room for one animation per test.
         let sides = animation_sides(self.report, self.builder).remove(0);
         let mut html = String::new();
@@ -186,14 +186,14 @@ fn introduction(report: &DrillReport) -> String {
 
 /// Summarizes the effects of the `best` recommendation without technical terms.
 fn plain_verdict(report: &DrillReport, best: &Recommendation) -> String {
-    let failing = counted(report.failing_count() as u64, "accident");
+    let failing = pluralize(report.failing_count() as u64, "accident");
     let improved = match best.improved.len() {
         0 => String::new(),
         count => format!(", eases {count}"),
     };
     let regressed = match best.regressed.len() {
         0 => "none".to_owned(),
-        count => counted(count as u64, "other"),
+        count => pluralize(count as u64, "other"),
     };
     format!(
         "Of the {failing} that your customers would notice, one change of the configuration \

@@ -2,11 +2,11 @@
 
 use lbsim_analysis::comparison::{Alternative, Comparison, POLICY_KEY};
 use serde::Serialize;
-use sim_core::base::time::{MILLISECOND, Nanos, seconds};
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::Scenario;
-use sim_core::report::stability::Verdict;
-use sim_core::report::worst::Part;
-use sim_core::report::{Metric, MetricId, Point};
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::worst_period::Period;
+use sim_core::metrics::{Metric, MetricId, Point};
 
 use super::context::ReportContext;
 use crate::format::{chart, number};
@@ -119,7 +119,7 @@ struct Distribution {
 pub(super) fn latency_distributions(alternatives: &[&Alternative<'_>]) -> String {
     let histograms: Vec<_> = alternatives
         .iter()
-        .map(|alternative| alternative.point.latency().to_histogram())
+        .map(|alternative| alternative.point.latency().to_hdr())
         .collect();
     let Some(axis) = chart::axis(histograms.iter()) else {
         return String::new();
@@ -128,11 +128,11 @@ pub(super) fn latency_distributions(alternatives: &[&Alternative<'_>]) -> String
         .iter()
         .map(|histogram| chart::shares(histogram, &axis, LATENCY_BUCKETS))
         .collect();
-    let highest = chart::highest(&shares);
+    let highest = chart::full_height_share(&shares);
     // The square root keeps a bucket with 1% of the requests visible.
     let height = |share: &f64| (1e3 * (share / highest).min(1.0).sqrt()).round() / 1e3;
     let row = |(Alternative { point, .. }, shares): (&Alternative<'_>, &Vec<f64>)| {
-        let position = |id: MetricId| Some(axis.place(point.mean(id)? * MILLISECOND as f64));
+        let position = |id: MetricId| Some(axis.position(point.mean(id)? * MILLISECOND as f64));
         let success_rate = point.mean(MetricId::SuccessRate);
         Distribution {
             heights: shares.iter().map(height).collect(),
@@ -141,9 +141,9 @@ pub(super) fn latency_distributions(alternatives: &[&Alternative<'_>]) -> String
             failed: success_rate.map(|rate| (100.0 * (1.0 - rate)).round()),
         }
     };
-    let tick = |tick_ns| (axis.place(tick_ns), number::duration(tick_ns as Nanos));
+    let tick = |tick_ns| (axis.position(tick_ns), number::duration(tick_ns as Nanos));
     let distributions = Distributions {
-        marks: axis.labelled().map(tick).collect(),
+        marks: axis.labeled_marks().map(tick).collect(),
         rows: alternatives.iter().copied().zip(&shares).map(row).collect(),
     };
     section("shapes", &distributions)
@@ -219,7 +219,7 @@ pub(super) fn timeline(context: &ReportContext<'_>, alternatives: &[&Alternative
         tile_s: bins_per_tile as f64 * bin_s,
         end_s: bins as f64 * bin_s,
         warmup_s: seconds(scenario.warmup_ns),
-        is_scaled: scenario.is_scaled(),
+        is_scaled: scenario.is_autoscaled(),
     };
     section("time", &timeline)
 }
@@ -229,10 +229,10 @@ fn tile(point: &Point, first_bin: usize, bin_count: usize) -> Tile {
         let runs = point.details();
         runs.flat_map(|run| run.series.iter().skip(first_bin).take(bin_count))
     };
-    let summary = Part::new(bins());
+    let summary = Period::new(bins());
     Tile {
         p99_ms: summary.p99_ns / MILLISECOND as f64,
-        failed: summary.counts.failed_share(),
+        failed: summary.counts.error_rate(),
         servers: bins().map(|bin| bin.servers).max(),
     }
 }

@@ -14,23 +14,23 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bench_harness::error::{StoreError, failed};
-use bench_harness::files::{begin, check_replaceable, write_whole};
-use bench_harness::folder::{points_csv, runs_csv};
+use bench_harness::error::{StoreError, io_error};
+use bench_harness::files::{create_temporary, check_replaceable, write_atomically};
+use bench_harness::results_dir::{write_points_csv, write_runs_csv};
 use lbsim_analysis::comparison::{
     Alternative, Comparison, Grade, POLICY_KEY, RankingMetric, Standing, compare, comparison_key,
     rank_all_settings,
 };
-use sim_core::base::time::show;
+use sim_core::util::time::format_duration;
 use sim_core::config::Scenario;
-use sim_core::report::stability::FAILED_LEAST;
-use sim_core::report::{MetricId, Results};
+use sim_core::metrics::stability::MAX_STABLE_ERROR_RATE;
+use sim_core::metrics::{MetricId, Results};
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
 pub use self::drill::{DrillPage, animation_sides};
 use crate::error::CliError;
-use crate::format::number::{self, count, counted};
+use crate::format::number::{self, count, pluralize};
 use crate::text;
 
 /// The largest CSV table that is embedded in a report, in bytes.
@@ -38,22 +38,22 @@ const MAX_CSV_BYTES: usize = 300_000;
 
 /// The size in bytes up to which animations are added to a report. A file of this size can be sent
 /// by email, and opens without delay.
-const PAGE_MAX: usize = 1_000_000;
+const MAX_PAGE_BYTES: usize = 1_000_000;
 
 /// The approximate size of the styles and scripts of a report with an animation, in bytes.
-const PLAYER: usize = 70_000;
+const PLAYER_BYTES: usize = 70_000;
 
 /// The start of every report. An existing file is replaced only if it starts with this too.
 const DOCTYPE: &str = "<!doctype html>";
 
 /// The start of the element in which `report.js` plays an animation.
-const STAGE: &str = "<div class=\"stage\"";
+const STAGE_START_TAG: &str = "<div class=\"stage\"";
 
 const PLAYER_SCRIPTS: &str =
     "<script src=\"picture.js\"></script>\n<script src=\"animation.js\"></script>\n";
 
 /// Simulates a scenario and returns its gzip-compressed animation, or `None` if that is impossible.
-type MakeFilm<'a> = dyn Fn(&Scenario) -> Option<Vec<u8>> + 'a;
+type MakeAnimation<'a> = dyn Fn(&Scenario) -> Option<Vec<u8>> + 'a;
 
 /// The name of an alternative, with the CSS class that gives it its color throughout the report.
 struct ColoredName<'c> {
@@ -63,24 +63,24 @@ struct ColoredName<'c> {
 
 /// Checks that a report can be written to `file`, and creates its directory. Call this before the
 /// simulation, so that a wrong path does not waste it.
-pub fn check(file: &Path) -> Result<(), CliError> {
+pub fn prepare_output(file: &Path) -> Result<(), CliError> {
     check_replaceable(file, DOCTYPE)?;
     let directory = file.parent().unwrap_or(Path::new(""));
-    std::fs::create_dir_all(directory).map_err(failed("write", file))?;
-    Ok(begin(file).map(drop)?)
+    std::fs::create_dir_all(directory).map_err(io_error("write", file))?;
+    Ok(create_temporary(file).map(drop)?)
 }
 
 /// Writes the report of a scenario or a sweep to `file`, atomically.
 ///
 /// `notes` is plain text that explains the results. `by` is the key to compare, as in
 /// [`comparison_key`]. Without `make_animation`, the report has no animation.
-pub fn write(
+pub fn write_report(
     file: &Path,
     results: &Results,
     notes: &str,
     ranked_on: RankingMetric,
     by: Option<&str>,
-    make_animation: Option<&MakeFilm<'_>>,
+    make_animation: Option<&MakeAnimation<'_>>,
 ) -> Result<(), StoreError> {
     let by = comparison_key(results, by).unwrap_or(POLICY_KEY);
     let context = ReportContext {
@@ -89,13 +89,13 @@ pub fn write(
         ranked_on,
     };
     let page = render_page(&context, by, make_animation);
-    write_whole(file, |file| file.write_all(page.as_bytes()))
+    write_atomically(file, |file| file.write_all(page.as_bytes()))
 }
 
 fn render_page(
     context: &ReportContext<'_>,
     by: &str,
-    make_animation: Option<&MakeFilm<'_>>,
+    make_animation: Option<&MakeAnimation<'_>>,
 ) -> String {
     let comparison = &rank_all_settings(context.results, by, context.ranked_on);
     let mut figures = figures::line_chart(context, comparison);
@@ -126,18 +126,18 @@ fn render_page(
         notes_section(context)
     );
     let bottom = inputs_section(context) + &reproduction_section(context) + &csv_section(context);
-    let free_bytes = PAGE_MAX.saturating_sub(top.len() + bottom.len());
+    let free_bytes = MAX_PAGE_BYTES.saturating_sub(top.len() + bottom.len());
     let animation = make_animation.map_or_else(String::new, |make_animation| {
         animation_section(context, make_animation, &names, free_bytes)
     });
-    document(&context.results.name, &(top + &animation + &bottom))
+    wrap_in_document(&context.results.name, &(top + &animation + &bottom))
 }
 
 /// Wraps `body` in a complete document with inline styles and scripts. Its content security policy
 /// lets it load and run nothing else. The player is included only if `body` has an animation.
-fn document(title: &str, body: &str) -> String {
+fn wrap_in_document(title: &str, body: &str) -> String {
     let title = escape(title);
-    let player = if body.contains(STAGE) {
+    let player = if body.contains(STAGE_START_TAG) {
         PLAYER_SCRIPTS
     } else {
         ""
@@ -162,7 +162,7 @@ fn document(title: &str, body: &str) -> String {
 /// does not fit into `free_bytes`.
 fn animation_section(
     context: &ReportContext<'_>,
-    make_animation: &MakeFilm<'_>,
+    make_animation: &MakeAnimation<'_>,
     best_first: &[ColoredName<'_>],
     free_bytes: usize,
 ) -> String {
@@ -180,7 +180,7 @@ fn animation_section(
         ..Scenario::clone(&context.results.points[0].scenario)
     });
     let base64 = animation.map(|animation| STANDARD.encode(animation));
-    match base64.filter(|base64| base64.len() + PLAYER < free_bytes) {
+    match base64.filter(|base64| base64.len() + PLAYER_BYTES < free_bytes) {
         Some(base64) => format!(
             "<section hidden><h2>The run as a film</h2>\n<p>Replication 0. Each square is a request at a server.</p>\n\
              {STAGE}></div><script type=\"text/plain\">{base64}</script></section>\n"
@@ -195,8 +195,8 @@ fn overview(context: &ReportContext<'_>) -> String {
     let results = context.results;
     let mut parts = vec![format!("<strong>{}</strong>", escape(&results.name))];
     if let Some(scenario) = context.scenario() {
-        let servers = counted(scenario.configured_count().into(), "server");
-        let balancers = counted(scenario.nodes.count.into(), "load balancer");
+        let servers = pluralize(scenario.configured_count().into(), "server");
+        let balancers = pluralize(scenario.nodes.count.into(), "load balancer");
         let rate = scenario.offered_per_s().map_or_else(String::new, |rate| {
             let load = 100.0 * rate / scenario.capacity_per_s();
             format!(
@@ -204,18 +204,18 @@ fn overview(context: &ReportContext<'_>) -> String {
                 count(rate.round())
             )
         });
-        let duration = show(scenario.duration_ns);
+        let duration = format_duration(scenario.duration_ns);
         parts.push(format!("{servers}, {balancers}, {rate}{duration}"));
         let policies = scenario.policies.len();
         if policies > 1 {
-            let runs = counted(results.replications() as u64, "run");
+            let runs = pluralize(results.replications() as u64, "run");
             parts.push(format!(
                 "{policies} policies, the same requests, {runs} each"
             ));
         }
     } else {
-        let points = counted(results.points.len() as u64, "point");
-        let runs = counted(results.runs().count() as u64, "run");
+        let points = pluralize(results.points.len() as u64, "point");
+        let runs = pluralize(results.runs().count() as u64, "run");
         parts.push(format!("{points}, {runs}"));
     }
     let spans = parts.iter().map(|part| format!("<span>{part}</span>"));
@@ -230,7 +230,7 @@ fn headline(
 ) -> String {
     let Ok(comparison) = compare(context.results, &all_settings.by, context.ranked_on) else {
         // There is only one alternative.
-        let summary = text::run::answer(context.results, context.ranked_on);
+        let summary = text::run::headline(context.results, context.ranked_on);
         return format!("<h1>{}</h1>", colorize(summary.trim_end(), names));
     };
     let clauses = text::comparison::headline_clauses(&comparison);
@@ -260,7 +260,7 @@ fn key_metrics(context: &ReportContext<'_>, top: &Alternative<'_>) -> String {
     let mut parts = Vec::new();
     let error_rate = (top.point.mean(MetricId::SuccessRate))
         .map(|success_rate| 1.0 - success_rate)
-        .filter(|error_rate| *error_rate > FAILED_LEAST && !is_ranked_on_success);
+        .filter(|error_rate| *error_rate > MAX_STABLE_ERROR_RATE && !is_ranked_on_success);
     if let Some(error_rate) = error_rate {
         parts.push(format!(
             "{} get no answer",
@@ -381,8 +381,8 @@ fn shell_quote(argument: &str) -> String {
 fn csv_section(context: &ReportContext<'_>) -> String {
     let mut csv = Vec::new();
     let (name, written) = match context.scenario() {
-        None => ("points.csv", points_csv(context.results, &mut csv)),
-        Some(_) => ("runs.csv", runs_csv(context.results, &mut csv)),
+        None => ("points.csv", write_points_csv(context.results, &mut csv)),
+        Some(_) => ("runs.csv", write_runs_csv(context.results, &mut csv)),
     };
     written.expect("writing to a Vec cannot fail");
     let content = if csv.len() <= MAX_CSV_BYTES {

@@ -2,10 +2,10 @@
 
 use lbsim_analysis::assertions::is_rounding_error;
 use lbsim_analysis::comparison::{Alternative, Grade};
-use sim_core::base::statistics::Interval;
-use sim_core::base::time::{MILLISECOND, Nanos};
-use sim_core::report::stability::Verdict;
-use sim_core::report::{Metric, MetricId};
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::{MILLISECOND, Nanos};
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{Metric, MetricId};
 
 use super::context::ReportContext;
 use super::{escape, grade_class};
@@ -43,7 +43,7 @@ pub(super) fn table(
         });
         let mut description = context.describe_policy(name);
         if point.verdict() != Some(Verdict::Stable) {
-            description = format!("{}; {description}", point.verdict_word());
+            description = format!("{}; {description}", point.verdict_name());
         }
         format!(
             "<tr class=\"{}\"><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",

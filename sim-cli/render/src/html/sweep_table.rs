@@ -2,8 +2,8 @@
 //! alternative.
 
 use lbsim_analysis::comparison::{Alternative, Comparison, Setting};
-use sim_core::report::MetricId;
-use sim_core::report::stability::Verdict;
+use sim_core::metrics::MetricId;
+use sim_core::metrics::stability::Verdict;
 
 use super::context::ReportContext;
 use super::{ColoredName, escape};

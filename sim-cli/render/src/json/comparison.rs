@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use lbsim_analysis::comparison::{Alternative, Comparison, Setting, Standing};
 use serde::Serialize;
-use sim_core::base::statistics::CONFIDENCE;
-use sim_core::base::statistics::ranking::Direction;
+use sim_core::util::statistics::CONFIDENCE;
+use sim_core::util::statistics::ranking::Direction;
 
 use crate::text::comparison::{equal_load_flags, violations};
 
@@ -105,9 +105,9 @@ impl<'c> AlternativeJson<'c> {
         let difference = alternative.difference;
         Self {
             name: &alternative.name,
-            replications: point.figures().count(),
-            failed: point.failed(),
-            verdict: point.verdict_word(),
+            replications: point.run_metrics().count(),
+            failed: point.failed_runs(),
+            verdict: point.verdict_name(),
             mean: estimate.map(|estimate| estimate.mean),
             ci_low: estimate.and_then(|estimate| estimate.low()),
             ci_high: estimate.and_then(|estimate| estimate.high()),

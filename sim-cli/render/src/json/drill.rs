@@ -7,9 +7,9 @@ use lbsim_analysis::drill::{
     Assumption, Curve, Directive, DrillReport, Headroom, Measurement, MinServers, Placeholder,
     Recommendation, Sensitivity, Slo, TestId, TestResult,
 };
-use lbsim_import::proxy::edit::{Configured, Edit};
+use lbsim_import::proxy::patch::{ConfigFile, Edit};
 use serde::Serialize;
-use sim_core::base::time::seconds;
+use sim_core::util::time::seconds;
 
 use crate::text::drill::cli::{DeploymentReport, SkippedDeployment};
 use crate::text::drill::format::status_word;
@@ -42,7 +42,7 @@ impl<'a> DrillJson<'a> {
     /// refer.
     pub fn new(
         report: &'a DrillReport,
-        file: Option<&Configured>,
+        file: Option<&ConfigFile>,
         import_notes: Option<&'a str>,
     ) -> Self {
         let sizing = report.min_servers.as_ref();
@@ -244,7 +244,7 @@ impl<'a> RecommendationJson<'a> {
     fn new(
         report: &'a DrillReport,
         recommendation: &'a Recommendation,
-        file: Option<&Configured>,
+        file: Option<&ConfigFile>,
     ) -> Self {
         let change = &recommendation.change;
         let edits = file.and_then(|file| change.edits(file)).unwrap_or_default();

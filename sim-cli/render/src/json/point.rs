@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bench_harness::json::to_value;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::base::statistics::Interval;
-use sim_core::report::stability::Verdict;
-use sim_core::report::{METRICS, Metric, Point};
+use sim_core::util::statistics::Interval;
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{METRICS, Metric, Point};
 
 use crate::text::diagnosis;
 
@@ -47,7 +47,7 @@ impl PointJson {
             };
             (metric.name, json)
         };
-        let dependencies = point.scenario.behind.iter().zip(point.behind());
+        let dependencies = point.scenario.dependencies.iter().zip(point.dependencies());
         Self {
             verdict: point.verdict(),
             status: diagnosis::status(point),

@@ -9,8 +9,8 @@ use lbsim_analysis::run::unsettled_policies;
 use lbsim_import::trace::SkippedLines;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::base::time::seconds;
-use sim_core::report::Results;
+use sim_core::util::time::seconds;
+use sim_core::metrics::Results;
 
 use super::point::PointJson;
 use crate::text;
@@ -42,7 +42,7 @@ struct RunJson<'a> {
 
 impl<'a> RunJson<'a> {
     fn new(results: &'a Results, assertions: &'a [Assertion], skipped: &'a [SkippedLines]) -> Self {
-        let metrics = results.reported();
+        let metrics = results.reported_metrics();
         let first = &results.points[0];
         Self {
             name: &first.scenario.name,
@@ -63,14 +63,14 @@ impl<'a> RunJson<'a> {
 }
 
 /// Returns the document that `lbsim run --json` prints.
-pub fn result_json(results: &Results, assertions: &[Assertion], skipped: &[SkippedLines]) -> Value {
+pub fn document(results: &Results, assertions: &[Assertion], skipped: &[SkippedLines]) -> Value {
     to_value(&RunJson::new(results, assertions, skipped))
 }
 
 /// Returns the document of `lbsim run --json`, with the headline added under the key `text`.
-pub fn json(results: &Results, skipped: &[SkippedLines]) -> Value {
+pub fn document_with_headline(results: &Results, skipped: &[SkippedLines]) -> Value {
     let assertions = assertions::evaluate(results);
-    let headline = text::run::answer(results, RankingMetric::for_results(results, &[]));
+    let headline = text::run::headline(results, RankingMetric::for_results(results, &[]));
     to_value(&RunJson {
         text: Some(headline.trim_end()),
         ..RunJson::new(results, &assertions, skipped)

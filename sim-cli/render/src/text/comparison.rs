@@ -10,13 +10,13 @@ use lbsim_analysis::comparison::{
     Alternative, ArrivalRate, CapacityAxis, CapacityCurve, CompareError, Comparison, Guardrail,
     GuardrailViolation, POLICY_KEY, RankingMetric, Setting, Standing, Wins,
 };
-use sim_core::base::text::{LISTED_MOST, unique};
+use sim_core::util::format::{MAX_LISTED, unique};
 use sim_core::config::Scenario;
-use sim_core::report::MetricId;
-use sim_core::report::stability::Verdict;
+use sim_core::metrics::MetricId;
+use sim_core::metrics::stability::Verdict;
 
 use crate::error::CliError;
-use crate::format::{self, listed, metrics, number};
+use crate::format::{self, join_truncated, metrics, number};
 
 /// Length of the longest bar of a capacity curve, in characters.
 const MAX_BAR_WIDTH: f64 = 30.0;
@@ -31,7 +31,7 @@ pub const LEGEND: &str = "± is the half-width of the 95 % confidence interval. 
 
 /// Looks up a metric that the user wants to rank on. The error is a message for the user.
 pub fn parse_ranking_metric(name: &str, scenario: &Scenario) -> Result<RankingMetric, String> {
-    RankingMetric::new(metrics::named(name, scenario)?).ok_or_else(|| {
+    RankingMetric::new(metrics::resolve(name, scenario)?).ok_or_else(|| {
         format!(
             "`{name}` cannot be used to rank policies: neither a higher nor a lower value is better"
         )
@@ -262,18 +262,18 @@ fn ranking_clauses(comparison: &Comparison<'_>, setting: &Setting<'_>) -> Vec<St
         // The first policy of a scenario is the current one. A truncated list must still name it.
         let current = ranked
             .iter()
-            .find(|alternative| comparison.by == POLICY_KEY && alternative.point.index == 0);
+            .find(|alternative| comparison.by == POLICY_KEY && alternative.point.policy_index == 0);
         let position = current
             .and_then(|current| included.iter().position(|other| other.name == current.name));
-        if let Some(position) = position.filter(|position| *position >= LISTED_MOST) {
-            included.swap(LISTED_MOST - 1, position);
+        if let Some(position) = position.filter(|position| *position >= MAX_LISTED) {
+            included.swap(MAX_LISTED - 1, position);
         }
-        listed(&included.into_iter().map(describe).collect::<Vec<_>>())
+        join_truncated(&included.into_iter().map(describe).collect::<Vec<_>>())
     };
     let not_ranked = list(
         &|other| other.standing == Standing::NotRanked,
         &|other| match other.estimate {
-            Some(_) => format!("{} ({})", other.name, other.point.verdict_word()),
+            Some(_) => format!("{} ({})", other.name, other.point.verdict_name()),
             None => format!("{} (unknown)", other.name),
         },
     );
@@ -387,7 +387,7 @@ fn no_winner_clauses(
     if most_reliable.is_empty() {
         return vec![format!(
             "no alternative can be ranked: {}",
-            listed(&violators)
+            join_truncated(&violators)
         )];
     }
     let names: Vec<String> = most_reliable
@@ -404,9 +404,9 @@ fn no_winner_clauses(
         format!(
             "{}{} {verb} most requests",
             key_prefix(comparison),
-            listed(&names)
+            join_truncated(&names)
         ),
-        listed(&violators),
+        join_truncated(&violators),
         format!("{metric} cannot be compared: {not_ranked}"),
     ]
 }
@@ -466,7 +466,7 @@ fn capacity_limits(comparison: &Comparison<'_>) -> Option<String> {
     Some(format!(
         "{claim} {}{}",
         key_prefix(comparison),
-        listed(&limits)
+        join_truncated(&limits)
     ))
 }
 
@@ -476,7 +476,7 @@ fn curve_clauses(comparison: &Comparison<'_>, curve: &CapacityCurve<'_>) -> Vec<
     let is_load = curve.axis == CapacityAxis::Load;
     let key = key_prefix(comparison);
     let value = |step: &Alternative<'_>| {
-        let estimate = number::if_known(step.estimate, comparison.ranked_on.metric.unit);
+        let estimate = number::estimate_or_dash(step.estimate, comparison.ranked_on.metric.unit);
         let remarks: Vec<String> = utilization(step).into_iter().chain(remarks(step)).collect();
         if remarks.is_empty() {
             estimate
@@ -556,7 +556,7 @@ fn table(setting: &Setting<'_>, unit: &str) -> String {
             .collect();
         [
             format!("   {}", alternative.name),
-            number::if_known(alternative.estimate, unit),
+            number::estimate_or_dash(alternative.estimate, unit),
             remarks.join(", "),
         ]
     };
@@ -610,16 +610,16 @@ fn missed_goals(alternatives: &[&Alternative<'_>]) -> Option<String> {
     }));
     let goal = match goals_ns[..] {
         [] => return None,
-        [Some(goal_ns)] => format!(" of {}", number::rounded(goal_ns as f64)),
+        [Some(goal_ns)] => format!(" of {}", number::format_rounded_duration(goal_ns as f64)),
         _ => String::new(),
     };
     let verb = if names.len() == 1 { "misses" } else { "miss" };
-    Some(format!("{} {verb} the goal{goal}", listed(&names)))
+    Some(format!("{} {verb} the goal{goal}", join_truncated(&names)))
 }
 
 /// Returns the condition under which a number of servers was found to be enough.
 fn fault_condition(alternative: &Alternative<'_>) -> &'static str {
-    if alternative.point.scenario.is_calm() {
+    if alternative.point.scenario.is_fault_free() {
         "while nothing fails"
     } else {
         "with these faults"
@@ -633,14 +633,14 @@ fn utilization(Alternative { point, .. }: &Alternative<'_>) -> Option<String> {
         return None;
     }
     let tiers = point
-        .by_fleet(MetricId::Utilization)
+        .mean_by_tier(MetricId::Utilization)
         .into_iter()
         .enumerate();
     let (tier, utilization) =
         tiers.max_by(|(_, a), (_, b)| a.partial_cmp(b).unwrap_or(Ordering::Equal))?;
     // Tier 0 is the front tier, and the dependencies follow.
     let name = match tier.checked_sub(1) {
-        Some(dependency) => point.scenario.behind[dependency].name.clone() + " ",
+        Some(dependency) => point.scenario.dependencies[dependency].name.clone() + " ",
         None => String::new(),
     };
     Some(format!("{name}{:.0} % busy", 100.0 * utilization?))
@@ -665,10 +665,10 @@ fn remarks(alternative: &Alternative<'_>) -> Vec<String> {
     {
         remarks.push(format!("{:.0} % miss the goal", 100.0 * late));
     }
-    if point.failed() > 0 {
+    if point.failed_runs() > 0 {
         remarks.push(format!(
             "{} failed",
-            number::counted(point.failed() as u64, "run")
+            number::pluralize(point.failed_runs() as u64, "run")
         ));
     }
     remarks
@@ -697,9 +697,9 @@ fn win_clauses(comparison: &Comparison<'_>) -> Vec<String> {
         let names: Vec<String> = tied.iter().map(|wins| wins.name.to_owned()).collect();
         let names = match &names[..] {
             [first @ .., last] if (1..5).contains(&first.len()) => {
-                format!("{} and {last}", listed(first))
+                format!("{} and {last}", join_truncated(first))
             }
-            names => listed(names),
+            names => join_truncated(names),
         };
         let verb = if tied.len() > 1 { "are" } else { "is" };
         match rank {
@@ -709,7 +709,7 @@ fn win_clauses(comparison: &Comparison<'_>) -> Vec<String> {
         }
     };
     let groups = wins.chunk_by(|a, b| a.settings == b.settings);
-    let mut clauses = vec![listed(
+    let mut clauses = vec![join_truncated(
         &groups.enumerate().map(describe).collect::<Vec<_>>(),
     )];
     let mut settings = comparison.settings.iter();

@@ -1,8 +1,8 @@
 //! Describes the status and the diagnosis of a policy, with advice.
 
 use lbsim_analysis::diagnosis::{Blame, CacheMissReason, Cause, Diagnosis, ScalingLimit, Status};
-use sim_core::report::Point;
-use sim_core::report::stability::Verdict;
+use sim_core::metrics::Point;
+use sim_core::metrics::stability::Verdict;
 
 /// Formats the status of a point, such as `stable`, `fails 5.0 %: timeouts` or
 /// `overloaded: retry storm`. Returns an empty string if all of its runs failed.

@@ -3,9 +3,9 @@
 use lbsim_analysis::limits::{LimitEvent, LimitHit, limits_hit};
 use lbsim_analysis::run::{early_trace_end_ns, required_chat_warmup_s};
 use lbsim_import::trace::SkippedLines;
-use sim_core::report::Results;
+use sim_core::metrics::Results;
 
-use crate::format::{listed, number};
+use crate::format::{join_truncated, number};
 
 /// Formats one line for each limit that was hit, and for each gap in the input.
 pub(super) fn describe(results: &Results, skipped: &[SkippedLines]) -> String {
@@ -26,7 +26,7 @@ pub(super) fn describe(results: &Results, skipped: &[SkippedLines]) -> String {
              \"{warmup_s}s\", and a duration beyond it\n"
         ));
     }
-    let skipped = skipped.iter().filter(|trace| trace.is_news());
+    let skipped = skipped.iter().filter(|trace| trace.is_worth_reporting());
     lines.extend(skipped.map(|trace| format!("trace {trace}\n")));
     lines.concat()
 }
@@ -51,7 +51,7 @@ fn describe_hit(hit: &LimitHit, results: &Results) -> String {
     let colon = if settings.is_empty() { "" } else { ": " };
     format!(
         "{up_to}{count} {events}{runs}{colon}{}\n",
-        listed(&settings)
+        join_truncated(&settings)
     )
 }
 

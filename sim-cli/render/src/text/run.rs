@@ -11,17 +11,17 @@ use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare};
 use lbsim_analysis::diagnosis::ScalingLimit;
 use lbsim_analysis::run::{self, BadPeriod, GoalResult, Problem, Scaling, ScalingOutcome, Warning};
 use lbsim_import::trace::SkippedLines;
-use sim_core::base::statistics::Interval;
+use sim_core::util::statistics::Interval;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::model::result::RunResult;
-use sim_core::report::columns::{self, ZoneFigures};
-use sim_core::report::{METRICS, Metric, MetricId, Point, Results};
+use sim_core::metrics::columns::{self, ZoneMetrics};
+use sim_core::metrics::{METRICS, Metric, MetricId, Point, Results};
 
 use super::{assertions, comparison, diagnosis, limits, scenario, tiers};
 use crate::format::{self, chart, metrics, number};
 
 /// Follows a comparison without faults, because the ranking may be different in an outage.
-pub const CALM: &str = "all this holds while nothing breaks: `lbsim drill` tries what may\n";
+pub const NO_FAULTS_NOTE: &str = "all this holds while nothing breaks: `lbsim drill` tries what may\n";
 /// Maximum number of zones that get their own rows in the table.
 const MAX_ZONES: usize = 6;
 
@@ -37,7 +37,7 @@ pub enum MetricSelection<'a> {
 }
 
 /// Formats the first lines of the output: which policy is best, or how well the only one performs.
-pub fn answer(results: &Results, ranking_metric: RankingMetric) -> String {
+pub fn headline(results: &Results, ranking_metric: RankingMetric) -> String {
     let goals = describe_goals(&results.points).unwrap_or_default();
     if let [point] = &results.points[..] {
         let performance = describe_performance(point, ranking_metric.metric);
@@ -52,7 +52,7 @@ pub fn answer(results: &Results, ranking_metric: RankingMetric) -> String {
 
 /// Formats everything that follows the headline: findings, the scenario, the table of metrics, the
 /// latency chart and the assertions.
-pub fn text(
+pub fn details(
     results: &Results,
     assertions: &[Assertion],
     skipped: &[SkippedLines],
@@ -77,7 +77,7 @@ pub fn text(
     }
     text += &limits::describe(results, skipped);
     let latencies: Vec<_> = (points.iter())
-        .map(|point| (point.policy.as_str(), point.latency().to_histogram()))
+        .map(|point| (point.policy.as_str(), point.latency().to_hdr()))
         .collect();
     let _ = write!(text, "\n{}", chart::latencies(&latencies));
     if !assertions.is_empty() {
@@ -187,14 +187,14 @@ fn describe_period(period: &BadPeriod) -> String {
         error_rate,
         p99_ns,
     } = period;
-    let [from, to] = [time_ns.start, time_ns.end].map(|ns| number::rounded(ns as f64));
+    let [from, to] = [time_ns.start, time_ns.end].map(|ns| number::format_rounded_duration(ns as f64));
     let symptom = if *error_rate > 0.0 {
         format!(
             "{} of the requests fail",
             number::percent(*error_rate, *error_rate)
         )
     } else {
-        format!("p99 is {}", number::rounded(*p99_ns))
+        format!("p99 is {}", number::format_rounded_duration(*p99_ns))
     };
     format!("{symptom} from {from} to {to}")
 }
@@ -249,7 +249,7 @@ fn describe_scaling(point: &Point) -> Option<String> {
             "adds no servers to a full zone: it knows only the mean of all ({servers} at most)"
         ),
         ScalingOutcome::Shortage { duration_s, limit } => {
-            let duration = number::rounded(duration_s * 1e9);
+            let duration = number::format_rounded_duration(duration_s * 1e9);
             let advice = match limit {
                 ScalingLimit::TooSlow => "a lower `target` or a higher `min` leaves more room",
                 ScalingLimit::AtMaximum => "all that `max` permits were there",
@@ -269,9 +269,9 @@ fn compare_with_trace(points: &[Point]) -> Option<String> {
     else {
         return None;
     };
-    let measured = number::rounded((*measured_p99_ns)? as f64);
+    let measured = number::format_rounded_duration((*measured_p99_ns)? as f64);
     let simulated = points.iter().filter_map(|point| {
-        let p99 = number::rounded(point.mean(MetricId::LatencyMsP99)? * 1e6);
+        let p99 = number::format_rounded_duration(point.mean(MetricId::LatencyMsP99)? * 1e6);
         Some(format!("{} {p99}", point.policy))
     });
     let simulated = simulated.collect::<Vec<_>>().join(", ");
@@ -339,13 +339,13 @@ fn metrics_table(points: &[Point], selection: MetricSelection<'_>) -> Table {
     }
     let zone_names = points[0].scenario.zone_names();
     for (index, name) in zone_names.into_iter().take(MAX_ZONES).enumerate() {
-        let zone_row = |id: MetricId, get: fn(&ZoneFigures) -> Option<f64>| {
+        let zone_row = |id: MetricId, get: fn(&ZoneMetrics) -> Option<f64>| {
             row(&format!("{} in {name}", id.name()), &|point| {
                 let value = |run: &RunResult| get(&columns::zones(&point.scenario, run)[index]);
-                format_cell(point, id, point.estimate_of(value))
+                format_cell(point, id, point.estimate_with(value))
             })
         };
-        rows.push(zone_row(MetricId::Utilization, |zone| zone.utilisation));
+        rows.push(zone_row(MetricId::Utilization, |zone| zone.utilization));
         rows.push(zone_row(MetricId::LatencyMsMean, |zone| {
             zone.latency_ms_mean
         }));
@@ -384,6 +384,6 @@ fn format_cell(point: &Point, id: MetricId, estimate: Option<Interval>) -> Strin
             };
             format!("({})", number::estimate(&mean, unit))
         }
-        estimate => number::if_known(estimate, unit),
+        estimate => number::estimate_or_dash(estimate, unit),
     }
 }

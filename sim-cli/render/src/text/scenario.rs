@@ -2,16 +2,16 @@
 
 use std::fmt::Write;
 
-use sim_core::base::time::{Nanos, seconds};
+use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::{
     Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup, StickyBy,
 };
-use sim_core::document::one_of::Alternatives;
+use sim_core::settings::one_of::SettingsEnum;
 use sim_core::model::distribution::ServiceDistribution;
-use sim_core::report::memory;
+use sim_core::metrics::memory;
 
 use super::tiers;
-use crate::format::number::{counted, duration, rounded};
+use crate::format::number::{pluralize, duration, format_rounded_duration};
 
 /// A peak is mentioned if it exceeds the mean load by more than this share of the capacity.
 const MIN_NOTABLE_PEAK: f64 = 0.01;
@@ -82,7 +82,7 @@ pub fn summary(scenario: &Scenario) -> String {
     if uses_general_settings {
         text += &block("detection", describe_failure_handling(scenario));
     }
-    text + &block("expected", (bounds > 0).then(|| counted(bounds, "bound")))
+    text + &block("expected", (bounds > 0).then(|| pluralize(bounds, "bound")))
 }
 
 /// Returns whether any policy is a plain algorithm rather than a real proxy.
@@ -101,7 +101,7 @@ fn describe_replications(scenario: &Scenario) -> String {
         ..
     } = scenario;
     if targets.is_empty() {
-        return counted((*replications).into(), "replication");
+        return pluralize((*replications).into(), "replication");
     }
     let targets: Vec<String> = (targets.iter())
         .map(|target| format!("{} ± {}", target.metric, target.half_width))
@@ -115,8 +115,8 @@ fn describe_replications(scenario: &Scenario) -> String {
 fn describe_fleet(scenario: &Scenario) -> String {
     format!(
         "{}, {}, {} slots, capacity {:.0} requests/s",
-        counted(scenario.nodes.count.into(), "load balancer"),
-        counted(scenario.configured_count().into(), "server"),
+        pluralize(scenario.nodes.count.into(), "load balancer"),
+        pluralize(scenario.configured_count().into(), "server"),
         scenario.slots(),
         scenario.capacity_per_s()
     )
@@ -130,8 +130,8 @@ fn describe_load(scenario: &Scenario) -> String {
     let capacity = scenario.capacity_per_s();
     let relative = |rate: f64| {
         let note = match rate >= capacity {
-            _ if scenario.is_scaled() => " at the start",
-            true if scenario.has_memory() => " (overload, unless each goes where it is remembered)",
+            _ if scenario.is_autoscaled() => " at the start",
+            true if scenario.has_cache() => " (overload, unless each goes where it is remembered)",
             true => " (overload)",
             false => "",
         };
@@ -167,10 +167,10 @@ fn describe_heartbeats(scenario: &Scenario) -> String {
     let mut text = format!(
         "every {} ({:.2} mean service times), failure timeout {}",
         duration(heartbeat.interval_ns),
-        heartbeat.interval_ns as f64 / scenario.service_ns_mean(),
+        heartbeat.interval_ns as f64 / scenario.mean_service_ns(),
         duration(heartbeat.failure_timeout_ns),
     );
-    if let Some(age_ns) = scenario.too_old_ns(&scenario.network.server_node) {
+    if let Some(age_ns) = scenario.stale_heartbeat_age_ns(&scenario.network.server_node) {
         let _ = write!(
             text,
             "\n           healthy servers look failed, for heartbeats are {} old when the next \
@@ -184,7 +184,7 @@ fn describe_heartbeats(scenario: &Scenario) -> String {
 fn describe_memory_use(scenario: &Scenario) -> String {
     let estimate = memory::estimate(scenario);
     let [total, views, queues] =
-        [estimate.bytes, estimate.views_bytes, estimate.queues_bytes].map(memory::show);
+        [estimate.total_bytes, estimate.views_bytes, estimate.queues_bytes].map(memory::format_bytes);
     format!("about {total} per run ({views} for views, {queues} for queues)")
 }
 
@@ -218,7 +218,7 @@ fn describe_request_kind(kind: &RequestKind) -> String {
     let share = (*share_ppm > 0).then(|| format!("{} % of the load", f64::from(*share_ppm) / 1e4));
     let clients = closed_loop
         .as_ref()
-        .map(|closed_loop| counted(closed_loop.clients.into(), "client") + " beside the load");
+        .map(|closed_loop| pluralize(closed_loop.clients.into(), "client") + " beside the load");
     let sources = share
         .into_iter()
         .chain(clients)
@@ -231,7 +231,7 @@ fn describe_request_kind(kind: &RequestKind) -> String {
         ),
         None => format!(
             "service {} on average",
-            rounded(service.as_ref().map_or(0.0, ServiceDistribution::mean_ns))
+            format_rounded_duration(service.as_ref().map_or(0.0, ServiceDistribution::mean_ns))
         ),
     };
     format!("{name}: {sources}, {work}")
@@ -239,11 +239,11 @@ fn describe_request_kind(kind: &RequestKind) -> String {
 
 /// Describes a server's cache and its miss penalty. Returns an empty string if it has no cache.
 fn describe_cache(group: &ServerGroup) -> String {
-    let Some(memory) = &group.conduct.memory else {
+    let Some(memory) = &group.behavior.cache else {
         return String::new();
     };
     let miss = memory.miss.as_ref().map_or_else(String::new, |miss| {
-        let longer = rounded(miss.mean_ns());
+        let longer = format_rounded_duration(miss.mean_ns());
         format!(", and takes {longer} longer for others")
     });
     format!(
@@ -269,18 +269,18 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [St
     let queue = backlog.map_or("any number of requests may wait".to_owned(), |backlog| {
         format!("more than {backlog} waiting are refused (servers.{index}.backlog = {backlog})")
     });
-    let latencies = scenario.unqueued(group);
+    let latencies = scenario.unqueued_latencies(group);
     let quantile = |q| {
         latencies
             .as_ref()
             .and_then(|table| table.quantile_ns(q))
-            .map(|ns| rounded(ns as f64))
+            .map(|ns| format_rounded_duration(ns as f64))
     };
     let times = match (quantile(0.5), quantile(0.99)) {
-        _ if let Some(tokens) = &group.conduct.tokens => format!(
+        _ if let Some(tokens) = &group.behavior.tokens => format!(
             "reads {:.0} prompt tokens/s, and writes one every {} to each request{}{}",
             tokens.prefill_per_s * speed,
-            rounded(tokens.step_ns / speed),
+            format_rounded_duration(tokens.step_ns / speed),
             match scenario.prefill_servers {
                 0 => String::new(),
                 readers => format!("; the first {readers} only read, the others only write"),
@@ -291,17 +291,17 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [St
             ))
         ),
         (Some(p50), Some(p99)) => {
-            let mean = rounded(service.mean_ns() / speed);
+            let mean = format_rounded_duration(service.mean_ns() / speed);
             format!("service {mean} on average; latency without any queue p50 {p50}, p99 {p99}")
         }
         _ => "service times as recorded in the trace".to_owned(),
     };
     let (servers, slots) = (
-        counted((*count).into(), "server"),
-        counted((*capacity).into(), "slot"),
+        pluralize((*count).into(), "server"),
+        pluralize((*capacity).into(), "slot"),
     );
     let autoscaling = group.autoscale.map_or_else(String::new, |autoscale| {
-        let what = if group.conduct.tokens.is_some() {
+        let what = if group.behavior.tokens.is_some() {
             "of the memory in use"
         } else {
             "busy slots"
@@ -338,8 +338,8 @@ fn describe_zones(scenario: &Scenario) -> impl Iterator<Item = String> {
         let (nodes, servers) = (count(&nodes, name), count(&servers, name));
         format!(
             "{name}: {}, {}",
-            counted(nodes, "load balancer"),
-            counted(servers, "server")
+            pluralize(nodes, "load balancer"),
+            pluralize(servers, "server")
         )
     };
     let zones: Vec<String> = names.into_iter().map(zone).collect();
@@ -352,11 +352,11 @@ fn describe_proxy(scenario: &Scenario, policy: usize) -> Option<String> {
     let name = scenario.policies[policy].name();
     let (system, variant) = scenario.policies[policy].system()?;
     let general_zones = &scenario.zones;
-    let scenario = &*scenario.under(policy);
+    let scenario = &*scenario.resolved_for(policy);
     let title = system.describe(variant);
     let detection = describe_detection(scenario, "only the policy notices a failed server");
     let retries = &scenario.workload.attempts.retries;
-    let kinds: Vec<&str> = retries.on.iter().map(Alternatives::word).collect();
+    let kinds: Vec<&str> = retries.on.iter().map(SettingsEnum::word).collect();
     let kinds = kinds.join(", ");
     let others = scenario.server_count() - 1;
     let retries = match retries.max {
@@ -405,7 +405,7 @@ fn describe_sessions(scenario: &Scenario) -> Vec<String> {
     }
     let by_key: Vec<&str> = policies
         .iter()
-        .filter(|policy| policy.needs().keys)
+        .filter(|policy| policy.requirements().keys)
         .map(PolicyConfig::name)
         .collect();
     if workload.closed_loop.is_some() && workload.sessions.is_none() && !by_key.is_empty() {
@@ -423,7 +423,7 @@ fn describe_ineffective_faults(scenario: &Scenario) -> Option<String> {
     let faults = scenario
         .faults
         .iter()
-        .filter(|fault| fault.kind.is_of_heartbeats())
+        .filter(|fault| fault.kind.affects_only_heartbeats())
         .count();
     let systems = scenario
         .policies
@@ -431,7 +431,7 @@ fn describe_ineffective_faults(scenario: &Scenario) -> Option<String> {
         .filter(|policy| policy.system().is_some());
     let systems: Vec<&str> = systems.map(PolicyConfig::name).collect();
     (faults > 0 && !systems.is_empty()).then(|| {
-        let faults = counted(faults as u64, "fault");
+        let faults = pluralize(faults as u64, "fault");
         format!(
             "{faults} of heartbeats: no effect under {}, which gets none",
             systems.join(", ")
@@ -461,7 +461,7 @@ fn describe_attempts(scenario: &Scenario) -> String {
 
 /// Describes failure detection and the panic threshold. Returns no lines if nothing fails.
 fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
-    if scenario.is_calm() {
+    if scenario.is_fault_free() {
         return Vec::new();
     }
     let mut lines = vec![describe_detection(
@@ -470,7 +470,7 @@ fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     )];
     let HealthConfig {
         health_checks,
-        outlier_ejection,
+        outlier_detection: outlier_ejection,
         ..
     } = &scenario.health;
     // Missing heartbeats alone never trigger panic mode.
@@ -499,15 +499,15 @@ fn describe_detection(scenario: &Scenario, fallback: &str) -> String {
         .then(|| format!("after about {} of silence", duration(silence_ns)));
     let checks = health
         .health_checks
-        .map(|checks| match checks.noticed_within_ns() {
+        .map(|checks| match checks.max_detection_ns() {
             None => "when a connection breaks".to_owned(),
             Some(ns) => format!(
                 "by {}, within {}",
-                counted(checks.fall.into(), "failed health check"),
+                pluralize(checks.fall.into(), "failed health check"),
                 duration(ns)
             ),
         });
-    let ejection = health.outlier_ejection.filter(|ejection| {
+    let ejection = health.outlier_detection.filter(|ejection| {
         let max_ejected = ejection.max_ejected * f64::from(scenario.server_count());
         ejection.cap != EjectionCap::Never || max_ejected >= 1.0
     });

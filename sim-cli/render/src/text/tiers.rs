@@ -3,13 +3,13 @@
 use lbsim_analysis::dependencies::{DependencyLoad, PoolOversubscription};
 use lbsim_analysis::diagnosis::tiers::{Tier, TierProblem};
 use lbsim_analysis::diagnosis::{Diagnosis, TierDiagnosis};
-use sim_core::base::statistics::Interval;
+use sim_core::util::statistics::Interval;
 use sim_core::config::Scenario;
-use sim_core::document::toml_tree::name as quote_key;
-use sim_core::report::{MetricId, Point, Results};
+use sim_core::settings::toml_tree::format_key as quote_key;
+use sim_core::metrics::{MetricId, Point, Results};
 
 use super::diagnosis;
-use crate::format::{self, listed, number};
+use crate::format::{self, join_truncated, number};
 
 /// The metrics in the table of tiers.
 const TABLE_METRICS: [MetricId; 3] = [
@@ -44,7 +44,7 @@ fn describe_load(load: &DependencyLoad) -> String {
         let overload = if percent >= 100.0 { " (overload)" } else { "" };
         format!("{percent:.0} % of the capacity{overload}")
     };
-    let servers = number::counted(load.servers.into(), "server");
+    let servers = number::pluralize(load.servers.into(), "server");
     let normal = utilization(1.0);
     let line =
         format!("{name}: {servers} with {concurrency} slots, {calls_per_s:.0} calls/s, {normal}");
@@ -73,7 +73,7 @@ fn describe_oversubscription(pools: &PoolOversubscription) -> String {
          refuses the others: lower {} to {safe_pool_size}, or raise {}servers.0.backlog \
          (`max_connections`). Then requests wait instead, and `lbsim drill --against` shows what \
          that costs",
-        listed(&limit_keys),
+        join_truncated(&limit_keys),
         prefix(&pools.dependency),
     )
 }
@@ -81,7 +81,7 @@ fn describe_oversubscription(pools: &PoolOversubscription) -> String {
 /// Describes the faults of all tiers. Those of a dependency start with its name.
 pub(super) fn describe_faults(front: &Scenario) -> Vec<String> {
     let mut lines = front.describe_faults();
-    for dependency in &front.behind {
+    for dependency in &front.dependencies {
         let faults = dependency.scenario.describe_faults().into_iter();
         lines.extend(faults.map(|fault| format!("{}: {fault}", dependency.name)));
     }
@@ -90,7 +90,7 @@ pub(super) fn describe_faults(front: &Scenario) -> Vec<String> {
 
 /// Explains why a policy performs badly and what helps, naming the failing tier if there are
 /// several. Returns `None` if the policy performs well.
-pub fn why(point: &Point) -> Option<String> {
+pub fn explain(point: &Point) -> Option<String> {
     match TierDiagnosis::for_point(point) {
         Some(diagnosis) => Some(describe(&diagnosis)),
         None => Diagnosis::for_point(point)
@@ -140,7 +140,7 @@ fn describe_problem(problem: &TierProblem) -> String {
             };
             format!(
                 "its servers get {amplification:.1} times the requests, since {} {verb}: {advice}",
-                listed(&names)
+                join_truncated(&names)
             )
         }
         TierProblem::TimeoutInversion {
@@ -158,7 +158,7 @@ fn describe_problem(problem: &TierProblem) -> String {
         } => format!(
             "it gives up after {}, and `{dependency}` needs {} for one answer in a hundred",
             number::duration(*timeout_ns),
-            number::rounded(*p99_ns)
+            number::format_rounded_duration(*p99_ns)
         ),
         TierProblem::BlockedOnDependency {
             dependency,
@@ -166,7 +166,7 @@ fn describe_problem(problem: &TierProblem) -> String {
         } => format!(
             "its servers are full of requests that wait for `{dependency}`, {} on the mean: more \
              of them ask it for even more at once",
-            number::rounded(*wait_ns)
+            number::format_rounded_duration(*wait_ns)
         ),
         TierProblem::PoolOversubscribed(pools) => describe_oversubscription(pools),
         TierProblem::Local(diagnosis) => diagnosis::describe(diagnosis),
@@ -200,7 +200,7 @@ fn table_row(tier: &Tier) -> Vec<String> {
             half_width: None,
             ..estimate
         });
-        number::if_known(mean, id.metric().unit)
+        number::estimate_or_dash(mean, id.metric().unit)
     }));
     row
 }

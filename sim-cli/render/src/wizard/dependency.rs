@@ -1,7 +1,7 @@
 //! Turns the answer to `--behind` into the TOML for a dependency, such as a database.
 
 use lbsim_analysis::wizard::dependency::DependencyKind;
-use sim_core::document::toml_tree;
+use sim_core::settings::toml_tree;
 
 use super::{NOTHING, fill_template, toml_value};
 
@@ -63,7 +63,7 @@ pub(super) fn to_toml(answer: &str) -> Result<DependencyToml, String> {
         "calls = {{ fleet = {}, each = {queries}, limit = {pool} }} # after its own work; each: calls of a request; limit: the pool of a server\n",
         toml_tree::quoted(name)
     );
-    let table = toml_tree::name(name).into_owned();
+    let table = toml_tree::format_key(name).into_owned();
     let values = [
         ("TABLE", table.clone()),
         ("TABLE", table),

@@ -1,11 +1,11 @@
 //! The default form of `lbsim new`: a fleet of ordinary servers, with an optional dependency.
 
 use lbsim_analysis::wizard::{LoadTooLight, concurrency_from_utilization, run_length};
-use lbsim_import::Slots;
+use lbsim_import::ConcurrencyHint;
 use sim_core::config::Scenario;
 
 use super::{Form, dependency, fill_template, policy_name, toml_value};
-use crate::format::number::rounded;
+use crate::format::number::format_rounded_duration;
 
 /// The questions about a fleet of ordinary servers.
 pub const FORM: Form<7> = Form {
@@ -78,14 +78,14 @@ pub fn describe_load(scenario: &Scenario) -> String {
     } else {
         ""
     };
-    let calls = if scenario.behind.is_empty() {
+    let calls = if scenario.dependencies.is_empty() {
         ""
     } else {
         " and its call"
     };
     format!(
         "servers that work {} on a request{calls}, on the mean; they can do {capacity:.0} requests/s, and get {:.1} % of that{overload}",
-        rounded(scenario.service_ns_mean()),
+        format_rounded_duration(scenario.mean_service_ns()),
         100.0 * rate / capacity
     )
 }
@@ -118,7 +118,7 @@ pub fn file_from_web_form(
 
 /// Returns the concurrency of a server as text. If the user gave a utilization, derives it.
 fn concurrency(name: &str, answers: Answers<'_>) -> Result<String, String> {
-    let Slots::Busy(utilization) = answers.concurrency.parse()? else {
+    let ConcurrencyHint::Utilization(utilization) = answers.concurrency.parse()? else {
         return Ok(answers.concurrency.to_owned());
     };
     if answers.rate.contains('%') {

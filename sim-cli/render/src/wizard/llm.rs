@@ -1,9 +1,9 @@
 //! The form of `lbsim new --llm`: a fleet of LLM servers behind a router.
 
 use lbsim_analysis::wizard::run_length::LlmRunLength;
-use sim_core::base::time::seconds;
+use sim_core::util::time::seconds;
 use sim_core::config::{PolicyConfig, Scenario};
-use sim_core::document::units::parse_duration;
+use sim_core::settings::units::parse_duration;
 
 use super::{Form, NOTHING, fill_template, policy_name, toml_value};
 
@@ -166,7 +166,7 @@ fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<Str
         goal,
     ] = answers;
     let current = policy_name(router);
-    if PolicyConfig::called(&current).is_none() {
+    if PolicyConfig::resolve(&current).is_none() {
         let known = COMPARED_POLICIES.join(", ");
         return Err(format!(
             "is not known; write {known}, or another of `lbsim list systems`"

@@ -10,7 +10,7 @@ pub mod llm;
 
 use serde::Deserialize;
 use sim_core::config::{ConfigError, Scenario};
-use sim_core::document::tables::built_in;
+use sim_core::settings::tables::built_in;
 
 /// The answer that declines an optional feature, such as a dependency.
 const NOTHING: &str = "nothing";

@@ -8,11 +8,11 @@ use lbsim_analysis::scenario::Overrides;
 use lbsim_render::error::CliError;
 use lbsim_render::text::comparison::{self, parse_ranking_metric};
 use lbsim_render::text::drill::summary::sizing_clause;
-use sim_core::report::{MetricId, Point, Results};
+use sim_core::metrics::{MetricId, Point, Results};
 
 use crate::commands::drill::DrillContext;
-use crate::commands::run::OTHERWISE_MAX_S;
-use crate::simulate::simulate_like;
+use crate::commands::run::MAX_VARIANT_TIME_S;
+use crate::simulate::simulate_variant;
 
 /// The fraction by which the load of an overload run exceeds the capacity.
 const OVERLOAD: f64 = 0.2;
@@ -38,7 +38,7 @@ pub fn sizing_note(
         return Ok(String::new());
     };
     let largest = curve.steps[0].point;
-    if !largest.scenario.is_calm() || largest.index > 0 {
+    if !largest.scenario.is_fault_free() || largest.policy_index > 0 {
         return Ok(String::new());
     }
     let first_failing = curve.steps.get(curve.passing);
@@ -88,18 +88,18 @@ fn size_if_quick(
 pub fn overload_note(task: &Task<'_>, results: &Results, by: &str) -> Result<String, CliError> {
     let adds_load = by.starts_with("workload.retries") || by.starts_with("workload.hedge");
     let has_rate = |point: &Point| point.scenario.arrivals_per_s() > 0.0;
-    if !adds_load || task.plan.time_s() > OTHERWISE_MAX_S || !results.points.iter().all(has_rate) {
+    if !adds_load || task.plan.estimated_time_s() > MAX_VARIANT_TIME_S || !results.points.iter().all(has_rate) {
         return Ok(String::new());
     }
     let simulate_overloaded = |point: &Point| {
-        let mut scenario = point.scenario.alone(point.index);
+        let mut scenario = point.scenario.with_only_policy(point.policy_index);
         (scenario.faults, scenario.chaos) = (Vec::new(), None);
         let (capacity, load) = (scenario.capacity_per_s(), scenario.arrivals_per_s());
         scenario.scale_load((1.0 + OVERLOAD) * capacity / load);
         Ok(Point {
-            values: point.values.clone(),
+            axis_values: point.axis_values.clone(),
             policy: point.policy.clone(),
-            ..simulate_like(task, scenario)?.points.remove(0)
+            ..simulate_variant(task, scenario)?.points.remove(0)
         })
     };
     let points = results.points.iter().map(simulate_overloaded);

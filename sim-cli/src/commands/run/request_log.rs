@@ -4,23 +4,23 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use bench_harness::error::StoreError;
-use bench_harness::files::write_whole;
-use sim_core::base::time::Nanos;
+use bench_harness::files::write_atomically;
+use sim_core::util::time::Nanos;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::model::result::{LoggedRequest, Outcome};
 
-use crate::input::Given;
+use crate::input::ScenarioInput;
 
 /// The first line of the log.
 pub const HEADER: &str = "start_s,took_ms,waited_ms,status,server,balancer,key";
 
 /// Simulates the first replication of the first policy again, and logs its requests in the order in
 /// which they end. Requests that are still in flight at the end of the run are omitted.
-pub fn write(path: &Path, scenario: &Scenario, input: &Given) -> Result<(), StoreError> {
-    write_whole(path, |log| {
+pub fn write(path: &Path, scenario: &Scenario, input: &ScenarioInput) -> Result<(), StoreError> {
+    write_atomically(path, |log| {
         let trace = match &scenario.workload.arrivals {
-            Arrivals::Trace(trace) => Some(input.trace(trace)),
+            Arrivals::Trace(trace) => Some(input.open_trace(trace)),
             _ => None,
         };
         let trace = trace.transpose().map_err(io::Error::other)?;

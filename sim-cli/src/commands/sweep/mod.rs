@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::sweep::replications::Shard;
-use bench_harness::{folder, memory};
+use bench_harness::{results_dir, memory};
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::scenario::read;
 use lbsim_render::error::CliError;
@@ -18,8 +18,8 @@ use serde::Serialize;
 use sim_core::config::TraceConfig;
 
 use self::args::SweepArgs;
-use crate::simulate::{failed, planned_sweep, simulate};
-use crate::terminal::{self, say};
+use crate::simulate::{store_error, plan_sweep, simulate};
+use crate::terminal::{self, print_status};
 
 /// The output of `lbsim sweep --shard I/N --json`.
 #[derive(Serialize)]
@@ -38,32 +38,32 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
     let SweepArgs {
         file, json, quiet, ..
     } = args;
-    args.html.as_deref().map_or(Ok(()), html::check)?;
+    args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
     let overrides = args::overrides(&args.set, args.seed, args.replications);
-    let plan = planned_sweep(file, &read(file)?, &overrides)?;
+    let plan = plan_sweep(file, &read(file)?, &overrides)?;
     let out = args
         .out
         .clone()
         .unwrap_or_else(|| Path::new("out").join(&plan.file.name));
     let executor = Executor::new(args.jobs.map(|jobs| jobs as usize));
-    let (shard, traces) = (args.shard.unwrap_or(Shard::WHOLE), lbsim_analysis::traces());
-    let open = |config: &TraceConfig| traces.open(&plan.beside(&config.file), config);
+    let (shard, traces) = (args.shard.unwrap_or(Shard::ALL), lbsim_analysis::traces());
+    let open = |config: &TraceConfig| traces.open(&plan.resolve_path(&config.file), config);
     let task = Task {
         shard,
-        folder: Some(&out),
-        ..Task::whole(&plan, &executor, &open)
+        results_dir: Some(&out),
+        ..Task::new(&plan, &executor, &open)
     };
     let runs = simulate(&task, *quiet || *json)?;
-    for trace in traces.skipped().iter().filter(|trace| trace.left_out() > 0) {
-        say(format_args!("warning: trace {trace}"));
+    for trace in traces.skipped().iter().filter(|trace| trace.skipped_count() > 0) {
+        print_status(format_args!("warning: trace {trace}"));
     }
     summary::print_failures(&plan, &runs);
     let failures = runs.failures(&plan).count();
-    let text = if shard == Shard::WHOLE {
+    let text = if shard == Shard::ALL {
         let results = runs.results(&plan);
-        folder::write(&out, &results, &runs, ()).map_err(failed)?;
+        results_dir::write(&out, &results, &runs, ()).map_err(store_error)?;
         if let Some(html) = &args.html {
-            html::write(
+            html::write_report(
                 html,
                 &results,
                 "",
@@ -79,7 +79,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
         }
     } else {
         let Shard { index, count } = shard;
-        let (finished, reused) = (runs.known.len(), runs.reused);
+        let (finished, reused) = (runs.finished.len(), runs.reused);
         match (json, quiet) {
             (true, _) => bench_harness::json::to_line(&ShardSummary {
                 shard: index,

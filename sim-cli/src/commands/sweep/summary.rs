@@ -14,10 +14,10 @@ use lbsim_render::json::point::PointJson;
 use lbsim_render::text::comparison;
 use lbsim_render::text::diagnosis;
 use serde::Serialize;
-use sim_core::report::MetricId;
-use sim_core::report::{Metric, Point, Results};
+use sim_core::metrics::MetricId;
+use sim_core::metrics::{Metric, Point, Results};
 
-use crate::terminal::say;
+use crate::terminal::print_status;
 
 /// An axis value that is longer than this, in bytes, is replaced by a number and a legend.
 const MAX_CELL_BYTES: usize = 30;
@@ -69,13 +69,13 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
     } in runs.failures(plan).take(MAX_FAILURES)
     {
         let point = plan.describe(point);
-        say(format_args!(
+        print_status(format_args!(
             "failed: {point}, replication {replication}: {error}"
         ));
     }
     let more = runs.failures(plan).count().saturating_sub(MAX_FAILURES);
     if more > 0 {
-        say(format_args!(
+        print_status(format_args!(
             "failed: {more} more; column `error` of runs.csv has them all"
         ));
     }
@@ -91,7 +91,7 @@ fn metrics(results: &Results) -> Vec<&'static Metric> {
         .points
         .iter()
         .take(1)
-        .flat_map(|p| metrics::of_features(&p.scenario));
+        .flat_map(|p| metrics::for_features(&p.scenario));
     DEFAULT_METRICS
         .iter()
         .map(|id| id.metric())
@@ -151,8 +151,8 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
     let mut text = format!(
         "{}: {}, {} of {}, 95 % intervals\n\n{}\n",
         results.name,
-        number::counted(total as u64, "point"),
-        number::counted(runs as u64, "run"),
+        number::pluralize(total as u64, "point"),
+        number::pluralize(runs as u64, "run"),
         results.points[0].scenario.name,
         table.trim_fmt(),
     );
@@ -171,7 +171,7 @@ pub fn text(results: &Results, plan: &Plan, out: &Path) -> String {
             omitted.join(", ")
         );
     }
-    let failed = results.failed();
+    let failed = results.failed_runs();
     if failed > 0 {
         let _ = writeln!(
             text,
@@ -202,10 +202,10 @@ fn points_table(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
     let rows = results.points.iter().take(MAX_ROWS).map(|point| {
         let row = axes
             .iter()
-            .map(|axis| cell(plan, &results.axes[*axis], &point.values[*axis]));
+            .map(|axis| cell(plan, &results.axes[*axis], &point.axis_values[*axis]));
         let estimates = metrics
             .iter()
-            .map(|m| number::if_known(point.estimate(*m), m.unit));
+            .map(|m| number::estimate_or_dash(point.estimate(*m), m.unit));
         row.chain([point.policy.clone()])
             .chain(estimates)
             .chain([remark(point)])
@@ -225,24 +225,24 @@ fn points_table(results: &Results, plan: &Plan, metrics: &[&Metric]) -> Table {
 
 /// Formats the results as one line of JSON.
 pub fn json(results: &Results, out: &Path) -> String {
-    let metrics = results.reported();
+    let metrics = results.reported_metrics();
     let points = results
         .points
         .iter()
         .enumerate()
         .map(|(index, point)| SweepPoint {
             point: index,
-            axes: results.axes.iter().zip(&point.values).collect(),
+            axes: results.axes.iter().zip(&point.axis_values).collect(),
             policy: &point.policy,
             replications: point.runs.len(),
-            failed: point.failed(),
+            failed: point.failed_runs(),
             summary: PointJson::new(point, &metrics),
         });
     to_line(&SweepSummary {
         name: &results.name,
         out: out.display().to_string(),
         runs: results.runs().count(),
-        failed: results.failed(),
+        failed: results.failed_runs(),
         points: points.collect(),
     })
 }
@@ -250,9 +250,9 @@ pub fn json(results: &Results, out: &Path) -> String {
 /// Returns the last cell of a row: the number of failed runs, and the status unless it is stable.
 fn remark(point: &Point) -> String {
     let status = diagnosis::unhealthy_status(point).unwrap_or_default();
-    match point.failed() as u64 {
+    match point.failed_runs() as u64 {
         0 => status,
-        failed => format!("{} failed {status}", number::counted(failed, "run"))
+        failed => format!("{} failed {status}", number::pluralize(failed, "run"))
             .trim()
             .to_owned(),
     }

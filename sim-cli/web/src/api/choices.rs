@@ -52,7 +52,7 @@ impl<'s> Choices<'s> {
     pub(super) fn new(opened: Option<OpenedFile<'s>>) -> Self {
         let questions = FORM.questions().into_iter().skip(FIRST_WEB_QUESTION);
         let questions = questions.map(|Question { text, example, .. }| FormField { text, example });
-        let mut tour: toml::Table = files::text("tour.toml")
+        let mut tour: toml::Table = files::embedded_text("tour.toml")
             .parse()
             .expect("tour.toml is valid");
         Self {
@@ -71,11 +71,11 @@ fn policies() -> Vec<PolicyChoice> {
     let systems = SYSTEMS.iter().map(|system| PolicyChoice {
         name: system.name,
         title: Some(system.title),
-        about: system.describe(&system.variant()),
+        about: system.describe(&system.default_variant()),
         group: "Systems as most people configure them",
     });
     let presets = PRESETS.iter().map(|preset| {
-        let policy = PolicyConfig::called(preset.name).expect("every preset is a policy");
+        let policy = PolicyConfig::resolve(preset.name).expect("every preset is a policy");
         // The full description may name another proxy that uses the same algorithm.
         let (first_letter, rest) = policy.mechanism().split_at(1);
         PolicyChoice {
@@ -90,7 +90,7 @@ fn policies() -> Vec<PolicyChoice> {
         .map(|policy| PolicyChoice {
             name: policy.name(),
             title: None,
-            about: policy.about().to_owned(),
+            about: policy.description().to_owned(),
             group: "Policies alone",
         });
     systems.chain(presets).chain(others).collect()
@@ -98,10 +98,10 @@ fn policies() -> Vec<PolicyChoice> {
 
 fn samples() -> Vec<SampleChoice> {
     let mut choices = Vec::new();
-    for (question, samples) in files::questions() {
+    for (question, samples) in files::samples_by_question() {
         choices.extend(samples.into_iter().map(|sample| SampleChoice {
             name: sample.name,
-            about: files::about(sample.text),
+            about: files::description(sample.text),
             group: question.clone(),
             toml: sample.text,
         }));

@@ -5,8 +5,8 @@ use std::io::Cursor;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lbsim_analysis::scenario::has_any;
-use lbsim_import::{Files, Input, Known};
+use lbsim_analysis::scenario::has_any_key;
+use lbsim_import::{Inputs, Input, ImportOptions};
 use lbsim_render::wizard::fleet::file_from_web_form;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -71,18 +71,18 @@ pub(super) fn from_files(body: &[u8]) -> Result<Value, ApiError> {
         rate,
         utilization,
     } = parse_body(body)?;
-    if has_any(&text, &["servers"]) {
+    if has_any_key(&text, &["servers"]) {
         return Ok(to_json(&ScenarioResponse { toml: text }));
     }
     let rate = rate.as_deref().map(str::parse).transpose();
     let slots = utilization.as_deref().map(str::parse).transpose();
-    let known = Known {
+    let known = ImportOptions {
         rate: rate.map_err(ApiError::unprocessable)?,
         slots: slots.map_err(ApiError::unprocessable)?,
         bad_lines_max: TraceConfig::default().bad_lines_max,
-        ..Known::default()
+        ..ImportOptions::default()
     };
-    let mut files = Files::default();
+    let mut files = Inputs::default();
     let mut add = |name: String, bytes: Vec<u8>| {
         let bytes = Box::new(Cursor::new(bytes));
         files
@@ -102,10 +102,10 @@ pub(super) fn from_files(body: &[u8]) -> Result<Value, ApiError> {
     let imported = files
         .import(&known, None)
         .map_err(ApiError::unprocessable)?;
-    let [rate, utilization] = imported.lacks();
+    let [rate, utilization] = imported.is_rate_and_concurrency_assumed();
     Ok(to_json(&ImportResponse {
-        toml: imported.scenario(),
-        summary: imported.found.first(),
+        toml: imported.to_toml(),
+        summary: imported.notes.first(),
         missing: MissingInputs { rate, utilization },
     }))
 }

@@ -1,17 +1,17 @@
 //! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
 use lbsim_analysis::drill::{self, Change, DrillReport, DrillTarget, Measurement, TestId};
-use lbsim_analysis::scenario::has_any;
-use lbsim_import::proxy::edit::Configured;
+use lbsim_analysis::scenario::has_any_key;
+use lbsim_import::proxy::patch::ConfigFile;
 use lbsim_render::error::CliError;
 use lbsim_render::html::animation_sides;
 use lbsim_render::text::drill::format::slo_bounds;
 use lbsim_render::text::drill::table::Cell;
 use lbsim_render::text::drill::{page, steps, summary};
 use serde::Serialize;
-use sim_core::base::time::seconds;
-use sim_core::config::Accident;
-use sim_core::document::overrides::SYSTEM;
+use sim_core::util::time::seconds;
+use sim_core::config::FailureTest;
+use sim_core::settings::overrides::SYSTEM;
 
 /// The scenario keys that conflict with the overrides of a test: an alias of `policy`, random
 /// faults, and assertions that may name policies which the animation does not show.
@@ -130,7 +130,7 @@ pub struct PageDrill<'a> {
     /// The TOML text of its scenario.
     pub toml: &'a str,
     /// The user's proxy configuration. Its name is empty if it was pasted into the page.
-    pub file: Option<Configured>,
+    pub file: Option<ConfigFile>,
 }
 
 impl PageDrill<'_> {
@@ -224,10 +224,10 @@ impl PageDrill<'_> {
         }
     }
 
-    fn animation_json(&self, test: &Accident, sides: &[Change]) -> AnimationJson {
+    fn animation_json(&self, test: &FailureTest, sides: &[Change]) -> AnimationJson {
         let removals = CONFLICTING_KEYS
             .into_iter()
-            .filter(|key| has_any(self.toml, &[key]))
+            .filter(|key| has_any_key(self.toml, &[key]))
             .map(|key| EditJson::Remove { remove: key });
         let overrides = self.target.builder.overrides(test, sides).into_iter();
         let assignments = overrides.map(|(key, value)| EditJson::Set {

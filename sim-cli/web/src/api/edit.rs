@@ -1,7 +1,7 @@
 //! Applies the page's edits to the text of a scenario, keeping its layout and comments.
 
 use serde::Deserialize;
-use sim_core::document::overrides::{SYSTEM, key_of_text, segments};
+use sim_core::settings::overrides::{SYSTEM, shorthand_key, split_key};
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 
 /// One change to a scenario.
@@ -71,13 +71,13 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
             root.as_table_mut()?.insert(set, sections.into());
         }
         Edit::Set { set, to } => {
-            replace(item_at(root, &segments(set)?)?, parse_value(to));
+            replace(item_at(root, &split_key(set)?)?, parse_value(to));
         }
         Edit::Add { add, to } => {
             let Value::InlineTable(table) = parse_value(to) else {
                 return None;
             };
-            match item_at(root, &segments(add)?)? {
+            match item_at(root, &split_key(add)?)? {
                 Item::Value(Value::Array(list)) => list.push(table),
                 list => {
                     if list.is_none() {
@@ -90,7 +90,7 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
             }
         }
         Edit::Remove { remove } => {
-            let segments = segments(remove)?;
+            let segments = split_key(remove)?;
             let (last, path) = segments.split_last()?;
             let parent = item_at(root, path)?;
             if let Some(table) = parent.as_table_like_mut() {
@@ -171,7 +171,7 @@ fn item_at<'a>(root: &'a mut Item, path: &[String]) -> Option<&'a mut Item> {
         .try_fold(root, |item, (depth, segment)| {
             if let Some(shorthand_key) = depth
                 .checked_sub(1)
-                .and_then(|before| key_of_text(&path[before]))
+                .and_then(|before| shorthand_key(&path[before]))
                 && let Some(text) = item.as_str()
             {
                 let table: InlineTable = [(shorthand_key, text)].into_iter().collect();

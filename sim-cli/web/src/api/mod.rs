@@ -22,12 +22,12 @@ use std::io::{self, Write};
 
 use anstream::adapter::strip_str;
 use bench_harness::execute::Executor;
-use bench_harness::film::{self, Film};
-use bench_harness::simulate::{EarlierRuns, Task};
+use bench_harness::animation::{self, Film};
+use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::replications::Shard;
 use lbsim_analysis::drill::{DrillTarget, Simulate};
 use lbsim_analysis::scenario::Overrides;
-use lbsim_import::proxy::edit::Configured;
+use lbsim_import::proxy::patch::ConfigFile;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::json;
 use serde::{Deserialize, Serialize};
@@ -144,25 +144,25 @@ impl Session {
         let scenario = self
             .scenario_with_policies(&toml, &request.sides)
             .map_err(|invalid| ApiError::invalid_scenario(&toml, invalid))?;
-        if run.is_some_and(|run| run >= film::runs(&scenario)) {
+        if run.is_some_and(|run| run >= animation::run_count(&scenario)) {
             return Err(ApiError::unprocessable("the film has no such run"));
         }
         let plan = self
             .plan(scenario, &toml)
             .map_err(|errors| ApiError::invalid_scenario(&toml, errors))?;
         let traces = |config: &TraceConfig| self.open_trace(config);
-        let scenario = Task::whole(&plan, executor, &traces)
-            .settled()?
+        let scenario = Task::new(&plan, executor, &traces)
+            .scenario_with_warmup()?
             .ok_or_else(superseded)?;
         Ok(Response::Stream(Box::new(move |executor, out| {
             let animation = Film {
                 scenario: &scenario,
                 toml: &toml,
                 traces: &|config: &TraceConfig| self.open_trace(config),
-                run,
+                only_policy: run,
                 summarize: lbsim_render::json::point::with_all_metrics,
             };
-            film::write(&animation, executor, out)
+            animation::write(&animation, executor, out)
         })))
     }
 
@@ -176,10 +176,10 @@ impl Session {
             .plan(scenario, toml)
             .map_err(|errors| ApiError::invalid_scenario(toml, errors))?;
         let traces = |config: &TraceConfig| self.open_trace(config);
-        let results = Task::whole(&plan, executor, &traces)
-            .results()?
+        let results = Task::new(&plan, executor, &traces)
+            .run_to_results()?
             .ok_or_else(superseded)?;
-        Ok(to_json(&json::run::json(&results, &self.traces.skipped())))
+        Ok(to_json(&json::run::document_with_headline(&results, &self.traces.skipped())))
     }
 
     /// Streams a drill as JSON lines. An error is the last line.
@@ -195,9 +195,9 @@ impl Session {
         let ScenarioRequest { worker, file, .. } = request;
         let toml = self.apply_edits(&request.toml, &request.edits)?;
         let shard = worker.filter(|(index, count)| index < count);
-        let shard = shard.map_or(Shard::WHOLE, |(index, count)| Shard { index, count });
+        let shard = shard.map_or(Shard::ALL, |(index, count)| Shard { index, count });
         Ok(Response::Stream(Box::new(move |executor, out| {
-            let (out, earlier) = (RefCell::new(out), EarlierRuns::default());
+            let (out, earlier) = (RefCell::new(out), RunCache::default());
             let write = |line: &str| out.borrow_mut().write_all(format!("{line}\n").as_bytes());
             let exchange = |results: &str| {
                 write(results)?;
@@ -211,13 +211,13 @@ impl Session {
             let simulate: &Simulate<'_> = &|scenarios| {
                 let plan = self.plan_failure_tests(scenarios, &toml);
                 let plan = plan.map_err(|_| CliError::from("the trace has gone".to_owned()))?;
-                let task = Task::whole(&plan, executor, &traces);
+                let task = Task::new(&plan, executor, &traces);
                 let results = Task {
                     shard,
-                    earlier: Some(&earlier),
+                    cache: Some(&earlier),
                     ..task
                 }
-                .shared(&exchange)
+                .run_and_exchange(&exchange)
                 .map_err(CliError::from)?;
                 Ok(results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &SUPERSEDED))?)
             };
@@ -228,7 +228,7 @@ impl Session {
                 }
             };
             let file = file
-                .and_then(|file| Configured::new(file.name, &file.text, &target.builder.base.name));
+                .and_then(|file| ConfigFile::new(file.name, &file.text, &target.builder.base.name));
             let send = |update: &Update| {
                 let line = serde_json::to_string(update).expect("an update has only string keys");
                 Ok(write(&line)?)

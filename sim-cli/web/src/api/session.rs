@@ -7,16 +7,16 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-use bench_harness::error::Checked;
+use bench_harness::error::ConfigResult;
 use bench_harness::files::{self, SCENARIOS};
-use bench_harness::film;
+use bench_harness::animation;
 use bench_harness::sweep::plan::Plan;
-use lbsim_analysis::scenario::{self, Overrides, measured, parse};
+use lbsim_analysis::scenario::{self, Overrides, with_trace_statistics, parse};
 use lbsim_import::trace::Traces;
 use serde::Serialize;
 use sim_core::config::{Arrivals, ConfigError, PolicyConfig, Scenario, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
-use sim_core::report::Inputs;
+use sim_core::metrics::Inputs;
 
 use super::to_json;
 
@@ -105,7 +105,7 @@ impl Session {
             ("expect".to_owned(), "{}".to_owned()),
         ];
         let mut scenario = self.parse_scenario(toml, &overrides)?;
-        scenario.adopt(original);
+        scenario.replace_policies_from(original);
         Ok(scenario)
     }
 
@@ -126,7 +126,7 @@ impl Session {
                 let problem = self.resolve_path(&trace.file).err()?;
                 Some(ConfigError::new("workload.arrivals.trace.file", problem))
             }
-            _ => film::error(scenario).inspect(|_| is_too_large.set(true)),
+            _ => animation::size_error(scenario).inspect(|_| is_too_large.set(true)),
         };
         let scenario =
             parse(toml, overrides, &read_file, &check).map_err(|errors| InvalidScenario {
@@ -134,7 +134,7 @@ impl Session {
                 is_too_large: is_too_large.get(),
             })?;
         let base_file = self.base_file(&scenario);
-        Ok(measured(scenario, &base_file, &self.traces)?)
+        Ok(with_trace_statistics(scenario, &base_file, &self.traces)?)
     }
 
     /// Returns the scenario file against which the path of the scenario's trace is resolved.
@@ -154,13 +154,13 @@ impl Session {
         }
         let sample =
             files::samples(SCENARIOS).find(|sample| has_name(&referenced_files(sample.text)))?;
-        files::sample(SCENARIOS, sample.name)
+        files::sample_path(SCENARIOS, sample.name)
     }
 
     /// Plans the runs of a scenario that was parsed from `toml`.
-    pub(super) fn plan(&self, scenario: Scenario, toml: &str) -> Checked<Plan> {
+    pub(super) fn plan(&self, scenario: Scenario, toml: &str) -> ConfigResult<Plan> {
         let base_file = self.base_file(&scenario);
-        Plan::of_scenario(scenario, inputs(toml), &base_file)
+        Plan::for_scenario(scenario, inputs(toml), &base_file)
     }
 
     /// Plans the runs of failure tests: named variants of the scenario `toml`.
@@ -168,12 +168,12 @@ impl Session {
         &self,
         scenarios: Vec<(String, Scenario)>,
         toml: &str,
-    ) -> Checked<Plan> {
+    ) -> ConfigResult<Plan> {
         let base_file = match scenarios.first() {
             Some((_, scenario)) => self.base_file(scenario),
             None => self.file.clone(),
         };
-        Plan::of_scenarios("accident", scenarios, inputs(toml), &base_file)
+        Plan::for_scenarios("accident", scenarios, inputs(toml), &base_file)
     }
 
     /// Opens a request trace, if it is an allowed file.

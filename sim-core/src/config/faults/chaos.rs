@@ -5,11 +5,11 @@
 //! random numbers are drawn, so that later faults are unaffected.
 
 use super::{Fault, FaultKind, Inconsistency, Side, Slowdown};
-use crate::base::rng::{Purpose, below, stream};
-use crate::base::time::{Nanos, SECOND};
-use crate::base::ziggurat::Exponential;
+use crate::util::rng::{Purpose, uniform_below, stream};
+use crate::util::time::{Nanos, SECOND};
+use crate::util::ziggurat::Exponential;
 use crate::config::{Scenario, Targets};
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 settings! {
     /// A campaign of random faults. Each replication gets different ones.
@@ -26,21 +26,21 @@ settings! {
         /// Kinds of fault to draw from, all equally likely.
         "kinds" => kinds: Vec<FaultKind> =
             ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
-            Within("kinds of fault, without add, remove, restart, node_join and others that do not last", Several(FAULT_KIND)), "required";
+            WithRangeText("kinds of fault, without add, remove, restart, node_join and others that do not last", ListOf(FAULT_KIND)), "required";
         /// Mean duration of a fault (exponentially distributed).
         "for" => for_ns: Nanos = SECOND, INTERVAL;
         /// Seed for the random faults. Changing it gives different faults for the same requests.
-        "seed" => seed: Option<u64> = None, optional(Within("0 to 2^64 - 1", count(..))), "seed";
+        "seed" => seed: Option<u64> = None, optional(WithRangeText("0 to 2^64 - 1", count(..))), "seed";
         }
 }
 
 /// The name of a fault kind that accepts a duration. [`with_single_target`] supplies its
 /// parameters.
-const FAULT_KIND: Special<FaultKind> = Special {
+const FAULT_KIND: CustomType<FaultKind> = CustomType {
     unit: "",
     range_text: "",
     read: read_kind,
-    write: |kind| Written::text(kind.word()),
+    write: |kind| Serialized::text(kind.word()),
 };
 
 fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKind> {
@@ -48,7 +48,7 @@ fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKi
         .iter()
         .filter_map(|word| FaultKind::named(word));
     let words = kinds
-        .filter(|kind| kind.undone_by().is_none())
+        .filter(|kind| kind.no_duration_hint().is_none())
         .map(|kind| kind.word());
     FaultKind::named(word(reader, item, words)?)
 }
@@ -62,7 +62,7 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
     let mut all_target_ids: Vec<_> = faults
         .iter()
         .enumerate()
-        .map(|(index, fault)| fault.hit(scenario, index))
+        .map(|(index, fault)| fault.target_ids(scenario, index))
         .collect();
     let mut stream = stream(
         chaos.seed.unwrap_or(scenario.seed),
@@ -77,13 +77,13 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
         if at_ns >= scenario.duration_ns as f64 {
             return faults;
         }
-        let kind = &chaos.kinds[below(&mut stream, chaos.kinds.len() as u32) as usize];
-        let total = if kind.hits_servers() {
+        let kind = &chaos.kinds[uniform_below(&mut stream, chaos.kinds.len() as u32) as usize];
+        let total = if kind.targets_servers() {
             scenario.configured_count()
         } else {
             scenario.nodes.count
         };
-        let target = below(&mut stream, total);
+        let target = uniform_below(&mut stream, total);
         let drawn_ns = exponential.draw(&mut stream) * chaos.for_ns as f64;
         let for_ns = (drawn_ns as Nanos).max(scenario.engine.quantum_ns);
         let Some(kind) = with_single_target(scenario, kind, target, for_ns) else {
@@ -94,10 +94,10 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
             for_ns: Some(for_ns),
             kind,
         };
-        let target_ids = fault.hit(scenario, faults.len());
+        let target_ids = fault.target_ids(scenario, faults.len());
         let mut earlier = faults.iter().zip(&all_target_ids);
         if !earlier
-            .any(|(other, other_target_ids)| fault.collides(&target_ids, other, other_target_ids))
+            .any(|(other, other_target_ids)| fault.conflicts_with(&target_ids, other, other_target_ids))
         {
             faults.push(fault);
             all_target_ids.push(target_ids);

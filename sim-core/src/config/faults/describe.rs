@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::base::text::counted;
-use crate::base::time::{Nanos, show};
-use crate::config::fault_schedule::{Members, OTHER_SIDE};
+use crate::util::format::pluralize;
+use crate::util::time::{Nanos, format_duration};
+use crate::config::fault_schedule::{PartitionSide, OTHER_SIDE};
 use crate::config::{Fault, FaultKind, Scenario, Side};
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 /// Maximum number of ID ranges listed in a description.
 const MAX_LISTED_RANGES: usize = 4;
@@ -29,7 +29,7 @@ struct TargetText {
 
 impl Scenario {
     /// Returns whether the scenario has neither scheduled nor random faults.
-    pub fn is_calm(&self) -> bool {
+    pub fn is_fault_free(&self) -> bool {
         self.faults.is_empty() && self.chaos.is_none()
     }
 
@@ -38,8 +38,8 @@ impl Scenario {
         let faults = self.faults.iter().enumerate();
         let faults = faults.map(|(index, fault)| fault.describe(self, index));
         let random = self.chaos.iter().map(|chaos| {
-            let kinds: Vec<_> = chaos.kinds.iter().map(Alternatives::word).collect();
-            let (kinds, lasts) = (kinds.join(", "), show(chaos.for_ns));
+            let kinds: Vec<_> = chaos.kinds.iter().map(SettingsEnum::word).collect();
+            let (kinds, lasts) = (kinds.join(", "), format_duration(chaos.for_ns));
             format!(
                 "at random, {}/s: {kinds}; each hits one target, on average for {lasts}",
                 chaos.rate
@@ -55,7 +55,7 @@ impl Fault {
     pub fn describe(&self, scenario: &Scenario, index: usize) -> String {
         format!(
             "at {}: {}",
-            show(self.at_ns),
+            format_duration(self.at_ns),
             self.describe_effect(scenario, index)
         )
     }
@@ -63,8 +63,8 @@ impl Fault {
     /// Describes the fault as [`Self::describe`] does, but without its start time.
     pub fn describe_effect(&self, scenario: &Scenario, index: usize) -> String {
         let lasts = match self.for_ns {
-            Some(ns) => format!(" for {}", show(ns)),
-            None if self.kind.undone_by().is_none() => " until the end".to_owned(),
+            Some(ns) => format!(" for {}", format_duration(ns)),
+            None if self.kind.no_duration_hint().is_none() => " until the end".to_owned(),
             None => String::new(),
         };
         if let FaultKind::Partition { a, b, one_way } = &self.kind {
@@ -80,7 +80,7 @@ impl Fault {
             return format!("messages {from} {a} {to} {b} are lost{lasts}");
         }
         if let FaultKind::Reconnect { clients, within_ns } = self.kind {
-            let (clients, within) = (counted(clients.into(), "client"), show(within_ns));
+            let (clients, within) = (pluralize(clients.into(), "client"), format_duration(within_ns));
             return format!("all connections are closed ({clients} back within {within})");
         }
         let (machine, target_ids) = self.affected(scenario, index);
@@ -105,7 +105,7 @@ impl Fault {
     /// `"servers"`, or `"fleet"` for added servers.
     ///
     /// For a partition these are the load balancers on side `a`, or its servers if it has none.
-    pub fn whom(&self, scenario: &Scenario, index: usize) -> (&'static str, Vec<Range<u32>>) {
+    pub fn labeled_targets(&self, scenario: &Scenario, index: usize) -> (&'static str, Vec<Range<u32>>) {
         let (machine, ids) = self.affected(scenario, index);
         let label = match (&self.kind, machine) {
             (FaultKind::Add { .. }, _) => "fleet",
@@ -116,7 +116,7 @@ impl Fault {
     }
 
     /// Returns whether the fault affects all initial servers or all load balancers.
-    pub fn hits_all(&self, scenario: &Scenario, index: usize) -> bool {
+    pub fn affects_all(&self, scenario: &Scenario, index: usize) -> bool {
         let (machine, ids) = self.affected(scenario, index);
         let total = match machine {
             Machine::Node => scenario.nodes.count,
@@ -128,24 +128,24 @@ impl Fault {
     fn affected(&self, scenario: &Scenario, index: usize) -> (Machine, Vec<Range<u32>>) {
         match &self.kind {
             FaultKind::Partition { a, .. } => {
-                let Members { nodes, servers } = Members::new(a, scenario, index);
+                let PartitionSide { nodes, servers } = PartitionSide::new(a, scenario, index);
                 if nodes.is_empty() {
                     (Machine::Server, servers)
                 } else {
                     (Machine::Node, nodes)
                 }
             }
-            kind if kind.hits_nodes() => (Machine::Node, self.hit(scenario, index)),
-            _ => (Machine::Server, self.hit(scenario, index)),
+            kind if kind.targets_nodes() => (Machine::Node, self.target_ids(scenario, index)),
+            _ => (Machine::Server, self.target_ids(scenario, index)),
         }
     }
 
     /// Formats the fault's parameters other than time and targets, such as `factor = 10`. Switches
     /// that are off are omitted.
     fn parameters(&self) -> Vec<String> {
-        let written = Keys::written(|keys| self.kind.clone().keys(keys));
+        let written = KeyVisitor::serialize(|keys| self.kind.clone().keys(keys));
         let tables = written.into_iter().filter_map(|(_, table)| match table {
-            Written::Table(pairs) if !matches!(self.kind, FaultKind::Add { .. }) => Some(pairs),
+            Serialized::Table(pairs) if !matches!(self.kind, FaultKind::Add { .. }) => Some(pairs),
             _ => None,
         });
         let pairs = tables
@@ -195,11 +195,11 @@ fn id_count(ids: &[Range<u32>]) -> usize {
 /// differ, all values are listed: `300 ms or 1 s after load balancers are told`.
 fn describe_notice(scenario: &Scenario) -> String {
     let policies = 0..scenario.policies.len();
-    let notice_ns = |policy: usize| scenario.under(policy).known_after_ns();
+    let notice_ns = |policy: usize| scenario.resolved_for(policy).notification_delay_ns();
     let delays: BTreeSet<Nanos> = policies.clone().filter_map(notice_ns).collect();
     let delays = delays
         .into_iter()
-        .map(show)
+        .map(format_duration)
         .collect::<Vec<_>>()
         .join(" or ");
     let unnotified = policies.filter(|policy| notice_ns(*policy).is_none());
@@ -229,7 +229,7 @@ fn singular(phrase: &str) -> String {
 
 /// Describes one side of a partition.
 fn describe_side(side: &Side, scenario: &Scenario, index: usize) -> String {
-    let Members { nodes, servers } = Members::new(side, scenario, index);
+    let PartitionSide { nodes, servers } = PartitionSide::new(side, scenario, index);
     let members = [(nodes, Machine::Node), (servers, Machine::Server)]
         .into_iter()
         .filter(|(ids, _)| !ids.is_empty());

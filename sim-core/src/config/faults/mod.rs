@@ -15,17 +15,17 @@ pub use selector::Targets;
 use std::ops::Range;
 
 use self::selector::{NODES, SERVERS};
-use crate::base::time::{MILLISECOND, Nanos, SECOND};
-use crate::config::topology::SERVERS_MAX;
-use crate::config::zones::{Parts, Total};
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
+use crate::config::topology::MAX_SERVERS;
+use crate::config::zones::{ZoneCounts, TotalCount};
 use crate::config::{ByZone, Scenario, ServerGroup};
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 settings! {
     /// A failure or change that starts at a fixed time.
     pub struct Fault {
         /// Start time, rounded up to the next quantum.
-        "at" => at_ns: Nanos = 8 * SECOND, Within("below duration", TIME), "required";
+        "at" => at_ns: Nanos = 8 * SECOND, WithRangeText("below duration", TIME), "required";
         /// Duration of the fault.
         "for" => for_ns: Option<Nanos> = None, optional(INTERVAL), "to the end";
         /// What happens, and to which targets.
@@ -67,14 +67,14 @@ settings! {
         "bad_requests" => BadRequests {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
             /// Number of consecutive bad requests sent through each load balancer.
-            "count" => requests: u32 = 10, count(1..=10_000).of("requests");
+            "count" => requests: u32 = 10, count(1..=10_000).with_unit("requests");
         };
         /// Servers flap. They crash and recover repeatedly.
         "flap" => Flap {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
             /// Time from one crash to the next. The first crash is immediate.
             "period" => period_ns: Nanos = 2 * SECOND,
-                Within("up and down for a quantum at least", POSITIVE_TIME), "required";
+                WithRangeText("up and down for a quantum at least", POSITIVE_TIME), "required";
             /// Fraction of each period for which the server is up.
             "up" => up: f64 = 0.5, above(0.0).below(1.0);
             /// Whether connections hang instead of being reset. Only timeouts and missing
@@ -86,7 +86,7 @@ settings! {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
             /// Number of requests that a server can serve concurrently during the fault. Requests
             /// already in service continue.
-            "slots" => slots: u32 = 1, count(1..=65_535).of("requests"), "required";
+            "slots" => slots: u32 = 1, count(1..=65_535).with_unit("requests"), "required";
         };
         /// Servers are added. Their IDs follow all existing ones.
         "add" => Add {
@@ -117,7 +117,7 @@ settings! {
             "down" => down_ns: Nanos = 5 * SECOND, INTERVAL;
             /// Number of extra servers to start first (`maxSurge` in Kubernetes). The restarts
             /// begin one `every` later, and the extra servers are removed at the end.
-            "surge" => surge: Option<u32> = None, optional(count(1..=1_000_000).of("servers"));
+            "surge" => surge: Option<u32> = None, optional(count(1..=1_000_000).with_unit("servers"));
         };
         /// Heartbeats from servers are lost, independently for each heartbeat and load balancer.
         "heartbeat_loss" => HeartbeatLoss {
@@ -165,7 +165,7 @@ settings! {
         "reconnect" => Reconnect {
             /// Number of clients that reconnect, each with one request in addition to
             /// `workload.arrivals`. The spike is worse if servers have a `handshake`.
-            "clients" => clients: u32 = 1_000, count(..=10_000_000).of("clients"), "required";
+            "clients" => clients: u32 = 1_000, count(..=10_000_000).with_unit("clients"), "required";
             /// Period over which the reconnects are spread evenly, as if each client waited a
             /// random time.
             "within" => within_ns: Nanos = SECOND, TIME;
@@ -244,7 +244,7 @@ impl Side {
 
 /// Expands each restart with a `surge` into three faults: add the extra servers, restart the
 /// original ones, and remove the extra servers.
-pub(super) fn spell_out_surges(scenario: &mut Scenario) {
+pub(super) fn expand_surges(scenario: &mut Scenario) {
     let count = |group: &ServerGroup| u64::from(group.count);
     for index in 0..scenario.faults.len() {
         let mut fault = scenario.faults[index].clone();
@@ -261,10 +261,10 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
         let (every_ns, grace_ns, down_ns) = (*every_ns, *grace_ns, *down_ns);
         let Some(surge) = surge.take() else { continue };
         // Validation rejects a fleet this large.
-        if scenario.all_groups().map(count).sum::<u64>() + u64::from(surge) > SERVERS_MAX {
+        if scenario.all_groups().map(count).sum::<u64>() + u64::from(surge) > MAX_SERVERS {
             return;
         }
-        let target_ids = fault.hit(scenario, index);
+        let target_ids = fault.target_ids(scenario, index);
         let first = target_ids.first().map_or(0, |ids| ids.start);
         let template = scenario
             .groups_by_id()
@@ -309,16 +309,16 @@ pub(super) fn spell_out_surges(scenario: &mut Scenario) {
 
 /// Visits the keys of [`FaultKind::Add`], which are either those of a server group or the name of a
 /// group to copy.
-fn added_group_keys(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
+fn added_group_keys(group: &mut ServerGroup, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
         // `keys.toml` documents them.
-        Keys::List(..) => {}
-        Keys::Read(reader, section) => match section.get(reader, "group") {
+        KeyVisitor::List(..) => {}
+        KeyVisitor::Read(reader, section) => match section.get(reader, "group") {
             Some(template) => {
                 let name = section.read(reader, "name", text);
-                let counts = section.need(reader, "count", "5", |reader, item| {
-                    let count = Total(count(..)).read(reader, item)?;
-                    Some((count, Parts.read(reader, item).unwrap_or_default()))
+                let counts = section.require(reader, "count", "5", |reader, item| {
+                    let count = TotalCount(count(..)).read(reader, item)?;
+                    Some((count, ZoneCounts.read(reader, item).unwrap_or_default()))
                 });
                 let (count, by_zone) = counts.unwrap_or((1, ByZone::new()));
                 let template = read_named_group(reader, &template).unwrap_or_default();
@@ -335,7 +335,7 @@ fn added_group_keys(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
     }
     if group.autoscale.take().is_some() {
         let allowed = "a group without autoscale; or a higher autoscale.max instead of this fault";
-        keys.refuse(
+        keys.reject_table(
             "an autoscaler adds servers when the load asks for them",
             allowed,
         );
@@ -345,7 +345,7 @@ fn added_group_keys(group: &mut ServerGroup, keys: &mut Keys<'_, '_, '_>) {
 /// Reads the server group whose name is in `item`.
 fn read_named_group(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<ServerGroup> {
     let name = text(reader, item)?;
-    if let Some(node) = reader.named.get(&name).cloned() {
+    if let Some(node) = reader.named_groups.get(&name).cloned() {
         // The group's errors were already reported where it is declared.
         let (errors, invalid) = (reader.errors.len(), reader.invalid.len());
         let group = Table.read(
@@ -359,14 +359,14 @@ fn read_named_group(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<
         reader.invalid.truncate(invalid);
         return group;
     }
-    let known: Vec<_> = reader.named.keys().map(String::as_str).collect();
+    let known: Vec<_> = reader.named_groups.keys().map(String::as_str).collect();
     let allowed = match &known[..] {
         [] => "the name of a [[servers]] group; none of them has one".into(),
         known => known.join(", "),
     };
     let fix =
         did_you_mean(&name, &known).unwrap_or_else(|| format!("give a group name = \"{name}\""));
-    let error = reader.refuse(item, "there is no such group");
+    let error = reader.reject(item, "there is no such group");
     (error.allowed, error.fix) = (Some(allowed), Some(fix));
     None
 }
@@ -378,7 +378,7 @@ impl FaultKind {
     }
 
     /// For a kind that does not accept `for`, returns a hint on what to use instead.
-    pub const fn undone_by(&self) -> Option<&'static str> {
+    pub const fn no_duration_hint(&self) -> Option<&'static str> {
         Some(match self {
             Self::Add { .. } => "take what was added away with a remove fault",
             Self::Remove { .. } => "for a while, use drain",
@@ -391,24 +391,24 @@ impl FaultKind {
     }
 
     /// Returns whether the fault targets load balancers.
-    pub fn hits_nodes(&self) -> bool {
+    pub fn targets_nodes(&self) -> bool {
         self.changes()
             .is_some_and(|(aspect, _)| aspect == Aspect::Node)
     }
 
     /// Returns whether the fault targets existing servers.
-    pub(super) fn hits_servers(&self) -> bool {
+    pub(super) fn targets_servers(&self) -> bool {
         self.changes()
             .is_some_and(|(aspect, _)| aspect != Aspect::Node)
     }
 
     /// Returns whether the fault changes how servers serve or which servers exist.
     pub(super) fn changes_service(&self) -> bool {
-        matches!(self, Self::Add { .. }) || self.hits_servers() && !self.is_of_heartbeats()
+        matches!(self, Self::Add { .. }) || self.targets_servers() && !self.affects_only_heartbeats()
     }
 
     /// Returns whether the fault changes nothing but heartbeats.
-    pub fn is_of_heartbeats(&self) -> bool {
+    pub fn affects_only_heartbeats(&self) -> bool {
         matches!(
             self.changes(),
             Some((
@@ -422,7 +422,7 @@ impl FaultKind {
     }
 
     /// Returns whether the fault drains, removes or restarts servers.
-    pub(super) fn sets_stage(&self) -> bool {
+    pub(super) fn changes_lifecycle(&self) -> bool {
         self.changes()
             .is_some_and(|(aspect, _)| aspect == Aspect::Lifecycle)
     }
@@ -467,7 +467,7 @@ impl Fault {
 
     /// Returns the IDs of the servers or load balancers that the fault affects or adds. `index` is
     /// the fault's position in the scenario.
-    pub(super) fn hit(&self, scenario: &Scenario, index: usize) -> Vec<Range<u32>> {
+    pub(super) fn target_ids(&self, scenario: &Scenario, index: usize) -> Vec<Range<u32>> {
         if let FaultKind::Add { .. } = self.kind {
             let is_added = |fault: &&Self| matches!(fault.kind, FaultKind::Add { .. });
             let earlier = scenario.faults[..index].iter().filter(is_added).count();
@@ -479,7 +479,7 @@ impl Fault {
         let Some((_, targets)) = self.kind.changes() else {
             return Vec::new();
         };
-        let total = if self.kind.hits_nodes() {
+        let total = if self.kind.targets_nodes() {
             scenario.nodes.count
         } else {
             scenario.configured_count()
@@ -488,7 +488,7 @@ impl Fault {
     }
 
     /// Returns whether both faults change the same aspect of a common target at the same time.
-    pub(super) fn collides(
+    pub(super) fn conflicts_with(
         &self,
         target_ids: &[Range<u32>],
         other: &Self,

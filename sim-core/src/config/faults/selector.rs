@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
-use crate::base::rng::{Purpose, below, stream};
+use crate::util::rng::{Purpose, uniform_below, stream};
 use crate::config::Scenario;
 use crate::config::zones::ranges;
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 /// The servers or load balancers that a fault affects.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,7 +77,7 @@ fn draw(seed: u64, fault_index: usize, share: f64, total: u32) -> Vec<Range<u32>
     // Floyd's algorithm (Bentley and Floyd 1987): `count` distinct ids in as many draws.
     let mut drawn = std::collections::BTreeSet::new();
     for last in total - count..total {
-        let id = below(&mut stream, last + 1);
+        let id = uniform_below(&mut stream, last + 1);
         if !drawn.insert(id) {
             drawn.insert(last);
         }
@@ -104,7 +104,7 @@ impl Selector {
     }
 }
 
-impl Kind<Targets> for Selector {
+impl ValueType<Targets> for Selector {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Targets> {
         let named = if *self == Self::Servers {
             Targets::Group
@@ -126,13 +126,13 @@ impl Kind<Targets> for Selector {
                 "ids from the first to before the last, \"0..5\", a share, \"10%\", or the name of \
                  {group}a zone"
             );
-            refuse_ids(reader, item, self.noun(), &allowed);
+            reject_ids(reader, item, self.noun(), &allowed);
         }
         targets
     }
 
-    fn write(&self, targets: &mut Targets) -> Written {
-        Written::text(&match targets {
+    fn write(&self, targets: &mut Targets) -> Serialized {
+        Serialized::text(&match targets {
             Targets::Ids(ids) => format!("{ids:?}"),
             Targets::Group(name) | Targets::NodesIn(name) => name.clone(),
             Targets::Percent(percent) => format!("{percent:?}%"),
@@ -141,7 +141,7 @@ impl Kind<Targets> for Selector {
 
     fn check(&self, targets: &mut Targets, checker: &mut Checker) {
         let (total, counts) = match self {
-            Self::Servers => (checker.limits.servers_ever, &SERVER_COUNTS[..]),
+            Self::Servers => (checker.limits.max_servers, &SERVER_COUNT_KEYS[..]),
             Self::Nodes => (checker.limits.nodes.into(), &["nodes.count"][..]),
         };
         match targets {
@@ -163,13 +163,13 @@ impl Kind<Targets> for Selector {
         }
     }
 
-    fn list(&self, key: Key, keys: &mut Vec<Key>) {
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let meaning = if key.meaning.is_empty() {
             "Targets of the fault."
         } else {
             key.meaning
         };
-        keys.push(Key {
+        keys.push(KeyDoc {
             unit: self.noun(),
             range: match self {
                 Self::Servers => "0..5 (5 excluded), 10%, a group or a zone",
@@ -186,13 +186,13 @@ impl Selector {
     fn check_name(self, name: &str, checker: &mut Checker) {
         let (known, noun, allowed_without_names, fallback_help) = match self {
             Self::Servers => (
-                &checker.names_of_servers,
+                &checker.server_selectors,
                 "group",
                 "no [[servers]] group has a name",
                 format!("give a group name = \"{name}\", or write ids"),
             ),
             Self::Nodes => (
-                &checker.names_of_nodes,
+                &checker.node_selectors,
                 "zone",
                 "ids, \"0..2\", or a share, \"10%\"",
                 "give nodes.count by zone".to_owned(),

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::overlap;
-use crate::base::time::seconds;
-use crate::config::topology::SERVERS_MAX;
+use crate::util::time::seconds;
+use crate::config::topology::MAX_SERVERS;
 use crate::config::{Arrivals, Fault, FaultKind, Scenario, Side, Slowdown};
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 /// Maximum number of crashes from one `flap` fault, and of random faults in a run.
 const MAX_REPEATS: u64 = 100_000;
@@ -20,7 +20,7 @@ pub(in crate::config) fn check(scenario: &Scenario, checker: &mut Checker) {
         ..
     } = scenario;
     // Targets can be resolved only if the fleet has a valid size.
-    let has_valid_size = checker.limits.servers_ever <= SERVERS_MAX
+    let has_valid_size = checker.limits.max_servers <= MAX_SERVERS
         && nodes.count > 0
         && servers.iter().any(|group| group.count > 0);
     let mut names: Vec<_> = servers
@@ -29,16 +29,16 @@ pub(in crate::config) fn check(scenario: &Scenario, checker: &mut Checker) {
         .collect();
     let target_ids = |(index, fault): (usize, &Fault)| {
         if has_valid_size {
-            fault.hit(scenario, index)
+            fault.target_ids(scenario, index)
         } else {
             Vec::new()
         }
     };
     let all_target_ids: Vec<_> = faults.iter().enumerate().map(target_ids).collect();
     for (index, fault) in faults.iter().enumerate() {
-        checker.below(&format!("faults.{index}"), |checker| {
+        checker.within(&format!("faults.{index}"), |checker| {
             check_timing(scenario, fault, checker);
-            checker.below(fault.kind.name(), |checker| {
+            checker.within(fault.kind.name(), |checker| {
                 check_effect(scenario, fault, checker);
                 if let FaultKind::Add { group } = &fault.kind
                     && let Some(name) = &group.name
@@ -73,7 +73,7 @@ fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
         &["duration"],
         message,
     );
-    let Some(instead) = fault.kind.undone_by() else {
+    let Some(instead) = fault.kind.no_duration_hint() else {
         return;
     };
     let message = ErrorMessage::new(format!("{} has no end", fault.kind.name()))
@@ -119,7 +119,7 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
                 .help("write factor = 3, say");
             let counts_tokens = scenario
                 .all_groups()
-                .any(|group| group.conduct.tokens.is_some());
+                .any(|group| group.behavior.tokens.is_some());
             checker.check(!counts_tokens, "service", &["servers"], message);
         }
         FaultKind::Lie { load, latency, .. } => {
@@ -172,7 +172,7 @@ fn check_targets_exist(
     checker: &mut Checker,
 ) {
     let (fault, target_ids) = (&scenario.faults[index], &all_target_ids[index]);
-    if !fault.kind.hits_servers() || target_ids.is_empty() {
+    if !fault.kind.targets_servers() || target_ids.is_empty() {
         return;
     }
     let mut first = scenario.configured_count();
@@ -217,7 +217,7 @@ fn check_not_autoscaled(
         .groups_by_id()
         .filter(|(_, group)| group.autoscale.is_some());
     let is_autoscaled =
-        fault.kind.sets_stage() && scaled.any(|(ids, _)| overlap(target_ids, &[ids]));
+        fault.kind.changes_lifecycle() && scaled.any(|(ids, _)| overlap(target_ids, &[ids]));
     let message = ErrorMessage::new("some of these are added and removed by an autoscaler")
         .help("name servers of another group, or take `autoscale` out of theirs");
     checker.check(!is_autoscaled, "servers", &["servers.N.autoscale"], message);
@@ -233,7 +233,7 @@ fn check_conflicts(
     let fault = &scenario.faults[index];
     let mut earlier = scenario.faults.iter().zip(all_target_ids).take(index);
     let collides = |(other, target_ids): (&Fault, &Vec<_>)| {
-        fault.collides(&all_target_ids[index], other, target_ids)
+        fault.conflicts_with(&all_target_ids[index], other, target_ids)
     };
     let Some(other) = earlier.position(collides) else {
         return;
@@ -246,7 +246,7 @@ fn check_conflicts(
     let other = format!("faults.{other}");
     let message = ErrorMessage::new(format!("some of these are {state} already, by {other}"))
         .help("let the earlier fault end first, or name others");
-    let key = if fault.kind.hits_servers() {
+    let key = if fault.kind.targets_servers() {
         "servers"
     } else {
         "nodes"
@@ -271,7 +271,7 @@ fn check_chaos(scenario: &Scenario, checker: &mut Checker) {
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
     let message = ErrorMessage::new("drain servers that an autoscaler adds and removes")
         .help("take drain out, or `autoscale` out of the servers");
-    let is_valid = !(scenario.is_scaled() && chaos.kinds.iter().any(FaultKind::sets_stage));
+    let is_valid = !(scenario.is_autoscaled() && chaos.kinds.iter().any(FaultKind::changes_lifecycle));
     checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);
     if chaos
         .kinds

@@ -1,7 +1,7 @@
 //! Sensitivity checks: variants of a scenario in which a fault behaves differently, which may
 //! change the ranking of the policies.
 
-use crate::base::time::SECOND;
+use crate::util::time::SECOND;
 use crate::config::{FaultKind, Scenario};
 
 impl Scenario {
@@ -10,7 +10,7 @@ impl Scenario {
     /// In one variant, crashes make the host unreachable instead of ending only the process. In the
     /// other, load balancers that are never notified of restarts and removals are notified after
     /// one second.
-    pub fn otherwise(&self) -> Vec<(&'static str, Self)> {
+    pub fn fault_variants(&self) -> Vec<(&'static str, Self)> {
         let mut unreachable = self.clone();
         for fault in &mut unreachable.faults {
             if let FaultKind::Crash {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::document::error::Origin;
+use crate::settings::error::Origin;
 
 /// A scenario with only the required keys.
 const MINIMAL: &str = r#"
@@ -158,7 +158,7 @@ fn all_errors_are_reported_together_in_source_order() {
 #[test]
 fn unknown_metrics_are_errors() {
     let text = &format!("{RICH}[target]\nlatency_ms_p99 = \"5%\"\n");
-    let source = |metrics| Source {
+    let source = |metrics| ScenarioSource {
         text,
         overrides: &[],
         read: &files,
@@ -201,7 +201,7 @@ fn real_systems_choose_their_rule_for_zones() {
         (&[("policy.kubernetes.zones", "own")], ZoneRule::Own),
     ] {
         assert_eq!(
-            parse_with(ZONES, changes).expect("possible").under(0).zones,
+            parse_with(ZONES, changes).expect("possible").resolved_for(0).zones,
             expected,
             "{changes:?}"
         );

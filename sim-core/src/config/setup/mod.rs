@@ -3,7 +3,7 @@
 //! Each request carries 64 random *demand bits*, from which a server computes its service time. The
 //! same request therefore needs the same work under every policy.
 
-pub mod conduct;
+pub mod server_behavior;
 pub mod work;
 pub mod zones;
 
@@ -11,34 +11,34 @@ use std::ops::{Deref, Range};
 
 use bevy_ecs::prelude::Resource;
 
-use super::fault_schedule::Plan;
-use super::membership_rules::Rules;
+use super::fault_schedule::FaultSchedule;
+use super::membership_rules::MembershipTiming;
 use super::{
-    Fanout, GossipConfig, HealthConfig, HeartbeatConfig, Reports, ScaledGroup, Scenario, Slowdown,
+    Fanout, GossipConfig, HealthConfig, HeartbeatConfig, ReportHandling, ScaledGroup, Scenario, Slowdown,
     StickyConfig, SubsetConfig, WorkloadConfig,
 };
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::{Purpose, Rng, Stream, mix, stream};
-use crate::base::server_columns::Places;
-use crate::base::time::{Nanos, rounded};
-use crate::base::time_grid::Ticks;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, Rng, SimRng, mix, stream};
+use crate::util::server_columns::ServerLayout;
+use crate::util::time::{Nanos, round_to_u64};
+use crate::util::time_grid::TimeGrid;
 use crate::model::distribution::{DelaySampler, ServiceSampler};
 use crate::model::hashing::{Hasher, SharedTable};
 use crate::model::key_popularity::KeySampler;
 use crate::model::session::Session;
-use crate::model::split::Split;
-use crate::policy::fleet::Fleet;
-use crate::policy::{Growth, Needs};
+use crate::model::traffic_split::TrafficSplit;
+use crate::policy::context::PolicyContext;
+use crate::policy::{SelectionCost, Requirements};
 
-use conduct::ConductSetup;
-use work::KindSetup;
+use server_behavior::BehaviorParams;
+use work::KindParams;
 
 /// The constant parameters of one run: one replication of one policy.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, Resource)]
-pub struct Setup {
+pub struct RunParams {
     /// What load balancers know about the fleet. `RunParams` dereferences to it.
-    pub fleet: Fleet,
+    pub fleet: PolicyContext,
     /// The scenario's random seed.
     pub seed: u64,
     /// Index of this replication.
@@ -53,9 +53,9 @@ pub struct Setup {
     /// Time until traffic moves away from a crashed load balancer or back to a recovered one.
     pub failover_delay_ns: Nanos,
     /// How arriving requests are split among the load balancers.
-    pub split: Split,
+    pub split: TrafficSplit,
     /// The server groups, in ID order.
-    pub groups: Vec<GroupSetup>,
+    pub groups: Vec<GroupParams>,
     /// The groups that have an autoscaler.
     pub scaled: Vec<ScaledGroup>,
     /// Delay from a load balancer to a server. Draw it with [`Self::to_server_ns`].
@@ -73,21 +73,21 @@ pub struct Setup {
     /// Whether policies hash a request's session instead of its key.
     pub hashes_sessions: bool,
     /// Whether each request has its own key.
-    asks_for_keys: bool,
+    has_request_keys: bool,
     /// Draws request keys. `None` if requests have no keys or a trace provides them.
     pub keys: Option<KeySampler>,
     /// Whether servers have caches. If so, the upper 32 demand bits of a request hold its key.
-    pub has_memory: bool,
+    pub has_cache: bool,
     /// Whether servers receive a service time in nanoseconds instead of demand bits.
     pub demand_is_service: bool,
     /// See [`Scenario::nodes_compute_service_time`].
-    nodes_state_work: bool,
+    nodes_compute_service_time: bool,
     /// The request kinds, with the default kind last.
-    pub kinds: Vec<KindSetup>,
+    pub kinds: Vec<KindParams>,
     /// Timing of the membership protocol, if enabled.
-    pub membership: Option<Rules>,
+    pub membership: Option<MembershipTiming>,
     /// Whether load balancers send each other messages.
-    pub nodes_talk: bool,
+    pub has_peer_messages: bool,
     /// Gossip settings, if enabled.
     pub gossip: Option<GossipConfig>,
     /// Heartbeat settings. They describe the polls if the policy polls servers instead.
@@ -95,7 +95,7 @@ pub struct Setup {
     /// Service discovery, health checks and circuit breakers.
     pub health: HealthConfig,
     /// How load balancers treat the load reports that they receive.
-    pub reports: Reports,
+    pub reports: ReportHandling,
     /// Number of quanta between herding measurements.
     pub herd_quanta: u64,
     /// Number of quanta between time series samples.
@@ -103,21 +103,21 @@ pub struct Setup {
     /// Request arrivals and client behavior.
     pub workload: WorkloadConfig,
     /// See [`WorkloadConfig::has_advanced_clients`].
-    pub has_active_clients: bool,
+    pub has_advanced_clients: bool,
     /// Heartbeats that load balancers receive per request. NaN if the request rate is unknown.
     heartbeats_per_request: f64,
     /// The features that the policy requires.
-    pub needs: Needs,
+    pub needs: Requirements,
     /// Whether the run tracks per-client state: sessions, connections or cached keys.
-    pub knows_clients: bool,
+    pub tracks_clients: bool,
     /// Whether load balancers track where sessions or prompts went, or responses stream as tokens.
     pub has_affinity: bool,
     /// See [`Scenario::needs_general_loop`].
     pub needs_general_loop: bool,
     /// See [`Scenario::all_servers_need_event_model`].
-    pub all_need_events: bool,
+    pub all_servers_need_event_model: bool,
     /// The changes that faults make during the run.
-    pub plan: Plan,
+    pub plan: FaultSchedule,
     /// The calling servers, if this fleet is a dependency.
     pub callers: Option<Callers>,
 }
@@ -127,7 +127,7 @@ pub struct Setup {
 pub struct Callers {
     count: u32,
     /// Whether a caller can abandon a call before it gets the response.
-    pub hang_up: bool,
+    pub can_cancel: bool,
 }
 
 /// The demand bits that hold the key when servers have caches.
@@ -135,7 +135,7 @@ const KEY_BITS: u64 = !0 << 32;
 
 /// The run parameters of one server group.
 #[derive(Clone, Debug)]
-pub struct GroupSetup {
+pub struct GroupParams {
     /// ID of the group's first server.
     pub first: u32,
     /// Number of servers.
@@ -143,29 +143,29 @@ pub struct GroupSetup {
     /// Number of requests that each server can serve concurrently.
     pub capacity: u32,
     /// Maximum number of requests in service or waiting at one server. `u32::MAX` means unbounded.
-    pub room: u32,
+    pub max_in_system: u32,
     /// Service time at speed 1.
     pub service: ServiceSampler,
     /// The factor applied to service times: 1 divided by the group's speed.
     pub inverse_speed: f64,
     handshake_ns: Nanos,
     /// Optional behaviors. `None` for a plain FIFO server at constant speed.
-    pub conduct: Option<Box<ConductSetup>>,
+    pub behavior: Option<Box<BehaviorParams>>,
 }
 
-impl GroupSetup {
+impl GroupParams {
     fn prefill_ns(&self) -> Option<f64> {
-        Some(self.conduct.as_ref()?.tokens?.prefill_ns)
+        Some(self.behavior.as_ref()?.tokens?.prefill_ns)
     }
 
     /// Returns the maximum number of requests in service or waiting while a fault has changed the
     /// server's capacity to `slots`.
     #[inline]
-    pub const fn room_with(&self, slots: u32) -> u32 {
-        if self.room == u32::MAX {
+    pub const fn max_in_system_with(&self, slots: u32) -> u32 {
+        if self.max_in_system == u32::MAX {
             u32::MAX
         } else {
-            (self.room - self.capacity).saturating_add(slots)
+            (self.max_in_system - self.capacity).saturating_add(slots)
         }
     }
 
@@ -189,7 +189,7 @@ impl GroupSetup {
             Some(Slowdown::Factor(factor)) => healthy * factor,
             Some(Slowdown::Fixed(ns)) => return ns,
         };
-        rounded(service).unwrap_or(service as u64).max(1)
+        round_to_u64(service).unwrap_or(service as u64).max(1)
     }
 }
 
@@ -200,15 +200,15 @@ fn heartbeats_per_request(scenario: &Scenario) -> f64 {
     scenario.heartbeats_received_per_s() / scenario.arrivals_per_s()
 }
 
-impl Deref for Setup {
-    type Target = Fleet;
+impl Deref for RunParams {
+    type Target = PolicyContext;
 
-    fn deref(&self) -> &Fleet {
+    fn deref(&self) -> &PolicyContext {
         &self.fleet
     }
 }
 
-impl Setup {
+impl RunParams {
     /// Returns the measurement window. Requests that arrive within it are measured.
     #[inline]
     pub const fn window(&self) -> Range<Nanos> {
@@ -216,7 +216,7 @@ impl Setup {
     }
 
     /// Returns a time after the end of the run. Events scheduled at or after it never happen.
-    pub fn over_ns(&self) -> Nanos {
+    pub fn after_end_ns(&self) -> Nanos {
         self.limit_ns.saturating_add(self.ticks.quantum_ns)
     }
 
@@ -231,25 +231,25 @@ impl Setup {
     /// Returns whether per-server columns should be ordered by heartbeat phase. That is faster when
     /// load balancers receive more heartbeats than requests and the policy does not scan all
     /// servers.
-    pub fn is_by_phase(&self) -> bool {
-        self.heartbeats_per_request > 1.0 && self.policy.growth() == Growth::Small
+    pub fn orders_servers_by_phase(&self) -> bool {
+        self.heartbeats_per_request > 1.0 && self.policy.selection_cost() == SelectionCost::Sublinear
     }
 
     /// Derives the parameters for one replication of the policy at index `policy`. The scenario
     /// must be valid.
     pub fn new(scenario: &Scenario, policy: usize, replication: u32) -> Self {
-        let ticks = Ticks::new(scenario.engine.tick_ns, scenario.engine.quantum_ns);
-        let groups = scenario.groups_by_id().map(|(ids, group)| GroupSetup {
+        let ticks = TimeGrid::new(scenario.engine.tick_ns, scenario.engine.quantum_ns);
+        let groups = scenario.groups_by_id().map(|(ids, group)| GroupParams {
             first: ids.start,
             count: ids.end - ids.start,
             capacity: group.capacity,
-            room: group
+            max_in_system: group
                 .backlog
                 .map_or(u32::MAX, |backlog| group.capacity.saturating_add(backlog)),
             service: group.service.sampler(),
             inverse_speed: 1.0 / group.speed,
             handshake_ns: group.handshake_ns.unwrap_or(0),
-            conduct: ConductSetup::new(group),
+            behavior: BehaviorParams::new(group),
         });
         let groups: Vec<_> = groups.collect();
         let window = scenario.window();
@@ -266,32 +266,32 @@ impl Setup {
                 .groups_by_id()
                 .flat_map(|(ids, group)| ids.map(move |_| group))
         };
-        let memories = by_server().map(|group| group.conduct.memory.as_ref());
+        let memories = by_server().map(|group| group.behavior.cache.as_ref());
         let mut layout = stream(scenario.seed, replication, Purpose::Layout, 0);
-        let plan = Plan::new(scenario, &ticks, replication, limit_ns);
+        let plan = FaultSchedule::new(scenario, &ticks, replication, limit_ns);
         let zones = zones::zones(scenario, &plan.nodes);
         let network = &scenario.network;
-        let fleet = Fleet {
+        let fleet = PolicyContext {
             servers: scenario.server_count(),
-            planned: scenario.planned_count(),
-            configured: scenario.configured_count(),
+            planned_servers: scenario.planned_count(),
+            initial_servers: scenario.configured_count(),
             nodes: scenario.nodes.count,
             capacities: by_server().map(|group| group.capacity as u16).collect(),
-            limits: by_server()
+            assumed_capacities: by_server()
                 .map(|group| group.limit.unwrap_or(group.capacity) as u16)
                 .collect(),
-            rooms: groups
+            max_loads: groups
                 .iter()
-                .flat_map(|group| (0..group.count).map(|_| group.room))
+                .flat_map(|group| (0..group.count).map(|_| group.max_in_system))
                 .collect(),
             weights: by_server().map(|group| group.weight).collect(),
-            memories: memories
+            cache_sizes: memories
                 .map(|memory| memory.map_or(u64::MAX, |cache| cache.size))
                 .collect(),
             parts: scenario.key_parts(),
-            prefill_ns: groups
+            prefill_ns_per_token: groups
                 .first()
-                .and_then(GroupSetup::prefill_ns)
+                .and_then(GroupParams::prefill_ns)
                 .unwrap_or_default(),
             sets: zones::sets(scenario, zones.as_ref()),
             zones,
@@ -301,17 +301,17 @@ impl Setup {
                 .discovery
                 .slow_start
                 .map(|slow_start| slow_start.window_ns),
-            policy: scenario.policies[policy].plain().clone(),
+            policy: scenario.policies[policy].underlying().clone(),
             ticks,
-            has_reports: scenario.heartbeat.is_on,
+            has_heartbeats: scenario.heartbeat.is_on,
             latency_decay_ns: scenario.heartbeat.latency_decay_ns,
-            silence_ns,
+            heartbeat_timeout_ns: silence_ns,
             round_trip_ns: network.round_trip_ns(),
-            knows_configured: health.discovery.configured,
+            knows_initial_servers: health.discovery.starts_configured,
             trust: scenario.reports.trust,
-            places: Places::default(),
+            column_layout: ServerLayout::default(),
             hasher: Hasher::new(layout.next_u64()),
-            table: SharedTable::default(),
+            hash_table: SharedTable::default(),
         };
         Self {
             fleet,
@@ -322,7 +322,7 @@ impl Setup {
             limit_ns,
             failover_delay_ns: scenario.nodes.failover_delay_ns,
             groups,
-            scaled: ScaledGroup::all(scenario),
+            scaled: ScaledGroup::from_scenario(scenario),
             split: zones::split(scenario),
             node_server: zones::link(network, &network.node_server),
             server_node: zones::link(network, &network.server_node),
@@ -331,38 +331,38 @@ impl Setup {
             sticky: scenario.sticky,
             prefill_servers: scenario.prefill_servers,
             hashes_sessions: scenario.workload.hashes_sessions(),
-            asks_for_keys: scenario.workload.asks_for_keys(),
+            has_request_keys: scenario.workload.has_request_keys(),
             keys: scenario
                 .workload
                 .keys
                 .as_ref()
                 .map(|keys| keys.popularity.sampler()),
-            has_memory: scenario.has_memory(),
-            demand_is_service: scenario.workload.states_service() || scenario.nodes_state_work(),
-            nodes_state_work: scenario.nodes_state_work(),
+            has_cache: scenario.has_cache(),
+            demand_is_service: scenario.workload.has_traced_service_times() || scenario.nodes_compute_service_time(),
+            nodes_compute_service_time: scenario.nodes_compute_service_time(),
             kinds: work::kinds(scenario),
             membership: scenario
                 .membership
                 .as_ref()
-                .map(|config| Rules::new(config, &ticks)),
-            nodes_talk: scenario.nodes_talk(),
+                .map(|config| MembershipTiming::new(config, &ticks)),
+            has_peer_messages: scenario.has_peer_messages(),
             gossip: scenario.gossip.clone(),
             heartbeat: scenario
                 .heartbeat
-                .or_polls(scenario.policies[policy].needs().poll_ns),
+                .with_polling(scenario.policies[policy].requirements().poll_interval_ns),
             health: health.clone(),
             reports: scenario.reports,
             herd_quanta: (scenario.heartbeat.interval_ns / ticks.quantum_ns).max(1),
             sample_quanta: scenario.engine.sample_interval_ns / ticks.quantum_ns,
             workload: scenario.workload.clone(),
-            has_active_clients: scenario.workload.has_active_clients(),
-            needs: scenario.policies[policy].needs(),
-            knows_clients: scenario.knows_clients(),
+            has_advanced_clients: scenario.workload.has_advanced_clients(),
+            needs: scenario.policies[policy].requirements(),
+            tracks_clients: scenario.tracks_clients(),
             has_affinity: scenario.workload.sessions.is_some()
                 || scenario.workload.tokens.is_some()
-                || scenario.policies[policy].needs().prompts,
+                || scenario.policies[policy].requirements().prompts,
             needs_general_loop: scenario.needs_general_loop(&scenario.policies[policy]),
-            all_need_events: scenario.all_need_events(&scenario.policies[policy]),
+            all_servers_need_event_model: scenario.all_servers_need_event_model(&scenario.policies[policy]),
             plan,
             heartbeats_per_request: heartbeats_per_request(scenario),
             callers: None,
@@ -374,10 +374,10 @@ impl Setup {
     pub fn called_by(self, caller: &Self) -> Self {
         let hang_up = caller.workload.attempts.can_cancel()
             || !caller.plan.servers.is_empty()
-            || caller.can_break_down();
+            || caller.can_crash_from_overload();
         let callers = Some(Callers {
             count: caller.servers,
-            hang_up,
+            can_cancel: hang_up,
         });
         Self {
             callers,
@@ -388,22 +388,22 @@ impl Setup {
 
     /// Returns whether the last measured request schedules the control step that ends the run. This
     /// avoids polling for the end, because an LLM response takes thousands of quanta.
-    pub const fn calls_its_end(&self) -> bool {
+    pub const fn ends_with_last_request(&self) -> bool {
         self.fleet.parts.counts_tokens() && self.callers.is_none()
     }
 
     /// Returns whether overload can crash a server or make it fail its liveness probe.
-    pub fn can_break_down(&self) -> bool {
+    pub fn can_crash_from_overload(&self) -> bool {
         let mut behaviors = self
             .groups
             .iter()
-            .filter_map(|group| group.conduct.as_ref());
+            .filter_map(|group| group.behavior.as_ref());
         behaviors.any(|conduct| conduct.crash.is_some() || conduct.liveness.is_some())
     }
 
     /// Returns whether clients can use any load balancer. Otherwise each client is a calling server
     /// with a load balancer of its own.
-    pub fn callers_share(&self) -> bool {
+    pub fn callers_share_nodes(&self) -> bool {
         self.callers
             .is_none_or(|callers| self.fleet.nodes < callers.count)
     }
@@ -418,22 +418,22 @@ impl Setup {
 
     /// Returns whether a load balancer and a server are in different zones.
     #[inline]
-    pub fn crosses(&self, node: u32, server: u32) -> bool {
+    pub fn crosses_zones(&self, node: u32, server: u32) -> bool {
         self.zones
             .as_ref()
-            .is_some_and(|zones| zones.of_nodes[node as usize] != zones.of_servers[server as usize])
+            .is_some_and(|zones| zones.node_zones[node as usize] != zones.server_zones[server as usize])
     }
 
     /// Draws the one-way delay of a message from a load balancer to a server.
     #[inline]
-    pub fn to_server_ns(&self, node: u32, server: u32, stream: &mut Stream) -> Nanos {
+    pub fn to_server_ns(&self, node: u32, server: u32, stream: &mut SimRng) -> Nanos {
         let constant_ns = self.node_server.constant_ns();
         constant_ns.unwrap_or_else(|| self.draw_link_ns(&self.node_server, node, server, stream))
     }
 
     /// Draws the one-way delay of a message from a server to a load balancer.
     #[inline]
-    pub fn to_node_ns(&self, server: u32, node: u32, stream: &mut Stream) -> Nanos {
+    pub fn to_node_ns(&self, server: u32, node: u32, stream: &mut SimRng) -> Nanos {
         let constant_ns = self.server_node.constant_ns();
         constant_ns.unwrap_or_else(|| self.draw_link_ns(&self.server_node, node, server, stream))
     }
@@ -446,31 +446,31 @@ impl Setup {
         link: &DelaySampler,
         node: u32,
         server: u32,
-        stream: &mut Stream,
+        stream: &mut SimRng,
     ) -> Nanos {
-        link.sample_link_ns(self.crosses(node, server), stream)
+        link.sample_link_ns(self.crosses_zones(node, server), stream)
     }
 
     /// Draws the one-way delay of a message between two load balancers.
-    pub fn between_nodes_ns(&self, nodes: [u32; 2], stream: &mut Stream) -> Nanos {
+    pub fn between_nodes_ns(&self, nodes: [u32; 2], stream: &mut SimRng) -> Nanos {
         let zones = self.zones.as_ref();
-        let [from, to] = nodes.map(|node| zones.map(|zones| zones.of_nodes[node as usize]));
+        let [from, to] = nodes.map(|node| zones.map(|zones| zones.node_zones[node as usize]));
         self.node_node.sample_link_ns(from != to, stream)
     }
 
     /// Returns the bits that identify a request's prompt to a policy, for use with
     /// [`PolicyContext::parts`].
     pub const fn prompt(&self, demand: u64, key: u64) -> u64 {
-        if self.has_memory { demand } else { key << 32 }
+        if self.has_cache { demand } else { key << 32 }
     }
 
     /// Returns a request's demand bits with its key embedded, if servers have caches.
-    pub fn demand_of(&self, demand: u64, key: u64, session: Session, client: Option<u32>) -> u64 {
-        if !self.has_memory {
+    pub fn demand_with_key(&self, demand: u64, key: u64, session: Session, client: Option<u32>) -> u64 {
+        if !self.has_cache {
             return demand;
         }
         // Sessions are hashed to 32 bits, so a few in a million collide.
-        let key = if self.asks_for_keys {
+        let key = if self.has_request_keys {
             key
         } else {
             mix(session.id()) >> 32
@@ -479,9 +479,9 @@ impl Setup {
         if self.parts.kinds.is_empty() {
             return demand;
         }
-        let drawn = || work::drawn(&self.kinds, self.parts.conversation(demand));
+        let drawn = || work::draw_kind(&self.kinds, self.parts.conversation_id(demand));
         self.parts
-            .as_kind(demand, self.kind_of_client(client).unwrap_or_else(drawn))
+            .with_kind(demand, self.kind_of_client(client).unwrap_or_else(drawn))
     }
 
     /// Returns the demand bits of an attempt, given those of its `request` and the number of
@@ -493,14 +493,14 @@ impl Setup {
         let is_fixed = || mix(!request) % 1_000_000 < u64::from(self.workload.fixed_ppm);
         // An LLM prompt has the same length on every attempt.
         if earlier_attempts == 0
-            || self.workload.states_service()
+            || self.workload.has_traced_service_times()
             || self.parts.counts_tokens()
             || is_fixed()
         {
             return request;
         }
         let rehashed = mix(request ^ earlier_attempts as u64);
-        if self.has_memory {
+        if self.has_cache {
             request & KEY_BITS | rehashed & !KEY_BITS
         } else {
             rehashed
@@ -513,16 +513,16 @@ impl Setup {
         self.workload.attempts.retries.connect_timeout_ns.is_some()
             && self
                 .plan
-                .has_vanished(server.0, sent_ns / self.ticks.quantum_ns)
+                .is_unreachable(server.0, sent_ns / self.ticks.quantum_ns)
     }
 
     /// Returns a load balancer's random stream for `purpose`.
-    pub fn node_stream(&self, purpose: Purpose, node: NodeId) -> Stream {
+    pub fn node_stream(&self, purpose: Purpose, node: NodeId) -> SimRng {
         stream(self.seed, self.replication, purpose, node.0)
     }
 
     /// Returns a server's random stream for `purpose`.
-    pub fn server_stream(&self, purpose: Purpose, server: ServerId) -> Stream {
+    pub fn server_stream(&self, purpose: Purpose, server: ServerId) -> SimRng {
         stream(self.seed, self.replication, purpose, server.0)
     }
 

@@ -1,17 +1,17 @@
 //! Request kinds, and the service time of attempts for which the load balancer computes it from the
 //! kind and the connection.
 
-use super::Setup;
-use crate::base::ids::ServerId;
-use crate::base::rng::mix;
-use crate::base::time::Nanos;
+use super::RunParams;
+use crate::util::ids::ServerId;
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
 use crate::config::Scenario;
 use crate::config::requests::ALL_PPM;
 use crate::model::distribution::ServiceSampler;
 
 /// The run parameters of one request kind. In a list of them, the default kind comes last.
 #[derive(Clone, Debug)]
-pub struct KindSetup {
+pub struct KindParams {
     /// Cumulative share of this kind and all earlier ones, in parts per million.
     shares_ppm: u32,
     /// Cumulative number of closed-loop clients of this kind and all earlier ones.
@@ -23,7 +23,7 @@ pub struct KindSetup {
 }
 
 /// Returns the run parameters of each request kind, followed by those of the default kind.
-pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
+pub fn kinds(scenario: &Scenario) -> Vec<KindParams> {
     let (mut shares_ppm, mut clients_end) = (0, 0_u32);
     let kinds = scenario
         .closed_loops()
@@ -35,7 +35,7 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
                 .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
             let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
             let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
-            KindSetup {
+            KindParams {
                 shares_ppm,
                 clients_end,
                 think,
@@ -46,12 +46,12 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindSetup> {
 }
 
 /// Picks a kind according to the shares, using a request's demand bits as the random number.
-pub fn drawn(kinds: &[KindSetup], demand: u64) -> usize {
+pub fn draw_kind(kinds: &[KindParams], demand: u64) -> usize {
     let drawn = (mix(demand.rotate_left(32)) % u64::from(ALL_PPM)) as u32;
     kinds.partition_point(|kind| kind.shares_ppm <= drawn)
 }
 
-impl Setup {
+impl RunParams {
     /// Returns whether opening a connection costs service time on any server.
     pub fn has_handshakes(&self) -> bool {
         self.groups.iter().any(|group| group.handshake_ns > 0)
@@ -61,7 +61,7 @@ impl Setup {
     pub fn kind_of(&self, demand: u64, client: Option<u32>) -> usize {
         self.kind_of_client(client)
             .unwrap_or_else(|| match self.parts.kinds.len() {
-                0 => drawn(&self.kinds, demand),
+                0 => draw_kind(&self.kinds, demand),
                 default_kind => self.parts.kind(demand).unwrap_or(default_kind),
             })
     }
@@ -79,7 +79,7 @@ impl Setup {
     /// `earlier_attempts` counts the request's previous attempts. `opens_connection` is true if the
     /// attempt needs a new connection.
     #[inline]
-    pub fn sent_demand(
+    pub fn demand_to_send(
         &self,
         (bits, client): (u64, Option<u32>),
         earlier_attempts: usize,
@@ -87,7 +87,7 @@ impl Setup {
         opens_connection: bool,
     ) -> u64 {
         let demand = self.attempt_demand(bits, earlier_attempts);
-        if self.nodes_state_work {
+        if self.nodes_compute_service_time {
             self.work_ns(self.kind_of(bits, client), demand, server, opens_connection)
         } else {
             demand
@@ -99,7 +99,7 @@ impl Setup {
     fn work_ns(&self, kind: usize, demand: u64, server: ServerId, opens_connection: bool) -> Nanos {
         let group = &self.groups[self.group_of(server)];
         let service = self.kinds[kind].service.as_ref().unwrap_or(&group.service);
-        let is_from_trace = self.workload.states_service();
+        let is_from_trace = self.workload.has_traced_service_times();
         let service_ns = if is_from_trace {
             demand
         } else {

@@ -1,13 +1,13 @@
 //! Derives the run parameters for zones, priority levels and the split of traffic among load
 //! balancers.
 
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::fault_schedule::{NodeChange, Planned};
 use crate::config::subset::PrioritiesConfig;
 use crate::config::{NetworkConfig, Scenario};
 use crate::model::distribution::{DelayDistribution, DelaySampler};
-use crate::model::split::Split;
-use crate::policy::fleet::Fleet;
+use crate::model::traffic_split::TrafficSplit;
+use crate::policy::context::PolicyContext;
 use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
 
 /// Returns whether a load balancer is absent at the start of the run.
@@ -52,22 +52,22 @@ pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zon
         up.push((planned.quantum, count(&is_up)));
     }
     Some(Zones {
-        of_servers: numbers(scenario.server_zones()).into(),
-        of_nodes: of_nodes.into(),
-        up: up.into(),
+        server_zones: numbers(scenario.server_zones()).into(),
+        node_zones: of_nodes.into(),
+        nodes_up_history: up.into(),
         names: names.into_iter().map(str::to_owned).collect(),
     })
 }
 
 /// Assigns each server of the calling fleet `front` to one of a dependency's `nodes` load
 /// balancers, in round-robin order. A load balancer in the server's own zone is preferred.
-pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &Fleet) -> Vec<u32> {
+pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &PolicyContext) -> Vec<u32> {
     let (Some(zones), Some(front_zones)) = (zones, &front.zones) else {
         return (0..front.servers).map(|server| server % nodes).collect();
     };
     let in_zone = |name: &String| {
         let is_in_zone =
-            |node: &u32| zones.names[usize::from(zones.of_nodes[*node as usize])] == *name;
+            |node: &u32| zones.names[usize::from(zones.node_zones[*node as usize])] == *name;
         let near: Vec<u32> = (0..nodes).filter(is_in_zone).collect();
         if near.is_empty() {
             (0..nodes).collect()
@@ -85,7 +85,7 @@ pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &Fleet) -> Vec
             .next()
             .expect("there is a load balancer")
     };
-    front_zones.of_servers.iter().map(next).collect()
+    front_zones.server_zones.iter().map(next).collect()
 }
 
 /// Partitions the servers by prefill or decode role, by zone or by priority. Returns `None` if load
@@ -95,14 +95,14 @@ pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
         let set_indices =
             (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
         return Some(ServerSets {
-            of: set_indices.collect(),
-            rule: SetRule::Roles,
+            set_by_server: set_indices.collect(),
+            rule: SetRule::PrefillDecode,
         });
     }
     if let Some(zones) = zones.filter(|_| scenario.zones != ZoneRule::All) {
         let rule = SetRule::Zones(scenario.zones.clone(), zones.clone());
         return Some(ServerSets {
-            of: zones.of_servers.clone(),
+            set_by_server: zones.server_zones.clone(),
             rule,
         });
     }
@@ -112,11 +112,11 @@ pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
         overprovisioning,
         panic,
     } = scenario.priorities;
-    scenario.has_tiers().then(|| ServerSets {
-        of: set_indices.collect(),
-        rule: SetRule::Tiers {
+    scenario.has_priorities().then(|| ServerSets {
+        set_by_server: set_indices.collect(),
+        rule: SetRule::Priorities {
             overprovisioning,
-            panic,
+            panic_threshold: panic,
         },
     })
 }
@@ -125,21 +125,21 @@ pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
 /// within a zone.
 pub fn link(network: &NetworkConfig, inside: &DelayDistribution) -> DelaySampler {
     match &network.between_zones {
-        Some(between) => inside.sampler().by_zone(between.sampler()),
+        Some(between) => inside.sampler().with_cross_zone(between.sampler()),
         None => inside.sampler(),
     }
 }
 
 /// Returns how arriving requests are split among the load balancers.
-pub fn split(scenario: &Scenario) -> Split {
+pub fn split(scenario: &Scenario) -> TrafficSplit {
     let nodes = &scenario.nodes;
     let weights = |traffic| scenario.node_weights(traffic);
     let even = || vec![1.0; nodes.count as usize];
     let before = nodes.traffic.as_ref().map(weights);
     match (&nodes.shift, before) {
-        (None, None) => Split::even(nodes.count),
-        (None, Some(before)) => Split::uneven([before.clone(), before], Nanos::MAX),
-        (Some(shift), before) => Split::uneven(
+        (None, None) => TrafficSplit::even(nodes.count),
+        (None, Some(before)) => TrafficSplit::uneven([before.clone(), before], Nanos::MAX),
+        (Some(shift), before) => TrafficSplit::uneven(
             [before.unwrap_or_else(even), weights(&shift.traffic)],
             shift.at_ns,
         ),

@@ -24,9 +24,9 @@ use super::systems::selection::single_event::NodeEvent;
 use super::systems::{
     gossip, health, heartbeat, merge, node_faults, oracle, sampling, server_faults, sessions, trace,
 };
-use crate::base::time::{Nanos, seconds};
-use crate::base::time_grid::Ticks;
-use crate::config::{Scenario, TICK_NS_MAX};
+use crate::util::time::{Nanos, seconds};
+use crate::util::time_grid::TimeGrid;
+use crate::config::{Scenario, MAX_TICK_NS};
 use crate::messages::Dispatch;
 use crate::node::traffic::Arrival;
 use crate::policy::view::Freshness;
@@ -46,10 +46,10 @@ const ARRIVALS_PER_SLOT: f64 = 5.0;
 
 /// Returns whether the fleet is small enough for the event loop and uses only features that it
 /// supports.
-pub fn supports(scenario: &Scenario, setup: &Setup) -> bool {
+pub fn supports(scenario: &Scenario, setup: &RunParams) -> bool {
     setup.plan.nodes.is_empty()
         && setup.plan.links.is_empty()
-        && !setup.needs.messages()
+        && !setup.needs.uses_load_signals()
         && !trace::is_needed(setup)
         && setup.nodes <= MAX_NODES
         && scenario.arrivals_per_s() * seconds(setup.ticks.tick_ns) < MAX_ARRIVALS_PER_TICK
@@ -57,9 +57,9 @@ pub fn supports(scenario: &Scenario, setup: &Setup) -> bool {
 
 /// Returns whether the event loop can use its fast path, provided that the request rules allow it.
 /// Attempts must arrive in the order of sending, at servers that have no events of their own.
-pub fn supports_fast_path(scenario: &Scenario, setup: &Setup) -> bool {
-    !setup.all_need_events
-        && !scenario.needs_events(&setup.policy)
+pub fn supports_fast_path(scenario: &Scenario, setup: &RunParams) -> bool {
+    !setup.all_servers_need_event_model
+        && !scenario.needs_event_model(&setup.policy)
         && setup.node_server.constant_ns().is_some()
         && setup.nodes <= MAX_NODES_FAST_PATH
 }
@@ -88,14 +88,14 @@ pub struct EventLoop {
 impl EventLoop {
     /// Creates the event loop, and changes `setup.ticks` to the slot length of the timing wheels.
     /// A slot holds several requests, so a message can arrive in the slot in which it was sent.
-    pub fn new(scenario: &Scenario, setup: &mut Setup) -> Self {
+    pub fn new(scenario: &Scenario, setup: &mut RunParams) -> Self {
         let arrivals = if setup.needs_general_loop {
             ARRIVALS_PER_SLOT
         } else {
             ARRIVALS_PER_SLOT_FAST_PATH
         };
         let slot_ns = (arrivals * 1e9 / scenario.arrivals_per_s()) as Nanos;
-        setup.fleet.ticks = Ticks::new(slot_ns.clamp(1, TICK_NS_MAX), setup.ticks.quantum_ns);
+        setup.fleet.ticks = TimeGrid::new(slot_ns.clamp(1, MAX_TICK_NS), setup.ticks.quantum_ns);
         let min_delay_ns = scenario.engine.tick_ns;
         Self {
             next_ns: 0,
@@ -103,7 +103,7 @@ impl EventLoop {
             next_slot: 0,
             min_delay_ns,
             // An overload crash triggers a control step, and no server may be past it by then.
-            lookahead_ns: if setup.can_break_down() {
+            lookahead_ns: if setup.can_crash_from_overload() {
                 0
             } else {
                 min_delay_ns
@@ -155,16 +155,16 @@ type ShardData = (
 type RequestData = (
     &'static mut NextWakeup,
     &'static mut View,
-    &'static mut SelectionIndex,
+    &'static mut PolicyState,
     &'static mut Traffic,
     &'static mut InFlight,
-    &'static mut HealthRules,
+    &'static mut HealthMonitor,
     &'static mut NodeStreams,
     &'static mut NodeCounters,
 );
 type PeerData = (
     &'static mut GossipState,
-    &'static mut Cluster,
+    &'static mut ClusterView,
     &'static mut PeerInbox,
     &'static mut PeerOutbox,
 );
@@ -172,7 +172,7 @@ type PeerData = (
 /// Everything that the event loop fetches from the world.
 #[derive(SystemParam)]
 pub struct EventLoopParams<'w, 's> {
-    setup: ResMut<'w, Setup>,
+    setup: ResMut<'w, RunParams>,
     clock: ResMut<'w, Clock>,
     next_due: ResMut<'w, NextDue>,
     event_loop: ResMut<'w, EventLoop>,
@@ -191,7 +191,7 @@ pub struct EventLoopParams<'w, 's> {
 /// A fleet that the event loop has borrowed: its resources, and its components as slices.
 pub struct EventLoopFleet<'w> {
     /// The parameters of the run.
-    pub setup: &'w mut Setup,
+    pub setup: &'w mut RunParams,
     /// The current tick.
     pub clock: &'w mut Clock,
     /// When the next control step is due.
@@ -216,16 +216,16 @@ pub struct EventLoopFleet<'w> {
     /// When each node next has work to do.
     pub wakeups: &'w mut [NextWakeup],
     views: &'w mut [View],
-    indexes: &'w mut [SelectionIndex],
+    indexes: &'w mut [PolicyState],
     /// The request source of each node.
     pub traffic: &'w mut [Traffic],
     /// The open requests of each node.
     pub in_flight: &'w mut [InFlight],
-    health: &'w mut [HealthRules],
+    health: &'w mut [HealthMonitor],
     streams: &'w mut [NodeStreams],
     counters: &'w mut [NodeCounters],
     gossip: &'w mut [GossipState],
-    clusters: &'w mut [Cluster],
+    clusters: &'w mut [ClusterView],
     inboxes: &'w mut [PeerInbox],
     outboxes: &'w mut [PeerOutbox],
 }

@@ -4,9 +4,9 @@
 //! the shortest network delay, so most attempts are served right after they are sent.
 
 use super::EventLoopFleet;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::engine::systems::selection::single_event::{self, NodeEvent};
-use crate::engine::systems::selection::{Nodes, Shared};
+use crate::engine::systems::selection::{NodeColumns, TickContext};
 use crate::messages::{Dispatch, Responses};
 use crate::node::traffic::Traffic;
 
@@ -25,7 +25,7 @@ impl EventLoopFleet<'_> {
 
     /// Merges the events of servers and nodes in time order.
     fn run_general_loop(&mut self, mut until_ns: Nanos) {
-        let mut nodes = Nodes::new((
+        let mut nodes = NodeColumns::new((
             self.wakeups,
             self.views,
             self.indexes,
@@ -47,7 +47,7 @@ impl EventLoopFleet<'_> {
             clock.next_tick_ns(next_due)
         };
         // The last request can end the run, and no server may be past that time.
-        let may_end = setup.calls_its_end() && clock.now_ns() >= setup.window_end_ns;
+        let may_end = setup.ends_with_last_request() && clock.now_ns() >= setup.window_end_ns;
         let lookahead_ns = if may_end { 0 } else { state.lookahead_ns };
         loop {
             let end_ns = ticks.start_ns(state.next_slot);
@@ -57,8 +57,8 @@ impl EventLoopFleet<'_> {
             let next_response_ns = |responses: &mut Responses| {
                 time_of(
                     responses
-                        .first()
-                        .map(|first| first.moment.offset_ns(&ticks)),
+                        .peek()
+                        .map(|first| first.arrival.offset_ns(&ticks)),
                 )
             };
             let mut limit_ns = until_ns.min(end_ns);
@@ -78,7 +78,7 @@ impl EventLoopFleet<'_> {
                     let has_events = if attempt_ns < server_event_ns {
                         servers.receive(setup, start_ns, &outbox.take_first(), responses)
                     } else {
-                        servers.act(setup, start_ns, responses);
+                        servers.process_next_event(setup, start_ns, responses);
                         true
                     };
                     response_ns = next_response_ns(responses);
@@ -86,15 +86,15 @@ impl EventLoopFleet<'_> {
                         continue;
                     }
                     server_event_ns = time_of(servers.next_offset_ns());
-                    if servers.has_breakdowns() {
+                    if servers.has_overload_crashes() {
                         until_ns = until_ns.min(request_control(server_ns));
                     }
-                    if servers.calls().is_some_and(|calls| !calls.is_empty()) {
+                    if servers.outgoing_calls().is_some_and(|calls| !calls.is_empty()) {
                         until_ns = until_ns.min(server_ns + state.min_delay_ns);
                     }
                 } else if node_ns < limit_ns {
                     let (id, event) = if node_ns == response_ns {
-                        let response = responses.take_first();
+                        let response = responses.pop();
                         response_ns = next_response_ns(responses);
                         (response.node, NodeEvent::Response(response))
                     } else {
@@ -103,7 +103,7 @@ impl EventLoopFleet<'_> {
                     state.freshness.renew(setup, node_ns);
                     let (freshness, responses) =
                         (&state.freshness, std::slice::from_ref(responses));
-                    let shared = Shared {
+                    let shared = TickContext {
                         setup,
                         start_ns,
                         freshness,
@@ -122,7 +122,7 @@ impl EventLoopFleet<'_> {
                     } else {
                         state.wake_node(id, nodes.wakeups[id as usize].requests_ns);
                     }
-                    if !worker.ended.is_empty() {
+                    if !worker.ended_calls.is_empty() {
                         until_ns = until_ns.min(node_ns + state.min_delay_ns);
                     }
                 } else {
@@ -135,7 +135,7 @@ impl EventLoopFleet<'_> {
                 return;
             }
             worker.outbox.by_shard[0].open(state.next_slot);
-            servers.open(state.next_slot);
+            servers.open_tick(state.next_slot);
             responses.open_for_event_loop(state.next_slot);
             state.next_slot += 1;
         }
@@ -144,7 +144,7 @@ impl EventLoopFleet<'_> {
     /// Alternates between responses and arrivals. Attempts reach the servers in the order of
     /// sending, and a server computes the response on admission, so only nodes have events.
     fn run_fast_path(&mut self) {
-        let nodes = &mut Nodes::new((
+        let nodes = &mut NodeColumns::new((
             self.wakeups,
             self.views,
             self.indexes,
@@ -160,7 +160,7 @@ impl EventLoopFleet<'_> {
 
         let until_ns = self.clock.next_tick_ns(self.next_due);
         while let Some((at_ns, attempt)) = state.sent.pop_front_if(|(at_ns, _)| *at_ns < until_ns) {
-            servers.receive_plain(setup, at_ns, &attempt, responses);
+            servers.receive_fifo(setup, at_ns, &attempt, responses);
         }
         let mut end_ns = setup.ticks.start_ns(state.next_slot);
         loop {
@@ -170,7 +170,7 @@ impl EventLoopFleet<'_> {
             loop {
                 let (start_ns, freshness) =
                     (end_ns.wrapping_sub(setup.ticks.tick_ns), &state.freshness);
-                let shared = Shared {
+                let shared = TickContext {
                     setup,
                     start_ns,
                     freshness,
@@ -178,10 +178,10 @@ impl EventLoopFleet<'_> {
                     cookies,
                     responses: &[],
                 };
-                while let Some(first) = responses.first()
-                    && start_ns + Nanos::from(first.moment.offset_ns(&setup.ticks)) <= last_ns
+                while let Some(first) = responses.peek()
+                    && start_ns + Nanos::from(first.arrival.offset_ns(&setup.ticks)) <= last_ns
                 {
-                    single_event::on_response_fast(&shared, nodes, worker, &responses.take_first());
+                    single_event::on_response_fast(&shared, nodes, worker, &responses.pop());
                 }
                 if last_ns < end_ns {
                     break;
@@ -195,7 +195,7 @@ impl EventLoopFleet<'_> {
             }
             state.freshness.renew(setup, arrival_ns);
             let freshness = &state.freshness;
-            let shared = Shared {
+            let shared = TickContext {
                 setup,
                 start_ns: 0,
                 freshness,
@@ -205,7 +205,7 @@ impl EventLoopFleet<'_> {
             };
             match single_event::on_arrival_fast(&shared, nodes, worker, id) {
                 Some((at_ns, attempt)) if at_ns < until_ns => {
-                    servers.receive_plain(setup, at_ns, &attempt, responses);
+                    servers.receive_fifo(setup, at_ns, &attempt, responses);
                 }
                 later => state.sent.extend(later),
             }

@@ -3,10 +3,10 @@
 //! A change is *known* once every live node has seen it. It is *missed* if the same node changes
 //! again, or the run ends, before that.
 
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 use crate::model::result::MembershipResult;
-use crate::node::member::Cluster;
-use crate::node::roster::{MembershipChange, NodeStatuses};
+use crate::node::cluster::ClusterView;
+use crate::node::statuses::{MembershipChange, NodeStatuses};
 
 /// Tracks each membership change until all nodes know about it.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +21,7 @@ impl Agreement {
     pub fn expect(&mut self, new: MembershipChange) {
         self.pending.retain(|(change, _)| {
             let is_superseded = change.node == new.node;
-            self.result.changes_missed += u64::from(is_superseded && !change.is_first);
+            self.result.changes_missed += u64::from(is_superseded && !change.is_initial);
             !is_superseded
         });
         self.pending.push((new, 0));
@@ -30,21 +30,21 @@ impl Agreement {
     /// Records the changes that all nodes have seen by `quantum`.
     pub fn update(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         quantum: u64,
         statuses: &NodeStatuses,
-        nodes: &[Cluster],
+        nodes: &[ClusterView],
     ) {
         let Self { pending, result } = self;
         let is_forming =
-            |pending: &[(MembershipChange, u32)]| pending.iter().any(|(change, _)| change.is_first);
+            |pending: &[(MembershipChange, u32)]| pending.iter().any(|(change, _)| change.is_initial);
         let was_forming = is_forming(pending);
         pending.retain_mut(|(change, observer)| {
             let MembershipChange {
                 node,
-                is_here,
+                is_up: is_here,
                 quantum: since,
-                is_first,
+                is_initial: is_first,
             } = *change;
             let knows = |observer: u32| {
                 observer == node
@@ -73,7 +73,7 @@ impl Agreement {
         let missed = self
             .pending
             .iter()
-            .filter(|(change, _)| !change.is_first)
+            .filter(|(change, _)| !change.is_initial)
             .count();
         self.result.changes_missed += missed as u64;
         self.result

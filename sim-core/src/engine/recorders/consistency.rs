@@ -10,8 +10,8 @@
 //! server sends no heartbeat.
 
 use super::SamplePlan;
-use crate::config::setup::Setup;
-use crate::model::result::{Bin, ConsistencyResult};
+use crate::config::setup::RunParams;
+use crate::model::result::{SeriesBin, ConsistencyResult};
 use crate::policy::view::View;
 
 /// The maximum number of nodes whose views are compared. The cost grows with its square.
@@ -51,13 +51,13 @@ impl Consistency {
         views: &[&View],
         plan: &SamplePlan,
         in_window: bool,
-        bin: &mut Bin,
+        bin: &mut SeriesBin,
     ) {
         let stride = views.len().div_ceil(MAX_COMPARED_NODES).max(1);
         let versions = |view: &&View| -> Vec<u32> {
             plan.servers
                 .iter()
-                .map(|&server| view.held(server).unwrap_or(UNKNOWN))
+                .map(|&server| view.known_version(server).unwrap_or(UNKNOWN))
                 .collect()
         };
         let versions: Vec<Vec<u32>> = views.iter().step_by(stride).map(versions).collect();
@@ -86,14 +86,14 @@ impl Consistency {
 
     /// Starts to watch a few servers. `held(node, server)` returns the version that a node holds,
     /// or `None` if the node is down or does not know the server.
-    pub fn watch(&mut self, setup: &Setup, quantum: u64, held: impl Fn(usize, u32) -> Option<u32>) {
-        if setup.nodes < 2 || !setup.has_reports {
+    pub fn watch(&mut self, setup: &RunParams, quantum: u64, held: impl Fn(usize, u32) -> Option<u32>) {
+        if setup.nodes < 2 || !setup.has_heartbeats {
             return;
         }
-        for i in 0..WATCHES_PER_SAMPLE.min(setup.planned) {
+        for i in 0..WATCHES_PER_SAMPLE.min(setup.planned_servers) {
             let sample = quantum / setup.sample_quanta;
-            let step = u64::from(setup.planned / WATCHES_PER_SAMPLE).max(1);
-            let server = ((sample + u64::from(i) * step) % u64::from(setup.planned)) as u32;
+            let step = u64::from(setup.planned_servers / WATCHES_PER_SAMPLE).max(1);
+            let server = ((sample + u64::from(i) * step) % u64::from(setup.planned_servers)) as u32;
             let baseline = (0..setup.nodes as usize)
                 .filter_map(|node| held(node, server))
                 .max();
@@ -113,7 +113,7 @@ impl Consistency {
     /// returns the version that a node holds.
     pub fn update(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         quantum: u64,
         newest: impl Fn(u32) -> u32,
         held: impl Fn(usize, u32) -> Option<u32>,

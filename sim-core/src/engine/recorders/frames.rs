@@ -3,16 +3,16 @@
 
 use std::collections::VecDeque;
 
-use crate::base::ids::ServerId;
-use crate::base::latency_table::bucket_of;
-use crate::base::time::{Nanos, SECOND};
-use crate::config::setup::Setup;
-use crate::messages::to_node;
-use crate::model::result::{Condition, Counts, Frame, ServerFrame};
-use crate::node::counters::{NodeCounters, RecentTable};
+use crate::util::ids::ServerId;
+use crate::util::histogram::bucket_index;
+use crate::util::time::{Nanos, SECOND};
+use crate::config::setup::RunParams;
+use crate::messages::addressed_to;
+use crate::model::result::{ServerCondition, Counts, Frame, ServerFrame};
+use crate::node::counters::{NodeCounters, CoarseHistogram};
 use crate::node::requests::InFlight;
 use crate::policy::view::View;
-use crate::server::{Servers, Snapshot};
+use crate::server::{Servers, ServerSnapshot};
 
 /// Produces one [`Frame`] per interval.
 #[derive(Clone, Debug)]
@@ -26,14 +26,14 @@ pub struct FrameRecorder {
     /// around.
     arrivals: Vec<u32>,
     /// The cumulative latencies at the end of each interval of the last second.
-    latencies: VecDeque<RecentTable>,
+    latencies: VecDeque<CoarseHistogram>,
     /// The number of intervals that cover one second.
     intervals: usize,
 }
 
 impl FrameRecorder {
     /// Creates a recorder. `interval_ns` must be a positive multiple of the quantum.
-    pub fn new(setup: &Setup, interval_ns: Nanos) -> Self {
+    pub fn new(setup: &RunParams, interval_ns: Nanos) -> Self {
         let quanta = interval_ns / setup.ticks.quantum_ns;
         assert!(quanta > 0, "a frame is at least a quantum long");
         Self {
@@ -50,9 +50,9 @@ impl FrameRecorder {
     /// the run began. `sent` has the node and arrival time of the open requests that no node holds.
     pub fn record(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         now_ns: Nanos,
-        latencies: &RecentTable,
+        latencies: &CoarseHistogram,
         shards: &mut [Servers],
         (views, in_flight, counters): (&[View], &[InFlight], &[NodeCounters]),
         sent: &[(u32, Nanos)],
@@ -60,18 +60,18 @@ impl FrameRecorder {
         let mut servers = Vec::with_capacity(self.arrivals.len());
         for shard in shards {
             for index in 0..shard.len {
-                let Snapshot {
+                let ServerSnapshot {
                     active, waiting, ..
                 } = shard.snapshot(setup, index, now_ns);
                 let condition = shard.condition(index as usize);
                 let server = ServerId(shard.first + index);
-                let awaited = || views.iter().map(|view| view.states[server].own).sum();
+                let awaited = || views.iter().map(|view| view.states[server].local_in_flight).sum();
                 let arrivals = shard.arrivals(index as usize);
                 let before = std::mem::replace(&mut self.arrivals[server.index()], arrivals);
                 servers.push(ServerFrame {
                     active,
                     waiting,
-                    hanging: if condition == Condition::Hanging {
+                    hanging: if condition == ServerCondition::Hanging {
                         awaited()
                     } else {
                         0
@@ -105,20 +105,20 @@ impl FrameRecorder {
     fn last_second(
         &mut self,
         now_ns: Nanos,
-        latencies: &RecentTable,
+        latencies: &CoarseHistogram,
         in_flight: &[InFlight],
         sent: &[(u32, Nanos)],
-    ) -> RecentTable {
+    ) -> CoarseHistogram {
         self.latencies.push_back(latencies.clone());
         let is_full = self.latencies.len() > self.intervals;
         let before = self.latencies.pop_front_if(|_| is_full).unwrap_or_default();
         let mut latencies = latencies.since(&before);
         for (id, node) in (0..).zip(in_flight) {
-            let arrivals = node.arrivals(to_node(sent, id, |sent| sent.0));
+            let arrivals = node.arrivals(addressed_to(sent, id, |sent| sent.0));
             arrivals
                 .map(|arrived_ns| now_ns - arrived_ns)
                 .filter(|&ns| ns >= SECOND)
-                .for_each(|ns| latencies.record(bucket_of(ns)));
+                .for_each(|ns| latencies.record(bucket_index(ns)));
         }
         latencies
     }

@@ -8,16 +8,16 @@ mod spread;
 
 use bevy_ecs::prelude::Resource;
 
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
-use crate::config::setup::Setup;
-use crate::model::result::{Bin, RunResult};
-use crate::node::counters::{NodeCounters, RecentTable};
-use crate::node::member::Cluster;
-use crate::node::roster::NodeStatuses;
-use crate::policy::view::barred::Reasons;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
+use crate::model::result::{SeriesBin, RunResult};
+use crate::node::counters::{NodeCounters, CoarseHistogram};
+use crate::node::cluster::ClusterView;
+use crate::node::statuses::NodeStatuses;
+use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::view::{Freshness, View};
-use crate::server::Snapshot;
+use crate::server::ServerSnapshot;
 
 use agreement::Agreement;
 use consistency::Consistency;
@@ -32,7 +32,7 @@ pub struct NodeSample<'a> {
     /// What the node knows about the servers.
     pub view: &'a View,
     /// What the node knows about the other nodes.
-    pub cluster: &'a Cluster,
+    pub cluster: &'a ClusterView,
     /// The node's cumulative counters.
     pub counters: &'a NodeCounters,
     /// The number of requests that wait at the node.
@@ -45,9 +45,9 @@ pub struct Recorders {
     /// The parts of the result that are recorded during the run.
     pub result: RunResult,
     /// The cumulative counts at the last sample of the time series.
-    totals: Bin,
+    totals: SeriesBin,
     /// The cumulative latencies at the last sample.
-    latencies: RecentTable,
+    latencies: CoarseHistogram,
     /// Measures how much the views of the nodes differ.
     pub consistency: Consistency,
     /// Measures how quickly membership changes spread.
@@ -62,7 +62,7 @@ pub struct Recorders {
 impl Recorders {
     /// Records one heartbeat interval, in which the busiest server got `busiest` of `total`
     /// attempts.
-    pub fn record_herding(&mut self, setup: &Setup, at_ns: Nanos, busiest: u32, total: u64) {
+    pub fn record_herding(&mut self, setup: &RunParams, at_ns: Nanos, busiest: u32, total: u64) {
         let Some(share_ppm) = (u64::from(busiest) * 1_000_000).checked_div(total) else {
             return;
         };
@@ -77,12 +77,12 @@ impl Recorders {
     /// run began.
     pub fn sample(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         quantum: u64,
-        servers: &[Snapshot],
+        servers: &[ServerSnapshot],
         nodes: &[NodeSample<'_>],
         statuses: &NodeStatuses,
-        latencies: &RecentTable,
+        latencies: &CoarseHistogram,
     ) {
         let now_ns = quantum * setup.ticks.quantum_ns;
         let in_window = now_ns >= setup.window_start_ns && now_ns <= setup.window_end_ns;
@@ -104,12 +104,12 @@ impl Recorders {
         self.consistency.compare(&views, &plan, in_window, &mut bin);
         let oldest_live = Freshness::on_boundary(setup, quantum).oldest_live(now_ns);
         for (view, server) in plan.known(&views) {
-            let Snapshot {
+            let ServerSnapshot {
                 active, waiting, ..
             } = servers[server.index()];
             let state = &view.states[server];
             // The timestamp is in the future if the server's clock is fast.
-            let sent_ns = u64::from(view.stamp(server)).saturating_mul(setup.ticks.quantum_ns);
+            let sent_ns = u64::from(view.sent_quantum(server)).saturating_mul(setup.ticks.quantum_ns);
             let age_ns = now_ns.saturating_sub(sent_ns);
             bin.view_age_sum_ns += u128::from(age_ns);
             bin.view_error_sum += u64::from(view.load(state).abs_diff(active + waiting));
@@ -127,8 +127,8 @@ impl Recorders {
     }
 
     /// Returns a bin with what the nodes have counted since the last sample.
-    fn count(&mut self, nodes: &[NodeSample<'_>]) -> Bin {
-        let mut totals = Bin::default();
+    fn count(&mut self, nodes: &[NodeSample<'_>]) -> SeriesBin {
+        let mut totals = SeriesBin::default();
         for NodeSample { counters, .. } in nodes {
             counters
                 .counts
@@ -142,7 +142,7 @@ impl Recorders {
             totals.peer_bytes += counters.peer_bytes;
         }
         let before = std::mem::replace(&mut self.totals, totals);
-        Bin {
+        SeriesBin {
             counts: totals.counts.since(&before.counts),
             dispatched: totals.dispatched - before.dispatched,
             latency_sum_ns: totals.latency_sum_ns - before.latency_sum_ns,
@@ -152,12 +152,12 @@ impl Recorders {
             peer_bytes: totals.peer_bytes - before.peer_bytes,
             queued: nodes.iter().map(|node| node.queued as u64).sum(),
             herd_max_ppm: std::mem::take(&mut self.herd_max_ppm),
-            ..Bin::default()
+            ..SeriesBin::default()
         }
     }
 }
 
-fn sample_servers(servers: &[Snapshot], bin: &mut Bin) {
+fn sample_servers(servers: &[ServerSnapshot], bin: &mut SeriesBin) {
     for server in servers {
         bin.active += u64::from(server.active);
         bin.waiting += u64::from(server.waiting);
@@ -170,7 +170,7 @@ fn sample_servers(servers: &[Snapshot], bin: &mut Bin) {
 }
 
 /// Records how many members are known to the nodes that are `up`.
-fn sample_members<'a>(setup: &Setup, up: impl Iterator<Item = &'a Cluster> + Clone, bin: &mut Bin) {
+fn sample_members<'a>(setup: &RunParams, up: impl Iterator<Item = &'a ClusterView> + Clone, bin: &mut SeriesBin) {
     let all = u64::from(setup.nodes);
     let known = up.map(|cluster| cluster.peers().map_or(all, |peers| peers.len() as u64 + 1));
     bin.nodes_up = known.clone().count() as u64;
@@ -186,12 +186,12 @@ struct SamplePlan {
 }
 
 impl SamplePlan {
-    fn new(setup: &Setup, quantum: u64) -> Self {
+    fn new(setup: &RunParams, quantum: u64) -> Self {
         let servers_per_node = (VIEW_SAMPLES / setup.nodes).clamp(16, 256);
-        let stride = setup.planned.div_ceil(servers_per_node);
+        let stride = setup.planned_servers.div_ceil(servers_per_node);
         let first = ((quantum / setup.sample_quanta) % u64::from(stride)) as u32;
         Self {
-            servers: (first..setup.planned)
+            servers: (first..setup.planned_servers)
                 .step_by(stride as usize)
                 .map(ServerId)
                 .collect(),
@@ -203,6 +203,6 @@ impl SamplePlan {
     fn known<'a>(&'a self, views: &'a [&View]) -> impl Iterator<Item = (&'a View, ServerId)> {
         let views = views.iter().step_by(self.node_stride);
         let pairs = views.flat_map(|view| self.servers.iter().map(move |&server| (*view, server)));
-        pairs.filter(|(view, server)| !view.reasons(*server).has(Reasons::UNKNOWN))
+        pairs.filter(|(view, server)| !view.reasons(*server).has(BlockReasons::UNKNOWN))
     }
 }

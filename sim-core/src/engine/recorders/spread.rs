@@ -1,11 +1,11 @@
 //! Measures how evenly the requests are spread over the servers at one instant.
 
 use crate::model::result::SpreadResult;
-use crate::server::Snapshot;
+use crate::server::ServerSnapshot;
 
 /// Adds one sample to `result`: the ratio of the highest load to the mean, and whether a request is
 /// queued while another server has a free slot. Only servers that accept new requests count.
-pub fn record(servers: &[Snapshot], result: &mut SpreadResult) {
+pub fn record(servers: &[ServerSnapshot], result: &mut SpreadResult) {
     let servers = servers.iter().filter(|server| server.takes_requests());
     let loads = servers
         .clone()
@@ -19,17 +19,17 @@ pub fn record(servers: &[Snapshot], result: &mut SpreadResult) {
     result.samples += 1;
     result.loaded += u64::from(requests > 0);
     result.max_over_mean_sum_ppm += scaled_max_ppm.checked_div(requests).unwrap_or(0);
-    result.split += u64::from(is_queued && has_free_slot);
+    result.queued_while_idle += u64::from(is_queued && has_free_slot);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::messages::Stage;
+    use crate::messages::Lifecycle;
 
     #[test]
     fn only_servers_that_take_requests_are_compared() {
-        let server = |(active, waiting, (up, stage))| Snapshot {
+        let server = |(active, waiting, (up, stage))| ServerSnapshot {
             active,
             waiting,
             capacity: 2,
@@ -37,8 +37,8 @@ mod tests {
             latency_ns: 0.0,
             up,
         };
-        let (on, off) = ((true, Stage::Serving), (false, Stage::Serving));
-        let draining = (true, Stage::Draining);
+        let (on, off) = ((true, Lifecycle::Serving), (false, Lifecycle::Serving));
+        let draining = (true, Lifecycle::Draining);
         for (servers, ratio_ppm, split) in [
             (vec![(2, 4, on), (1, 0, on), (2, 0, on)], 2_000_000, 1),
             (vec![(2, 1, on), (2, 1, on)], 1_000_000, 0),
@@ -51,7 +51,7 @@ mod tests {
             (vec![(1, 0, on), (2, 9, draining), (0, 0, on)], 2_000_000, 0),
             (vec![(0, 0, on), (0, 0, on)], 0, 0),
         ] {
-            let servers: Vec<Snapshot> = servers.into_iter().map(server).collect();
+            let servers: Vec<ServerSnapshot> = servers.into_iter().map(server).collect();
             let mut result = SpreadResult::default();
             record(&servers, &mut result);
             let loaded = u64::from(ratio_ppm > 0);
@@ -59,7 +59,7 @@ mod tests {
                 samples: 1,
                 loaded,
                 max_over_mean_sum_ppm: ratio_ppm,
-                split,
+                queued_while_idle: split,
             };
             assert_eq!(result, expected, "{servers:?}");
         }

@@ -9,7 +9,7 @@ use crate::node::counters::WorkerBuffers;
 /// Delivers the attempts that arrive in this tick to their servers, runs the servers to the end of
 /// the tick, and hands the responses that arrive now to [`super::selection`]. Parallel over shards.
 pub fn completion(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
     workers: Res<Workers>,
@@ -33,7 +33,7 @@ pub fn completion(
         next_due.requests_at(servers.next_due().unwrap_or(NEVER));
         next_due.requests_at(responses.next_due().unwrap_or(NEVER));
         // The health system must learn about servers that crashed from overload.
-        if servers.has_breakdowns() {
+        if servers.has_overload_crashes() {
             next_due.control_at(clock.quantum + 1);
         }
     }
@@ -48,7 +48,7 @@ fn fill_inbox(
     workers: &[WorkerBuffers],
     links: &Links,
 ) {
-    let Servers { inbox, cut_off, .. } = servers;
+    let Servers { inbox, lost_to_partition: cut_off, .. } = servers;
     inbox.clear();
     for block in workers
         .iter()
@@ -58,7 +58,7 @@ fn fill_inbox(
     }
     if !links.all_connected() {
         inbox.retain(|message| {
-            let is_blocked = links.cut_to_server(message.node, message.server);
+            let is_blocked = links.is_blocked_to_server(message.node, message.server);
             *cut_off += u64::from(is_blocked && message.is_attempt());
             !is_blocked
         });

@@ -4,37 +4,37 @@
 //! closed-loop clients come first, by client number.
 
 use super::prelude::*;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::model::result::Outcome;
 use crate::node::counters::KindCounters;
-use crate::node::roster::Destination;
+use crate::node::statuses::Destination;
 use crate::node::traffic::Arrival;
 
 /// Returns whether a node can be down at some time.
-pub fn is_needed(setup: &Setup) -> bool {
+pub fn is_needed(setup: &RunParams) -> bool {
     !setup.plan.nodes.is_empty()
 }
 
 /// Moves the arrivals of this tick from nodes that are down into the [`Traffic`] of other nodes,
 /// where [`super::selection`] treats them like any other arrival.
 pub fn failover(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     mut statuses: ResMut<NodeStatuses>,
     mut workers: ResMut<Workers>,
     nodes: Query<(&mut Traffic, &mut NodeCounters, &mut NextWakeup)>,
 ) {
-    if statuses.out.is_empty() {
+    if statuses.unavailable.is_empty() {
         return;
     }
     let (traffic, counters, wakeups) = columns(nodes);
     let (setup, statuses, worker) = (&*setup, &mut *statuses, &mut workers.0[0]);
-    statuses.settle(clock.now_ns());
+    statuses.restore_routing(clock.now_ns());
 
     let end_ns = clock.now_ns() + setup.ticks.tick_ns;
     let mut stranded: Vec<(u32, Arrival)> = Vec::new();
     let mut arrivals = Vec::new();
-    for &node in &statuses.out {
+    for &node in &statuses.unavailable {
         traffic[node as usize].take_before(end_ns, &mut arrivals);
         stranded.extend(arrivals.drain(..).map(|arrival| (node, arrival)));
     }
@@ -56,18 +56,18 @@ pub fn failover(
             counters,
             &mut worker.kinds,
         );
-        match statuses.place(node, at_ns) {
-            Destination::Here => traffic[node as usize].hand(node, arrival),
-            Destination::At(other) => traffic[other as usize].hand(node, arrival),
+        match statuses.route(node, at_ns) {
+            Destination::Original => traffic[node as usize].inject(node, arrival),
+            Destination::Redirected(other) => traffic[other as usize].inject(node, arrival),
             destination => {
                 let outcome =
                     count_failure(setup, &mut counters[node as usize], at_ns, destination);
-                let demand = setup.demand_of(demand, key, session, None);
+                let demand = setup.demand_with_key(demand, key, session, None);
                 worker
                     .kinds
                     .record(setup, (demand, None), at_ns..at_ns, outcome);
                 worker
-                    .ended
+                    .ended_calls
                     .extend(setup.callers.map(|_| (at_ns, session, outcome)));
             }
         }
@@ -86,7 +86,7 @@ pub fn failover(
 /// Moves the closed-loop clients that send before `end_ns` away from nodes that are down. If no
 /// node takes a client, its request fails and it waits at least until the next boundary.
 fn move_clients(
-    setup: &Setup,
+    setup: &RunParams,
     end_ns: Nanos,
     statuses: &mut NodeStatuses,
     traffic: &mut [Traffic],
@@ -94,9 +94,9 @@ fn move_clients(
     kinds: &mut KindCounters,
 ) {
     loop {
-        let senders = statuses.out.iter().filter_map(|&node| {
+        let senders = statuses.unavailable.iter().filter_map(|&node| {
             let clients = traffic[node as usize].clients.as_ref()?;
-            let next = clients.next()?;
+            let next = clients.peek()?;
             (!clients.is_up && next.0 < end_ns).then_some((next, node))
         });
         let Some(((at_ns, client), node)) = senders.min() else {
@@ -105,9 +105,9 @@ fn move_clients(
         let Some(clients) = &mut traffic[node as usize].clients else {
             return;
         };
-        clients.take();
-        match statuses.place(node, at_ns) {
-            Destination::At(other) => {
+        clients.pop();
+        match statuses.route(node, at_ns) {
+            Destination::Redirected(other) => {
                 let moved = clients.release(client);
                 if let (Some(clients), Some(moved)) = (&mut traffic[other as usize].clients, moved)
                 {
@@ -127,7 +127,7 @@ fn move_clients(
 
 /// Counts a request that reached no node, and returns its outcome.
 fn count_failure(
-    setup: &Setup,
+    setup: &RunParams,
     counters: &mut NodeCounters,
     at_ns: Nanos,
     destination: Destination,
@@ -137,7 +137,7 @@ fn count_failure(
     } else {
         Outcome::Rejected
     };
-    counters.arrive(setup, at_ns);
-    counters.end(setup.window().contains(&at_ns), outcome);
+    counters.record_arrival(setup, at_ns);
+    counters.record_outcome(setup.window().contains(&at_ns), outcome);
     outcome
 }

@@ -6,19 +6,19 @@
 
 use super::prelude::*;
 use crate::config::GossipConfig;
-use crate::node::gossip::Message;
-use crate::node::member::PeerContext;
-use crate::node::peer_messages::{Letter, Payload, Postage};
+use crate::node::gossip::GossipMessage;
+use crate::node::cluster::PeerContext;
+use crate::node::peer_messages::{Envelope, Payload, Transmission};
 
 /// Returns whether the nodes send each other messages, for gossip or for membership.
-pub const fn is_needed(setup: &Setup) -> bool {
-    setup.nodes_talk
+pub const fn is_needed(setup: &RunParams) -> bool {
+    setup.has_peer_messages
 }
 
 /// Lets each node process the messages that have arrived and start a gossip round if one is due,
 /// then routes the new messages to their inboxes. Parallel over nodes.
 pub fn gossip(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
     statuses: Res<NodeStatuses>,
@@ -26,9 +26,9 @@ pub fn gossip(
     mut next_due: ResMut<NextDue>,
     nodes: Query<(
         &mut View,
-        &mut SelectionIndex,
+        &mut PolicyState,
         &mut GossipState,
-        &mut Cluster,
+        &mut ClusterView,
         &mut PeerInbox,
         &mut PeerOutbox,
         &mut NodeCounters,
@@ -48,16 +48,16 @@ pub fn gossip(
 
 /// The body of [`gossip`]. Returns the next quantum with a message, a round or a probe.
 pub fn exchange_messages(
-    setup: &Setup,
+    setup: &RunParams,
     quantum: u64,
     links: &Links,
     statuses: &NodeStatuses,
     parallelism: &Parallelism,
     (views, indexes, states, clusters, inboxes, outboxes, counters): (
         &mut [View],
-        &mut [SelectionIndex],
+        &mut [PolicyState],
         &mut [GossipState],
-        &mut [Cluster],
+        &mut [ClusterView],
         &mut [PeerInbox],
         &mut [PeerOutbox],
         &mut [NodeCounters],
@@ -83,7 +83,7 @@ pub fn exchange_messages(
         };
         if statuses.is_up(id) {
             while let Some((from, payload)) = inbox.take(quantum) {
-                if !links.cut_between(from, id) {
+                if !links.is_blocked_between(from, id) {
                     receive(context, from, payload, view, index, state, cluster);
                 }
             }
@@ -99,12 +99,12 @@ pub fn exchange_messages(
     });
 
     for (from, outbox) in (0..).zip(outboxes) {
-        for Letter {
+        for Envelope {
             to,
             arrival,
             sequence,
             payload,
-        } in outbox.letters.drain(..)
+        } in outbox.envelopes.drain(..)
         {
             inboxes[to as usize]
                 .pending
@@ -114,7 +114,7 @@ pub fn exchange_messages(
 
     let arrivals = inboxes.iter().filter_map(PeerInbox::next_due);
     let rounds = states.iter().filter_map(|state| state.rounds.due);
-    let probes = clusters.iter().filter_map(Cluster::next_due);
+    let probes = clusters.iter().filter_map(ClusterView::next_due);
     arrivals.chain(rounds).chain(probes).min().unwrap_or(NEVER)
 }
 
@@ -124,15 +124,15 @@ fn receive(
     from: u32,
     payload: Payload,
     view: &mut View,
-    index: &mut SelectionIndex,
+    index: &mut PolicyState,
     state: &mut GossipState,
-    cluster: &mut Cluster,
+    cluster: &mut ClusterView,
 ) {
     match (payload, &context.setup.gossip) {
         (Payload::Membership(message), _) => cluster.handle(from, &message, context),
         (Payload::Gossip(message), Some(config)) => {
             let reply = state.receive(config, view, from, &message, |server, server_state| {
-                index.on_report(server, server_state);
+                index.on_heartbeat(server, server_state);
             });
             if let Some(reply) = reply {
                 send(context, config, from, reply);
@@ -149,7 +149,7 @@ fn start_exchanges(
     id: u32,
     view: &View,
     state: &mut GossipState,
-    cluster: &mut Cluster,
+    cluster: &mut ClusterView,
 ) {
     let PeerContext { setup, quantum, .. } = *context;
     let joined_through = cluster.take_first_contact();
@@ -159,7 +159,7 @@ fn start_exchanges(
             context,
             config,
             peer,
-            state.ask(config, peer, &view.versions),
+            state.pull_request(config, peer, &view.versions),
         );
     }
     if state.rounds.due == Some(quantum) {
@@ -168,14 +168,14 @@ fn start_exchanges(
                 context,
                 config,
                 peer,
-                state.open(config, peer, &view.versions),
+                state.start_exchange(config, peer, &view.versions),
             );
         }
         state.rounds.advance(setup, config, quantum);
     }
 }
 
-fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: Message) {
+fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: GossipMessage) {
     let PeerContext {
         setup,
         quantum,
@@ -183,7 +183,7 @@ fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: 
         counters,
         ..
     } = context;
-    let transmission = Postage::new(message.bytes(), config.mtu_bytes.into(), config.loss);
+    let transmission = Transmission::new(message.bytes(), config.mtu_bytes.into(), config.loss);
     outbox.send(
         setup,
         counters,
@@ -197,10 +197,10 @@ fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: 
 /// Draws the peers of `node` for one round: from the members that it believes to be alive, or from
 /// all other nodes if the scenario has no membership protocol.
 pub fn draw_peers(
-    setup: &Setup,
+    setup: &RunParams,
     config: &GossipConfig,
     node: u32,
-    cluster: &Cluster,
+    cluster: &ClusterView,
     state: &mut GossipState,
 ) -> Vec<u32> {
     let live = cluster.peers();

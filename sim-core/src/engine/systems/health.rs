@@ -5,12 +5,12 @@
 
 use super::prelude::*;
 use crate::messages::{Dispatch, DispatchOutbox};
-use crate::node::health::track::Now;
+use crate::node::health::detection::ControlStep;
 
 /// Runs the health monitor of each node that has new information or an expired timer. Parallel over
 /// nodes.
 pub fn health(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
     parallelism: Res<Parallelism>,
@@ -19,9 +19,9 @@ pub fn health(
     mut next_due: ResMut<NextDue>,
     shards: Query<&mut Servers>,
     nodes: Query<(
-        &mut HealthRules,
+        &mut HealthMonitor,
         &mut View,
-        &mut SelectionIndex,
+        &mut PolicyState,
         &mut GossipState,
         &mut NextWakeup,
     )>,
@@ -42,7 +42,7 @@ pub fn health(
 
 /// The body of [`health`]. Returns the next quantum in which a health timer expires.
 pub fn apply_health_rules(
-    setup: &Setup,
+    setup: &RunParams,
     quantum: u64,
     links: &Links,
     parallelism: &Parallelism,
@@ -50,27 +50,27 @@ pub fn apply_health_rules(
     workers: &mut Workers,
     shards: &mut [Servers],
     (health, views, indexes, gossip, wakeups): (
-        &mut [HealthRules],
+        &mut [HealthMonitor],
         &mut [View],
-        &mut [SelectionIndex],
+        &mut [PolicyState],
         &mut [GossipState],
         &mut [NextWakeup],
     ),
 ) -> u64 {
     actual.advance(setup, quantum);
-    if shards.iter().any(Servers::has_breakdowns) {
-        actual.break_down(
+    if shards.iter().any(Servers::has_overload_crashes) {
+        actual.apply_overload_crashes(
             shards
                 .iter_mut()
-                .flat_map(Servers::take_breakdowns)
+                .flat_map(Servers::take_overload_crashes)
                 .collect(),
             quantum,
         );
     }
 
-    let now = Now {
+    let now = ControlStep {
         setup,
-        truth: actual,
+        actual: actual,
         links,
         quantum,
     };
@@ -83,8 +83,8 @@ pub fn apply_health_rules(
             for (i, wakeup) in wakeups.iter_mut().enumerate() {
                 let (health, view) = (&mut health[i], &mut views[i]);
                 let is_idle = wakeup.health_quantum > quantum
-                    && now.truth.changed.is_empty()
-                    && !view.has_heard()
+                    && now.actual.changed.is_empty()
+                    && !view.has_merge_records()
                     && health.is_running;
                 if is_idle {
                     continue;
@@ -114,24 +114,24 @@ pub fn apply_health_rules(
 /// Acts on the decisions of one node's health monitor: offers readmitted servers to the policy,
 /// removes expired servers from gossip, and sends the health checks.
 fn publish(
-    setup: &Setup,
-    health: &mut HealthRules,
+    setup: &RunParams,
+    health: &mut HealthMonitor,
     view: &mut View,
-    index: &mut SelectionIndex,
+    index: &mut PolicyState,
     gossip: &mut GossipState,
     outbox: &mut DispatchOutbox,
 ) {
-    for server in health.freed.drain(..) {
-        index.on_report(server, &view.announce(server));
+    for server in health.readmitted.drain(..) {
+        index.on_heartbeat(server, &view.count_notification(server));
     }
     health
-        .forgotten
+        .dropped
         .drain(..)
         .for_each(|server| gossip.forget(server));
     for (arrival_ns, check) in health
         .checks
         .iter_mut()
-        .flat_map(|checks| checks.sent.drain(..))
+        .flat_map(|checks| checks.outgoing.drain(..))
     {
         let (tick, offset_ns) = setup.ticks.split(arrival_ns);
         outbox.push(tick, Dispatch { offset_ns, ..check });

@@ -4,9 +4,9 @@
 //! boundary after it arrives. Rounding therefore delays it by less than two quanta.
 
 use super::prelude::*;
-use crate::base::ids::ServerId;
-use crate::messages::load_signal::Notice;
-use crate::model::result::Condition;
+use crate::util::ids::ServerId;
+use crate::messages::load_signal::SignalTrigger;
+use crate::model::result::ServerCondition;
 use crate::server::heartbeats::{arrival_quantum, next_due_ns, quantum_after, send};
 
 /// Sends the heartbeats that are due, and hands those that arrive now to [`super::merge`].
@@ -15,7 +15,7 @@ use crate::server::heartbeats::{arrival_quantum, next_due_ns, quantum_after, sen
 /// It writes to [`Servers`] because taking a snapshot brings a server up to date, and to
 /// [`Responses`] because some policies get load signals along with heartbeats.
 pub fn heartbeat(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     parallelism: Res<Parallelism>,
     mut next_due: ResMut<NextDue>,
@@ -27,7 +27,7 @@ pub fn heartbeat(
 
 /// The body of [`heartbeat`]. Returns the next quantum in which a heartbeat is sent or arrives.
 pub fn send_heartbeats(
-    setup: &Setup,
+    setup: &RunParams,
     quantum: u64,
     parallelism: &Parallelism,
     (servers, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
@@ -55,7 +55,7 @@ pub fn send_heartbeats(
 
 /// Sends the heartbeats that are due in one shard, and schedules the next ones.
 fn send_from_shard(
-    setup: &Setup,
+    setup: &RunParams,
     quantum: u64,
     servers: &mut Servers,
     responses: &mut Responses,
@@ -65,16 +65,16 @@ fn send_from_shard(
         due,
         absent,
         streams,
-        misreports,
+        faults: misreports,
         to_all,
         to_one,
     } = heartbeats;
-    to_all.open(quantum, |report| setup.places.of(report.server));
+    to_all.open(quantum, |report| setup.column_layout.position(report.server));
     to_one.open(quantum, |&(node, _)| node);
     misreports.advance(setup, quantum, servers.first, servers.first + servers.len);
 
     let now_ns = quantum * setup.ticks.quantum_ns;
-    let sends_signals = setup.needs.notes == Some(Notice::Heartbeats);
+    let sends_signals = setup.needs.push_signals == Some(SignalTrigger::Heartbeats);
     // A heartbeat that reaches every node at the same time is stored once, not once per node.
     // Load signals are always addressed to one node.
     let is_broadcast = setup.is_broadcast() && !sends_signals;
@@ -82,18 +82,18 @@ fn send_from_shard(
     let broadcast_arrival = broadcast_delay_ns.map(|ns| arrival_quantum(setup, quantum, ns));
 
     due.open(quantum);
-    for position in 0..due.present().len() {
-        let (index, due_ns) = due.present()[position];
+    for position in 0..due.open_records().len() {
+        let (index, due_ns) = due.open_records()[position];
         let id = ServerId(servers.first + index);
         let stream = &mut streams[index as usize];
         let snapshot = servers.snapshot(setup, index, now_ns);
         if snapshot.up {
             // Without heartbeats this is a poll, which carries the load but no health information.
             if setup.heartbeat.is_on {
-                servers.reported[index as usize] = quantum as u32;
+                servers.last_heartbeat_quantum[index as usize] = quantum as u32;
             }
-            let mut report = snapshot.report(id, quantum);
-            let mut misreport = misreports.of(id);
+            let mut report = snapshot.to_heartbeat(id, quantum);
+            let mut misreport = misreports.for_server(id);
             if let Some(misreport) = &mut misreport {
                 report = misreport.distort(report);
             }
@@ -105,19 +105,19 @@ fn send_from_shard(
                         to_one.pending.push(arrival, (node, report));
                     }
                     if sends_signals {
-                        let (server, mut cx) = servers.event(setup, index, now_ns, responses);
-                        server.tell_with_heartbeat(&mut cx, node, arrival * setup.ticks.quantum_ns);
+                        let (server, mut cx) = servers.event_server_mut(setup, index, now_ns, responses);
+                        server.send_with_heartbeat(&mut cx, node, arrival * setup.ticks.quantum_ns);
                     }
                 });
             }
-            if setup.needs.notes == Some(Notice::Idle) {
-                let (server, mut cx) = servers.event(setup, index, now_ns, responses);
-                server.settle(&mut cx, None);
+            if setup.needs.push_signals == Some(SignalTrigger::Idle) {
+                let (server, mut cx) = servers.event_server_mut(setup, index, now_ns, responses);
+                server.after_change(&mut cx, None);
             }
         }
         let next_ns = next_due_ns(setup, due_ns, stream);
         let next_quantum = quantum_after(setup, next_ns, quantum);
-        if servers.condition(index as usize) == Condition::Absent {
+        if servers.condition(index as usize) == ServerCondition::Absent {
             absent.insert(index, (next_ns, next_quantum));
         } else {
             due.push(next_quantum, (index, next_ns));

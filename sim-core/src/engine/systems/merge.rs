@@ -7,15 +7,15 @@
 use std::iter;
 
 use super::prelude::*;
-use crate::base::ids::ServerId;
-use crate::messages::{Report, to_node};
-use crate::node::name_service;
+use crate::util::ids::ServerId;
+use crate::messages::{Heartbeat, addressed_to};
+use crate::node::service_discovery;
 use crate::policy::{Policy, with_policy};
 
 /// Merges the heartbeats of this quantum into every [`View`], and passes each change on to the
 /// node's policy and to its gossip log. Parallel over nodes.
 pub fn merge(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
     statuses: Res<NodeStatuses>,
@@ -24,7 +24,7 @@ pub fn merge(
     shards: Query<&Heartbeats>,
     nodes: Query<(
         &mut View,
-        &mut SelectionIndex,
+        &mut PolicyState,
         &mut GossipState,
         &mut NodeCounters,
     )>,
@@ -44,7 +44,7 @@ pub fn merge(
 
 /// The body of [`merge`]. Returns the next quantum in which service discovery announces a server.
 pub fn merge_heartbeats(
-    setup: &Setup,
+    setup: &RunParams,
     clock: &Clock,
     links: &Links,
     statuses: &NodeStatuses,
@@ -52,19 +52,19 @@ pub fn merge_heartbeats(
     shards: &[Heartbeats],
     nodes: (
         &mut [View],
-        &mut [SelectionIndex],
+        &mut [PolicyState],
         &mut [GossipState],
         &mut [NodeCounters],
     ),
 ) -> u64 {
     let oldest_live = clock.freshness.oldest_live(clock.now_ns());
-    let announced = name_service::announced(setup, clock.quantum);
+    let announced = service_discovery::announcements(setup, clock.quantum);
     let has_heartbeats = shards
         .iter()
         .any(|shard| !shard.to_all.due.is_empty() || !shard.to_one.due.is_empty());
     // Nodes normally read the broadcasts in place. They need a copy to filter or sort them.
     let copies_broadcasts =
-        !setup.plan.reports.is_empty() || setup.reports.trust.is_some() || !links.all_connected();
+        !setup.plan.heartbeats.is_empty() || setup.reports.trust.is_some() || !links.all_connected();
 
     let tasks = if has_heartbeats {
         parallelism.node_tasks()
@@ -73,32 +73,32 @@ pub fn merge_heartbeats(
     };
     for_each_row(tasks, nodes, |id, (view, index, gossip, counters)| {
         let id = id as u32;
-        view.listen(oldest_live);
+        view.start_control_step(oldest_live);
         if !statuses.is_running(id) {
             return;
         }
         if !announced.is_empty() {
-            merge_reports(view, &mut **index, &announced, |_| ());
+            merge_into_view(view, &mut **index, &announced, |_| ());
         }
         if !has_heartbeats {
             return;
         }
         let direct = shards
             .iter()
-            .flat_map(|s| to_node(&s.to_one.due, id, |&(node, _)| node));
-        let mut inbox: Vec<Report> = direct.map(|&(_, heartbeat)| heartbeat).collect();
+            .flat_map(|s| addressed_to(&s.to_one.due, id, |&(node, _)| node));
+        let mut inbox: Vec<Heartbeat> = direct.map(|&(_, heartbeat)| heartbeat).collect();
         if copies_broadcasts {
             inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
-            inbox.retain(|heartbeat| !links.cut_to_node(heartbeat.server, id));
-            inbox.sort_by_key(Report::order);
+            inbox.retain(|heartbeat| !links.is_blocked_to_node(heartbeat.server, id));
+            inbox.sort_by_key(Heartbeat::sort_key);
         }
         let broadcasts = if copies_broadcasts { &[] } else { shards };
         let broadcasts = broadcasts.iter().map(|shard| &shard.to_all.due);
         with_policy!(index, policy => {
             for heartbeats in iter::once(&inbox).chain(broadcasts) {
-                merge_reports(view, policy, heartbeats, |heartbeat| {
+                merge_into_view(view, policy, heartbeats, |heartbeat| {
                     if setup.gossip.is_some() {
-                        gossip.heard.push(*heartbeat);
+                        gossip.unlogged.push(*heartbeat);
                     }
                 });
                 counters.reports += heartbeats.len() as u64;
@@ -106,24 +106,24 @@ pub fn merge_heartbeats(
         });
         gossip.log_merged(&view.versions);
     });
-    name_service::next_due(setup, clock.quantum).unwrap_or(NEVER)
+    service_discovery::next_due(setup, clock.quantum).unwrap_or(NEVER)
 }
 
 /// Merges `heartbeats` into one view. Notifies `policy` and `on_change` of each heartbeat that is
 /// newer than what the view held.
 #[inline]
-pub fn merge_reports<P: Policy + ?Sized>(
+pub fn merge_into_view<P: Policy + ?Sized>(
     view: &mut View,
     policy: &mut P,
-    heartbeats: &[Report],
-    mut on_change: impl FnMut(&Report),
+    heartbeats: &[Heartbeat],
+    mut on_change: impl FnMut(&Heartbeat),
 ) {
-    if view.touch_ahead(heartbeats) {
-        policy.touch_servers(heartbeats);
+    if view.prefetch(heartbeats) {
+        policy.prefetch_for_heartbeats(heartbeats);
     }
     for heartbeat in heartbeats {
         if view.merge(heartbeat) {
-            policy.on_report(
+            policy.on_heartbeat(
                 ServerId(heartbeat.server),
                 &view.states[ServerId(heartbeat.server)],
             );

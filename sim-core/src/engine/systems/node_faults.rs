@@ -4,25 +4,25 @@
 //! attempts, and the node ignores the responses: attempt numbers and random streams continue after
 //! a restart. A node starts with an empty view and a new instance of its policy.
 
-use super::merge::merge_reports;
+use super::merge::merge_into_view;
 use super::prelude::*;
-use crate::base::ids::NodeId;
+use crate::util::ids::NodeId;
 use crate::config::fault_schedule::NodeChange;
 use crate::model::result::Outcome;
 use crate::node::counters::WorkerBuffers;
-use crate::node::health::track::Now;
+use crate::node::health::detection::ControlStep;
 use crate::node::requests::waiting::ClientRequest;
-use crate::node::{name_service, subset};
+use crate::node::{service_discovery, subset};
 
 /// Returns whether nodes, network links or subsets can change during the run.
-pub fn is_needed(setup: &Setup) -> bool {
+pub fn is_needed(setup: &RunParams) -> bool {
     !setup.plan.nodes.is_empty() || !setup.plan.links.is_empty() || setup.subset.is_some()
 }
 
 /// Applies the node changes and partitions that are due, and recomputes the subsets if servers
 /// were added or removed.
 pub fn node_faults(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     actual: Res<ActualState>,
     mut links: ResMut<Links>,
@@ -31,12 +31,12 @@ pub fn node_faults(
     mut next_due: ResMut<NextDue>,
     nodes: Query<(
         &mut View,
-        &mut SelectionIndex,
+        &mut PolicyState,
         &mut Traffic,
         &mut InFlight,
-        &mut HealthRules,
+        &mut HealthMonitor,
         &mut GossipState,
-        &mut Cluster,
+        &mut ClusterView,
         &mut NodeStreams,
         &mut NodeCounters,
         &mut NextWakeup,
@@ -46,9 +46,9 @@ pub fn node_faults(
         columns(nodes);
     let (setup, quantum) = (&*setup, clock.quantum);
     links.advance(setup, quantum);
-    let now = Now {
+    let now = ControlStep {
         setup,
-        truth: &actual,
+        actual: &actual,
         links: &links,
         quantum,
     };
@@ -80,13 +80,13 @@ pub fn node_faults(
             health.start(quantum);
             gossip.reset(setup, incarnation, quantum);
             clusters[i].start(setup, incarnation, quantum);
-            *view = View::empty(setup, setup.policy.corrects_own_sends());
+            *view = View::empty(setup, setup.policy.corrects_reported_load());
             health.select_subset(setup, quantum, view);
-            indexes[i] = SelectionIndex::new(setup, NodeId(id), &mut streams[i].policy);
-            merge_reports(
+            indexes[i] = PolicyState::new(setup, NodeId(id), &mut streams[i].policy);
+            merge_into_view(
                 view,
                 &mut *indexes[i],
-                &name_service::known(setup, quantum),
+                &service_discovery::initial_list(setup, quantum),
                 |_| (),
             );
         } else {
@@ -94,7 +94,7 @@ pub fn node_faults(
             clusters[i].stop();
         }
     };
-    while statuses.change(setup, quantum, &mut change_node) {}
+    while statuses.apply_next_change(setup, quantum, &mut change_node) {}
 
     // `server_faults` makes the control schedule due when a subset changes.
     update_subsets(setup, quantum, (views, health, gossip, wakeups));
@@ -105,11 +105,11 @@ pub fn node_faults(
 /// Recomputes the subset of each running node if servers join or leave in `quantum`. This is the
 /// only part of [`node_faults`] that the event loop needs.
 pub fn update_subsets(
-    setup: &Setup,
+    setup: &RunParams,
     quantum: u64,
     nodes: (
         &mut [View],
-        &mut [HealthRules],
+        &mut [HealthMonitor],
         &mut [GossipState],
         &mut [NextWakeup],
     ),
@@ -129,10 +129,10 @@ pub fn update_subsets(
 
 /// Ends all open requests of one node as `lost`.
 fn lose_requests(
-    now: &Now<'_>,
+    now: &ControlStep<'_>,
     (view, health, in_flight, traffic, counters): (
         &View,
-        &HealthRules,
+        &HealthMonitor,
         &mut InFlight,
         &mut Traffic,
         &mut NodeCounters,
@@ -141,7 +141,7 @@ fn lose_requests(
 ) {
     let setup = now.setup;
     let now_ns = now.quantum * setup.ticks.quantum_ns;
-    in_flight.abandon(
+    in_flight.drop_all(
         now_ns,
         |ClientRequest {
              arrived_ns,
@@ -150,12 +150,12 @@ fn lose_requests(
              session,
              ..
          }| {
-            counters.end(setup.window().contains(&arrived_ns), Outcome::Lost);
+            counters.record_outcome(setup.window().contains(&arrived_ns), Outcome::Lost);
             worker
                 .kinds
                 .record(setup, (demand, client), arrived_ns..now_ns, Outcome::Lost);
             worker
-                .ended
+                .ended_calls
                 .extend(setup.callers.map(|_| (now_ns, session, Outcome::Lost)));
             if let (Some(clients), Some(client)) = (&mut traffic.clients, client) {
                 clients.think(client, now_ns);
@@ -167,7 +167,7 @@ fn lose_requests(
         let awaited = view
             .states
             .iter()
-            .map(|(_, state)| u64::from(state.own))
+            .map(|(_, state)| u64::from(state.local_in_flight))
             .sum();
         let awaited = if health.is_running { awaited } else { 0 };
         assert_eq!(

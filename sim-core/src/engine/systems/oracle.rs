@@ -5,29 +5,29 @@
 //! not seen yet.
 
 use super::prelude::*;
-use crate::base::ids::ServerId;
-use crate::policy::view::barred::Reasons;
+use crate::util::ids::ServerId;
+use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::{Policy, with_policy};
-use crate::server::Snapshot;
+use crate::server::ServerSnapshot;
 
 /// The version of the oracle's reports. It is newer than that of any heartbeat.
 const ORACLE_VERSION: u64 = u32::MAX as u64 - 1;
 
 /// Returns whether the scenario uses the oracle view.
-pub const fn is_needed(setup: &Setup) -> bool {
+pub const fn is_needed(setup: &RunParams) -> bool {
     setup.reports.oracle
 }
 
 /// Writes the true state of each server that has changed into every view, on every boundary.
 /// Parallel over nodes.
 pub fn oracle(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     parallelism: Res<Parallelism>,
     mut state: ResMut<OracleState>,
     mut next_due: ResMut<NextDue>,
     shards: Query<&mut Servers>,
-    nodes: Query<(&mut View, &mut SelectionIndex)>,
+    nodes: Query<(&mut View, &mut PolicyState)>,
 ) {
     let (shards, nodes) = (columns(shards), columns(nodes));
     let next = reveal_servers(
@@ -43,12 +43,12 @@ pub fn oracle(
 
 /// The body of [`oracle`]. Returns the next quantum.
 pub fn reveal_servers(
-    setup: &Setup,
+    setup: &RunParams,
     quantum: u64,
     parallelism: &Parallelism,
     state: &mut OracleState,
     shards: &mut [Servers],
-    nodes: (&mut [View], &mut [SelectionIndex]),
+    nodes: (&mut [View], &mut [PolicyState]),
 ) -> u64 {
     let now_ns = quantum * setup.ticks.quantum_ns;
     let snapshots = shards
@@ -56,26 +56,26 @@ pub fn reveal_servers(
         .flat_map(|shard| shard.snapshots(setup, now_ns));
     let previous = std::mem::replace(&mut state.0, snapshots.collect());
     let servers = || (0..).map(ServerId).zip(&state.0);
-    let report = |(server, snapshot): (ServerId, &Snapshot)| {
-        (snapshot.report(server, ORACLE_VERSION), snapshot.up)
+    let report = |(server, snapshot): (ServerId, &ServerSnapshot)| {
+        (snapshot.to_heartbeat(server, ORACLE_VERSION), snapshot.up)
     };
     let changed = servers().filter(|(server, now)| previous.get(server.index()) != Some(now));
     let changed: Vec<_> = changed.map(report).collect();
 
     for_each_row(parallelism.node_tasks(), nodes, |_, (view, index)| {
-        let is_new = view.known() == 0;
+        let is_new = view.known_count() == 0;
         let mut unknown = Vec::new();
         // A node that has just started, or whose subset has grown, also needs unchanged servers.
-        if view.take_widened() || is_new {
-            let all = servers().filter(|(server, _)| view.reasons(*server).has(Reasons::UNKNOWN));
+        if view.take_subset_grew() || is_new {
+            let all = servers().filter(|(server, _)| view.reasons(*server).has(BlockReasons::UNKNOWN));
             unknown.extend(all.map(report));
         }
         let changed = if is_new { &[] } else { &changed[..] };
         with_policy!(index, policy => for (report, is_up) in unknown.iter().chain(changed) {
             let server = ServerId(report.server);
-            if !view.is_shut(server) {
-                view.see(report, *is_up);
-                policy.on_report(server, &view.states[server]);
+            if !view.is_outside_subset(server) {
+                view.set_ground_truth(report, *is_up);
+                policy.on_heartbeat(server, &view.states[server]);
             }
         });
     });

@@ -1,24 +1,24 @@
 //! The sampling system: records metrics over time.
 
 use super::prelude::*;
-use crate::base::ids::ServerId;
+use crate::util::ids::ServerId;
 use crate::engine::collect::requests_in_transit;
 use crate::engine::event_loop::EventLoop;
 use crate::engine::recorders::NodeSample;
 use crate::node::counters::merge_recent_latencies;
-use crate::server::Snapshot;
+use crate::server::ServerSnapshot;
 
 /// Records what is due: the busiest server's share of a heartbeat interval, the convergence of
 /// views and of membership, the time series, and frames if the caller asked for them.
 pub fn sampling(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     mut statuses: ResMut<NodeStatuses>,
     mut workers: ResMut<Workers>,
     mut recorders: ResMut<Recorders>,
     mut next_due: ResMut<NextDue>,
     shards: Query<(&mut Servers, &Responses)>,
-    nodes: Query<(&View, &InFlight, &Cluster, &NodeCounters)>,
+    nodes: Query<(&View, &InFlight, &ClusterView, &NodeCounters)>,
 ) {
     let (shards, nodes) = (columns(shards), columns(nodes));
     let next = record_samples(
@@ -36,14 +36,14 @@ pub fn sampling(
 
 /// The body of [`sampling`]. Returns the next quantum in which a sample is due or the run can end.
 pub(in crate::engine) fn record_samples(
-    setup: &Setup,
+    setup: &RunParams,
     clock: &Clock,
     event_loop: Option<&EventLoop>,
     statuses: &mut NodeStatuses,
     Workers(workers): &mut Workers,
     recorders: &mut Recorders,
     (shards, responses): (&mut [Servers], &[Responses]),
-    (views, in_flight, clusters, counters): (&[View], &[InFlight], &[Cluster], &[NodeCounters]),
+    (views, in_flight, clusters, counters): (&[View], &[InFlight], &[ClusterView], &[NodeCounters]),
 ) -> u64 {
     let (quantum, now_ns) = (clock.quantum, clock.now_ns());
     let is_multiple = |interval: u64| quantum > 0 && quantum.is_multiple_of(interval);
@@ -56,12 +56,12 @@ pub(in crate::engine) fn record_samples(
         shards.iter_mut().for_each(Servers::mark_window_edge);
     }
     if is_multiple(setup.herd_quanta) {
-        let picks = shards.iter_mut().map(Servers::take_picks);
+        let picks = shards.iter_mut().map(Servers::take_interval_arrivals);
         let (max, total) = picks.fold((0, 0), |(max, sum), (m, n)| (m.max(max), sum + n));
         recorders.record_herding(setup, now_ns, max, total);
     }
 
-    let membership_changes = std::mem::take(&mut statuses.news);
+    let membership_changes = std::mem::take(&mut statuses.unsampled_changes);
     if setup.membership.is_some() {
         for change in membership_changes {
             recorders.agreement.expect(change);
@@ -73,12 +73,12 @@ pub(in crate::engine) fn record_samples(
 
     let known_version = |node: usize, server: u32| {
         views[node]
-            .held(ServerId(server))
+            .known_version(ServerId(server))
             .filter(|_| statuses.is_running(node as u32))
     };
     let newest_version = |server: u32| {
         let shard = &shards[Servers::shard_of(shards, server)];
-        shard.reported[(server - shard.first) as usize]
+        shard.last_heartbeat_quantum[(server - shard.first) as usize]
     };
     recorders
         .consistency
@@ -104,7 +104,7 @@ pub(in crate::engine) fn record_samples(
     }
 
     if ends_interval(setup.sample_quanta) {
-        let servers: Vec<Snapshot> = shards
+        let servers: Vec<ServerSnapshot> = shards
             .iter_mut()
             .flat_map(|shard| shard.snapshots(setup, now_ns))
             .collect();
@@ -140,10 +140,10 @@ pub(in crate::engine) fn record_samples(
 }
 
 /// Returns the next quantum in which the measurement window starts or ends, or the run can end.
-fn next_window_edge(setup: &Setup, clock: &Clock, counters: &[NodeCounters]) -> u64 {
+fn next_window_edge(setup: &RunParams, clock: &Clock, counters: &[NodeCounters]) -> u64 {
     // After the window, every boundary is normally a candidate for the end of the run. Runs with
     // very long requests skip them: their last request makes the control schedule due.
-    let awaits_last_request = setup.calls_its_end()
+    let awaits_last_request = setup.ends_with_last_request()
         && clock.now_ns() >= setup.window_end_ns
         && !counters.iter().all(NodeCounters::is_done);
     let end_ns = if awaits_last_request {

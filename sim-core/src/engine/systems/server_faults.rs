@@ -2,17 +2,17 @@
 
 use super::prelude::*;
 use crate::engine::autoscale::Autoscaler;
-use crate::model::result::Condition;
+use crate::model::result::ServerCondition;
 
 /// Returns whether a fault or an autoscaler can change a server.
-pub fn is_needed(setup: &Setup) -> bool {
+pub fn is_needed(setup: &RunParams) -> bool {
     !setup.plan.servers.is_empty() || !setup.scaled.is_empty()
 }
 
-/// Adds the decisions of the autoscalers to the fault schedule in [`Setup`], then applies the
+/// Adds the decisions of the autoscalers to the fault schedule in [`RunParams`], then applies the
 /// server changes that are due.
 pub fn server_faults(
-    mut setup: ResMut<Setup>,
+    mut setup: ResMut<RunParams>,
     clock: Res<Clock>,
     mut faults: ResMut<ServerFaults>,
     mut next_due: ResMut<NextDue>,
@@ -24,7 +24,7 @@ pub fn server_faults(
 
 /// The body of [`server_faults`]. Returns the next quantum with a change or a scaling decision.
 pub fn change_servers(
-    setup: &mut Setup,
+    setup: &mut RunParams,
     quantum: u64,
     faults: &mut ServerFaults,
     (shards, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
@@ -43,9 +43,9 @@ pub fn change_servers(
             let index = id - servers.first;
             let is_down = matches!(
                 servers.condition(index as usize),
-                Condition::Down | Condition::Hanging
+                ServerCondition::Down | ServerCondition::Hanging
             );
-            (!is_down).then(|| servers.worked_ns(setup, index, now_ns))
+            (!is_down).then(|| servers.total_busy_ns(setup, index, now_ns))
         });
         setup.plan.add(changes);
     }
@@ -56,7 +56,7 @@ pub fn change_servers(
         for (shard, servers) in shards.iter_mut().enumerate() {
             let (first, end) = (servers.first, servers.first + servers.len);
             for id in fault.first.max(first)..fault.end.min(end) {
-                if servers.change(
+                if servers.apply_change(
                     setup,
                     id - first,
                     now_ns,

@@ -1,17 +1,17 @@
 //! The sessions system: clients learn which server responded to them.
 
 use super::prelude::*;
-use crate::node::sessions::tell_clients;
+use crate::node::sessions::deliver_cookies;
 
 /// Returns whether the workload has sessions.
-pub const fn is_needed(setup: &Setup) -> bool {
+pub const fn is_needed(setup: &RunParams) -> bool {
     setup.workload.sessions.is_some()
 }
 
 /// Updates the cookies of the clients from the responses since the last control step. All nodes
 /// read the cookies, so they change only here, on a boundary.
 pub fn sessions(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     mut cookies: ResMut<LastServers>,
     nodes: Query<(&mut InFlight, &mut NodeCounters)>,
 ) {
@@ -20,12 +20,12 @@ pub fn sessions(
 
 /// The body of [`sessions`].
 pub fn update_cookies(
-    setup: &Setup,
+    setup: &RunParams,
     cookies: &mut LastServers,
     (in_flight, counters): (&mut [InFlight], &mut [NodeCounters]),
 ) {
     let sessions = in_flight
         .iter_mut()
         .filter_map(|requests| requests.sessions.as_deref_mut());
-    tell_clients(setup, cookies, sessions.zip(counters));
+    deliver_cookies(setup, cookies, sessions.zip(counters));
 }

@@ -4,13 +4,13 @@ use super::prelude::*;
 use crate::config::Arrivals;
 
 /// Returns whether the scenario replays a trace.
-pub const fn is_needed(setup: &Setup) -> bool {
+pub const fn is_needed(setup: &RunParams) -> bool {
     matches!(setup.workload.arrivals, Arrivals::Trace(_))
 }
 
 /// Reads the requests of the current tick from the trace and distributes them to the nodes.
 pub fn trace(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     mut feed: ResMut<TraceFeed>,
     mut next_due: ResMut<NextDue>,

@@ -18,7 +18,7 @@
 
 use std::sync::Arc;
 
-use crate::base::rng::{SeedableRng, Stream, below};
+use crate::util::rng::{SeedableRng, SimRng, uniform_below};
 
 /// Where a request goes if its server is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Overflow {
 
 /// The state of the load bound at one load balancer.
 #[derive(Clone, Debug)]
-pub struct Bound {
+pub struct LoadBound {
     /// The `hash_balance_factor` in percent, at least 100.
     factor: u32,
     overflow: Overflow,
@@ -51,7 +51,7 @@ pub struct Bound {
     order: Vec<u32>,
 }
 
-impl Bound {
+impl LoadBound {
     /// Creates a bound with no usable servers and no requests in flight.
     pub fn new(factor: u32, overflow: Overflow, weights: &Arc<[f64]>) -> Self {
         Self {
@@ -68,17 +68,17 @@ impl Bound {
     }
 
     /// Counts a request that was sent.
-    pub const fn send(&mut self) {
+    pub const fn record_send(&mut self) {
         self.in_flight += 1;
     }
 
     /// Counts a request that has ended.
-    pub const fn end(&mut self) {
+    pub const fn record_end(&mut self) {
         self.in_flight -= 1;
     }
 
     /// Marks a server as usable or not. Returns whether that was a change.
-    pub fn set(&mut self, server: u32, is_usable: bool) -> bool {
+    pub fn set_usable(&mut self, server: u32, is_usable: bool) -> bool {
         let has_changed =
             std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
         if has_changed {
@@ -107,7 +107,7 @@ impl Bound {
     ///
     /// `sequence` yields the servers in hash order, usable or not. `in_flight` returns the load
     /// balancer's in-flight requests to a server.
-    pub fn settle(
+    pub fn select(
         &mut self,
         hash: u64,
         first: u32,
@@ -140,14 +140,14 @@ impl Bound {
                     f64::from(in_flight(server)) / share.ceil().max(1.0)
                 };
                 let mut best = (overload(first), first);
-                let mut order = Stream::seed_from_u64(hash);
+                let mut order = SimRng::seed_from_u64(hash);
                 let usable = (0..).zip(&self.usable).filter(|(_, is_usable)| **is_usable);
                 self.order.clear();
                 self.order.extend(usable.map(|(server, _)| server));
                 let mut remaining = self.order.len();
                 // A Fisher-Yates shuffle that stops as soon as a server has room.
                 while best.0 > 1.0 && remaining > 0 {
-                    let drawn = below(&mut order, remaining as u32) as usize;
+                    let drawn = uniform_below(&mut order, remaining as u32) as usize;
                     remaining -= 1;
                     self.order.swap(drawn, remaining);
                     let server = self.order[remaining];
@@ -168,20 +168,20 @@ mod tests {
 
     /// Sends `requests` requests with one key, and returns how many each server received.
     fn fill(factor: u32, overflow: Overflow, weights: &[f64], requests: u32, key: u64) -> Vec<u32> {
-        let mut bound = Bound::new(factor, overflow, &weights.into());
+        let mut bound = LoadBound::new(factor, overflow, &weights.into());
         let mut in_flight = vec![0_u32; weights.len()];
         let servers = weights.len() as u32;
-        (0..servers).for_each(|server| assert!(bound.set(server, true)));
+        (0..servers).for_each(|server| assert!(bound.set_usable(server, true)));
         for _ in 0..requests {
             let first = key as u32 % servers;
             let sequence = (0..servers).map(|step| (first + step) % servers);
             let has_room = bound.has_room(first, in_flight[first as usize]);
-            let server = bound.settle(key, first, sequence, |server| in_flight[server as usize]);
+            let server = bound.select(key, first, sequence, |server| in_flight[server as usize]);
             assert!(
                 !has_room || server == first,
                 "{first} has room, and {server} is selected"
             );
-            bound.send();
+            bound.record_send();
             in_flight[server as usize] += 1;
         }
         in_flight
@@ -221,15 +221,15 @@ mod tests {
     /// The share of an unusable server goes to the others.
     #[test]
     fn unusable_servers_have_no_slots() {
-        let mut bound = Bound::new(200, Overflow::Next, &[1.0; 3].into());
-        (0..8).for_each(|_| bound.send());
+        let mut bound = LoadBound::new(200, Overflow::Next, &[1.0; 3].into());
+        (0..8).for_each(|_| bound.record_send());
         let in_flight = |server: u32| if server == 0 { 8 } else { 0 };
         // There are 18 slots: 6 each for three servers, or 9 each for two.
         for (usable, expected) in [([true; 3], 1), ([true, false, true], 0)] {
             (0..)
                 .zip(usable)
-                .for_each(|(server, is_usable)| _ = bound.set(server, is_usable));
-            assert_eq!(bound.settle(0, 0, 0..3, in_flight), expected);
+                .for_each(|(server, is_usable)| _ = bound.set_usable(server, is_usable));
+            assert_eq!(bound.select(0, 0, 0..3, in_flight), expected);
         }
     }
 }

@@ -9,8 +9,8 @@
 //! A lookup is O(1). Building takes O(n log n) on average for n entries of 4 bytes each. Source:
 //! Eisenbud et al., "Maglev", 2016, listing 1.
 
-use super::{Hasher, Spread};
-use crate::base::rng::mix;
+use super::{Hasher, HashTable};
+use crate::util::rng::mix;
 
 /// A Maglev lookup table.
 #[derive(Clone, Debug)]
@@ -76,13 +76,13 @@ impl Maglev {
     }
 }
 
-impl Spread for Maglev {
+impl HashTable for Maglev {
     /// Yields the server for `hash`, then those for rehashed values, as Envoy does for retries, and
     /// finally all entries in order. Moving to the adjacent entry instead would be biased: the
     /// permutations are arithmetic progressions, so one server can follow another
     /// disproportionately often.
     #[inline]
-    fn way(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
         let size = self.entries.len() as u64;
         let at = move |hash: u64| self.entries[(hash % size) as usize];
         let again = (1..MAX_REHASHES).map(move |number| at(mix(hash ^ number)));

@@ -15,7 +15,7 @@ pub mod ring;
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
-use crate::base::rng::mix;
+use crate::util::rng::mix;
 
 pub use maglev::Maglev;
 pub use ring::Ring;
@@ -27,17 +27,17 @@ pub struct SharedTable(Arc<OnceLock<Arc<dyn Any + Send + Sync>>>);
 impl SharedTable {
     /// Returns the table, calling `build` if it does not exist yet. Every call must use the same
     /// type `T`, which holds because a run has one policy.
-    pub fn get<T: Send + Sync + 'static>(&self, build: impl FnOnce() -> T) -> Arc<T> {
+    pub fn get_or_build<T: Send + Sync + 'static>(&self, build: impl FnOnce() -> T) -> Arc<T> {
         let table = self.0.get_or_init(|| Arc::new(build()));
         Arc::clone(table).downcast().expect("a run has one policy")
     }
 }
 
 /// A table that maps each hash to a sequence of servers.
-pub trait Spread {
+pub trait HashTable {
     /// Returns the servers to try for `hash`, in order. Every server in the table appears at least
     /// once, and may repeat.
-    fn way(&self, hash: u64) -> impl Iterator<Item = u32> + '_;
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_;
 }
 
 /// The salted hash functions of one run.
@@ -69,12 +69,12 @@ mod tests {
     use crate::model::hashing::*;
 
     /// Asserts that when a server fails, only its keys move, and about evenly to all others.
-    fn only_its_keys_move(table: &impl Spread, hasher: Hasher) {
+    fn only_its_keys_move(table: &impl HashTable, hasher: Hasher) {
         let mut moved_keys = [0_u32; 10];
         for key in 0..90_000 {
             let hash = hasher.key(key);
-            let before = table.way(hash).next().unwrap();
-            let after = table.way(hash).find(|&server| server != 7).unwrap();
+            let before = table.sequence(hash).next().unwrap();
+            let after = table.sequence(hash).find(|&server| server != 7).unwrap();
             assert!(
                 before == 7 || after == before,
                 "key {key} moved from {before} to {after}"

@@ -8,7 +8,7 @@
 //!
 //! A lookup is O(log points), and a point takes 12 bytes. Source: Karger et al. 1997.
 
-use super::{Hasher, Spread};
+use super::{Hasher, HashTable};
 
 /// A consistent hashing ring.
 #[derive(Clone, Debug)]
@@ -43,10 +43,10 @@ impl Ring {
     }
 }
 
-impl Spread for Ring {
+impl HashTable for Ring {
     /// Goes once around the ring, yielding each server once per point.
     #[inline]
-    fn way(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
+    fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
         let start = self.points.partition_point(|&point| point < hash);
         let (before, after) = self.servers.split_at(start);
         after.iter().chain(before).copied()
@@ -82,14 +82,14 @@ mod tests {
         for key in 0..2_000 {
             let hash = hasher.key(key);
             for excluded in [&[][..], &[1], &[0, 2, 4]] {
-                let chosen = ring.way(hash).find(|server| !excluded.contains(server));
+                let chosen = ring.sequence(hash).find(|server| !excluded.contains(server));
                 assert_eq!(
                     chosen,
                     by_scan(&points, hash, excluded),
                     "key {key} without {excluded:?}"
                 );
             }
-            assert_eq!(ring.way(hash).count(), ring.points.len());
+            assert_eq!(ring.sequence(hash).count(), ring.points.len());
         }
     }
 

@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
-use crate::base::ids::ServerId;
-use crate::base::server_columns::ByServer;
-use crate::messages::Report;
+use crate::util::ids::ServerId;
+use crate::util::server_columns::ByServer;
+use crate::messages::Heartbeat;
 
 /// The log is not compacted until it has at least this many entries.
 const MIN_ENTRIES_TO_COMPACT: usize = 64;
@@ -19,39 +19,39 @@ const MIN_ENTRIES_TO_COMPACT: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub struct ChangeLog {
     /// The live and dead entries, sorted by LSN.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<LogEntry>,
     /// The LSN of the newest entry, or 0 if there has been none.
-    pub last: u64,
+    pub last_lsn: u64,
     /// The length at which the log is compacted next.
     compact_at: usize,
     /// The cached result of [`ChangeLog::snapshot`], and the last LSN at the time when it was
     /// built.
-    cached_snapshot: Option<(Arc<[Report]>, u64)>,
+    cached_snapshot: Option<(Arc<[Heartbeat]>, u64)>,
 }
 
 /// One heartbeat in a [`ChangeLog`].
 #[derive(Clone, Copy, Debug)]
-pub struct Entry {
+pub struct LogEntry {
     /// The log sequence number.
     pub lsn: u64,
     /// The peer that sent the heartbeat, unless it has restarted since. Deltas to that peer omit
     /// the entry.
     pub from: Option<u32>,
     /// The heartbeat that changed the view.
-    pub heartbeat: Report,
+    pub heartbeat: Heartbeat,
 }
 
 impl ChangeLog {
     /// Appends a heartbeat that the view has just merged. `from` is the peer that sent it, if any,
     /// and `versions` are those of the view.
     #[inline]
-    pub fn push(&mut self, heartbeat: &Report, from: Option<u32>, versions: &ByServer<u32>) {
-        self.last += 1;
+    pub fn push(&mut self, heartbeat: &Heartbeat, from: Option<u32>, versions: &ByServer<u32>) {
+        self.last_lsn += 1;
         if self.entries.len() >= self.compact_at {
             self.compact(versions);
         }
-        self.entries.push(Entry {
-            lsn: self.last,
+        self.entries.push(LogEntry {
+            lsn: self.last_lsn,
             from,
             heartbeat: *heartbeat,
         });
@@ -71,7 +71,7 @@ impl ChangeLog {
         after: u64,
         versions: &ByServer<u32>,
         limit: usize,
-        pick: impl Fn(&Entry) -> Option<T>,
+        pick: impl Fn(&LogEntry) -> Option<T>,
     ) -> (Vec<T>, u64) {
         let start = self.entries.partition_point(|entry| entry.lsn <= after);
         let mut picked = Vec::new();
@@ -83,24 +83,24 @@ impl ChangeLog {
                 }
             }
         }
-        (picked, self.last)
+        (picked, self.last_lsn)
     }
 
     /// Returns all live heartbeats. Messages share one copy until the log or the view changes.
-    pub fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Report]> {
-        let is_current = |(all, last): &&(Arc<[Report]>, u64)| {
-            *last == self.last && all.iter().all(|heartbeat| is_live(heartbeat, versions))
+    pub fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Heartbeat]> {
+        let is_current = |(all, last): &&(Arc<[Heartbeat]>, u64)| {
+            *last == self.last_lsn && all.iter().all(|heartbeat| is_live(heartbeat, versions))
         };
         if let Some((all, _)) = self.cached_snapshot.as_ref().filter(is_current) {
             return all.clone();
         }
         let (reports, last) = self.collect(0, versions, usize::MAX, |entry| Some(entry.heartbeat));
-        let all: Arc<[Report]> = reports.into();
+        let all: Arc<[Heartbeat]> = reports.into();
         self.cached_snapshot = Some((all.clone(), last));
         all
     }
 }
 
-fn is_live(heartbeat: &Report, versions: &ByServer<u32>) -> bool {
+fn is_live(heartbeat: &Heartbeat, versions: &ByServer<u32>) -> bool {
     versions[ServerId(heartbeat.server)] == heartbeat.version
 }

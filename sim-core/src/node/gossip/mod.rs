@@ -39,15 +39,15 @@ use std::sync::Arc;
 
 use bevy_ecs::prelude::Component;
 
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::server_columns::ByServer;
-use crate::config::setup::Setup;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::server_columns::ByServer;
+use crate::config::setup::RunParams;
 use crate::config::{GossipConfig, GossipMode, GossipPayload};
-use crate::messages::Report;
+use crate::messages::Heartbeat;
 use crate::policy::view::{ServerState, View};
 
 use log::ChangeLog;
-use rounds::Rounds;
+use rounds::GossipTimer;
 
 /// The size of one heartbeat in a message.
 const ENTRY_BYTES: u64 = 44;
@@ -64,7 +64,7 @@ const DELTA_BYTES: u64 = 24;
 /// A message of the gossip protocol. Large parts are boxed because messages are moved several
 /// times.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Message {
+pub enum GossipMessage {
     /// Announces how far the sender's log extends, so that the receiver can request a delta.
     Offer {
         /// The sender's incarnation.
@@ -85,9 +85,9 @@ pub enum Message {
     /// The sender's full state.
     Full {
         /// The newest heartbeat of every server that the sender knows.
-        reports: Arc<[Report]>,
+        heartbeats: Arc<[Heartbeat]>,
         /// Whether the sender requests the receiver's full state in return.
-        asks: bool,
+        wants_reply: bool,
     },
 }
 
@@ -117,10 +117,10 @@ pub struct Delta {
     to: u64,
     /// Echoes [`Digest::listed_to`], which confirms that the digest arrived.
     listed_to: u64,
-    reports: Vec<Report>,
+    heartbeats: Vec<Heartbeat>,
 }
 
-impl Message {
+impl GossipMessage {
     const fn delta(&self) -> Option<&Delta> {
         match self {
             Self::Ack(delta, _) | Self::Delta(delta) => Some(delta),
@@ -137,21 +137,21 @@ impl Message {
             _ => 0,
         };
         let delta = self.delta().map_or(0, |_| DELTA_BYTES);
-        HEADER_BYTES + digest + delta + ENTRY_BYTES * self.reports().len() as u64
+        HEADER_BYTES + digest + delta + ENTRY_BYTES * self.heartbeats().len() as u64
     }
 
     /// Returns the heartbeats that the message carries.
-    pub fn reports(&self) -> &[Report] {
+    pub fn heartbeats(&self) -> &[Heartbeat] {
         match self {
-            Self::Full { reports, .. } => reports,
-            _ => self.delta().map_or(&[], |delta| &delta.reports),
+            Self::Full { heartbeats: reports, .. } => reports,
+            _ => self.delta().map_or(&[], |delta| &delta.heartbeats),
         }
     }
 }
 
 /// The progress of the exchanges with one peer. The module documentation states its invariants.
 #[derive(Clone, Copy, Debug, Default)]
-struct Peer {
+struct PeerProgress {
     incarnation: u32,
     /// The LSN in the peer's log up to which this node is up to date.
     seen: u64,
@@ -163,22 +163,22 @@ struct Peer {
 #[derive(Clone, Component, Debug)]
 pub struct GossipState {
     /// The schedule of this node's gossip rounds.
-    pub rounds: Rounds,
+    pub rounds: GossipTimer,
     /// The heartbeats from servers that changed the view in the current control step and are not
     /// yet logged.
-    pub heard: Vec<Report>,
+    pub unlogged: Vec<Heartbeat>,
     incarnation: u32,
     /// The changes of the view, which are passed on to peers.
     pub log: ChangeLog,
-    peers: BTreeMap<u32, Peer>,
+    peers: BTreeMap<u32, PeerProgress>,
 }
 
 impl GossipState {
     /// Creates the state of `node` at time 0 and schedules its first round.
-    pub fn new(setup: &Setup, node: NodeId) -> Self {
+    pub fn new(setup: &RunParams, node: NodeId) -> Self {
         Self {
-            rounds: Rounds::new(setup, node),
-            heard: Vec::new(),
+            rounds: GossipTimer::new(setup, node),
+            unlogged: Vec::new(),
             incarnation: 0,
             log: ChangeLog::default(),
             peers: BTreeMap::new(),
@@ -186,7 +186,7 @@ impl GossipState {
     }
 
     /// Clears the state after a restart. `incarnation` must be higher than all earlier ones.
-    pub fn reset(&mut self, setup: &Setup, incarnation: u32, quantum: u64) {
+    pub fn reset(&mut self, setup: &RunParams, incarnation: u32, quantum: u64) {
         debug_assert!(incarnation > self.incarnation);
         self.incarnation = incarnation;
         self.log = ChangeLog::default();
@@ -210,29 +210,29 @@ impl GossipState {
     /// Moves the heartbeats in [`Self::unlogged`] to the log. `versions` are those of the view.
     pub fn log_merged(&mut self, versions: &ByServer<u32>) {
         // The log must not depend on the order of merging.
-        self.heard
+        self.unlogged
             .sort_unstable_by_key(|heartbeat| (heartbeat.server, heartbeat.version));
-        for heartbeat in self.heard.drain(..) {
+        for heartbeat in self.unlogged.drain(..) {
             self.log.push(&heartbeat, None, versions);
         }
     }
 
     /// Returns the first message of an exchange with `peer`.
-    pub fn open(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Message {
+    pub fn start_exchange(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> GossipMessage {
         match (config.payload, config.mode) {
-            (_, GossipMode::Pull) => self.ask(config, peer, versions),
-            (GossipPayload::Delta, GossipMode::Push) => Message::Offer {
+            (_, GossipMode::Pull) => self.pull_request(config, peer, versions),
+            (GossipPayload::Delta, GossipMode::Push) => GossipMessage::Offer {
                 incarnation: self.incarnation,
-                lsn: self.log.last,
+                lsn: self.log.last_lsn,
             },
             (GossipPayload::Delta, GossipMode::PushPull) => {
-                Message::Syn(Box::new(self.digest(config, peer, versions)))
+                GossipMessage::Syn(Box::new(self.digest(config, peer, versions)))
             }
             (GossipPayload::Full, mode) => {
                 let asks = mode == GossipMode::PushPull;
-                Message::Full {
-                    reports: self.log.snapshot(versions),
-                    asks,
+                GossipMessage::Full {
+                    heartbeats: self.log.snapshot(versions),
+                    wants_reply: asks,
                 }
             }
         }
@@ -240,10 +240,10 @@ impl GossipState {
 
     /// Returns a message that asks `peer` for the heartbeats that this node lacks, regardless of
     /// the gossip mode.
-    pub fn ask(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> Message {
+    pub fn pull_request(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> GossipMessage {
         match config.payload {
-            GossipPayload::Delta => Message::Ask(Box::new(self.digest(config, peer, versions))),
-            GossipPayload::Full => Message::AskAll,
+            GossipPayload::Delta => GossipMessage::Ask(Box::new(self.digest(config, peer, versions))),
+            GossipPayload::Full => GossipMessage::AskAll,
         }
     }
 
@@ -254,9 +254,9 @@ impl GossipState {
         config: &GossipConfig,
         view: &mut View,
         from: u32,
-        message: &Message,
+        message: &GossipMessage,
         mut on_change: impl FnMut(ServerId, &ServerState),
-    ) -> Option<Message> {
+    ) -> Option<GossipMessage> {
         // The reply is built before the merge, so that it never echoes the peer's own heartbeats.
         let response = self.response(config, from, message, &view.versions);
         let delta = message.delta();
@@ -265,7 +265,7 @@ impl GossipState {
         let source = delta
             .and_then(|delta| self.peer_state(from, delta.incarnation))
             .map(|_| from);
-        for heartbeat in message.reports() {
+        for heartbeat in message.heartbeats() {
             if view.merge(heartbeat) {
                 self.log.push(heartbeat, source, &view.versions);
                 on_change(
@@ -290,39 +290,39 @@ impl GossipState {
         &mut self,
         config: &GossipConfig,
         from: u32,
-        message: &Message,
+        message: &GossipMessage,
         versions: &ByServer<u32>,
-    ) -> Option<Message> {
+    ) -> Option<GossipMessage> {
         match message {
-            Message::Offer { incarnation, lsn } => {
+            GossipMessage::Offer { incarnation, lsn } => {
                 let has_changes = self.peer_state(from, *incarnation)?.seen < *lsn;
-                has_changes.then(|| Message::Ask(Box::new(self.digest(config, from, versions))))
+                has_changes.then(|| GossipMessage::Ask(Box::new(self.digest(config, from, versions))))
             }
-            Message::Ask(digest) | Message::Ack(_, digest) => {
+            GossipMessage::Ask(digest) | GossipMessage::Ack(_, digest) => {
                 let delta = self.delta(config, from, digest, versions)?;
-                Some(Message::Delta(Box::new(delta)))
+                Some(GossipMessage::Delta(Box::new(delta)))
             }
-            Message::Syn(digest) => {
+            GossipMessage::Syn(digest) => {
                 let delta = self.delta(config, from, digest, versions)?;
                 let digest = self.digest(config, from, versions);
-                Some(Message::Ack(Box::new(delta), Box::new(digest)))
+                Some(GossipMessage::Ack(Box::new(delta), Box::new(digest)))
             }
-            Message::AskAll | Message::Full { asks: true, .. } => Some(Message::Full {
-                reports: self.log.snapshot(versions),
-                asks: false,
+            GossipMessage::AskAll | GossipMessage::Full { wants_reply: true, .. } => Some(GossipMessage::Full {
+                heartbeats: self.log.snapshot(versions),
+                wants_reply: false,
             }),
-            Message::Delta(_) | Message::Full { asks: false, .. } => None,
+            GossipMessage::Delta(_) | GossipMessage::Full { wants_reply: false, .. } => None,
         }
     }
 
     /// Returns the state for `peer`, after resetting it if `incarnation` is new. Returns `None` if
     /// a later incarnation is already known.
-    fn peer_state(&mut self, peer: u32, incarnation: u32) -> Option<&mut Peer> {
+    fn peer_state(&mut self, peer: u32, incarnation: u32) -> Option<&mut PeerProgress> {
         let state = self.peers.entry(peer).or_default();
         if incarnation > state.incarnation {
-            *state = Peer {
+            *state = PeerProgress {
                 incarnation,
-                ..Peer::default()
+                ..PeerProgress::default()
             };
             // The peer has restarted, so it no longer has the heartbeats that it sent.
             for entry in self
@@ -369,7 +369,7 @@ impl GossipState {
         } else {
             0
         };
-        let peer_has = |heartbeat: &Report| {
+        let peer_has = |heartbeat: &Heartbeat| {
             let listed = &digest.listed;
             listed
                 .binary_search_by_key(&heartbeat.server, |&(server, _)| server)
@@ -386,7 +386,7 @@ impl GossipState {
             after,
             to,
             listed_to: digest.listed_to,
-            reports,
+            heartbeats: reports,
         })
     }
 }

@@ -1,25 +1,25 @@
 //! Schedules the gossip rounds of a node and draws their peers.
 
-use crate::base::ids::NodeId;
-use crate::base::rng::{Purpose, RngExt, Stream};
-use crate::base::time::Nanos;
-use crate::base::ziggurat::Exponential;
-use crate::config::setup::Setup;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
+use crate::util::ziggurat::Exponential;
+use crate::config::setup::RunParams;
 use crate::config::{GossipConfig, GossipRounds};
 
 /// The gossip timer of one node.
 #[derive(Clone, Debug)]
-pub struct Rounds {
-    stream: Stream,
+pub struct GossipTimer {
+    stream: SimRng,
     /// The exact time of the next round, before rounding to a quantum.
     due_ns: Nanos,
     /// The quantum of the next round. `None` if the node is down or gossip is disabled.
     pub due: Option<u64>,
 }
 
-impl Rounds {
+impl GossipTimer {
     /// Creates the timer of `node` and schedules its first round.
-    pub fn new(setup: &Setup, node: NodeId) -> Self {
+    pub fn new(setup: &RunParams, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::Gossip, node);
         let mut rounds = Self {
             stream,
@@ -31,7 +31,7 @@ impl Rounds {
     }
 
     /// Schedules the first round of a node that starts in `quantum`.
-    pub fn restart(&mut self, setup: &Setup, quantum: u64) {
+    pub fn restart(&mut self, setup: &RunParams, quantum: u64) {
         let Some(config) = &setup.gossip else { return };
         let now_ns = quantum * setup.ticks.quantum_ns;
         let next_ns = match config.rounds {
@@ -49,7 +49,7 @@ impl Rounds {
     }
 
     /// Schedules the round after the one that has just run in `quantum`.
-    pub fn advance(&mut self, setup: &Setup, config: &GossipConfig, quantum: u64) {
+    pub fn advance(&mut self, setup: &RunParams, config: &GossipConfig, quantum: u64) {
         let gap_ns = if config.rounds == GossipRounds::Poisson {
             self.exponential_ns(config)
         } else if config.jitter > 0.0 {
@@ -61,7 +61,7 @@ impl Rounds {
         self.schedule(setup, quantum, self.due_ns + gap_ns);
     }
 
-    fn schedule(&mut self, setup: &Setup, quantum: u64, next_ns: Nanos) {
+    fn schedule(&mut self, setup: &RunParams, quantum: u64, next_ns: Nanos) {
         self.due_ns = next_ns;
         // At most one round takes place in a quantum.
         self.due = Some(setup.ticks.quantum_from(next_ns).max(quantum + 1));

@@ -4,16 +4,16 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::rng::{Purpose, RngExt, Stream, stream};
-use crate::report::columns::fixture;
+use crate::util::rng::{Purpose, RngExt, SimRng, stream};
+use crate::metrics::columns::fixture;
 
 /// Nodes connected by an in-memory network.
 struct Network {
-    setup: Setup,
+    setup: RunParams,
     config: GossipConfig,
     nodes: Vec<(View, GossipState)>,
     /// The messages in transit, each with its sender and its receiver.
-    in_transit: Vec<(u32, u32, Message)>,
+    in_transit: Vec<(u32, u32, GossipMessage)>,
     /// The version of the newest heartbeat of each server.
     newest: Vec<u32>,
 }
@@ -25,7 +25,7 @@ impl Network {
         scenario.servers[0].count = servers;
         scenario.nodes.count = nodes;
         scenario.gossip = Some(config.clone());
-        let setup = Setup::new(&scenario, 0, 0);
+        let setup = RunParams::new(&scenario, 0, 0);
         let node = |id| {
             (
                 View::new(&setup, true),
@@ -46,11 +46,11 @@ impl Network {
     fn heartbeat(&mut self, server: u32, node: usize) {
         let newest = &mut self.newest[server as usize];
         *newest += 1;
-        let heartbeat = Report {
+        let heartbeat = Heartbeat {
             server,
             version: *newest,
             sent_quantum: *newest + 1,
-            ..Report::default()
+            ..Heartbeat::default()
         };
         let (view, gossip) = &mut self.nodes[node];
         if view.merge(&heartbeat) {
@@ -60,11 +60,11 @@ impl Network {
 
     fn open(&mut self, from: u32, to: u32) {
         let (view, gossip) = &mut self.nodes[from as usize];
-        let message = gossip.open(&self.config, to, &view.versions);
+        let message = gossip.start_exchange(&self.config, to, &view.versions);
         self.in_transit.push((from, to, message));
     }
 
-    fn deliver(&mut self, from: u32, to: u32, message: &Message) {
+    fn deliver(&mut self, from: u32, to: u32, message: &GossipMessage) {
         let (view, gossip) = &mut self.nodes[to as usize];
         let response = gossip.receive(&self.config, view, from, message, |_, _| {});
         self.in_transit
@@ -138,7 +138,7 @@ impl Network {
 
     /// Runs random steps: heartbeats, exchanges, restarts, and deliveries that are reordered, lost
     /// or duplicated.
-    fn run_random_steps(&mut self, rng: &mut Stream, steps: u32) {
+    fn run_random_steps(&mut self, rng: &mut SimRng, steps: u32) {
         let (nodes, servers) = (self.nodes.len() as u32, self.newest.len() as u32);
         for _ in 0..steps {
             let node = rng.random_range(0..nodes);

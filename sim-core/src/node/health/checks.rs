@@ -7,13 +7,13 @@
 //! It takes several consecutive results to mark a server as down or up. The exception is a newly
 //! added server, whose first check decides alone.
 
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::{Purpose, RngExt, Stream};
-use crate::base::time::Nanos;
-use crate::base::timing_wheel::Wheel;
-use crate::config::setup::Setup;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
+use crate::util::timing_wheel::TimingWheel;
+use crate::config::setup::RunParams;
 use crate::config::{HealthChecks, NextCheck};
-use crate::messages::{Dispatch, Message, Status};
+use crate::messages::{Dispatch, ServerMessage, Status};
 
 /// The traffic of one check. Each direction has 40 bytes of TCP/IP headers and one line of text.
 pub const CHECK_BYTES: u64 = 160;
@@ -29,26 +29,26 @@ const FAILED_ROUND: u32 = 1;
 
 /// Schedules the health checks of one node and evaluates their results.
 #[derive(Clone, Debug)]
-pub struct Checks {
+pub struct HealthChecker {
     node: u32,
     config: HealthChecks,
-    stream: Stream,
+    stream: SimRng,
     servers: Vec<ServerCheckState>,
     /// The pending timers, by quantum.
-    timers: Wheel<CheckTimer>,
+    timers: TimingWheel<CheckTimer>,
     /// The timers that expire in the current control step.
     due: Vec<CheckTimer>,
     /// The results since the last control step.
-    ended: Vec<Ended>,
+    results: Vec<CheckResult>,
     /// The servers that outlier detection has marked as down since the last control step, each with
     /// the time at which that happened.
     marked_down: Vec<(ServerId, Nanos)>,
     next_number: u32,
     /// With [`NextCheck::Rounds`], the rounds at [`HEALTHY_ROUND`] and [`FAILED_ROUND`].
-    rounds: [Round; 2],
+    rounds: [CheckRound; 2],
     /// The checks to send in this control step, each with its arrival time at the server. The
     /// caller drains the list.
-    pub sent: Vec<(Nanos, Dispatch)>,
+    pub outgoing: Vec<(Nanos, Dispatch)>,
 }
 
 /// The health check state of one server.
@@ -74,7 +74,7 @@ struct ServerCheckState {
 
 /// A pass that checks a list of servers sequentially.
 #[derive(Clone, Debug, Default)]
-struct Round {
+struct CheckRound {
     /// When the current round started, or when the next one starts.
     next_ns: Nanos,
     /// The servers that remain to be checked, in reverse order.
@@ -110,7 +110,7 @@ struct CheckTimer {
 
 /// The result of a health check, or the loss of the connection to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ended {
+pub struct CheckResult {
     /// The server that was checked.
     pub server: ServerId,
     /// The number of the check, or 0 for a lost connection.
@@ -120,28 +120,28 @@ pub struct Ended {
     status: Option<Status>,
 }
 
-impl Ended {
+impl CheckResult {
     /// Returns whether the check succeeded.
     pub fn passed(&self) -> bool {
         self.status == Some(Status::Ok)
     }
 }
 
-impl Checks {
+impl HealthChecker {
     /// Creates the checker of `node` and schedules the first checks at a random phase.
-    pub fn new(setup: &Setup, config: &HealthChecks, node: NodeId) -> Self {
+    pub fn new(setup: &RunParams, config: &HealthChecks, node: NodeId) -> Self {
         let mut checks = Self {
             node: node.0,
             config: *config,
             stream: setup.node_stream(Purpose::HealthChecks, node),
             servers: vec![ServerCheckState::default(); setup.servers as usize],
-            timers: Wheel::new(config.interval_ns / setup.ticks.quantum_ns),
+            timers: TimingWheel::new(config.interval_ns / setup.ticks.quantum_ns),
             due: Vec::new(),
-            ended: Vec::new(),
+            results: Vec::new(),
             marked_down: Vec::new(),
             next_number: FIRST_CHECK_NUMBER,
             rounds: Default::default(),
-            sent: Vec::new(),
+            outgoing: Vec::new(),
         };
         match config.next {
             NextCheck::Reconnect(_) => {}
@@ -151,7 +151,7 @@ impl Checks {
                     checks.schedule_round(setup, round, phase as Nanos, 0);
                 }
             }
-            NextCheck::AfterEnd | NextCheck::Beat => {
+            NextCheck::AfterEnd | NextCheck::FixedRate => {
                 let mut phase = 0.0;
                 for server in (0..setup.servers).map(ServerId) {
                     if server.0 == 0 || !config.are_together {
@@ -166,7 +166,7 @@ impl Checks {
 
     /// Returns the next quantum after `quantum` in which there is a result or a timer to process.
     pub fn next_due(&self, quantum: u64) -> Option<u64> {
-        if self.has_ended() {
+        if self.has_results() {
             Some(quantum + 1)
         } else {
             self.timers.next_due()
@@ -175,8 +175,8 @@ impl Checks {
 
     /// Returns whether a check has ended or a server was marked as down since the last control
     /// step.
-    pub const fn has_ended(&self) -> bool {
-        !self.ended.is_empty() || !self.marked_down.is_empty()
+    pub const fn has_results(&self) -> bool {
+        !self.results.is_empty() || !self.marked_down.is_empty()
     }
 
     /// Records that outlier detection has marked a server as down. The server must pass its checks
@@ -187,7 +187,7 @@ impl Checks {
     }
 
     /// Schedules the next check of `server`, replacing any that is already scheduled.
-    fn schedule_check(&mut self, setup: &Setup, server: ServerId, due_ns: Nanos, quantum: u64) {
+    fn schedule_check(&mut self, setup: &RunParams, server: ServerId, due_ns: Nanos, quantum: u64) {
         let state = &mut self.servers[server.index()];
         state.due_ns = due_ns;
         state.generation = state.generation.wrapping_add(1);
@@ -200,7 +200,7 @@ impl Checks {
             .push(setup.ticks.quantum_from(due_ns).max(quantum + 1), timer);
     }
 
-    fn schedule_round(&mut self, setup: &Setup, round: u32, due_ns: Nanos, quantum: u64) {
+    fn schedule_round(&mut self, setup: &RunParams, round: u32, due_ns: Nanos, quantum: u64) {
         self.rounds[round as usize].next_ns = due_ns;
         let timer = CheckTimer {
             kind: CheckTimerKind::StartRound,
@@ -212,11 +212,11 @@ impl Checks {
     }
 
     /// Records the response to the check `number`. A late or outdated response is ignored.
-    pub fn answer(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
+    pub fn on_response(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
         let state = &mut self.servers[server.index()];
         if state.in_flight == number && at_ns <= state.deadline_ns {
             state.in_flight = 0;
-            self.ended.push(Ended {
+            self.results.push(CheckResult {
                 server,
                 number,
                 at_ns,
@@ -227,9 +227,9 @@ impl Checks {
 
     /// Records that the connection to `server` was lost. This matters only with
     /// [`NextCheck::Reconnect`].
-    pub fn lose(&mut self, server: ServerId, at_ns: Nanos) {
+    pub fn on_connection_lost(&mut self, server: ServerId, at_ns: Nanos) {
         if let NextCheck::Reconnect(_) = self.config.next {
-            self.ended.push(Ended {
+            self.results.push(CheckResult {
                 server,
                 number: 0,
                 at_ns,
@@ -240,7 +240,7 @@ impl Checks {
 
     /// Schedules the loss of the connection to a server that crashes in `quantum`, one network
     /// delay later. This matters only with [`NextCheck::Reconnect`].
-    pub fn on_server_crash(&mut self, setup: &Setup, server: ServerId, quantum: u64) {
+    pub fn on_server_crash(&mut self, setup: &RunParams, server: ServerId, quantum: u64) {
         if let NextCheck::Reconnect(_) = self.config.next {
             let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
             let reset_ns = quantum * setup.ticks.quantum_ns + delay_ns;
@@ -255,7 +255,7 @@ impl Checks {
 
     /// Takes the results since the last control step, including timeouts, sorted by server. Call it
     /// before [`Self::send_due`] in each control step.
-    pub fn take_results(&mut self, setup: &Setup, quantum: u64) -> Vec<Ended> {
+    pub fn take_results(&mut self, setup: &RunParams, quantum: u64) -> Vec<CheckResult> {
         for (server, at_ns) in std::mem::take(&mut self.marked_down) {
             let ServerCheckState {
                 in_flight, due_ns, ..
@@ -284,28 +284,28 @@ impl Checks {
                 CheckTimerKind::ConnectionReset => quantum * setup.ticks.quantum_ns,
                 _ => continue,
             };
-            self.ended.push(Ended {
+            self.results.push(CheckResult {
                 server: ServerId(target),
                 number,
                 at_ns,
                 status: None,
             });
         }
-        let mut ended = std::mem::take(&mut self.ended);
+        let mut ended = std::mem::take(&mut self.results);
         ended.sort_unstable();
         ended
     }
 
     /// Counts a result and schedules the next check. `is_down` says whether the checks currently
     /// mark the server as down. Returns the new value of `is_down` if it changes.
-    pub fn count(
+    pub fn apply_result(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         quantum: u64,
-        ended: &Ended,
+        ended: &CheckResult,
         is_down: bool,
     ) -> Option<bool> {
-        let Ended {
+        let CheckResult {
             server,
             number,
             at_ns,
@@ -343,7 +343,7 @@ impl Checks {
         };
         let flips = !is_stale && is_down == passed && streak >= threshold;
         match next {
-            NextCheck::Beat => {}
+            NextCheck::FixedRate => {}
             NextCheck::AfterEnd => {
                 let wait_ns = self.config.wait_ns(is_down != flips, signed_streak);
                 self.schedule_check(setup, server, at_ns + wait_ns, quantum);
@@ -375,11 +375,11 @@ impl Checks {
     /// server must not be checked.
     pub fn send_due(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         quantum: u64,
         is_down: impl Fn(ServerId) -> Option<bool>,
     ) -> u64 {
-        let before = self.sent.len();
+        let before = self.outgoing.len();
         for CheckTimer {
             kind,
             target,
@@ -408,24 +408,24 @@ impl Checks {
                     if is_sent {
                         self.send(setup, quantum, server);
                     }
-                    if !is_sent || self.config.next == NextCheck::Beat {
+                    if !is_sent || self.config.next == NextCheck::FixedRate {
                         self.schedule_check(setup, server, next_ns, quantum);
                     }
                 }
             }
         }
-        (self.sent.len() - before) as u64
+        (self.outgoing.len() - before) as u64
     }
 
     /// Checks the next server of a round, or ends the round.
     fn continue_round(
         &mut self,
-        setup: &Setup,
+        setup: &RunParams,
         quantum: u64,
         round: u32,
         is_down: &impl Fn(ServerId) -> Option<bool>,
     ) {
-        let Round {
+        let CheckRound {
             remaining,
             current,
             next_ns,
@@ -443,7 +443,7 @@ impl Checks {
         self.schedule_round(setup, round, due_ns, quantum);
     }
 
-    fn send(&mut self, setup: &Setup, quantum: u64, server: ServerId) {
+    fn send(&mut self, setup: &RunParams, quantum: u64, server: ServerId) {
         let number = self.next_number;
         self.next_number = number.wrapping_add(1).max(FIRST_CHECK_NUMBER);
         let sent_ns = quantum * setup.ticks.quantum_ns;
@@ -461,16 +461,16 @@ impl Checks {
         );
         let arrival_ns = sent_ns + setup.to_server_ns(self.node, server.0, &mut self.stream);
         let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
-        let check = Dispatch::new(0, self.node, server.0, number, Message::Check(delay_ns));
-        self.sent.push((arrival_ns, check));
+        let check = Dispatch::new(0, self.node, server.0, number, ServerMessage::HealthCheck(delay_ns));
+        self.outgoing.push((arrival_ns, check));
     }
 
     /// Schedules an early check of a newly added server. Returns whether the server counts as down
     /// until it passes a check.
-    pub fn on_server_added(&mut self, setup: &Setup, server: ServerId, quantum: u64) -> bool {
+    pub fn on_server_added(&mut self, setup: &RunParams, server: ServerId, quantum: u64) -> bool {
         let state = &mut self.servers[server.index()];
         (state.is_new, state.streak) = (true, 0);
-        if state.in_flight == 0 && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::Beat)
+        if state.in_flight == 0 && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::FixedRate)
         {
             self.schedule_check(setup, server, quantum * setup.ticks.quantum_ns, quantum);
         }
@@ -488,7 +488,7 @@ impl Checks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::fleet;
+    use crate::tests::base_scenario_with;
 
     /// In `results`, `+` is a success, `e` an error response and `-` no response. `expected` is the
     /// state after each result: `i` for in service and `o` for out of service.
@@ -516,9 +516,9 @@ mod tests {
                 "iii",
             ),
         ] {
-            let setup = Setup::new(&fleet(&format!("health_checks = {settings}")), 0, 0);
+            let setup = RunParams::new(&base_scenario_with(&format!("health_checks = {settings}")), 0, 0);
             let config = setup.health.health_checks.expect("given");
-            let mut checks = Checks::new(&setup, &config, NodeId(0));
+            let mut checks = HealthChecker::new(&setup, &config, NodeId(0));
             let server = ServerId(0);
             let mut is_down = is_new && checks.on_server_added(&setup, server, 0);
             let apply = |result| {
@@ -527,13 +527,13 @@ mod tests {
                     'e' => Some(Status::Failed),
                     _ => None,
                 };
-                let ended = Ended {
+                let ended = CheckResult {
                     server,
                     number: 1,
                     at_ns: 0,
                     status,
                 };
-                is_down = checks.count(&setup, 0, &ended, is_down).unwrap_or(is_down);
+                is_down = checks.apply_result(&setup, 0, &ended, is_down).unwrap_or(is_down);
                 if is_down { 'o' } else { 'i' }
             };
             assert_eq!(

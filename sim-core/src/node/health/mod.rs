@@ -5,11 +5,11 @@
 //! server from selection, which it stores in the node's view.
 
 pub mod checks;
-pub mod ejection;
-pub mod merging;
+pub mod outlier_detection;
+pub mod update_batching;
 pub mod pacing;
-pub mod rules;
+pub mod monitor;
 pub mod slow_start;
-pub mod track;
+pub mod detection;
 
-pub use rules::{Blame, HealthRules};
+pub use monitor::{Blame, HealthMonitor};

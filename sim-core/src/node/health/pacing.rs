@@ -10,13 +10,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::ids::ServerId;
-use crate::config::setup::Setup;
+use crate::util::ids::ServerId;
+use crate::config::setup::RunParams;
 use crate::policy::view::View;
 
 /// The number of times that a node may select a full server in one pass over its queue before it
 /// leaves the remaining requests waiting.
-pub const MISSES: u32 = 4;
+pub const MAX_FULL_SELECTIONS: u32 = 4;
 
 /// How many queued requests one node may still send to each server.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ struct Allowance {
 
 impl Pacing {
     /// Creates the state of a node that has not sent any queued request.
-    pub fn new(setup: &Setup) -> Self {
+    pub fn new(setup: &RunParams) -> Self {
         Self {
             nodes: setup.nodes,
             shares: BTreeMap::new(),
@@ -45,7 +45,7 @@ impl Pacing {
 
     /// Records that a queued request was sent to a server with `free_slots` free slots. Marks the
     /// server as full in `view` if this uses up the node's share.
-    pub fn send(&mut self, server: ServerId, free_slots: u32, view: &mut View) {
+    pub fn on_send(&mut self, server: ServerId, free_slots: u32, view: &mut View) {
         let version = view.versions[server];
         let remaining = match self.shares.get(&server.0) {
             Some(share) if share.version == version => share.remaining,
@@ -61,13 +61,13 @@ impl Pacing {
 
     /// Allows one more request after a response from a server whose share is used up. A view that
     /// counts the node's own requests needs no such correction.
-    pub fn release(&self, server: ServerId, view: &mut View) {
+    pub fn on_response(&self, server: ServerId, view: &mut View) {
         let is_spent = self
             .shares
             .get(&server.0)
             .is_some_and(|share| share.version == view.versions[server] && share.remaining == 0);
-        if !view.own_sends && is_spent {
-            view.count_room(server);
+        if !view.corrects_load && is_spent {
+            view.decrement_remote_load(server);
         }
     }
 

@@ -7,18 +7,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::ids::{NodeId, ServerId};
-use crate::base::rng::{Purpose, RngExt, Stream};
-use crate::base::time::Nanos;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
 use crate::config::SlowStart;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 use crate::policy::view::{self, SlowStart as _};
 
 /// The slow starts that one node applies.
 #[derive(Clone, Debug)]
 pub struct SlowStarts {
     config: SlowStart,
-    stream: Stream,
+    stream: SimRng,
     /// When the latest slow start of each server began.
     since_ns: BTreeMap<u32, Nanos>,
     /// When the last slow start ends.
@@ -27,7 +27,7 @@ pub struct SlowStarts {
 
 impl SlowStarts {
     /// Creates the state of `node`, with no server in slow start.
-    pub fn new(setup: &Setup, config: &SlowStart, node: NodeId) -> Self {
+    pub fn new(setup: &RunParams, config: &SlowStart, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::SlowStart, node);
         Self {
             config: *config,
@@ -50,8 +50,8 @@ impl SlowStarts {
 
     /// Randomly decides whether to accept the selection of `server`. A server that is not in slow
     /// start is always accepted.
-    pub fn stands(&mut self, server: ServerId, now_ns: Nanos) -> bool {
-        let share = self.weight_share(server, now_ns);
+    pub fn accepts(&mut self, server: ServerId, now_ns: Nanos) -> bool {
+        let share = self.slow_start_factor(server, now_ns);
         share >= 1.0 || self.stream.random::<f64>() < share
     }
 
@@ -63,13 +63,13 @@ impl SlowStarts {
 }
 
 impl view::SlowStart for SlowStarts {
-    fn weight_share(&self, server: ServerId, now_ns: Nanos) -> f64 {
+    fn slow_start_factor(&self, server: ServerId, now_ns: Nanos) -> f64 {
         let Some(&since_ns) = self.since_ns.get(&server.0) else {
             return 1.0;
         };
         let elapsed_ns = now_ns.saturating_sub(since_ns);
         if elapsed_ns < self.config.window_ns {
-            self.config.share(elapsed_ns)
+            self.config.weight_fraction(elapsed_ns)
         } else {
             1.0
         }

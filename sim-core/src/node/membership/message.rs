@@ -13,7 +13,7 @@ const CLAIM_BYTES: u64 = 17;
 /// The state of a member. Of two claims with the same incarnation, the one with the later variant
 /// wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum State {
+pub enum MemberState {
     /// The member is running.
     #[default]
     Alive,
@@ -25,7 +25,7 @@ pub enum State {
     Left,
 }
 
-impl State {
+impl MemberState {
     /// Returns whether the member still counts as part of the cluster.
     pub const fn is_live(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
@@ -34,7 +34,7 @@ impl State {
 
 /// An entry of a member list.
 #[derive(Clone, Copy, Debug)]
-pub struct Member {
+pub struct MemberEntry {
     /// The highest claim about the member so far.
     pub claim: Claim,
     /// The quantum in which the claim was accepted.
@@ -49,9 +49,9 @@ pub struct Claim {
     /// The incarnation of the member to which the claim applies.
     pub incarnation: u64,
     /// The claimed state.
-    pub state: State,
+    pub state: MemberState,
     /// The node that made the claim.
-    pub by: u32,
+    pub author: u32,
 }
 
 impl Claim {
@@ -64,7 +64,7 @@ impl Claim {
 
 /// The purpose of a membership message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MessageKind {
     /// Probes the receiver, which responds with an `Ack`.
     Ping {
         /// Identifies the probe.
@@ -95,7 +95,7 @@ pub enum Kind {
     Gossip,
 }
 
-impl Kind {
+impl MessageKind {
     /// Returns whether messages of this kind carry the full member list.
     pub const fn has_full_list(self) -> bool {
         matches!(self, Self::Join | Self::State)
@@ -104,9 +104,9 @@ impl Kind {
 
 /// A message of the membership protocol. Each is also a claim that its sender is alive or has left.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
+pub struct MembershipMessage {
     /// The purpose of the message.
-    pub kind: Kind,
+    pub kind: MessageKind,
     /// The sender's incarnation.
     pub incarnation: u64,
     /// Whether the sender is leaving the cluster.
@@ -115,7 +115,7 @@ pub struct Message {
     pub claims: Vec<Claim>,
 }
 
-impl Message {
+impl MembershipMessage {
     /// Returns the size of the message on the wire, without packet headers.
     pub fn bytes(&self) -> u64 {
         MESSAGE_BYTES + CLAIM_BYTES * self.claims.len() as u64

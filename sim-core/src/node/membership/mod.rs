@@ -23,17 +23,17 @@
 
 pub mod message;
 mod probe;
-mod spread;
+mod broadcast_queue;
 mod suspicion;
 #[cfg(test)]
 mod tests;
 
-use crate::base::rng::{Stream, below};
-use crate::config::membership_rules::{CLAIMS_MAX, GOSSIP_NODES, Rules};
+use crate::util::rng::{SimRng, uniform_below};
+use crate::config::membership_rules::{MAX_UPDATES_PER_MESSAGE, GOSSIP_NODES, MembershipTiming};
 use crate::node::sample;
-use message::{Claim, Kind, Member, Message, State};
+use message::{Claim, MessageKind, MemberEntry, MembershipMessage, MemberState};
 use probe::Prober;
-use spread::Spread;
+use broadcast_queue::BroadcastQueue;
 use suspicion::Suspicion;
 
 /// The worst local health score in Lifeguard. At this score, the probe interval is eight times as
@@ -42,16 +42,16 @@ const MAX_HEALTH_SCORE: u32 = 7;
 
 /// The effects of calls to a [`Membership`], which the caller must process and clear.
 #[derive(Clone, Debug, Default)]
-pub struct Output {
+pub struct MembershipOutput {
     /// The messages to send, in order, each preceded by its receiver.
-    pub messages: Vec<(u32, Message)>,
+    pub messages: Vec<(u32, MembershipMessage)>,
     /// The changes of the member list.
-    pub notices: Vec<Notice>,
+    pub events: Vec<MembershipEvent>,
 }
 
 /// A change of the member list. Each variant holds the ID of the affected node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Notice {
+pub enum MembershipEvent {
     /// The node was unknown, dead or had left, and is now live.
     Joined(u32),
     /// This node has started a suspicion of the node. Suspicions by others cause no event.
@@ -61,15 +61,15 @@ pub enum Notice {
 }
 
 /// The context of one call to a [`Membership`].
-pub struct Turn<'a> {
+pub struct MembershipContext<'a> {
     /// The parameters of the protocol.
-    pub rules: &'a Rules,
+    pub rules: &'a MembershipTiming,
     /// The current time.
     pub quantum: u64,
     /// The node's random stream.
-    pub stream: &'a mut Stream,
+    pub stream: &'a mut SimRng,
     /// Receives the messages and events that the call produces.
-    pub out: &'a mut Output,
+    pub out: &'a mut MembershipOutput,
 }
 
 /// The member list of one node, and the state machine that maintains it.
@@ -80,12 +80,12 @@ pub struct Membership {
     is_running: bool,
     incarnation: u64,
     /// The member list by node ID. Unknown nodes are `None`.
-    members: Vec<Option<Member>>,
+    members: Vec<Option<MemberEntry>>,
     /// The live members other than this node, sorted.
     others: Vec<u32>,
     /// The members that have died or left, sorted.
     gone: Vec<u32>,
-    spread: Spread,
+    broadcasts: BroadcastQueue,
     suspicions: Vec<Suspicion>,
     prober: Prober,
     /// Lifeguard's local health score, from 0 (healthy) to [`MAX_HEALTH_SCORE`].
@@ -108,14 +108,14 @@ impl Membership {
 
     /// Starts the protocol with an empty list. `generation` is the number of the node's earlier
     /// starts.
-    pub fn start(&mut self, generation: u32, cx: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *cx;
+    pub fn start(&mut self, generation: u32, cx: &mut MembershipContext<'_>) {
+        let MembershipContext { rules, quantum, .. } = *cx;
         self.stop();
         self.is_running = true;
         self.set_incarnation(u64::from(generation) << 32, quantum);
         // Random phases keep nodes that start together from acting in lockstep.
         let mut phase = |interval: u64| {
-            quantum + u64::from(below(cx.stream, interval.min(u64::from(u32::MAX)) as u32))
+            quantum + u64::from(uniform_below(cx.stream, interval.min(u64::from(u32::MAX)) as u32))
         };
         self.prober.next_probe = phase(rules.probe_interval);
         self.next_gossip = phase(rules.gossip_interval);
@@ -134,34 +134,34 @@ impl Membership {
     }
 
     /// Announces to all live members that this node is leaving, and stops the protocol.
-    pub fn leave(&mut self, cx: &mut Turn<'_>) {
+    pub fn leave(&mut self, cx: &mut MembershipContext<'_>) {
         if !self.is_running {
             return;
         }
         self.is_running = false;
         for member in self.others.clone() {
-            self.send(member, Kind::Gossip, cx);
+            self.send(member, MessageKind::Gossip, cx);
         }
     }
 
     /// Handles a message from the node `from`: merges its claims and replies if necessary.
-    pub fn handle(&mut self, from: u32, message: &Message, cx: &mut Turn<'_>) {
+    pub fn handle(&mut self, from: u32, message: &MembershipMessage, cx: &mut MembershipContext<'_>) {
         if !self.is_running || from == self.me {
             return;
         }
         let was_alone = self.others.is_empty();
         let incarnation = self.incarnation;
         let state = if message.leaving {
-            State::Left
+            MemberState::Left
         } else {
-            State::Alive
+            MemberState::Alive
         };
         self.merge_claim(
             Claim {
                 node: from,
                 incarnation: message.incarnation,
                 state,
-                by: from,
+                author: from,
             },
             cx,
         );
@@ -169,42 +169,42 @@ impl Membership {
         for &claim in &message.claims {
             // A death in a full list may have been refuted since, so memberlist treats it as a
             // suspicion.
-            let may_be_refuted = is_list && claim.state == State::Dead;
+            let may_be_refuted = is_list && claim.state == MemberState::Dead;
             let suspected = Claim {
-                state: State::Suspect,
-                by: from,
+                state: MemberState::Suspect,
+                author: from,
                 ..claim
             };
             self.merge_claim(if may_be_refuted { suspected } else { claim }, cx);
         }
         match message.kind {
-            Kind::Ping { sequence } => self.send(from, Kind::Ack { sequence }, cx),
-            Kind::PingFor { target, sequence } => self.relay(from, target, sequence, cx),
-            Kind::Ack { sequence } => self.on_ack(sequence, cx),
-            Kind::Nack { sequence } => self.prober.nack(sequence),
-            Kind::Join => self.send(from, Kind::State, cx),
-            Kind::State | Kind::Gossip => {
+            MessageKind::Ping { sequence } => self.send(from, MessageKind::Ack { sequence }, cx),
+            MessageKind::PingFor { target, sequence } => self.relay(from, target, sequence, cx),
+            MessageKind::Ack { sequence } => self.on_ack(sequence, cx),
+            MessageKind::Nack { sequence } => self.prober.nack(sequence),
+            MessageKind::Join => self.send(from, MessageKind::State, cx),
+            MessageKind::State | MessageKind::Gossip => {
                 // Reply if this node has just refuted a claim, or if the sender should refute its
                 // own death.
-                if self.incarnation > incarnation || self.state_of(from) == Some(State::Dead) {
-                    self.send(from, Kind::Gossip, cx);
+                if self.incarnation > incarnation || self.state_of(from) == Some(MemberState::Dead) {
+                    self.send(from, MessageKind::Gossip, cx);
                 }
             }
         }
         if was_alone && !self.others.is_empty() && !is_list {
             // An isolated node, such as a restarted seed, asks its first contact for the full list.
-            self.send(from, Kind::Join, cx);
+            self.send(from, MessageKind::Join, cx);
         }
     }
 
     /// Runs the timers that are due: probes, suspicion timeouts, gossip, joins and list exchanges.
-    pub fn tick(&mut self, cx: &mut Turn<'_>) {
+    pub fn tick(&mut self, cx: &mut MembershipContext<'_>) {
         if !self.is_running {
             return;
         }
         self.probe(cx);
         let quantum = cx.quantum;
-        let has_ended = |suspicion: &&Suspicion| suspicion.ends <= quantum;
+        let has_ended = |suspicion: &&Suspicion| suspicion.expires <= quantum;
         while let Some(node) = self
             .suspicions
             .iter()
@@ -212,7 +212,7 @@ impl Membership {
             .map(|suspicion| suspicion.node)
             .min()
         {
-            self.accept(self.claim(node, State::Dead), cx);
+            self.accept(self.claim(node, MemberState::Dead), cx);
         }
         self.gossip(cx);
         self.join(cx);
@@ -221,12 +221,12 @@ impl Membership {
 
     /// Returns the quantum in which [`Self::tick`] next has work to do, or `u64::MAX` if the
     /// protocol is stopped.
-    pub fn next_due(&self, rules: &Rules) -> u64 {
+    pub fn next_due(&self, rules: &MembershipTiming) -> u64 {
         if !self.is_running {
             return u64::MAX;
         }
         // Probes and syncs must run even if they have nothing to do, because their intervals vary.
-        let gossip = if self.spread.is_empty() {
+        let gossip = if self.broadcasts.is_empty() {
             u64::MAX
         } else {
             self.next_gossip
@@ -240,36 +240,36 @@ impl Membership {
             reconnect,
             self.next_join,
         ];
-        let ends = self.suspicions.iter().map(|suspicion| suspicion.ends);
+        let ends = self.suspicions.iter().map(|suspicion| suspicion.expires);
         ends.chain(times).fold(u64::MAX, u64::min)
     }
 
     /// Merges a claim: accepts it if it is newer than the known one, or counts it as a confirmation
     /// of an existing suspicion.
-    fn merge_claim(&mut self, claim: Claim, cx: &mut Turn<'_>) {
+    fn merge_claim(&mut self, claim: Claim, cx: &mut MembershipContext<'_>) {
         if claim.node == self.me {
             return self.refute(claim, cx);
         }
         let known = self.members[claim.node as usize].map(|member| member.claim.rank());
         // An unknown node only matters if it is alive.
-        if known.map_or(claim.state == State::Alive, |known| claim.rank() > known) {
+        if known.map_or(claim.state == MemberState::Alive, |known| claim.rank() > known) {
             return self.accept(claim, cx);
         }
         let is_confirmed = |suspicion: &mut Suspicion| {
-            suspicion.node == claim.node && suspicion.confirm(claim.by, cx.rules)
+            suspicion.node == claim.node && suspicion.confirm(claim.author, cx.rules)
         };
         if known == Some(claim.rank()) && self.suspicions.iter_mut().any(is_confirmed) {
-            self.spread.add(claim);
+            self.broadcasts.add(claim);
         }
     }
 
     /// Stores a claim that overrides the known one, and queues it for dissemination.
-    fn accept(&mut self, claim: Claim, cx: &mut Turn<'_>) {
+    fn accept(&mut self, claim: Claim, cx: &mut MembershipContext<'_>) {
         let Claim {
-            node, state, by, ..
+            node, state, author: by, ..
         } = claim;
         let was_live = self.considers_alive(node);
-        self.members[node as usize] = Some(Member {
+        self.members[node as usize] = Some(MemberEntry {
             claim,
             since: cx.quantum,
         });
@@ -283,29 +283,29 @@ impl Membership {
         }
         if state.is_live() && !was_live {
             self.prober.admit(node, cx.stream);
-            cx.out.notices.push(Notice::Joined(node));
-        } else if was_live && state == State::Dead {
-            cx.out.notices.push(Notice::Died(node));
+            cx.out.events.push(MembershipEvent::Joined(node));
+        } else if was_live && state == MemberState::Dead {
+            cx.out.events.push(MembershipEvent::Died(node));
         }
         self.suspicions.retain(|suspicion| suspicion.node != node);
-        if state == State::Suspect {
+        if state == MemberState::Suspect {
             let members = self.others.len() as u32 + 1;
             self.suspicions
                 .push(Suspicion::new(node, by, members, cx.quantum, cx.rules));
             cx.out
-                .notices
-                .extend((by == self.me).then_some(Notice::Suspected(node)));
+                .events
+                .extend((by == self.me).then_some(MembershipEvent::Suspected(node)));
         }
-        self.spread.add(claim);
+        self.broadcasts.add(claim);
     }
 
     /// Refutes a claim that this node is not alive, unless the claim is outdated.
-    fn refute(&mut self, claim: Claim, cx: &mut Turn<'_>) {
-        if claim.rank() <= (self.incarnation, State::Alive as u8) {
+    fn refute(&mut self, claim: Claim, cx: &mut MembershipContext<'_>) {
+        if claim.rank() <= (self.incarnation, MemberState::Alive as u8) {
             return;
         }
         self.set_incarnation(claim.incarnation + 1, cx.quantum);
-        self.spread.add(self.claim(self.me, State::Alive));
+        self.broadcasts.add(self.claim(self.me, MemberState::Alive));
         // An accusation suggests that this node was too slow to respond.
         self.raise_health_score(1, cx.rules);
     }
@@ -315,56 +315,56 @@ impl Membership {
         let claim = Claim {
             node: self.me,
             incarnation,
-            state: State::Alive,
-            by: self.me,
+            state: MemberState::Alive,
+            author: self.me,
         };
-        self.members[self.me as usize] = Some(Member {
+        self.members[self.me as usize] = Some(MemberEntry {
             claim,
             since: quantum,
         });
     }
 
     /// Returns a claim by this node about the latest known incarnation of `node`.
-    fn claim(&self, node: u32, state: State) -> Claim {
+    fn claim(&self, node: u32, state: MemberState) -> Claim {
         let incarnation = self.members[node as usize].map_or(0, |member| member.claim.incarnation);
         Claim {
             node,
             incarnation,
             state,
-            by: self.me,
+            author: self.me,
         }
     }
 
-    fn accuse(&mut self, node: u32, cx: &mut Turn<'_>) {
+    fn accuse(&mut self, node: u32, cx: &mut MembershipContext<'_>) {
         if self.considers_alive(node) {
-            self.merge_claim(self.claim(node, State::Suspect), cx);
+            self.merge_claim(self.claim(node, MemberState::Suspect), cx);
         }
     }
 
     /// Sends the pending claims to a few random members, including recently dead ones, if a gossip
     /// round is due.
-    fn gossip(&mut self, cx: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *cx;
+    fn gossip(&mut self, cx: &mut MembershipContext<'_>) {
+        let MembershipContext { rules, quantum, .. } = *cx;
         let due = advance_timer(&mut self.next_gossip, quantum, rules.gossip_interval);
-        if !due || self.spread.is_empty() {
+        if !due || self.broadcasts.is_empty() {
             return;
         }
         let died_recently = |&node: &u32| {
             self.members[node as usize].is_some_and(|member| {
-                member.claim.state == State::Dead && member.since + rules.sync_interval > quantum
+                member.claim.state == MemberState::Dead && member.since + rules.sync_interval > quantum
             })
         };
         let dead = self.gone.iter().copied().filter(died_recently);
         let receivers = self.others.iter().copied().chain(dead).collect();
         for receiver in sample(receivers, GOSSIP_NODES, cx.stream) {
-            if !self.spread.is_empty() {
-                self.send(receiver, Kind::Gossip, cx);
+            if !self.broadcasts.is_empty() {
+                self.send(receiver, MessageKind::Gossip, cx);
             }
         }
     }
 
     /// Sends a `Join` to the seeds once per probe interval, until the node knows another member.
-    fn join(&mut self, cx: &mut Turn<'_>) {
+    fn join(&mut self, cx: &mut MembershipContext<'_>) {
         if self.next_join > cx.quantum {
             return;
         }
@@ -372,32 +372,32 @@ impl Membership {
         for seed in cx.rules.config.seeds.clone() {
             if seed != self.me && self.others.is_empty() {
                 self.next_join = cx.quantum + cx.rules.probe_interval;
-                self.send(seed, Kind::Join, cx);
+                self.send(seed, MessageKind::Join, cx);
             }
         }
     }
 
     /// Exchanges full lists with a random live member and with a random missing one, if due.
-    fn exchange_lists(&mut self, cx: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *cx;
+    fn exchange_lists(&mut self, cx: &mut MembershipContext<'_>) {
+        let MembershipContext { rules, quantum, .. } = *cx;
         let sync_interval = rules.sync_interval * rules.sync_scale(self.others.len() as u64 + 1);
         if advance_timer(&mut self.next_sync, quantum, sync_interval)
             && let Some(to) = pick(&self.others, cx.stream)
         {
-            self.send(to, Kind::Join, cx);
+            self.send(to, MessageKind::Join, cx);
         }
         if advance_timer(&mut self.next_reconnect, quantum, rules.sync_interval) {
             let missing: Vec<u32> = self.missing(rules).collect();
             if let Some(to) = pick(&missing, cx.stream) {
-                self.send(to, Kind::Join, cx);
+                self.send(to, MessageKind::Join, cx);
             }
         }
     }
 
     /// Returns the dead members and, unless this node is isolated, the seeds that it has never
     /// heard of.
-    fn missing<'a>(&'a self, rules: &'a Rules) -> impl Iterator<Item = u32> + 'a {
-        let is_dead = |&node: &u32| self.state_of(node) == Some(State::Dead);
+    fn missing<'a>(&'a self, rules: &'a MembershipTiming) -> impl Iterator<Item = u32> + 'a {
+        let is_dead = |&node: &u32| self.state_of(node) == Some(MemberState::Dead);
         let is_unknown = |&seed: &u32| {
             seed != self.me && self.state_of(seed).is_none() && !self.others.is_empty()
         };
@@ -410,7 +410,7 @@ impl Membership {
 
     /// Sends a message with the full list if its kind requires that, and otherwise with as many
     /// pending claims as fit.
-    fn send(&mut self, to: u32, kind: Kind, cx: &mut Turn<'_>) {
+    fn send(&mut self, to: u32, kind: MessageKind, cx: &mut MembershipContext<'_>) {
         let mut claims = Vec::new();
         if kind.has_full_list() {
             let members = (0..)
@@ -421,14 +421,14 @@ impl Membership {
         } else {
             // An accusation against the receiver comes first, so that the receiver can refute it.
             let state = self.state_of(to);
-            let accused = state.filter(|state| matches!(state, State::Suspect | State::Dead));
+            let accused = state.filter(|state| matches!(state, MemberState::Suspect | MemberState::Dead));
             claims.extend(accused.map(|state| self.claim(to, state)));
             let limit = cx.rules.retransmits(self.others.len() as u64 + 1);
-            self.spread.take(CLAIMS_MAX, limit, &mut claims);
+            self.broadcasts.take(MAX_UPDATES_PER_MESSAGE, limit, &mut claims);
         }
         // A stopped node sends messages only to announce its departure.
         let leaving = !self.is_running;
-        let message = Message {
+        let message = MembershipMessage {
             kind,
             incarnation: self.incarnation,
             leaving,
@@ -438,7 +438,7 @@ impl Membership {
     }
 
     /// Raises the local health score by `amount`, if Lifeguard is enabled.
-    fn raise_health_score(&mut self, amount: u32, rules: &Rules) {
+    fn raise_health_score(&mut self, amount: u32, rules: &MembershipTiming) {
         if rules.config.lifeguard {
             self.health_score = (self.health_score + amount).min(MAX_HEALTH_SCORE);
         }
@@ -451,10 +451,10 @@ impl Membership {
 
     /// Returns whether `node` is alive or suspected according to this list.
     pub fn considers_alive(&self, node: u32) -> bool {
-        self.state_of(node).is_some_and(State::is_live)
+        self.state_of(node).is_some_and(MemberState::is_live)
     }
 
-    fn state_of(&self, node: u32) -> Option<State> {
+    fn state_of(&self, node: u32) -> Option<MemberState> {
         self.members[node as usize].map(|member| member.claim.state)
     }
 }
@@ -472,6 +472,6 @@ fn advance_timer(next: &mut u64, quantum: u64, interval: u64) -> bool {
 }
 
 /// Returns a random entry of `list`, or `None` if it is empty.
-fn pick(list: &[u32], stream: &mut Stream) -> Option<u32> {
-    (!list.is_empty()).then(|| list[below(stream, list.len() as u32) as usize])
+fn pick(list: &[u32], stream: &mut SimRng) -> Option<u32> {
+    (!list.is_empty()).then(|| list[uniform_below(stream, list.len() as u32) as usize])
 }

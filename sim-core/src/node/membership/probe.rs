@@ -8,11 +8,11 @@
 //! probe lowers the score by one. A failed probe raises it by the number of helpers that sent
 //! neither an `Ack` nor a `Nack`, or by one if there were no helpers.
 
-use super::message::Kind;
-use super::{Membership, Turn, advance_timer, pick};
-use crate::base::rng::{Stream, below};
+use super::message::MessageKind;
+use super::{Membership, MembershipContext, advance_timer, pick};
+use crate::util::rng::{SimRng, uniform_below};
 use crate::config::ProbeOrder;
-use crate::config::membership_rules::HELPERS;
+use crate::config::membership_rules::INDIRECT_PROBES;
 use crate::node::sample;
 
 /// The probing state of one node.
@@ -55,9 +55,9 @@ struct Relay {
 impl Prober {
     /// Inserts a new member at a random position, so that the nodes do not all probe it at the same
     /// time.
-    pub fn admit(&mut self, node: u32, stream: &mut Stream) {
+    pub fn admit(&mut self, node: u32, stream: &mut SimRng) {
         if !self.ring.contains(&node) {
-            let index = below(stream, self.ring.len() as u32 + 1) as usize;
+            let index = uniform_below(stream, self.ring.len() as u32 + 1) as usize;
             self.ring.insert(index, node);
             self.next_index += usize::from(index < self.next_index);
         }
@@ -96,13 +96,13 @@ impl Prober {
 
 impl Membership {
     /// Runs the probe timers that are due.
-    pub(super) fn probe(&mut self, cx: &mut Turn<'_>) {
-        let Turn { rules, quantum, .. } = *cx;
+    pub(super) fn probe(&mut self, cx: &mut MembershipContext<'_>) {
+        let MembershipContext { rules, quantum, .. } = *cx;
         while let Some(relay) = self.prober.take_relay(|relay| relay.expires <= quantum) {
             if rules.config.lifeguard {
                 self.send(
                     relay.requester,
-                    Kind::Nack {
+                    MessageKind::Nack {
                         sequence: relay.requester_sequence,
                     },
                     cx,
@@ -146,11 +146,11 @@ impl Membership {
                 helpers: 0,
                 nacks: 0,
             });
-            self.send(target, Kind::Ping { sequence }, cx);
+            self.send(target, MessageKind::Ping { sequence }, cx);
         }
     }
 
-    fn next_target(&mut self, cx: &mut Turn<'_>) -> Option<u32> {
+    fn next_target(&mut self, cx: &mut MembershipContext<'_>) -> Option<u32> {
         if self.others.is_empty() {
             return None;
         }
@@ -171,7 +171,7 @@ impl Membership {
         None
     }
 
-    fn ask_helpers(&mut self, probe: Probe, cx: &mut Turn<'_>) {
+    fn ask_helpers(&mut self, probe: Probe, cx: &mut MembershipContext<'_>) {
         let Probe {
             target, sequence, ..
         } = probe;
@@ -181,10 +181,10 @@ impl Membership {
             .copied()
             .filter(|&node| node != target)
             .collect();
-        let chosen = sample(others, HELPERS, cx.stream);
+        let chosen = sample(others, INDIRECT_PROBES, cx.stream);
         let helpers = chosen.len() as u32;
         for helper in chosen {
-            self.send(helper, Kind::PingFor { target, sequence }, cx);
+            self.send(helper, MessageKind::PingFor { target, sequence }, cx);
         }
         self.prober.probe = Some(Probe {
             ask_at: u64::MAX,
@@ -194,7 +194,7 @@ impl Membership {
     }
 
     /// Pings `target` on behalf of `requester`.
-    pub(super) fn relay(&mut self, requester: u32, target: u32, sequence: u32, cx: &mut Turn<'_>) {
+    pub(super) fn relay(&mut self, requester: u32, target: u32, sequence: u32, cx: &mut MembershipContext<'_>) {
         let relay_sequence = self.prober.next_sequence();
         let expires = cx.quantum + cx.rules.probe_timeout;
         self.prober.relays.push(Relay {
@@ -205,7 +205,7 @@ impl Membership {
         });
         self.send(
             target,
-            Kind::Ping {
+            MessageKind::Ping {
                 sequence: relay_sequence,
             },
             cx,
@@ -213,7 +213,7 @@ impl Membership {
     }
 
     /// Completes the probe that an `Ack` belongs to, or forwards the `Ack` of a relayed ping.
-    pub(super) fn on_ack(&mut self, sequence: u32, cx: &mut Turn<'_>) {
+    pub(super) fn on_ack(&mut self, sequence: u32, cx: &mut MembershipContext<'_>) {
         if self
             .prober
             .probe
@@ -224,7 +224,7 @@ impl Membership {
         } else if let Some(relay) = self.prober.take_relay(|relay| relay.sequence == sequence) {
             self.send(
                 relay.requester,
-                Kind::Ack {
+                MessageKind::Ack {
                     sequence: relay.requester_sequence,
                 },
                 cx,

@@ -2,9 +2,9 @@
 //!
 //! If no other member confirms a suspicion, the accuser itself is probably at fault. The timeout
 //! therefore starts long, and each additional accuser shortens it. This is Lifeguard's dynamic
-//! timeout, with the formula from memberlist ([`Rules::suspicion`]).
+//! timeout, with the formula from memberlist ([`MembershipTiming::suspicion_timeout`]).
 
-use crate::config::membership_rules::Rules;
+use crate::config::membership_rules::MembershipTiming;
 
 /// An open suspicion of one member.
 #[derive(Clone, Debug)]
@@ -12,7 +12,7 @@ pub struct Suspicion {
     /// The suspected member.
     pub node: u32,
     /// The quantum in which the member is declared dead.
-    pub ends: u64,
+    pub expires: u64,
     /// The quantum in which the suspicion started.
     opened: u64,
     /// The size of the cluster when the suspicion started.
@@ -23,11 +23,11 @@ pub struct Suspicion {
 impl Suspicion {
     /// Starts a suspicion of `node` in `quantum`, in a cluster of `members` nodes. `by` is the
     /// first accuser.
-    pub fn new(node: u32, by: u32, members: u32, quantum: u64, rules: &Rules) -> Self {
-        let ends = quantum + rules.suspicion(members, 0);
+    pub fn new(node: u32, by: u32, members: u32, quantum: u64, rules: &MembershipTiming) -> Self {
+        let ends = quantum + rules.suspicion_timeout(members, 0);
         Self {
             node,
-            ends,
+            expires: ends,
             opened: quantum,
             members,
             accusers: vec![by],
@@ -36,13 +36,13 @@ impl Suspicion {
 
     /// Adds the accuser `by` and shortens the timeout. Returns `false` if that accuser is already
     /// known or the timeout is at its minimum.
-    pub fn confirm(&mut self, by: u32, rules: &Rules) -> bool {
+    pub fn confirm(&mut self, by: u32, rules: &MembershipTiming) -> bool {
         let accusers = self.accusers.len() as u32;
         let is_counted =
             accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);
         if is_counted {
             self.accusers.push(by);
-            self.ends = self.opened + rules.suspicion(self.members, accusers);
+            self.expires = self.opened + rules.suspicion_timeout(self.members, accusers);
         }
         is_counted
     }

@@ -3,30 +3,30 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::base::rng::{Purpose, RngExt, stream};
-use crate::base::time::MILLISECOND;
-use crate::base::time_grid::Ticks;
+use crate::util::rng::{Purpose, RngExt, stream};
+use crate::util::time::MILLISECOND;
+use crate::util::time_grid::TimeGrid;
 use crate::config::MembershipConfig;
 
 /// Returns the default rules with quanta of 10 ms, so a probe interval of 1 s is 100 quanta.
-fn rules(nodes: u32, lifeguard: bool) -> Rules {
+fn rules(nodes: u32, lifeguard: bool) -> MembershipTiming {
     let config = MembershipConfig {
         lifeguard,
-        ..MembershipConfig::default().among(nodes)
+        ..MembershipConfig::default().with_default_seeds(nodes)
     };
-    Rules::new(&config, &Ticks::new(10 * MILLISECOND, 10 * MILLISECOND))
+    MembershipTiming::new(&config, &TimeGrid::new(10 * MILLISECOND, 10 * MILLISECOND))
 }
 
 struct TestCluster {
-    rules: Rules,
+    rules: MembershipTiming,
     nodes: Vec<Membership>,
-    streams: Vec<Stream>,
+    streams: Vec<SimRng>,
     /// The messages in transit by quantum of arrival, each preceded by its receiver and its sender.
-    in_transit: BTreeMap<u64, Vec<(u32, u32, Message)>>,
+    in_transit: BTreeMap<u64, Vec<(u32, u32, MembershipMessage)>>,
     quantum: u64,
     /// Returns the delay in quanta from a sender to a receiver, or `None` if the message is lost.
     delay: fn(u32, u32) -> Option<u64>,
-    notices: Vec<Notice>,
+    notices: Vec<MembershipEvent>,
 }
 
 impl TestCluster {
@@ -47,7 +47,7 @@ impl TestCluster {
             cluster.call(me, |node, cx| node.start(0, cx));
             let node = &mut cluster.nodes[me as usize];
             let member = |node| {
-                Some(Member {
+                Some(MemberEntry {
                     claim: Claim {
                         node,
                         ..Claim::default()
@@ -62,10 +62,10 @@ impl TestCluster {
         cluster
     }
 
-    fn call(&mut self, me: u32, act: impl FnOnce(&mut Membership, &mut Turn<'_>)) {
+    fn call(&mut self, me: u32, act: impl FnOnce(&mut Membership, &mut MembershipContext<'_>)) {
         let Self { rules, quantum, .. } = self;
-        let (mut out, stream) = (Output::default(), &mut self.streams[me as usize]);
-        let mut cx = Turn {
+        let (mut out, stream) = (MembershipOutput::default(), &mut self.streams[me as usize]);
+        let mut cx = MembershipContext {
             rules,
             quantum: *quantum,
             stream,
@@ -80,7 +80,7 @@ impl TestCluster {
                     .push((to, me, message));
             }
         }
-        self.notices.extend(out.notices);
+        self.notices.extend(out.events);
     }
 
     /// Runs up to, but not including, `quantum`.
@@ -129,12 +129,12 @@ fn suspicion_timeouts_match_memberlist() {
             min_s * 100,
             min_s * 100,
         ];
-        let actual = [0, 1, 2, 5].map(|confirmed| rules.suspicion(members, confirmed));
+        let actual = [0, 1, 2, 5].map(|confirmed| rules.suspicion_timeout(members, confirmed));
         assert_eq!(actual, expected, "{members}");
     }
     // A cluster of three is too small for confirmations, so the timeout is at its minimum.
     let rules = rules(3, true);
-    assert_eq!(rules.suspicion(3, 0), 400);
+    assert_eq!(rules.suspicion_timeout(3, 0), 400);
     assert_eq!([9, 10, 100].map(|n| rules.retransmits(n)), [4, 8, 12]);
     assert_eq!([32, 33, 64, 65].map(|n| rules.sync_scale(n)), [1, 2, 2, 3]);
 }
@@ -171,9 +171,9 @@ fn lifeguard_reduces_false_accusations_by_a_slow_node() {
             let mut cluster = TestCluster::new(16, seed, lifeguard);
             cluster.delay = |_, to| Some(if to == 3 { 130 } else { 1 });
             cluster.run_to(30_000);
-            let is_false = |notice: &&Notice| match notice {
-                Notice::Suspected(node) | Notice::Died(node) => *node != 3,
-                Notice::Joined(_) => false,
+            let is_false = |notice: &&MembershipEvent| match notice {
+                MembershipEvent::Suspected(node) | MembershipEvent::Died(node) => *node != 3,
+                MembershipEvent::Joined(_) => false,
             };
             cluster.notices.iter().filter(is_false).count()
         });
@@ -192,12 +192,12 @@ fn lists_keep_the_highest_claim_regardless_of_order() {
         let mut cluster = TestCluster::new(4, 0, true);
         let mut largest = [(0, 0); 4];
         for _ in 0..12 {
-            let states = [State::Alive, State::Suspect, State::Dead, State::Left];
+            let states = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
             let claim = Claim {
                 node: rng.random_range(1..4),
                 incarnation: rng.random_range(0..3),
                 state: states[rng.random_range(0..4)],
-                by: rng.random_range(1..4),
+                author: rng.random_range(1..4),
             };
             cluster.call(0, |node, cx| node.merge_claim(claim, cx));
             let largest = &mut largest[claim.node as usize];

@@ -2,8 +2,8 @@
 //! in flight.
 
 use super::waiting::ClientRequest;
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 use crate::model::failure::FailureKind;
 
 /// One try of a request at one server.
@@ -33,7 +33,7 @@ pub struct RequestHistory {
     pub request: ClientRequest,
     /// The number of the first attempt. It distinguishes the request from others that use the same
     /// slot before or after it.
-    pub name: u32,
+    pub id: u32,
     /// Whether the request is still open. Otherwise the slot is free.
     pub is_open: bool,
     /// The number of retries so far.
@@ -41,11 +41,11 @@ pub struct RequestHistory {
     /// The number of hedges so far.
     pub hedges: u32,
     /// The reason for the latest failed attempt. It is meaningless until an attempt has failed.
-    pub last: FailureKind,
+    pub last_failure: FailureKind,
     /// The server of the latest failed attempt. It is meaningless until an attempt has failed.
     pub last_server: ServerId,
     /// The number of attempts so far.
-    pub count: u32,
+    pub attempt_count: u32,
     /// The newest attempt. It is stored inline because most requests have only one.
     newest: TrackedAttempt,
     /// All other attempts, oldest first.
@@ -73,29 +73,29 @@ impl RequestHistory {
 
 /// The open requests of one node, in a slab. The index of a request is called its *slot*.
 #[derive(Clone, Debug, Default)]
-pub struct Attempts {
+pub struct RequestTable {
     /// The requests by slot. A free slot keeps its allocation for the next request.
-    pub all: Vec<RequestHistory>,
+    pub slots: Vec<RequestHistory>,
     /// The free slots. The most recently freed one is reused first, because it is still in the CPU
     /// cache.
     free: Vec<u32>,
 }
 
-impl Attempts {
+impl RequestTable {
     /// Adds a request whose first attempt will have the number `id`, and returns its slot.
     #[inline]
     pub fn open(&mut self, id: u32, request: &ClientRequest) -> u32 {
-        let slot = self.free.pop().unwrap_or(self.all.len() as u32);
-        if slot as usize == self.all.len() {
-            self.all.push(RequestHistory {
+        let slot = self.free.pop().unwrap_or(self.slots.len() as u32);
+        if slot as usize == self.slots.len() {
+            self.slots.push(RequestHistory {
                 request: *request,
-                name: id,
+                id: id,
                 is_open: true,
                 retries: 0,
                 hedges: 0,
-                last: FailureKind::TimedOut,
+                last_failure: FailureKind::TimedOut,
                 last_server: ServerId(0),
-                count: 0,
+                attempt_count: 0,
                 newest: TrackedAttempt {
                     attempt: Attempt {
                         number: 0,
@@ -110,8 +110,8 @@ impl Attempts {
         }
         // The other fields of a reused slot are overwritten before they are read.
         let history = self.history_mut(slot);
-        (history.request, history.name, history.is_open) = (*request, id, true);
-        (history.retries, history.hedges, history.count) = (0, 0, 0);
+        (history.request, history.id, history.is_open) = (*request, id, true);
+        (history.retries, history.hedges, history.attempt_count) = (0, 0, 0);
         slot
     }
 
@@ -127,22 +127,22 @@ impl Attempts {
 
     /// Returns the history of the request in `slot`.
     pub fn history(&self, slot: u32) -> &RequestHistory {
-        &self.all[slot as usize]
+        &self.slots[slot as usize]
     }
 
     /// Returns the history of the request in `slot` for modification.
     pub fn history_mut(&mut self, slot: u32) -> &mut RequestHistory {
-        &mut self.all[slot as usize]
+        &mut self.slots[slot as usize]
     }
 
     /// Adds an attempt that has just been sent to the request in `slot`.
     #[inline]
     pub fn add(&mut self, slot: u32, attempt: Attempt) {
         let history = self.history_mut(slot);
-        if history.count > 0 {
+        if history.attempt_count > 0 {
             history.earlier.push(history.newest);
         }
-        history.count += 1;
+        history.attempt_count += 1;
         history.newest = TrackedAttempt {
             attempt,
             is_awaited: true,

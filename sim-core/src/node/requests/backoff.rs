@@ -1,8 +1,8 @@
 //! Exponential backoff with jitter, for retries and reconnects.
 
-use crate::base::rng::{Rng, Stream};
-use crate::base::time::Nanos;
-use crate::base::ziggurat::unit;
+use crate::util::rng::{Rng, SimRng};
+use crate::util::time::Nanos;
+use crate::util::ziggurat::unit_interval;
 use crate::config::Backoff;
 
 /// The delay stops growing after this many steps, which bounds the cost of computing it.
@@ -11,12 +11,12 @@ const MAX_GROWTH_STEPS: u32 = 1_000;
 impl Backoff {
     /// Returns the delay before the retry with the index `retry`, counted from 0, with random
     /// jitter.
-    pub fn wait_ns(&self, retry: u32, stream: &mut Stream) -> Nanos {
+    pub fn wait_ns(&self, retry: u32, stream: &mut SimRng) -> Nanos {
         let longest_ns = self.longest_ns(retry);
         if self.jitter == 0.0 {
             return longest_ns;
         }
-        let shortened = longest_ns as f64 * (1.0 - self.jitter * unit(stream.next_u64()));
+        let shortened = longest_ns as f64 * (1.0 - self.jitter * unit_interval(stream.next_u64()));
         (shortened.round() as Nanos).clamp(1, longest_ns)
     }
 

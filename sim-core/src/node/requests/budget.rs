@@ -36,13 +36,13 @@ impl Budget {
 
     /// Makes the deposit for one new request.
     #[inline]
-    pub fn earn(&mut self) {
+    pub fn deposit(&mut self) {
         let share_ppm = u64::from(self.share_ppm.unwrap_or(0));
         self.balance_ppm = (self.balance_ppm + share_ppm).min(MAX_BALANCE * ATTEMPT_PPM);
     }
 
     /// Withdraws one attempt. Returns `false`, and withdraws nothing, if the balance is too low.
-    pub const fn spend(&mut self) -> bool {
+    pub const fn try_withdraw(&mut self) -> bool {
         let remaining = self.balance_ppm.checked_sub(ATTEMPT_PPM);
         if let (Some(_), Some(remaining)) = (self.share_ppm, remaining) {
             self.balance_ppm = remaining;
@@ -66,8 +66,8 @@ mod tests {
             let (mut requests, mut paid) = (0, 0);
             for (arrivals, wanted) in steps {
                 requests += arrivals;
-                (0..arrivals).for_each(|_| budget.earn());
-                paid += (0..wanted).filter(|_| budget.spend()).count();
+                (0..arrivals).for_each(|_| budget.deposit());
+                paid += (0..wanted).filter(|_| budget.try_withdraw()).count();
                 let allowed = 10.0 + f64::from(share_ppm) / 1e6 * f64::from(requests);
                 prop_assert!(paid as f64 <= allowed, "{paid} of {allowed}");
             }

@@ -6,10 +6,10 @@
 //! before the first computation. Finagle's `BackupRequestFilter` works similarly, with a window of
 //! 30 s.
 
-use crate::base::latency_table::bucket_of;
-use crate::base::time::{Nanos, SECOND};
+use crate::util::histogram::bucket_index;
+use crate::util::time::{Nanos, SECOND};
 use crate::config::{Hedge, HedgeAfter};
-use crate::node::counters::RecentTable;
+use crate::node::counters::CoarseHistogram;
 
 /// The minimum number of latencies from which a percentile is computed.
 const MIN_SAMPLES: u32 = 20;
@@ -20,7 +20,7 @@ const REFRESH_NS: Nanos = 3 * SECOND;
 #[derive(Clone, Debug)]
 pub struct HedgeDelay {
     after: HedgeAfter,
-    table: RecentTable,
+    table: CoarseHistogram,
     count: u32,
     /// When the percentile was last computed.
     refreshed_ns: Nanos,
@@ -35,7 +35,7 @@ impl HedgeDelay {
         } else {
             None
         };
-        let table = RecentTable::default();
+        let table = CoarseHistogram::default();
         Self {
             after: hedge.after,
             table,
@@ -49,7 +49,7 @@ impl HedgeDelay {
     pub fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
             self.refresh(at_ns);
-            self.table.record(bucket_of(latency_ns));
+            self.table.record(bucket_index(latency_ns));
             self.count += 1;
         }
     }
@@ -74,7 +74,7 @@ impl HedgeDelay {
     /// Discards the latencies and the percentile, but keeps the time of the last computation.
     pub fn reset(&mut self) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
-            (self.table, self.count, self.current_ns) = (RecentTable::default(), 0, None);
+            (self.table, self.count, self.current_ns) = (CoarseHistogram::default(), 0, None);
         }
     }
 }
@@ -82,7 +82,7 @@ impl HedgeDelay {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::MILLISECOND;
+    use crate::util::time::MILLISECOND;
 
     #[test]
     fn percentile_is_recomputed_once_per_interval_and_only_with_enough_samples() {

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 
 /// What a timer triggers. Simultaneous timers run in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,13 +12,13 @@ pub enum TimerKind {
     /// The whole request times out.
     Deadline,
     /// One attempt times out.
-    GiveUp,
+    AttemptTimeout,
     /// The backoff before a retry ends.
     Retry,
     /// The hedge delay of an attempt ends.
     Hedge,
     /// A server of the calling tier cancels its call.
-    HangUp,
+    CallerCanceled,
 }
 
 /// A timer of one request.
@@ -66,7 +66,7 @@ impl Timers {
         self.next_ns = self.next_ns.min(timer.at_ns);
         let queue = match timer.kind {
             TimerKind::Deadline => &mut self.deadlines,
-            TimerKind::GiveUp => &mut self.attempt_timeouts,
+            TimerKind::AttemptTimeout => &mut self.attempt_timeouts,
             _ => return self.others.push(Reverse(timer)),
         };
         // A request with an open connection can overtake requests that wait for a server.
@@ -100,7 +100,7 @@ impl Timers {
     pub fn take(&mut self) -> Option<Timer> {
         let timer = match self.next()?.kind {
             TimerKind::Deadline => self.deadlines.pop_front(),
-            TimerKind::GiveUp => self.attempt_timeouts.pop_front(),
+            TimerKind::AttemptTimeout => self.attempt_timeouts.pop_front(),
             _ => self.others.pop().map(|Reverse(timer)| timer),
         };
         self.next_ns = self.next().map_or(Nanos::MAX, |next| next.at_ns);

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::OnNoServer;
-use crate::config::setup::Setup;
+use crate::config::setup::RunParams;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
 
@@ -36,18 +36,18 @@ pub struct RequestQueue {
     timeout_ns: Nanos,
     /// Whether requests wait only if all servers are full. If no server is healthy, they are then
     /// rejected instead.
-    is_only_for_full: bool,
+    only_when_full: bool,
     /// The outcome of a request that has waited too long: a timeout if its deadline comes first,
     /// and otherwise a rejection.
-    pub outcome: Outcome,
+    pub timeout_outcome: Outcome,
     /// The time of the node's latest event. The event loop uses it to retry the queue only once per
     /// quantum boundary.
-    pub event_ns: Nanos,
+    pub last_event_ns: Nanos,
 }
 
 impl RequestQueue {
     /// Creates an empty queue with the limits of the scenario.
-    pub fn new(setup: &Setup) -> Self {
+    pub fn new(setup: &RunParams) -> Self {
         let (limit, queue_ns) = match setup.health.on_no_server {
             OnNoServer::Queue {
                 limit, timeout_ns, ..
@@ -72,16 +72,16 @@ impl RequestQueue {
             requests: VecDeque::new(),
             limit,
             timeout_ns,
-            is_only_for_full,
-            outcome,
-            event_ns: 0,
+            only_when_full: is_only_for_full,
+            timeout_outcome: outcome,
+            last_event_ns: 0,
         }
     }
 
     /// Queues a request that found no eligible server, and returns whether it was accepted.
     /// `has_servers` says whether any server is healthy.
     pub fn push(&mut self, request: ClientRequest, has_servers: bool) -> bool {
-        let fits = self.requests.len() < self.limit && (has_servers || !self.is_only_for_full);
+        let fits = self.requests.len() < self.limit && (has_servers || !self.only_when_full);
         if fits {
             self.requests.push_back(request);
         }

@@ -3,7 +3,7 @@
 //! Times are measured in service times and loads in requests per slot, so no constant depends on
 //! the speed or the size of a fleet. Only operations that IEEE 754 defines exactly are used.
 
-use crate::base::time::{Nanos, SECOND};
+use crate::util::time::{Nanos, SECOND};
 use crate::policy::view::ServerState;
 
 /// A reported excess load drains at the service rate: this many requests per slot and service time.
@@ -71,12 +71,12 @@ pub struct Load {
 
 impl Load {
     /// Converts a server's known state to per-slot loads.
-    pub fn of(state: &ServerState) -> Self {
+    pub fn from_state(state: &ServerState) -> Self {
         let slots = f32::from(state.capacity.max(1));
         Self {
             slots,
-            local: state.own as f32 / slots,
-            remote: f32::from(state.others) / slots,
+            local: state.local_in_flight as f32 / slots,
+            remote: f32::from(state.remote_load) / slots,
         }
     }
 }
@@ -135,27 +135,27 @@ impl ServerEstimate {
         }
         // Remove the queueing delay. Otherwise all nodes would mistake a queue for slowness, leave
         // the server together and return together.
-        let service_ns = state.latency_ns / greater(load.local + load.remote, 1.0);
-        let service_ns = lesser(service_ns, MAX_SLOWDOWN * fleet.service_ns);
+        let service_ns = state.latency_ns / fast_max(load.local + load.remote, 1.0);
+        let service_ns = fast_min(service_ns, MAX_SLOWDOWN * fleet.service_ns);
         let gap_ns = to_f32(Nanos::from(state.sent_quantum - self.report_quantum) * quantum_ns);
         self.report_quantum = state.sent_quantum;
         self.reports += 1.0;
         let weight = gap_ns / (gap_ns + REPORT_MEMORY * fleet.service_ns);
-        let weight = greater(lesser(weight, MAX_REPORT_WEIGHT), 1.0 / self.reports);
+        let weight = fast_max(fast_min(weight, MAX_REPORT_WEIGHT), 1.0 / self.reports);
         self.reported_ns += weight * (service_ns - self.reported_ns);
     }
 
     /// Returns the estimated service time, or `None` before the first heartbeat or response and
     /// while the server is failing and looks fast.
     pub fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
-        let service_ns = greater(self.reported_ns, MEASURED_SHARE * self.measured_ns);
+        let service_ns = fast_max(self.reported_ns, MEASURED_SHARE * self.measured_ns);
         let lowest_ns = if fleet.knows_service() {
             fleet.service_ns / MAX_SPEEDUP
         } else {
             1.0
         };
         let fails_fast = self.failure_rate(fleet) > FAILING_RATE && service_ns < fleet.service_ns;
-        (service_ns > 0.0 && !fails_fast).then(|| greater(service_ns, lowest_ns))
+        (service_ns > 0.0 && !fails_fast).then(|| fast_max(service_ns, lowest_ns))
     }
 
     /// Records a request that was sent at `at_ns`. `in_flight` includes this request.
@@ -168,7 +168,7 @@ impl ServerEstimate {
     /// It is exact for a single in-flight request. For several, their sum is exact. This spares the
     /// node a list of its requests.
     pub fn response_time_ns(&self, at_ns: Nanos, round_trip_ns: f32) -> f32 {
-        greater(
+        fast_max(
             (at_ns as f64 - self.mean_sent_ns) as f32 - round_trip_ns,
             1.0,
         )
@@ -194,7 +194,7 @@ impl ServerEstimate {
             return 0.0;
         }
         let age = to_f32(at_ns.saturating_sub(self.responded_at_ns)) / service_ns;
-        let lateness = lesser(self.last_response_ns / service_ns, MAX_RESPONSE_TIME) - 1.0;
+        let lateness = fast_min(self.last_response_ns / service_ns, MAX_RESPONSE_TIME) - 1.0;
         lateness / (1.0 + age / LATENESS_HALF_LIFE)
     }
 
@@ -210,7 +210,7 @@ impl ServerEstimate {
     /// Returns the fraction of recent attempts that failed.
     pub fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
         let rate = (self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32;
-        lesser(greater(rate, 0.0), MAX_FAILURE_RATE)
+        fast_min(fast_max(rate, 0.0), MAX_FAILURE_RATE)
     }
 
     /// Updates the failure rate with the outcome of one attempt.
@@ -223,7 +223,7 @@ impl ServerEstimate {
     /// Returns by how much the failure rate exceeds the fleet's. Errors that all servers share are
     /// no reason to avoid one of them.
     pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
-        greater(self.failure_rate(fleet) - fleet.failure_rate, 0.0)
+        fast_max(self.failure_rate(fleet) - fleet.failure_rate, 0.0)
     }
 }
 
@@ -279,10 +279,10 @@ impl FleetEstimate {
         throughput: f32,
         failure_rate: f32,
     ) {
-        self.samples = lesser(self.samples + 1.0, FLEET_SAMPLES);
+        self.samples = fast_min(self.samples + 1.0, FLEET_SAMPLES);
         let weight = 1.0 / self.samples;
-        self.remote += weight * lesser(load.remote - self.remote, MAX_LOAD_STEP);
-        self.local += weight * lesser(load.local - self.local, MAX_LOAD_STEP);
+        self.remote += weight * fast_min(load.remote - self.remote, MAX_LOAD_STEP);
+        self.local += weight * fast_min(load.local - self.local, MAX_LOAD_STEP);
         self.failure_rate += weight * (failure_rate - self.failure_rate);
         // An idle fleet has no remote share.
         self.remote_share = self.remote / (self.remote + self.local + 1e-3);
@@ -294,7 +294,7 @@ impl FleetEstimate {
                 return;
             }
             Some(service_ns) => {
-                self.service_samples = lesser(self.service_samples + 1.0, FLEET_SAMPLES);
+                self.service_samples = fast_min(self.service_samples + 1.0, FLEET_SAMPLES);
                 // Close to the logarithm of the ratio, but bounded: outliers have little influence.
                 let step = 2.0 * (service_ns - self.service_ns) / (service_ns + self.service_ns);
                 self.service_ns *= 1.0 + step / (self.service_samples + 1.0);
@@ -306,8 +306,8 @@ impl FleetEstimate {
 
     /// Returns the probability of accepting a draw of a server with this throughput.
     pub fn weight(&self, throughput: f32) -> f32 {
-        greater(
-            lesser(TYPICAL_WEIGHT * throughput / self.throughput, 1.0),
+        fast_max(
+            fast_min(TYPICAL_WEIGHT * throughput / self.throughput, 1.0),
             MIN_WEIGHT,
         )
     }
@@ -318,17 +318,17 @@ impl FleetEstimate {
     pub fn predict_remote(&self, reported: f32, age: f32) -> f32 {
         let drained = reported - DRAIN_RATE * age;
         let filled = reported + FILL_RATE * age;
-        greater(lesser(self.remote, filled), drained)
+        fast_max(fast_min(self.remote, filled), drained)
     }
 }
 
 /// Like `f32::min` for numbers that are not NaN, in one instruction instead of six.
-pub fn lesser(a: f32, b: f32) -> f32 {
+pub fn fast_min(a: f32, b: f32) -> f32 {
     if a < b { a } else { b }
 }
 
 /// Like `f32::max` for numbers that are not NaN.
-fn greater(a: f32, b: f32) -> f32 {
+fn fast_max(a: f32, b: f32) -> f32 {
     if a > b { a } else { b }
 }
 

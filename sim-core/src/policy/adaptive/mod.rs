@@ -52,7 +52,7 @@ settings! {
     pub struct AdaptiveConfig {
         /// Number of servers drawn for each request. More choices get closer to the best server,
         /// but load balancers pick the same one more often.
-        "choices" => choices: u32 = 2, count(1..=100).of("servers");
+        "choices" => choices: u32 = 2, count(1..=100).with_unit("servers");
         /// Move a reported load toward the fleet's mean as its heartbeat ages. If false, load
         /// balancers herd.
         "age_reports" => age_reports: bool = true, Flag;
@@ -69,12 +69,12 @@ settings! {
         /// Count failed responses as load. If false, a server that fails fast attracts requests.
         "count_failures" => count_failures: bool = true, Flag;
         /// Skip servers whose estimated load has reached their capacity.
-        "capacity_gate" => capacity_gate: bool = false, Gate;
+        "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
 }
 
 impl Parameters for AdaptiveConfig {
-    fn build(&self, context: &Fleet, _: NodeId, _: &mut Stream) -> SelectionIndex {
+    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(Adaptive::new(*self, context))
     }
 }
@@ -114,7 +114,7 @@ enum Source {
 }
 
 impl Adaptive {
-    fn new(config: AdaptiveConfig, context: &Fleet) -> Self {
+    fn new(config: AdaptiveConfig, context: &PolicyContext) -> Self {
         Self {
             config,
             servers: vec![ServerEstimate::default(); context.servers as usize],
@@ -129,7 +129,7 @@ impl Adaptive {
     }
 
     /// Draws an eligible server in proportion to its weight, by rejection sampling.
-    fn draw(&self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<u32> {
+    fn draw(&self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
         let gate = self.config.capacity_gate;
         for _ in 0..WEIGHTED_DRAWS {
             let server = candidates.draw(stream);
@@ -155,12 +155,12 @@ impl Adaptive {
         candidates: &Candidates<'_>,
         server: u32,
         source: Source,
-        stream: &mut Stream,
+        stream: &mut SimRng,
     ) -> Score {
         let Self { config, fleet, .. } = self;
         let (state, at_ns) = (candidates.state(server), candidates.at_ns());
         let estimate = &mut self.servers[server as usize];
-        let load = Load::of(state);
+        let load = Load::from_state(state);
         estimate.read_report(state, load, fleet, self.quantum_ns);
         let known_service_ns = estimate.service_ns(fleet);
         let service_ns = known_service_ns.unwrap_or(fleet.service_ns);
@@ -189,20 +189,20 @@ impl Adaptive {
             + FAILURE_LOAD * failure_rate / (1.0 - failure_rate);
 
         // This is 0 with a single node or a fresh report, and at most 1.
-        let uncertainty = fleet.remote_share * estimates::lesser(age, 1.0);
+        let uncertainty = fleet.remote_share * estimates::fast_min(age, 1.0);
         let mut cost = utilization
             + (1.0 - uncertainty)
                 * SLOWNESS_COST
-                * (estimates::lesser(slowness, MAX_SLOWNESS) - 1.0)
+                * (estimates::fast_min(slowness, MAX_SLOWNESS) - 1.0)
             + uncertainty * LATENESS_COST * estimate.lateness(at_ns, service_ns);
         if source == Source::Responder {
             // The prediction is that of an average server, but this one has just freed a slot.
-            cost -= uncertainty * estimates::lesser(1.0 / load.slots, fleet.remote);
+            cost -= uncertainty * estimates::fast_min(1.0 / load.slots, fleet.remote);
         }
         if config.noise {
             cost += stream.random::<f32>() * NOISE_WIDTH * fleet.remote_share / load.slots.sqrt();
         }
-        let is_stalled = config.count_failures && estimate.is_stalled(state.own, at_ns, fleet);
+        let is_stalled = config.count_failures && estimate.is_stalled(state.local_in_flight, at_ns, fleet);
         Score {
             is_full: utilization >= 1.0 || is_stalled,
             cost,
@@ -211,8 +211,8 @@ impl Adaptive {
 }
 
 impl Policy for Adaptive {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut Stream) -> Option<ServerId> {
-        self.pool_size = candidates.choosable();
+    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+        self.pool_size = candidates.server_count();
         let (mut lowest, mut best) = (
             Score {
                 is_full: true,
@@ -259,7 +259,7 @@ impl Policy for Adaptive {
     fn on_send(&mut self, server: ServerId, state: &ServerState, at_ns: Nanos) {
         self.routes_requests = self.selected.take() == Some(server);
         self.fleet.rounds += 1.0 / f64::from(self.pool_size.max(1));
-        self.servers[server.index()].add_request(at_ns, state.own);
+        self.servers[server.index()].add_request(at_ns, state.local_in_flight);
     }
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {

@@ -1,11 +1,11 @@
 //! One test for each rule of `adaptive`, on a view that is filled by hand.
 
 use super::*;
-use crate::base::rng::{Purpose, stream};
-use crate::messages::Report;
+use crate::util::rng::{Purpose, stream};
+use crate::messages::Heartbeat;
 use crate::policy::tests::{candidates, fleet};
 use crate::policy::view::View;
-use crate::policy::view::barred::Reasons;
+use crate::policy::view::blocklist::BlockReasons;
 
 const SERVERS: u32 = 10;
 const SLOTS: u16 = 4;
@@ -15,7 +15,7 @@ const SERVICE_NS: Nanos = 10 * MILLISECOND;
 struct Node {
     policy: Adaptive,
     view: View,
-    stream: Stream,
+    stream: SimRng,
     now_ns: Nanos,
     version: u32,
 }
@@ -47,25 +47,25 @@ impl Node {
         Self::new(AdaptiveConfig::default(), load)
     }
 
-    fn heartbeat(&mut self, server: u32, load: u16, latency_ms: f32) -> Report {
+    fn heartbeat(&mut self, server: u32, load: u16, latency_ms: f32) -> Heartbeat {
         self.version += 1;
         let (version, sent_quantum) = (self.version, (self.now_ns / MILLISECOND) as u32);
         let latency_ns = latency_ms * 1e6;
-        Report {
+        Heartbeat {
             server,
             version,
             sent_quantum,
             load,
             capacity: SLOTS,
             latency_ns,
-            ..Report::default()
+            ..Heartbeat::default()
         }
     }
 
-    fn merge(&mut self, report: &Report) {
+    fn merge(&mut self, report: &Heartbeat) {
         if self.view.merge(report) {
             let server = ServerId(report.server);
-            self.policy.on_report(server, &self.view.states[server]);
+            self.policy.on_heartbeat(server, &self.view.states[server]);
         }
     }
 
@@ -110,7 +110,7 @@ impl Node {
         let server = ServerId(server);
         self.policy.selected = Some(server);
         self.policy
-            .on_send(server, &self.view.count_own(server, true), self.now_ns);
+            .on_send(server, &self.view.update_in_flight(server, true), self.now_ns);
     }
 
     fn respond(&mut self, server: u32, status: Option<Status>) {
@@ -119,7 +119,7 @@ impl Node {
             sent_ns: 0,
             status,
         };
-        let state = self.view.count_own(ServerId(server), false);
+        let state = self.view.update_in_flight(ServerId(server), false);
         self.policy.on_response(ServerId(server), &state, &response);
     }
 
@@ -134,9 +134,9 @@ impl Node {
 fn only_available_servers_are_selected() {
     let mut node = Node::with_load(0);
     node.request(0, MILLISECOND, Status::Ok);
-    (0..9).for_each(|server| node.view.bar(ServerId(server), Reasons::EJECTED));
+    (0..9).for_each(|server| node.view.block(ServerId(server), BlockReasons::EJECTED));
     assert!(node.shares()[9] > 0.999);
-    node.view.bar(ServerId(9), Reasons::EJECTED);
+    node.view.block(ServerId(9), BlockReasons::EJECTED);
     assert_eq!(node.choose(), None);
 }
 
@@ -274,7 +274,7 @@ fn a_response_on_a_persistent_connection_earns_no_request() {
     node.policy.selected = None;
     node.policy.on_send(
         ServerId(7),
-        &node.view.count_own(ServerId(7), true),
+        &node.view.update_in_flight(ServerId(7), true),
         node.now_ns,
     );
     node.respond(7, Some(Status::Ok));

@@ -1,33 +1,33 @@
 //! The interface through which a policy reads the view and draws random servers.
 
-use super::barred::{BARRED, Reasons};
-use super::pool::Pool;
-use super::sets::Scope;
+use super::blocklist::{BLOCKED, BlockReasons};
+use super::subset::ServerSubset;
+use super::sets::SetScope;
 use super::{Freshness, ServerState, View};
-use crate::base::ids::ServerId;
-use crate::base::rng::{RngExt, Stream, below};
-use crate::base::time::Nanos;
+use crate::util::ids::ServerId;
+use crate::util::rng::{RngExt, SimRng, uniform_below};
+use crate::util::time::Nanos;
 
 /// Number of draws that may hit an ineligible server before a policy scans all servers instead.
 /// With half of the servers eligible, one selection in 65,536 needs the scan.
-pub const BLIND_DRAWS: u32 = 16;
+pub const MAX_RANDOM_DRAWS: u32 = 16;
 
 /// Records how long the result of a scan of all servers stays valid, apart from changes to local
 /// in-flight counts. Check it with [`Candidates::is_scan_valid`].
 #[derive(Clone, Copy, Debug)]
-pub struct Outlook {
+pub struct ScanValidity {
     /// The value of [`Candidates::changes`] that has been accounted for.
     changes: u64,
     /// Send time of the oldest heartbeat among the available servers, in quanta.
     oldest: u32,
 }
 
-impl Outlook {
+impl ScanValidity {
     /// Accounts for one change, which left a server in `state`. Call it at most once per change.
     #[inline]
-    pub fn follow(&mut self, state: &ServerState) {
+    pub fn record_change(&mut self, state: &ServerState) {
         self.changes += 1;
-        if state.sent_quantum != BARRED {
+        if state.sent_quantum != BLOCKED {
             self.oldest = self.oldest.min(state.sent_quantum);
         }
     }
@@ -36,7 +36,7 @@ impl Outlook {
 /// Provides the weight reduction of servers in slow start.
 pub trait SlowStart: std::fmt::Debug {
     /// Returns the fraction of its weight, from 0 to 1, that `server` has at `at_ns`.
-    fn weight_share(&self, server: ServerId, at_ns: Nanos) -> f64;
+    fn slow_start_factor(&self, server: ServerId, at_ns: Nanos) -> f64;
 }
 
 /// What a policy sees when it selects a server: the load balancer's view at one moment.
@@ -58,8 +58,8 @@ pub struct Candidates<'a> {
     exclude: u32,
     at_ns: Nanos,
     key: u64,
-    subset: Option<&'a Pool>,
-    scope: Option<Scope<'a>>,
+    subset: Option<&'a ServerSubset>,
+    scope: Option<SetScope<'a>>,
     slow_starts: Option<&'a dyn SlowStart>,
 }
 
@@ -90,7 +90,7 @@ impl<'a> Candidates<'a> {
     /// Restricts iteration and draws to the view's subset, if it has one. This only saves time,
     /// because other servers are never eligible.
     #[must_use]
-    pub const fn within_pool(self) -> Self {
+    pub const fn within_subset(self) -> Self {
         Self {
             subset: self.view.subset.as_ref(),
             ..self
@@ -105,7 +105,7 @@ impl<'a> Candidates<'a> {
 
     /// Restricts the candidates to one set of servers, whose members are listed in `subset`.
     #[must_use]
-    pub const fn within_set(self, scope: Scope<'a>, subset: &'a Pool) -> Self {
+    pub const fn within_set(self, scope: SetScope<'a>, subset: &'a ServerSubset) -> Self {
         Self {
             scope: Some(scope),
             subset: Some(subset),
@@ -129,9 +129,9 @@ impl<'a> Candidates<'a> {
 
     /// Returns the fraction of its weight that `server` has now: below 1 in slow start, otherwise
     /// 1.
-    pub fn weight_share(&self, server: u32) -> f64 {
+    pub fn slow_start_factor(&self, server: u32) -> f64 {
         self.slow_starts.map_or(1.0, |slow_starts| {
-            slow_starts.weight_share(ServerId(server), self.at_ns)
+            slow_starts.slow_start_factor(ServerId(server), self.at_ns)
         })
     }
 
@@ -167,11 +167,11 @@ impl<'a> Candidates<'a> {
     /// By default this is the load from other load balancers as of the newest heartbeat, plus this
     /// load balancer's current in-flight requests.
     pub fn load(&self, server: u32) -> u32 {
-        self.load_by(self.state(server))
+        self.load_from_state(self.state(server))
     }
 
     /// Like [`load`](Self::load), for a state that the caller has already looked up.
-    pub fn load_by(&self, state: &ServerState) -> u32 {
+    pub fn load_from_state(&self, state: &ServerState) -> u32 {
         self.view.load(state)
     }
 
@@ -184,11 +184,11 @@ impl<'a> Candidates<'a> {
     /// Returns whether the newest heartbeat of `server` has not timed out and the server is not
     /// blocked.
     pub fn is_available(&self, server: u32) -> bool {
-        self.is_available_by(server, self.state(server))
+        self.is_available_with_state(server, self.state(server))
     }
 
     #[inline]
-    fn is_available_by(&self, server: u32, state: &ServerState) -> bool {
+    fn is_available_with_state(&self, server: u32, state: &ServerState) -> bool {
         let is_live = state.sent_quantum >= self.oldest_live;
         match &self.scope {
             None => is_live,
@@ -196,69 +196,69 @@ impl<'a> Candidates<'a> {
         }
     }
 
-    fn is_in_scope(&self, scope: &Scope<'_>, server: u32, is_live: bool) -> bool {
-        scope.of[server as usize] == scope.set
-            && (is_live || (scope.panics && self.is_there(server)))
+    fn is_in_scope(&self, scope: &SetScope<'_>, server: u32, is_live: bool) -> bool {
+        scope.set_by_server[server as usize] == scope.set
+            && (is_live || (scope.panics && self.is_in_service(server)))
     }
 
     /// Returns whether `server` is known and is not draining or leaving. A priority level in panic
     /// mode uses such servers regardless of their health.
-    pub fn is_there(&self, server: u32) -> bool {
-        !self.view.reasons(ServerId(server)).has(Reasons::UNUSABLE)
+    pub fn is_in_service(&self, server: u32) -> bool {
+        !self.view.reasons(ServerId(server)).has(BlockReasons::UNUSABLE)
     }
 
     /// Returns whether `server` would be eligible if it had not announced that it is draining or
     /// leaving.
-    pub fn only_drains(&self, server: u32) -> bool {
-        const LEAVES: Reasons = Reasons::DRAINING.with(Reasons::GONE);
+    pub fn is_only_draining(&self, server: u32) -> bool {
+        const LEAVES: BlockReasons = BlockReasons::DRAINING.with(BlockReasons::GONE);
         let reasons = self.view.reasons(ServerId(server));
         reasons.has(LEAVES)
             && reasons.without(LEAVES).is_empty()
-            && self.view.stamp(ServerId(server)) >= self.oldest_live
+            && self.view.sent_quantum(ServerId(server)) >= self.oldest_live
             && server != self.exclude
     }
 
     /// Returns the number of known servers that are not blocked. See [`View::healthy_count`].
-    pub fn healthy(&self) -> u32 {
-        self.view.healthy()
+    pub fn healthy_count(&self) -> u32 {
+        self.view.healthy_count()
     }
 
     /// Returns whether the load balancer is in panic mode: too few servers are healthy, so it
     /// ignores their health.
-    pub fn panics(&self) -> bool {
-        self.view.has_waived()
+    pub fn is_in_panic(&self) -> bool {
+        self.view.has_waived_reasons()
     }
 
     /// Returns whether the estimated load of `server` is below its capacity.
     pub fn has_room(&self, server: u32) -> bool {
-        self.state(server).has_room(self.view.own_sends)
+        self.state(server).has_room(self.view.corrects_load)
     }
 
     /// Returns whether `server` is available, not excluded and, if `gate` is set, below its
     /// capacity.
     #[inline]
     pub fn is_eligible(&self, server: u32, gate: bool) -> bool {
-        self.is_eligible_by(server, self.state(server), gate)
+        self.is_eligible_with_state(server, self.state(server), gate)
     }
 
     /// Like [`is_eligible`](Self::is_eligible), for a state that the caller has already looked up.
     #[inline]
-    pub fn is_eligible_by(&self, server: u32, state: &ServerState, gate: bool) -> bool {
-        self.is_available_by(server, state)
+    pub fn is_eligible_with_state(&self, server: u32, state: &ServerState, gate: bool) -> bool {
+        self.is_available_with_state(server, state)
             && server != self.exclude
-            && (!gate || state.has_room(self.view.own_sends))
+            && (!gate || state.has_room(self.view.corrects_load))
     }
 
     /// Returns whether the load balancer knows exactly one server.
-    pub const fn is_single(&self) -> bool {
-        self.view.known() == 1
+    pub const fn has_single_server(&self) -> bool {
+        self.view.known_count() == 1
     }
 
     /// Returns all servers that this selection ranges over, eligible or not.
     #[inline]
     pub fn servers(&self) -> impl DoubleEndedIterator<Item = u32> + Clone + use<'a> {
         let subset = self.subset;
-        (0..self.choosable()).map(move |position| {
+        (0..self.server_count()).map(move |position| {
             subset.map_or(position, |subset| subset.members[position as usize])
         })
     }
@@ -271,20 +271,20 @@ impl<'a> Candidates<'a> {
 
     /// Returns an exclusive upper bound on the IDs of known servers. See [`View::id_limit`].
     #[inline]
-    pub const fn reach(&self) -> u32 {
-        self.view.reach()
+    pub const fn id_limit(&self) -> u32 {
+        self.view.id_limit()
     }
 
     /// Returns the number of [`servers`](Self::servers).
-    pub fn choosable(&self) -> u32 {
+    pub fn server_count(&self) -> u32 {
         self.subset
-            .map_or(self.reach(), |subset| subset.members.len() as u32)
+            .map_or(self.id_limit(), |subset| subset.members.len() as u32)
     }
 
     /// Returns how often the list of [`servers`](Self::servers) has changed. A policy can use it to
     /// decide when to rebuild a table.
-    pub const fn pool_changes(&self) -> u32 {
-        self.view.pool_changes
+    pub const fn server_list_changes(&self) -> u32 {
+        self.view.server_list_changes
     }
 
     /// Returns the server at `position` in [`servers`](Self::servers).
@@ -294,10 +294,10 @@ impl<'a> Candidates<'a> {
     }
 
     /// Returns a record of how long a scan of all servers, made now, stays valid. O(servers).
-    pub fn outlook(&self) -> Outlook {
+    pub fn scan_validity(&self) -> ScanValidity {
         let stamps = (0..self.len()).map(|server| self.state(server).sent_quantum);
         let oldest = stamps.filter(|&stamp| stamp >= self.oldest_live).min();
-        Outlook {
+        ScanValidity {
             changes: self.changes(),
             oldest: oldest.unwrap_or(u32::MAX),
         }
@@ -305,7 +305,7 @@ impl<'a> Candidates<'a> {
 
     /// Returns whether `validity` accounts for every change and no heartbeat has timed out since
     /// the scan.
-    pub fn is_within(&self, validity: &Outlook) -> bool {
+    pub fn is_scan_valid(&self, validity: &ScanValidity) -> bool {
         self.changes() == validity.changes && self.oldest_live <= validity.oldest
     }
 
@@ -314,14 +314,14 @@ impl<'a> Candidates<'a> {
     fn changes(&self) -> u64 {
         self.view
             .changes
-            .wrapping_sub(self.scope.map_or(0, |scope| scope.elsewhere))
+            .wrapping_sub(self.scope.map_or(0, |scope| scope.other_set_changes))
     }
 
     /// Draws a uniformly random server, eligible or not.
     #[inline]
-    pub fn draw(&self, stream: &mut Stream) -> u32 {
+    pub fn draw(&self, stream: &mut SimRng) -> u32 {
         match self.subset {
-            None => below(stream, self.reach()),
+            None => uniform_below(stream, self.id_limit()),
             Some(subset) => subset.draw(stream),
         }
     }
@@ -329,7 +329,7 @@ impl<'a> Candidates<'a> {
     /// Draws a uniformly random eligible server, or returns `None` if there is none. O(1) expected
     /// while a good fraction of the servers is eligible.
     #[inline]
-    pub fn draw_eligible(&self, gate: bool, stream: &mut Stream) -> Option<u32> {
+    pub fn draw_eligible(&self, gate: bool, stream: &mut SimRng) -> Option<u32> {
         self.draw_where(gate, stream, |_| true)
     }
 
@@ -338,7 +338,7 @@ impl<'a> Candidates<'a> {
     pub fn draw_less_loaded<L: PartialOrd>(
         &self,
         gate: bool,
-        stream: &mut Stream,
+        stream: &mut SimRng,
         mut load: impl FnMut(u32) -> L,
     ) -> Option<ServerId> {
         let first = self.draw_eligible(gate, stream)?;
@@ -349,7 +349,7 @@ impl<'a> Candidates<'a> {
 
     /// Draws a uniformly random eligible server that is not in `drawn`.
     #[inline]
-    pub fn draw_other(&self, gate: bool, drawn: &[ServerId], stream: &mut Stream) -> Option<u32> {
+    pub fn draw_other(&self, gate: bool, drawn: &[ServerId], stream: &mut SimRng) -> Option<u32> {
         self.draw_where(gate, stream, |server| !drawn.contains(&ServerId(server)))
     }
 
@@ -359,11 +359,11 @@ impl<'a> Candidates<'a> {
     pub fn draw_where(
         &self,
         gate: bool,
-        stream: &mut Stream,
+        stream: &mut SimRng,
         predicate: impl Fn(u32) -> bool,
     ) -> Option<u32> {
         let accepts = |server| self.is_eligible(server, gate) && predicate(server);
-        for _ in 0..BLIND_DRAWS {
+        for _ in 0..MAX_RANDOM_DRAWS {
             let server = self.draw(stream);
             if accepts(server) {
                 return Some(server);
@@ -375,9 +375,9 @@ impl<'a> Candidates<'a> {
     /// Draws uniformly among the available servers that `accepts`, using one random number.
     /// O(available servers).
     #[cold]
-    fn draw_by_scan(&self, stream: &mut Stream, accepts: impl Fn(u32) -> bool) -> Option<u32> {
+    fn draw_by_scan(&self, stream: &mut SimRng, accepts: impl Fn(u32) -> bool) -> Option<u32> {
         let all = self.subset.map_or_else(
-            || self.view.recent(self.oldest_live),
+            || self.view.recently_seen(self.oldest_live),
             |subset| &subset.members,
         );
         let passing = || all.iter().copied().filter(|&server| accepts(server));
@@ -389,7 +389,7 @@ impl<'a> Candidates<'a> {
         );
         let count = passing().count();
         (count > 0)
-            .then(|| passing().nth(below(stream, count as u32) as usize))
+            .then(|| passing().nth(uniform_below(stream, count as u32) as usize))
             .flatten()
     }
 }
@@ -398,7 +398,7 @@ impl<'a> Candidates<'a> {
 /// is positive.
 pub fn draw_weighted<T>(
     weighted: impl Iterator<Item = (T, f64)> + Clone,
-    stream: &mut Stream,
+    stream: &mut SimRng,
 ) -> Option<T> {
     let weighted = weighted.filter(|&(_, weight)| weight > 0.0);
     let total = weighted.clone().map(|(_, weight)| weight).sum::<f64>();

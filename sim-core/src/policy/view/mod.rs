@@ -7,29 +7,29 @@
 //!
 //! Heartbeat times are counted in *quanta*, the control steps of the simulation (see [`TimeGrid`]).
 
-pub mod barred;
+pub mod blocklist;
 mod candidates;
-pub mod inspector;
-pub mod news;
-pub mod pool;
+pub mod plausibility;
+pub mod merge_log;
+pub mod subset;
 pub mod sets;
 
-pub use candidates::{BLIND_DRAWS, Candidates, Outlook, SlowStart, draw_weighted};
+pub use candidates::{MAX_RANDOM_DRAWS, Candidates, ScanValidity, SlowStart, draw_weighted};
 
 use std::sync::OnceLock;
 
 use bevy_ecs::prelude::Component;
 
-use super::fleet::Fleet;
-use crate::base::ids::ServerId;
-use crate::base::server_columns::ByServer;
-use crate::base::time::Nanos;
-use crate::base::time_grid::Ticks;
-use crate::messages::{Report, Stage};
+use super::context::PolicyContext;
+use crate::util::ids::ServerId;
+use crate::util::server_columns::ByServer;
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
+use crate::messages::{Heartbeat, Lifecycle};
 
-use barred::{BARRED, Barred, KNOWN_AT_START};
-use news::News;
-use pool::Pool;
+use blocklist::{BLOCKED, Blocklist, KNOWN_AT_START};
+use merge_log::MergeLog;
+use subset::ServerSubset;
 
 /// What a load balancer knows about one server: its newest heartbeat and the local in-flight count.
 ///
@@ -42,10 +42,10 @@ pub struct ServerState {
     /// The mean latency that the server reported, or 0 if it has not completed a request.
     pub latency_ns: f32,
     /// Number of requests that this load balancer has in flight to the server. It is always exact.
-    pub own: u32,
+    pub local_in_flight: u32,
     /// The reported load. If the view corrects loads, this load balancer's in-flight requests at
     /// the time of the merge are subtracted, which leaves the load from other load balancers.
-    pub others: u16,
+    pub remote_load: u16,
     /// Number of requests that the server can process concurrently, as reported.
     pub capacity: u16,
 }
@@ -54,13 +54,13 @@ impl ServerState {
     /// Creates the state from a heartbeat. With `corrects_load`, `in_flight` is subtracted from the
     /// reported load.
     #[inline]
-    fn new(heartbeat: &Report, in_flight: u32, corrects_load: bool) -> Self {
+    fn new(heartbeat: &Heartbeat, in_flight: u32, corrects_load: bool) -> Self {
         let counted = if corrects_load { in_flight } else { 0 };
         Self {
             sent_quantum: heartbeat.sent_quantum,
             latency_ns: heartbeat.latency_ns,
-            own: in_flight,
-            others: u32::from(heartbeat.load).saturating_sub(counted) as u16,
+            local_in_flight: in_flight,
+            remote_load: u32::from(heartbeat.load).saturating_sub(counted) as u16,
             capacity: heartbeat.capacity,
         }
     }
@@ -68,7 +68,7 @@ impl ServerState {
     /// Returns the estimated number of requests at the server. `corrects_load` must equal
     /// [`View::corrects_load`]; policies can call [`Candidates::load`] instead.
     pub const fn load(&self, corrects_load: bool) -> u32 {
-        self.others as u32 + if corrects_load { self.own } else { 0 }
+        self.remote_load as u32 + if corrects_load { self.local_in_flight } else { 0 }
     }
 
     /// Returns whether the estimated [`load`](Self::load) is below the server's capacity.
@@ -85,25 +85,25 @@ pub struct View {
     /// The version of each server's newest heartbeat, or 0 before the first. It is stored apart
     /// from `states` because selections never read it.
     pub versions: ByServer<u32>,
-    barred: Barred,
-    news: News,
+    blocklist: Blocklist,
+    merge_log: MergeLog,
     /// The subset of servers that this load balancer uses, or `None` if it uses all.
-    subset: Option<Pool>,
+    subset: Option<ServerSubset>,
     /// Number of times that `subset` or `id_limit` has changed.
-    pool_changes: u32,
+    server_list_changes: u32,
     /// IDs at or above this belong to servers that autoscalers may add and that are not yet known.
-    reach: u32,
+    id_limit: u32,
     /// Whether a server has joined the subset since [`View::take_subset_grew`] was last called.
-    widened: bool,
+    subset_grew: bool,
     /// Cached result of [`View::recently_seen`].
-    recent: OnceLock<Vec<u32>>,
+    recently_seen: OnceLock<Vec<u32>>,
     /// Number of changes to the known states, excluding requests that were sent or have ended.
     changes: u64,
     /// Whether reported loads are corrected for the requests that this load balancer has sent and
     /// completed since the heartbeat.
-    pub own_sends: bool,
+    pub corrects_load: bool,
     /// Whether servers send heartbeats.
-    has_reports: bool,
+    has_heartbeats: bool,
 }
 
 /// The cutoff below which heartbeats have timed out. It is precomputed for one tick, so that a
@@ -124,7 +124,7 @@ impl Freshness {
     };
 
     /// Returns the cutoff for the tick that starts at `start_ns`.
-    pub fn new(ticks: &Ticks, start_ns: Nanos, timeout_ns: Nanos) -> Self {
+    pub fn new(ticks: &TimeGrid, start_ns: Nanos, timeout_ns: Nanos) -> Self {
         let oldest_live = ticks
             .quantum_from(start_ns.saturating_sub(timeout_ns))
             .max(1);
@@ -136,19 +136,19 @@ impl Freshness {
     }
 
     /// Returns the cutoff at the start of `quantum`.
-    pub fn on_boundary(context: &Fleet, quantum: u64) -> Self {
+    pub fn on_boundary(context: &PolicyContext, quantum: u64) -> Self {
         Self::new(
             &context.ticks,
             quantum * context.ticks.quantum_ns,
-            context.silence_ns,
+            context.heartbeat_timeout_ns,
         )
     }
 
     /// Advances the cutoff, if necessary, so that it is valid at the later time `at_ns`.
     #[inline]
-    pub fn renew(&mut self, context: &Fleet, at_ns: Nanos) {
+    pub fn renew(&mut self, context: &PolicyContext, at_ns: Nanos) {
         if at_ns > self.until_ns {
-            *self = Self::new(&context.ticks, at_ns, context.silence_ns);
+            *self = Self::new(&context.ticks, at_ns, context.heartbeat_timeout_ns);
         }
     }
 
@@ -160,20 +160,20 @@ impl Freshness {
 }
 
 /// The largest view, in servers, that fits into the CPU's L2 cache. Larger views are prefetched.
-pub const TOUCH_SERVERS: usize = 4_096;
+pub const MAX_CACHED_SERVERS: usize = 4_096;
 
 impl View {
     /// Creates the view at the start of a run. It knows the initial servers and considers them
     /// idle, unless the scenario's `discovery` settings require a heartbeat first.
-    pub fn new(context: &Fleet, corrects_load: bool) -> Self {
+    pub fn new(context: &PolicyContext, corrects_load: bool) -> Self {
         let mut view = Self::empty(context, corrects_load);
-        let known = if context.knows_configured {
-            context.configured
+        let known = if context.knows_initial_servers {
+            context.initial_servers
         } else {
             0
         };
-        view.barred.unknown -= known;
-        for (server, &capacity) in (0..known).map(ServerId).zip(&*context.limits) {
+        view.blocklist.unknown -= known;
+        for (server, &capacity) in (0..known).map(ServerId).zip(&*context.assumed_capacities) {
             let sent_quantum = KNOWN_AT_START;
             view.states[server] = ServerState {
                 sent_quantum,
@@ -185,33 +185,33 @@ impl View {
     }
 
     /// Creates a view that knows no server.
-    pub fn empty(context: &Fleet, corrects_load: bool) -> Self {
+    pub fn empty(context: &PolicyContext, corrects_load: bool) -> Self {
         Self {
-            states: ByServer::new(&context.places, context.servers, ServerState::default()),
-            versions: ByServer::new(&context.places, context.servers, 0),
-            barred: Barred {
+            states: ByServer::new(&context.column_layout, context.servers, ServerState::default()),
+            versions: ByServer::new(&context.column_layout, context.servers, 0),
+            blocklist: Blocklist {
                 unknown: context.servers,
-                ..Barred::default()
+                ..Blocklist::default()
             },
-            news: News::new(context),
+            merge_log: MergeLog::new(context),
             subset: None,
-            pool_changes: 0,
-            reach: context.planned,
-            widened: false,
-            recent: OnceLock::new(),
+            server_list_changes: 0,
+            id_limit: context.planned_servers,
+            subset_grew: false,
+            recently_seen: OnceLock::new(),
             changes: 0,
-            own_sends: corrects_load,
-            has_reports: context.has_reports,
+            corrects_load: corrects_load,
+            has_heartbeats: context.has_heartbeats,
         }
     }
 
     /// Loads into the CPU cache the data that merging `heartbeats` will read, if the view is too
     /// large to stay cached. Returns whether it prefetched.
     #[inline]
-    pub fn touch_ahead(&self, heartbeats: &[Report]) -> bool {
-        let is_scattered = self.states.len() > TOUCH_SERVERS && !self.states.is_by_phase();
+    pub fn prefetch(&self, heartbeats: &[Heartbeat]) -> bool {
+        let is_scattered = self.states.len() > MAX_CACHED_SERVERS && !self.states.is_by_phase();
         if is_scattered {
-            let touch = |sum, heartbeat: &Report| {
+            let touch = |sum, heartbeat: &Heartbeat| {
                 let server = ServerId(heartbeat.server);
                 sum ^ self.versions[server] ^ self.states[server].sent_quantum
             };
@@ -226,29 +226,29 @@ impl View {
         reason = "a call per heartbeat costs time, and there are many callers"
     )]
     #[inline(always)]
-    pub fn merge(&mut self, heartbeat: &Report) -> bool {
-        let index = self.states.place(ServerId(heartbeat.server));
+    pub fn merge(&mut self, heartbeat: &Heartbeat) -> bool {
+        let index = self.states.position(ServerId(heartbeat.server));
         self.changes += 1;
-        let version = self.versions.at(index);
+        let version = self.versions.at_position_mut(index);
         if heartbeat.version <= *version {
-            return self.turn_away(heartbeat);
+            return self.reject_stale(heartbeat);
         }
         let version_before = std::mem::replace(version, heartbeat.version);
-        let state = self.states.at(index);
+        let state = self.states.at_position_mut(index);
         let before = *state;
-        *state = ServerState::new(heartbeat, before.own, self.own_sends);
+        *state = ServerState::new(heartbeat, before.local_in_flight, self.corrects_load);
         // `BLOCKED` is below every threshold, so blocked servers also take the slow path.
-        if before.sent_quantum < self.news.floor || heartbeat.stage != Stage::Serving {
-            return self.merge_closely(heartbeat, version_before, &before);
+        if before.sent_quantum < self.merge_log.slow_path_below || heartbeat.lifecycle != Lifecycle::Serving {
+            return self.merge_slow(heartbeat, version_before, &before);
         }
         true
     }
 
     /// Returns the servers that are not blocked but whose newest heartbeat is older than
     /// `oldest_live`. O(servers).
-    pub fn silent(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
+    pub fn timed_out(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
         let has_timed_out =
-            move |sent_quantum: u32| sent_quantum != BARRED && sent_quantum < oldest_live;
+            move |sent_quantum: u32| sent_quantum != BLOCKED && sent_quantum < oldest_live;
         let servers = self
             .states
             .iter()
@@ -258,10 +258,10 @@ impl View {
 
     /// Returns, in ID order, a superset of the servers whose newest heartbeat is not older than
     /// `oldest_live`. The list is computed at most once per control step.
-    fn recent(&self, oldest_live: u32) -> &[u32] {
-        self.recent.get_or_init(|| {
+    fn recently_seen(&self, oldest_live: u32) -> &[u32] {
+        self.recently_seen.get_or_init(|| {
             let is_recent = |&id: &u32| self.states[ServerId(id)].sent_quantum >= oldest_live;
-            (0..self.reach).filter(is_recent).collect()
+            (0..self.id_limit).filter(is_recent).collect()
         })
     }
 
@@ -274,36 +274,36 @@ impl View {
     /// Returns an exclusive upper bound on the IDs of known servers. Without autoscalers, this is
     /// the total number of servers.
     #[inline]
-    pub const fn reach(&self) -> u32 {
-        self.reach
+    pub const fn id_limit(&self) -> u32 {
+        self.id_limit
     }
 
     /// Returns the estimated number of requests at a server with this state.
     pub fn load(&self, state: &ServerState) -> u32 {
-        state.load(self.own_sends)
+        state.load(self.corrects_load)
     }
 
     /// Lowers the server's estimated load by one, so that it appears to have room for one more
     /// request than it reported.
-    pub fn count_room(&mut self, server: ServerId) {
+    pub fn decrement_remote_load(&mut self, server: ServerId) {
         self.changes += 1;
         let state = &mut self.states[server];
-        state.others = state.others.saturating_sub(1);
+        state.remote_load = state.remote_load.saturating_sub(1);
     }
 
     /// Counts a request as sent to `server` (`begins`) or as ended. Returns the server's new state.
     #[inline]
-    pub fn count_own(&mut self, server: ServerId, begins: bool) -> ServerState {
+    pub fn update_in_flight(&mut self, server: ServerId, begins: bool) -> ServerState {
         let state = &mut self.states[server];
-        state.own = if begins { state.own + 1 } else { state.own - 1 };
+        state.local_in_flight = if begins { state.local_in_flight + 1 } else { state.local_in_flight - 1 };
         *state
     }
 
     /// Starts (`begins`) or stops counting a request as in flight while it waits for a retry on the
     /// same server. The caller must pass the returned state to the policy.
-    pub fn hold(&mut self, server: ServerId, begins: bool) -> ServerState {
+    pub fn update_retry_reservation(&mut self, server: ServerId, begins: bool) -> ServerState {
         self.changes += 1;
-        self.count_own(server, begins)
+        self.update_in_flight(server, begins)
     }
 
     /// Counts a change and returns the server's state. Call this before notifying the policy about
@@ -311,7 +311,7 @@ impl View {
     ///
     /// A policy detects missed changes by comparing the view's change count with the number of
     /// notifications. A notification without a counted change would hide a missed one.
-    pub fn announce(&mut self, server: ServerId) -> ServerState {
+    pub fn count_notification(&mut self, server: ServerId) -> ServerState {
         self.changes += 1;
         self.states[server]
     }
@@ -320,13 +320,13 @@ impl View {
     /// heartbeat. Without heartbeats, the load is left unchanged.
     pub fn mark_full(&mut self, server: ServerId) {
         self.changes += 1;
-        if !self.has_reports {
+        if !self.has_heartbeats {
             return;
         }
         let load = self.load(&self.states[server]);
         let state = &mut self.states[server];
         let missing = u32::from(state.capacity).saturating_sub(load);
-        state.others = state.others.saturating_add(missing as u16);
+        state.remote_load = state.remote_load.saturating_add(missing as u16);
     }
 }
 
@@ -339,24 +339,24 @@ mod tests {
     /// Returns a view of one server with `in_flight` local requests.
     fn view(in_flight: u32, corrects_load: bool) -> View {
         let mut view = View {
-            own_sends: corrects_load,
+            corrects_load: corrects_load,
             ..tests::view(1, 4)
         };
-        view.states[ServerId(0)].own = in_flight;
+        view.states[ServerId(0)].local_in_flight = in_flight;
         view
     }
 
     /// Returns a heartbeat whose content is derived from its version. Its send time is random, as
     /// if the server's clock were wrong, because only the version may decide which is newer.
-    fn heartbeat(version: u32) -> Report {
-        let bits = crate::base::rng::mix(u64::from(version));
-        Report {
+    fn heartbeat(version: u32) -> Heartbeat {
+        let bits = crate::util::rng::mix(u64::from(version));
+        Heartbeat {
             version,
             sent_quantum: 1 + (bits >> 40) as u32 % 30,
             load: (bits % 50) as u16,
             capacity: 1 + (bits >> 8) as u16 % 9,
             latency_ns: (bits >> 20) as f32,
-            ..Report::default()
+            ..Heartbeat::default()
         }
     }
 
@@ -386,13 +386,13 @@ mod tests {
     fn local_requests_correct_the_load_and_a_rejection_marks_the_server_full() {
         for (corrects_load, expected) in [(true, [5, 7, 2]), (false, [5, 5, 5])] {
             let mut view = view(3, corrects_load);
-            view.merge(&Report {
+            view.merge(&Heartbeat {
                 load: 5,
                 capacity: 9,
                 ..heartbeat(1)
             });
             for (in_flight, expected) in [3, 5, 0].into_iter().zip(expected) {
-                view.states[ServerId(0)].own = in_flight;
+                view.states[ServerId(0)].local_in_flight = in_flight;
                 assert_eq!(view.load(&view.states[ServerId(0)]), expected);
             }
             view.mark_full(ServerId(0));

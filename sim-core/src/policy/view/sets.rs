@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use crate::document::prelude::*;
+use crate::settings::prelude::*;
 
 /// Pairs of zone name and weight.
 pub type ZoneWeights = Vec<(String, f64)>;
@@ -31,7 +31,7 @@ settings! {
         /// balancers (Envoy's zone-aware routing).
         "proportional" => Proportional {
             /// Ignore zones while the fleet has fewer healthy servers than this.
-            "min_servers" => min_servers: u32 = 6, count(..).of("servers");
+            "min_servers" => min_servers: u32 = 6, count(..).with_unit("servers");
         };
         /// Use the local zone while enough of its servers are healthy (Istio).
         "failover" => Failover {
@@ -44,18 +44,18 @@ settings! {
         "load_band" => LoadBand {
             /// Stop using servers of other zones, one at a time, while the mean number of requests
             /// per local server is below this.
-            "low" => low: f64 = 0.8, at_least(0.0).to(1e6).of("requests");
+            "low" => low: f64 = 0.8, at_least(0.0).to(1e6).with_unit("requests");
             /// Add servers of other zones, one at a time, while the mean number of requests per
             /// local server is above this.
-            "high" => high: f64 = 2.0, above(0.0).to(1e6).of("requests");
+            "high" => high: f64 = 2.0, above(0.0).to(1e6).with_unit("requests");
         };
         /// Fixed traffic shares: for each source zone, the weights of the zones that receive its
         /// requests (Istio's `distribute`).
-        "shares" => Shares(shares: Vec<(String, ZoneWeights)> = example(), Within("{ ZONE = { ZONE = weight } }", ByName(ByName(at_least(0.0)))), "required");
+        "shares" => Shares(shares: Vec<(String, ZoneWeights)> = example(), WithRangeText("{ ZONE = { ZONE = weight } }", ByName(ByName(at_least(0.0)))), "required");
         /// Fixed weights that apply to all load balancers regardless of server health, as for a
         /// canary behind a VirtualService or HTTPRoute. Requests for a zone without a healthy
         /// server fail.
-        "weights" => Weights(weights: ZoneWeights = example().remove(0).1, Within("{ ZONE = weight }", ByName(at_least(0.0))), "required");
+        "weights" => Weights(weights: ZoneWeights = example().remove(0).1, WithRangeText("{ ZONE = weight }", ByName(at_least(0.0))), "required");
         => Self::check;
     }
 }
@@ -72,7 +72,7 @@ fn example() -> Vec<(String, ZoneWeights)> {
 #[derive(Clone, Debug)]
 pub struct ServerSets {
     /// The set of each server, indexed by server ID.
-    pub of: Arc<[u8]>,
+    pub set_by_server: Arc<[u8]>,
     /// What the sets are and how they share requests.
     pub rule: SetRule,
 }
@@ -81,17 +81,17 @@ pub struct ServerSets {
 #[derive(Clone, Debug)]
 pub enum SetRule {
     /// The sets are priority levels, with the preferred level first.
-    Tiers {
+    Priorities {
         /// Factor by which a level's fraction of healthy servers is multiplied to get its health.
         overprovisioning: f64,
         /// Fraction of healthy servers below which a level panics.
-        panic: f64,
+        panic_threshold: f64,
     },
     /// The sets are zones.
     Zones(ZoneRule, Zones),
     /// The first set runs the prefill phase of LLM requests and the second the decode phase. Each
     /// request visits both.
-    Roles,
+    PrefillDecode,
 }
 
 /// The zones of all servers and load balancers. A zone is identified by its index in `names`.
@@ -100,47 +100,47 @@ pub struct Zones {
     /// The name of each zone.
     pub names: Arc<[String]>,
     /// The zone of each server.
-    pub of_servers: Arc<[u8]>,
+    pub server_zones: Arc<[u8]>,
     /// The zone of each load balancer.
-    pub of_nodes: Arc<[u8]>,
+    pub node_zones: Arc<[u8]>,
     /// Pairs of a quantum and the number of running load balancers per zone from then on, in time
     /// order. The first entry is for the start of the run.
-    pub up: Arc<[(u64, Vec<u32>)]>,
+    pub nodes_up_history: Arc<[(u64, Vec<u32>)]>,
 }
 
 impl Zones {
     /// Returns the number of running load balancers in each zone during `quantum`.
     pub fn nodes_up(&self, quantum: u64) -> &[u32] {
-        let next = self.up.partition_point(|&(from, _)| from <= quantum);
-        &self.up[next - 1].1
+        let next = self.nodes_up_history.partition_point(|&(from, _)| from <= quantum);
+        &self.nodes_up_history[next - 1].1
     }
 }
 
 /// Restricts a selection to one set of servers.
 #[derive(Clone, Copy, Debug)]
-pub struct Scope<'a> {
+pub struct SetScope<'a> {
     /// The set of each server, indexed by server ID.
-    pub of: &'a [u8],
+    pub set_by_server: &'a [u8],
     /// The set to select from.
     pub set: u8,
     /// Whether the set is in panic mode, in which unhealthy servers may be used too.
     pub panics: bool,
     /// Number of view changes that were passed to the policies of other sets.
-    pub elsewhere: u64,
+    pub other_set_changes: u64,
 }
 
 /// The server counts of one set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SetState {
+pub struct SetHealth {
     /// Number of available servers.
     pub healthy: u32,
     /// Number of known servers that are not draining or leaving, healthy or not.
-    pub all: u32,
+    pub total: u32,
 }
 
 /// The traffic that one set receives.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Share {
+pub struct SetShare {
     /// Fraction of the requests, from 0 to 1.
     pub share: f64,
     /// Whether the set is in panic mode, in which unhealthy servers may be used too.
@@ -148,29 +148,29 @@ pub struct Share {
 }
 
 /// Splits the requests among priority levels. The shares sum to 1 unless there are no servers.
-pub fn share_out(levels: &[SetState], overprovisioning: f64, panic_threshold: f64) -> Vec<Share> {
-    let healthy = |level: &SetState| {
-        if level.all == 0 {
+pub fn split_by_priority(levels: &[SetHealth], overprovisioning: f64, panic_threshold: f64) -> Vec<SetShare> {
+    let healthy = |level: &SetHealth| {
+        if level.total == 0 {
             0.0
         } else {
-            f64::from(level.healthy) / f64::from(level.all)
+            f64::from(level.healthy) / f64::from(level.total)
         }
     };
-    let health = |level: &SetState| (overprovisioning * healthy(level)).min(1.0);
+    let health = |level: &SetHealth| (overprovisioning * healthy(level)).min(1.0);
     let total = levels.iter().map(health).sum::<f64>().min(1.0);
-    let panics = |level: &SetState| total < 1.0 && healthy(level) < panic_threshold;
+    let panics = |level: &SetHealth| total < 1.0 && healthy(level) < panic_threshold;
     let is_by_count = total == 0.0 || levels.iter().all(panics);
-    let all: u32 = levels.iter().map(|level| level.all).sum();
+    let all: u32 = levels.iter().map(|level| level.total).sum();
     let mut remaining = 1.0_f64;
-    let take = |level: &SetState| {
-        let by_count = f64::from(level.all) / f64::from(all.max(1));
+    let take = |level: &SetHealth| {
+        let by_count = f64::from(level.total) / f64::from(all.max(1));
         let share = if is_by_count {
             by_count
         } else {
             remaining.min(health(level) / total)
         };
         remaining -= share;
-        Share {
+        SetShare {
             share,
             panics: panics(level),
         }
@@ -180,19 +180,19 @@ pub fn share_out(levels: &[SetState], overprovisioning: f64, panic_threshold: f6
 
 /// The inputs from which a [`ZoneRule`] splits requests. Slices are indexed by zone.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation<'a> {
+pub struct ZoneState<'a> {
     /// The name of each zone.
     pub names: &'a [String],
     /// The server counts of each zone.
-    pub servers: &'a [SetState],
+    pub servers: &'a [SetHealth],
     /// Number of running load balancers in each zone.
     pub nodes: &'a [u32],
     /// Total number of load balancers, running or not.
-    pub nodes_all: u32,
+    pub total_nodes: u32,
     /// The zone of this load balancer.
-    pub home: usize,
+    pub local_zone: usize,
     /// Number of servers in other zones that the `load_band` rule currently uses.
-    pub borrowed: u32,
+    pub remote_servers: u32,
 }
 
 impl ZoneRule {
@@ -205,7 +205,7 @@ impl ZoneRule {
     }
 
     /// Returns each zone's share of the requests. The shares sum to 1 unless no server is healthy.
-    pub fn share_out(&self, state: &Situation<'_>) -> Vec<f64> {
+    pub fn split(&self, state: &ZoneState<'_>) -> Vec<f64> {
         let weights = self.weights(state).unwrap_or_else(|| {
             state
                 .servers
@@ -221,18 +221,18 @@ impl ZoneRule {
     }
 
     /// Returns the relative weight of each zone, or `None` if zones should be ignored.
-    fn weights(&self, state: &Situation<'_>) -> Option<Vec<f64>> {
-        let Situation { servers, home, .. } = *state;
+    fn weights(&self, state: &ZoneState<'_>) -> Option<Vec<f64>> {
+        let ZoneState { servers, local_zone: home, .. } = *state;
         let all = servers
             .iter()
-            .fold(SetState::default(), |all, zone| SetState {
+            .fold(SetHealth::default(), |all, zone| SetHealth {
                 healthy: all.healthy + zone.healthy,
-                all: all.all + zone.all,
+                total: all.total + zone.total,
             });
         let local = servers[home];
-        let others = SetState {
+        let others = SetHealth {
             healthy: all.healthy - local.healthy,
-            all: all.all - local.all,
+            total: all.total - local.total,
         };
         // The last load balancer of a zone no longer counts as running while it drains. Unless the
         // zone still has servers, the rules below have no plan for it.
@@ -240,7 +240,7 @@ impl ZoneRule {
         // The `outside` weight is divided among the other zones by their healthy servers.
         let split_weights = |inside: f64, outside: f64| {
             let each = outside / f64::from(others.healthy.max(1));
-            let weight = |zone: &SetState| f64::from(zone.healthy) * each;
+            let weight = |zone: &SetHealth| f64::from(zone.healthy) * each;
             let mut weights: Vec<f64> = servers.iter().map(weight).collect();
             weights[home] = inside;
             weights
@@ -259,12 +259,12 @@ impl ZoneRule {
                 proportional_weights(state)
             }
             Self::Failover { overprovisioning } => {
-                let shares = share_out(&[local, others], *overprovisioning, 0.0);
+                let shares = split_by_priority(&[local, others], *overprovisioning, 0.0);
                 Some(split_weights(shares[0].share, shares[1].share))
             }
             Self::LoadBand { .. } if local.healthy > 0 => Some(split_weights(
                 local.healthy.into(),
-                state.borrowed.min(others.healthy).into(),
+                state.remote_servers.min(others.healthy).into(),
             )),
             Self::Shares(shares) => {
                 let (_, to) = shares.iter().find(|(from, _)| *from == state.names[home])?;
@@ -284,30 +284,30 @@ impl ZoneRule {
 /// Returns how many servers the local zone needs under Kubernetes topology hints: its proportional
 /// share, allowing for 20% overload. Returns `None` if there are not enough servers for all zones,
 /// which turns the hints off.
-fn servers_required_by_hints(state: &Situation<'_>, healthy: u32) -> Option<u32> {
+fn servers_required_by_hints(state: &ZoneState<'_>, healthy: u32) -> Option<u32> {
     let up: u32 = state.nodes.iter().sum();
     let required = |nodes: u32| {
         (10 * u64::from(nodes) * u64::from(healthy)).div_ceil(12 * u64::from(up.max(1))) as u32
     };
     let all: u32 = state.nodes.iter().map(|&nodes| required(nodes)).sum();
     let is_on = healthy as usize >= state.nodes.len() && all <= healthy;
-    is_on.then(|| required(state.nodes[state.home]))
+    is_on.then(|| required(state.nodes[state.local_zone]))
 }
 
 /// Implements Envoy's zone-aware routing. Traffic for which the local zone has too few servers goes
 /// to the zones that have a surplus. Returns `None` if fewer than half of the load balancers are
 /// running.
-fn proportional_weights(state: &Situation<'_>) -> Option<Vec<f64>> {
+fn proportional_weights(state: &ZoneState<'_>) -> Option<Vec<f64>> {
     let up: u32 = state.nodes.iter().sum();
     let healthy = state.servers.iter().map(|zone| zone.healthy).sum();
     let share = |part: u32, all: u32| f64::from(part) / f64::from(all.max(1));
-    if 2 * up < state.nodes_all {
+    if 2 * up < state.total_nodes {
         return None;
     }
     let shares = state.servers.iter().zip(state.nodes);
     let shares = shares.map(|(zone, &nodes)| (share(zone.healthy, healthy), share(nodes, up)));
     let shares: Vec<(f64, f64)> = shares.collect();
-    let (servers, nodes) = shares[state.home];
+    let (servers, nodes) = shares[state.local_zone];
     let local_share = if servers >= nodes {
         1.0
     } else {
@@ -326,7 +326,7 @@ fn proportional_weights(state: &Situation<'_>) -> Option<Vec<f64>> {
             }
         })
         .collect();
-    weights[state.home] = local_share;
+    weights[state.local_zone] = local_share;
     Some(weights)
 }
 
@@ -339,8 +339,8 @@ fn weight(to: &ZoneWeights, name: &str) -> f64 {
 
 /// Returns a zone's configured weight, scaled by its health with Envoy's default overprovisioning
 /// factor of 1.4. This is Envoy's rule for weighted localities.
-fn locality_weight(to: &ZoneWeights, name: &str, zone: SetState) -> f64 {
-    weight(to, name) * (1.4 * f64::from(zone.healthy) / f64::from(zone.all.max(1))).min(1.0)
+fn locality_weight(to: &ZoneWeights, name: &str, zone: SetHealth) -> f64 {
+    weight(to, name) * (1.4 * f64::from(zone.healthy) / f64::from(zone.total.max(1))).min(1.0)
 }
 
 #[cfg(test)]
@@ -360,11 +360,11 @@ mod tests {
     fn shares_are_those_that_envoy_documents() {
         let rows: Vec<(Vec<u32>, Vec<u32>, usize)> = toml("priorities");
         for (healthy, percents, panicking) in rows {
-            let tiers: Vec<SetState> = healthy
+            let tiers: Vec<SetHealth> = healthy
                 .iter()
-                .map(|&healthy| SetState { healthy, all: 100 })
+                .map(|&healthy| SetHealth { healthy, total: 100 })
                 .collect();
-            let shares = share_out(&tiers, 1.4, 0.5);
+            let shares = split_by_priority(&tiers, 1.4, 0.5);
             let actual: Vec<_> = shares
                 .iter()
                 .map(|s| (s.share * 100.0).round() as u32)
@@ -384,22 +384,22 @@ mod tests {
     fn if_all_tiers_panic_load_is_split_by_the_number_of_servers() {
         for (healthy, panic, panics) in [(1, 0.5, true), (0, 0.0, false)] {
             let tiers = [
-                SetState {
+                SetHealth {
                     healthy: 0,
-                    all: 10,
+                    total: 10,
                 },
-                SetState { healthy, all: 30 },
+                SetHealth { healthy, total: 30 },
             ];
-            let share = |share| Share { share, panics };
-            assert_eq!(share_out(&tiers, 1.4, panic), [share(0.25), share(0.75)]);
+            let share = |share| SetShare { share, panics };
+            assert_eq!(split_by_priority(&tiers, 1.4, panic), [share(0.25), share(0.75)]);
         }
     }
 
-    fn zones(healthy: [u32; 3], all: [u32; 3]) -> Vec<SetState> {
+    fn zones(healthy: [u32; 3], all: [u32; 3]) -> Vec<SetHealth> {
         healthy
             .into_iter()
             .zip(all)
-            .map(|(healthy, all)| SetState { healthy, all })
+            .map(|(healthy, all)| SetHealth { healthy, total: all })
             .collect()
     }
 
@@ -410,15 +410,15 @@ mod tests {
         let is_off = |servers: &u32| {
             let per_zone = [servers + 2, servers + 1, *servers].map(|sum| sum / 3);
             let (servers, nodes) = (&zones(per_zone, per_zone)[..], &[1; 3]);
-            let state = Situation {
+            let state = ZoneState {
                 names: &names,
                 servers,
                 nodes,
-                nodes_all: 3,
-                home: 0,
-                borrowed: 0,
+                total_nodes: 3,
+                local_zone: 0,
+                remote_servers: 0,
             };
-            ZoneRule::Hints.share_out(&state)[0] < 1.0
+            ZoneRule::Hints.split(&state)[0] < 1.0
         };
         assert_eq!(
             (2..100).filter(is_off).collect::<Vec<_>>(),
@@ -436,16 +436,16 @@ mod tests {
         for (rule, nodes, healthy, all, home, expected) in rows {
             let rule = ZoneRule::named(&rule).expect("a rule");
             let (servers, nodes_all) = (&zones(healthy, all)[..], 3);
-            let state = Situation {
+            let state = ZoneState {
                 names: &names,
                 servers,
                 nodes: &nodes,
-                nodes_all,
-                home,
-                borrowed: 4,
+                total_nodes: nodes_all,
+                local_zone: home,
+                remote_servers: 4,
             };
             let percents = rule
-                .share_out(&state)
+                .split(&state)
                 .into_iter()
                 .map(|share| (share * 100.0).round() as u32);
             assert_eq!(

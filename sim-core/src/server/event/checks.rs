@@ -3,14 +3,14 @@
 //! A check that is a request queues like one. It has no service time, unless it asks an LLM server
 //! for a token. No metric counts it.
 
-use super::{Context, Job, Server};
-use crate::base::time::Nanos;
-use crate::config::fault_schedule::End;
+use super::{Context, Job, EventServer};
+use crate::util::time::Nanos;
+use crate::config::fault_schedule::CrashMode;
 use crate::config::{CheckKind, HealthChecks};
 use crate::messages::{Dispatch, Status};
 use crate::server::fails_check;
 
-impl Server {
+impl EventServer {
     /// Handles a health check. `delay_ns` is the network delay of the response.
     pub(super) fn check(&mut self, cx: &mut Context<'_>, dispatch: &Dispatch, delay_ns: Nanos) {
         let config = cx.setup.health.health_checks.as_ref();
@@ -18,14 +18,14 @@ impl Server {
         let job = Job {
             dispatch: *dispatch,
             admission: self.result.admitted as u32,
-            answer_delay_ns: delay_ns,
+            response_delay_ns: delay_ns,
             ..Job::default()
         };
         let Dispatch { node, attempt, .. } = *dispatch;
         // The kernel of a hanging server still accepts connections.
-        let is_accepted = self.is_down && self.end == End::Hanging && !self.is_absent;
-        if is_accepted && config.is_some_and(HealthChecks::only_connect) {
-            return self.answer_check(cx, job, Status::Ok);
+        let is_accepted = self.is_down && self.crash_mode == CrashMode::Hanging && !self.is_absent;
+        if is_accepted && config.is_some_and(HealthChecks::are_connect_only) {
+            return self.respond_to_check(cx, job, Status::Ok);
         }
         let status = if !self.is_up() {
             Status::Refused
@@ -35,7 +35,7 @@ impl Server {
             || self.failing_checks > 0.0 && fails_check(self.failing_checks, node, attempt)
         {
             Status::Failed
-        } else if self.in_server() >= cx.group.room_with(self.slots) {
+        } else if self.in_server() >= cx.group.max_in_system_with(self.slots) {
             Status::Full
         } else if self.has_free_slot() {
             Status::Ok
@@ -43,40 +43,40 @@ impl Server {
             return self.checks.push_back(job);
         };
         if !self.hangs() {
-            self.answer_check(cx, job, status);
+            self.respond_to_check(cx, job, status);
         }
     }
 
     /// Sends the response to a check. During a pause, a request is delayed until the pause ends,
     /// whereas a connection is accepted immediately.
-    fn answer_check(&self, cx: &mut Context<'_>, mut job: Job, status: Status) {
+    fn respond_to_check(&self, cx: &mut Context<'_>, mut job: Job, status: Status) {
         let config = cx.setup.health.health_checks.as_ref();
         let is_request = config.is_some_and(HealthChecks::are_requests);
         if config.is_some_and(|checks| checks.kind == CheckKind::Token) {
             let tokens = cx
                 .group
-                .conduct
+                .behavior
                 .as_ref()
                 .and_then(|behavior| behavior.tokens.as_ref());
             let step_ns = self
-                .writing
+                .batch
                 .as_ref()
                 .zip(tokens)
                 .map(|(batch, tokens)| batch.step_ns(tokens));
-            job.answer_delay_ns += step_ns.unwrap_or_default() as Nanos;
+            job.response_delay_ns += step_ns.unwrap_or_default() as Nanos;
         }
         let resumes_ns = self
-            .pace
+            .work_clock
             .as_ref()
             .filter(|_| is_request)
             .map_or(0, |clock| clock.resumes_ns());
-        job.answer_delay_ns += resumes_ns.saturating_sub(cx.at_ns);
-        cx.response(&job, status);
+        job.response_delay_ns += resumes_ns.saturating_sub(cx.at_ns);
+        cx.respond(&job, status);
     }
 
     /// Responds to the queued checks that are ahead of the next attempt. Call it when a slot is
     /// free.
-    pub(super) fn answer_checks(&mut self, cx: &mut Context<'_>, newest_first: bool) {
+    pub(super) fn respond_to_queued_checks(&mut self, cx: &mut Context<'_>, newest_first: bool) {
         let (next, check) = if newest_first {
             (self.waiting.back(), self.checks.back())
         } else {
@@ -90,8 +90,8 @@ impl Server {
             } else {
                 self.checks.pop_front()
             };
-            self.answer_check(cx, check, Status::Ok);
-            self.answer_checks(cx, newest_first);
+            self.respond_to_check(cx, check, Status::Ok);
+            self.respond_to_queued_checks(cx, newest_first);
         }
     }
 }

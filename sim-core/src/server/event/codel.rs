@@ -1,14 +1,14 @@
 //! Load shedding from the queue: controlled delay ([`CoDel`]) and queue timeouts.
 
-use super::server::Server;
+use super::server::EventServer;
 use super::{Context, Job};
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::CoDel;
 use crate::messages::Status;
 
 /// The state of the CoDel algorithm, as Facebook's `folly::Codel` implements it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Waits {
+pub struct CoDelState {
     /// The shortest queue wait in the current interval, or `None` before the first.
     min_wait_ns: Option<Nanos>,
     /// The interval ends with the first attempt after this time.
@@ -17,10 +17,10 @@ pub struct Waits {
     is_overloaded: bool,
 }
 
-impl Waits {
+impl CoDelState {
     /// Records the wait of an attempt that could start now, and returns whether to shed it. The
     /// first attempt of an interval is never shed.
-    pub fn sheds(&mut self, codel: CoDel, at_ns: Nanos, wait_ns: Nanos) -> bool {
+    pub fn should_shed(&mut self, codel: CoDel, at_ns: Nanos, wait_ns: Nanos) -> bool {
         if let Some(min_wait_ns) = self.min_wait_ns
             && at_ns > self.end_ns
         {
@@ -37,16 +37,16 @@ impl Waits {
     }
 }
 
-impl Server {
+impl EventServer {
     /// Sheds an attempt that could start now if CoDel says so. Returns whether it was shed.
-    pub(super) fn sheds(&mut self, cx: &mut Context<'_>, job: &Job) -> bool {
+    pub(super) fn try_shed(&mut self, cx: &mut Context<'_>, job: &Job) -> bool {
         let Some(codel) = cx.shedding().codel else {
             return false;
         };
-        let sheds = self.waits.sheds(codel, cx.at_ns, cx.at_ns - job.arrived_ns);
+        let sheds = self.codel.should_shed(codel, cx.at_ns, cx.at_ns - job.arrived_ns);
         if sheds {
             self.result.shed += 1;
-            cx.response(job, Status::Full);
+            cx.respond(job, Status::Full);
         }
         sheds
     }
@@ -60,15 +60,15 @@ impl Server {
             return;
         };
         self.result.shed += 1;
-        cx.response(&job, Status::Full);
-        self.settle(cx, None);
+        cx.respond(&job, Status::Full);
+        self.after_change(cx, None);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::rng::{Purpose, RngExt, stream};
+    use crate::util::rng::{Purpose, RngExt, stream};
 
     /// Compares alternating short and long waits with a transcription of
     /// `folly::Codel::overloaded`.
@@ -82,7 +82,7 @@ mod tests {
                 target_ns,
                 interval_ns: target_ns + rng.random_range(1..30),
             };
-            let mut waits = Waits::default();
+            let mut waits = CoDelState::default();
             let (mut min_delay_ns, mut interval_time_ns) = (0, 0);
             let (mut reset_delay, mut overloaded) = (true, false);
             let (mut now_ns, mut max_wait_ns) = (0, 1);
@@ -104,7 +104,7 @@ mod tests {
                     wait_ns.min(min_delay_ns)
                 };
                 reset_delay = false;
-                let sheds = waits.sheds(codel, now_ns, wait_ns);
+                let sheds = waits.should_shed(codel, now_ns, wait_ns);
                 assert_eq!(sheds, expected, "seed {seed}, step {step}");
                 shed += u32::from(sheds);
             }

@@ -2,23 +2,23 @@
 //!
 //! They include probe responses, per-response load feedback, idle notifications and cache events.
 
-use super::{Context, Job, Server};
-use crate::base::ids::ServerId;
-use crate::base::rng::{Purpose, Stream, below};
-use crate::base::time::Nanos;
-use crate::config::setup::Setup;
-use crate::messages::load_signal::{Counters, Listeners, NoteKind, Notice, SignalMessage};
-use crate::messages::{Dispatch, Stage};
-use crate::server::samples::LatencySamples;
+use super::{Context, Job, EventServer};
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, SimRng, uniform_below};
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
+use crate::messages::load_signal::{ServerTotals, CacheEventScope, SignalKind, SignalTrigger, SignalMessage};
+use crate::messages::{Dispatch, Lifecycle};
+use crate::server::latency_samples::LatencySamples;
 
 /// A server's state for sending load signals.
 #[derive(Clone, Debug)]
 pub(super) struct Signals {
     server: u32,
     /// Random stream for network delays.
-    network: Stream,
+    network: SimRng,
     /// Random stream for choosing recipients.
-    choice: Stream,
+    choice: SimRng,
     /// Number of signals sent, modulo 2^32.
     next_sequence: u32,
     /// The node that was told that the server is idle, until it is busy again.
@@ -29,11 +29,11 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    pub(super) fn new(setup: &Setup, id: ServerId) -> Self {
+    pub(super) fn new(setup: &RunParams, id: ServerId) -> Self {
         Self {
             server: id.0,
-            network: setup.server_stream(Purpose::NoteNetwork, id),
-            choice: setup.server_stream(Purpose::NoteChoice, id),
+            network: setup.server_stream(Purpose::LoadSignalNetwork, id),
+            choice: setup.server_stream(Purpose::LoadSignalChoice, id),
             next_sequence: 0,
             idle_notified: None,
             samples: LatencySamples::default(),
@@ -42,7 +42,7 @@ impl Signals {
     }
 
     /// Discards what the server process knew before a crash.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.idle_notified = None;
         self.samples = LatencySamples::default();
     }
@@ -55,7 +55,7 @@ impl Signals {
     fn new_message(
         &mut self,
         node: u32,
-        kind: NoteKind,
+        kind: SignalKind,
         (active, waiting): (u32, u32),
     ) -> SignalMessage {
         let (server, number, load) = (self.server, self.next_sequence, active + waiting);
@@ -63,7 +63,7 @@ impl Signals {
         SignalMessage {
             node,
             server,
-            number,
+            sequence: number,
             kind,
             load,
             waiting,
@@ -77,20 +77,20 @@ impl Signals {
             .setup
             .to_node_ns(signal.server, signal.node, &mut self.network);
         cx.out
-            .push_note(&cx.setup.ticks, cx.at_ns + delay_ns, signal);
+            .push_signal(&cx.setup.ticks, cx.at_ns + delay_ns, signal);
     }
 }
 
-impl Server {
+impl EventServer {
     /// Responds to a probe with the current load and a latency estimate, if the server is up.
-    pub(super) fn answer_probe(&mut self, cx: &mut Context<'_>, dispatch: &Dispatch) {
+    pub(super) fn respond_to_probe(&mut self, cx: &mut Context<'_>, dispatch: &Dispatch) {
         let (load, in_server, is_up) = (self.load(), self.in_server(), self.is_up());
         let Some(signals) = self.signals.as_mut().filter(|_| is_up) else {
             return;
         };
         let decay_ns = cx.setup.heartbeat.latency_decay_ns;
         let latency_ns = signals.samples.estimate_ns(cx.at_ns, in_server, decay_ns);
-        let signal = signals.new_message(dispatch.node, NoteKind::Probe, load);
+        let signal = signals.new_message(dispatch.node, SignalKind::Probe, load);
         signals.send(
             cx,
             SignalMessage {
@@ -102,7 +102,7 @@ impl Server {
     }
 
     /// Records a completed attempt for probes, and attaches load feedback to its response.
-    pub(super) fn tell_of_completion(&mut self, cx: &mut Context<'_>, job: &Job) {
+    pub(super) fn signal_completion(&mut self, cx: &mut Context<'_>, job: &Job) {
         let (load, counters) = (self.load(), self.counters(cx));
         let Some(signals) = &mut self.signals else {
             return;
@@ -111,10 +111,10 @@ impl Server {
         if setup.needs.probes {
             signals
                 .samples
-                .add(at_ns, job.met, (at_ns - job.arrived_ns) as f32);
+                .add(at_ns, job.load_at_arrival, (at_ns - job.arrived_ns) as f32);
         }
-        if setup.needs.feedback {
-            let signal = signals.new_message(job.dispatch.node, NoteKind::AttemptResult, load);
+        if setup.needs.response_signals {
+            let signal = signals.new_message(job.dispatch.node, SignalKind::Response, load);
             let latency_ns = (at_ns - job.started_ns) as f32;
             let signal = SignalMessage {
                 attempt: job.dispatch.attempt,
@@ -123,50 +123,50 @@ impl Server {
                 ..signal
             };
             cx.out
-                .push_note(&setup.ticks, at_ns + job.answer_delay_ns, signal);
+                .push_signal(&setup.ticks, at_ns + job.response_delay_ns, signal);
         }
-        self.settle(cx, None);
+        self.after_change(cx, None);
     }
 
-    /// Sends one signal to `node`. `memory` becomes [`SignalMessage::memory`].
-    pub(super) fn tell(&mut self, cx: &mut Context<'_>, node: u32, kind: NoteKind, memory: u64) {
+    /// Sends one signal to `node`. `memory` becomes [`SignalMessage::cache_entry`].
+    pub(super) fn send_signal(&mut self, cx: &mut Context<'_>, node: u32, kind: SignalKind, memory: u64) {
         let load = self.load();
         let Some(signals) = &mut self.signals else {
             return;
         };
         let signal = signals.new_message(node, kind, load);
-        signals.send(cx, SignalMessage { memory, ..signal });
+        signals.send(cx, SignalMessage { cache_entry: memory, ..signal });
     }
 
     /// Sends a cache event to all nodes, if the policy subscribes to them.
-    pub(super) fn tell_all(&mut self, cx: &mut Context<'_>, kind: NoteKind, memory: u64) {
-        if cx.setup.needs.memory == Some(Listeners::All) {
-            (0..cx.setup.nodes).for_each(|node| self.tell(cx, node, kind, memory));
+    pub(super) fn broadcast_cache_event(&mut self, cx: &mut Context<'_>, kind: SignalKind, memory: u64) {
+        if cx.setup.needs.cache_events == Some(CacheEventScope::All) {
+            (0..cx.setup.nodes).for_each(|node| self.send_signal(cx, node, kind, memory));
         }
     }
 
     /// Sends detailed load figures to `node`, attached to a heartbeat that arrives at `arrival_ns`.
-    pub fn tell_with_heartbeat(&mut self, cx: &mut Context<'_>, node: u32, arrival_ns: Nanos) {
+    pub fn send_with_heartbeat(&mut self, cx: &mut Context<'_>, node: u32, arrival_ns: Nanos) {
         let (load, counters) = (self.load(), self.counters(cx));
         let memory_used = self.memory_used(cx);
         let Some(signals) = &mut self.signals else {
             return;
         };
-        let report = signals.new_message(node, NoteKind::Report, load);
+        let report = signals.new_message(node, SignalKind::Heartbeat, load);
         let report = SignalMessage {
             memory_used,
             counters,
             ..report
         };
-        cx.out.push_note(&cx.setup.ticks, arrival_ns, report);
+        cx.out.push_signal(&cx.setup.ticks, arrival_ns, report);
     }
 
     /// Returns the server's cumulative counters, or zeros if the policy does not use them.
-    fn counters(&self, cx: &Context<'_>) -> Counters {
+    fn counters(&self, cx: &Context<'_>) -> ServerTotals {
         let Some(signals) = self.signals.as_ref().filter(|_| cx.setup.needs.counters) else {
-            return Counters::default();
+            return ServerTotals::default();
         };
-        Counters {
+        ServerTotals {
             at_ns: cx.at_ns,
             completed: self.result.completed as u32,
             failed: self.result.failed as u32,
@@ -181,51 +181,51 @@ impl Server {
     /// random node learns that the server became idle. The same node learns when it is busy again,
     /// unless the new attempt came `from` that node.
     #[inline]
-    pub fn settle(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
-        if self.pace.is_some() || self.writing.is_some() || self.signals.is_some() {
+    pub fn after_change(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
+        if self.work_clock.is_some() || self.batch.is_some() || self.signals.is_some() {
             self.after_change_slow(cx, from);
         }
     }
 
     fn after_change_slow(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
-        self.look_ahead(cx);
+        self.schedule_poll(cx);
         if self
-            .memory
-            .forgotten
+            .cache
+            .evicted
             .as_ref()
             .is_some_and(|keys| !keys.is_empty())
             && self.is_up()
         {
             let keys = self
-                .memory
-                .forgotten
+                .cache
+                .evicted
                 .replace(Vec::new())
                 .into_iter()
                 .flatten();
-            keys.for_each(|key| self.tell_all(cx, NoteKind::Forgets, key));
+            keys.for_each(|key| self.broadcast_cache_event(cx, SignalKind::CacheEvict, key));
         }
         let load = self.load();
-        let is_idle = load == (0, 0) && self.is_up() && self.stage == Stage::Serving;
+        let is_idle = load == (0, 0) && self.is_up() && self.stage == Lifecycle::Serving;
         let Some(signals) = &mut self.signals else {
             return;
         };
         if cx.setup.needs.counters {
             signals.busy = (signals.busy_ns(cx.at_ns), cx.at_ns, load.0);
         }
-        if cx.setup.needs.notes != Some(Notice::Idle) {
+        if cx.setup.needs.push_signals != Some(SignalTrigger::Idle) {
             return;
         }
         match signals.idle_notified {
             None if is_idle => {
-                let node = below(&mut signals.choice, cx.setup.nodes);
+                let node = uniform_below(&mut signals.choice, cx.setup.nodes);
                 signals.idle_notified = Some(node);
-                let signal = signals.new_message(node, NoteKind::Idle, load);
+                let signal = signals.new_message(node, SignalKind::Idle, load);
                 signals.send(cx, signal);
             }
             Some(node) if !is_idle => {
                 signals.idle_notified = None;
                 if from != Some(node) {
-                    let signal = signals.new_message(node, NoteKind::Busy, load);
+                    let signal = signals.new_message(node, SignalKind::Busy, load);
                     signals.send(cx, signal);
                 }
             }

@@ -5,7 +5,7 @@
     reason = "the tables are easier to read without prefixes"
 )]
 
-use sim_core::report::MetricId::*;
+use sim_core::metrics::MetricId::*;
 
 use super::*;
 use crate::test_points::{Values, failures, metrics, point, scenario};

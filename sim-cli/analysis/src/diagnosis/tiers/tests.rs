@@ -1,10 +1,10 @@
 //! Tests the rules for multi-tier systems on a front tier that calls a database.
 
-use sim_core::report::MetricId::{
+use sim_core::metrics::MetricId::{
     Amplification, Failed, Full, LatencyMsP99, Lost, RetriedTotal, ServiceMsMean, SuccessRate,
     TimedOut,
 };
-use sim_core::report::results::Figures;
+use sim_core::metrics::results::RunMetrics;
 
 use super::*;
 use crate::diagnosis::{Blame, Cause, Status};
@@ -20,8 +20,8 @@ fn system(changes: &str, front: Values<'_>, database: Values<'_>) -> Point {
     );
     point_with(
         &changes,
-        Figures {
-            behind: vec![metrics(database)],
+        RunMetrics {
+            scoped: vec![metrics(database)],
             ..metrics(front)
         },
     )
@@ -155,7 +155,7 @@ fn a_timeout_must_exceed_the_timeout_and_the_p99_of_a_dependency() {
 fn servers_are_blocked_if_requests_hold_them_twice_as_long_as_normal() {
     let point = system("", &[], &[]);
     let calls = point.scenario.servers[0]
-        .conduct
+        .behavior
         .calls
         .as_ref()
         .expect("calls");

@@ -13,7 +13,7 @@ fn size(traffic: f64, fails: impl Fn(&Scenario) -> bool) -> Sizing {
     let model = |scenario: &Scenario, _| Metrics::errors(if fails(scenario) { 0.5 } else { 0.0 });
     with_fake_simulator(&[], &model, |target| {
         // The rate is set directly, so that it applies to the whole run.
-        let spike = Accident {
+        let spike = FailureTest {
             traffic,
             settings: vec![(
                 "workload.arrivals".to_owned(),
@@ -128,7 +128,7 @@ fn zones_keep_their_share_of_the_servers() {
 
 fn survives_against(current: &Measurement, resized: &Measurement) -> bool {
     let reference = Reference {
-        test: &Accident::calm(1),
+        test: &FailureTest::baseline(1),
         measurement: current,
     };
     survives(default_slo(), reference, resized)

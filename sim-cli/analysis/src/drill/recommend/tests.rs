@@ -1,6 +1,6 @@
 //! Checks which changes are recommended, given invented results.
 
-use sim_core::base::time::MILLISECOND;
+use sim_core::util::time::MILLISECOND;
 use sim_core::config::Scenario;
 
 use super::*;
@@ -74,7 +74,7 @@ fn search_with(error_rates: [[f64; 4]; 2]) -> Vec<String> {
         Metrics::errors(row.map_or(0.0, |row| row[column]))
     };
     with_fake_simulator(&[], &model, |target| {
-        let tests = ["9", "0", "1"].map(|seed| Accident {
+        let tests = ["9", "0", "1"].map(|seed| FailureTest {
             settings: vec![("seed".to_owned(), seed.to_owned())],
             ..target.baseline().clone()
         });

@@ -1,7 +1,7 @@
 //! Checks which changes a drill may recommend for a configuration file. Nothing is simulated here.
 
-use lbsim_import::proxy::edit::Configured;
-use sim_core::base::time::MILLISECOND;
+use lbsim_import::proxy::patch::ConfigFile;
+use sim_core::util::time::MILLISECOND;
 
 use super::*;
 use crate::drill::change::Change;
@@ -158,7 +158,7 @@ fn a_new_health_check_asks_for_its_path_and_is_never_a_finished_edit() {
     ];
     for text in files {
         let name = with_scenario(&import(&text), |target| target.builder.base.name.clone());
-        let file = Configured::new("file".to_owned(), &text, &name).expect(&text);
+        let file = ConfigFile::new("file".to_owned(), &text, &name).expect(&text);
         let mut checks = allowed_changes(&text);
         checks.retain(|change| at(&change.settings, "health_checks.kind").is_some());
         assert_eq!(checks.len(), 1, "{text}");

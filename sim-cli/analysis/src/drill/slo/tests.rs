@@ -16,7 +16,7 @@ fn assert_near(actual: f64, expected: f64) {
 
 fn configured_slo(key: &str, bound: &str, baseline: Metrics) -> Slo {
     let baseline = baseline.point_in(&[(key, bound)]);
-    Slo::new(&baseline.scenario.objective, &baseline)
+    Slo::new(&baseline.scenario.slo, &baseline)
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use sim_core::base::time::{MICROSECOND, Nanos, SECOND};
-use sim_core::document::tables::built_in;
+use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
+use sim_core::settings::tables::built_in;
 use sim_core::model::trace::Stamp;
 
 use super::{

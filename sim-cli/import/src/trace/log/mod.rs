@@ -10,11 +10,11 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-use sim_core::base::rng;
-use sim_core::base::time::{MICROSECOND, MILLISECOND, Nanos, SECOND, show};
-use sim_core::document::settings::settings;
-use sim_core::document::units::parse_duration;
-use sim_core::model::key_parts::{BLOCK, RecordedPrompt};
+use sim_core::util::rng;
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND, format_duration};
+use sim_core::settings::schema::settings;
+use sim_core::settings::units::parse_duration;
+use sim_core::model::key_parts::{BLOCK_TOKENS, RecordedPrompt};
 use sim_core::model::trace::Stamp;
 
 pub use bad_line::BadLine;
@@ -328,7 +328,7 @@ impl LogFormat {
             ""
         };
         let unit = if *unit_ns > 0 {
-            &format!(" in units of {}", show(*unit_ns))
+            &format!(" in units of {}", format_duration(*unit_ns))
         } else {
             ""
         };
@@ -403,7 +403,7 @@ impl LogFormat {
             let mut blocks: Box<[u64]> = Box::default();
             if self.syntax == Syntax::Json {
                 blocks = serde_json::from_str(text(Part::Key)).map_err(|_| invalid(Part::Key))?;
-                if blocks.len() != tokens[0].div_ceil(BLOCK) as usize {
+                if blocks.len() != tokens[0].div_ceil(BLOCK_TOKENS) as usize {
                     return Err(invalid(Part::Key));
                 }
             }

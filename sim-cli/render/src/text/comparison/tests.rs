@@ -3,7 +3,7 @@
 use lbsim_analysis::comparison::fixtures::{add_latency_goal, results_from_csv};
 use lbsim_analysis::comparison::{compare, comparison_key};
 use serde_json::json;
-use sim_core::report::Results;
+use sim_core::metrics::Results;
 
 use super::*;
 use crate::json::comparison::ComparisonsJson;

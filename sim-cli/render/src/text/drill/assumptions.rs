@@ -2,7 +2,7 @@
 
 use lbsim_analysis::drill::{Assumption, FAST_FAILOVER_NS, SHORT_DELAY_NS};
 
-use crate::format::number::{count, counted, rounded};
+use crate::format::number::{count, pluralize, format_rounded_duration};
 
 /// An assumption in words.
 pub struct AssumptionText {
@@ -55,13 +55,13 @@ pub fn describe(assumption: &Assumption) -> AssumptionText {
         Assumption::NetworkDelay { round_trip_ns } => AssumptionText {
             statement: format!(
                 "a request needs {} to a server and back",
-                rounded(*round_trip_ns)
+                format_rounded_duration(*round_trip_ns)
             ),
             key: Some("network"),
-            alternative: Some(format!("with {}", rounded(2.0 * SHORT_DELAY_NS as f64))),
+            alternative: Some(format!("with {}", format_rounded_duration(2.0 * SHORT_DELAY_NS as f64))),
         },
         Assumption::BalancerCount { count, alternative } => AssumptionText {
-            statement: counted((*count).into(), "load balancer"),
+            statement: pluralize((*count).into(), "load balancer"),
             key: Some("nodes.count"),
             alternative: Some(format!("with {alternative}")),
         },
@@ -73,10 +73,10 @@ pub fn describe(assumption: &Assumption) -> AssumptionText {
         Assumption::FailoverDelay { delay_ns } => AssumptionText {
             statement: format!(
                 "who uses a load balancer that dies gets another one after {}",
-                rounded(*delay_ns as f64)
+                format_rounded_duration(*delay_ns as f64)
             ),
             key: Some("nodes.failover_delay"),
-            alternative: Some(format!("after {}", rounded(FAST_FAILOVER_NS as f64))),
+            alternative: Some(format!("after {}", format_rounded_duration(FAST_FAILOVER_NS as f64))),
         },
     }
 }

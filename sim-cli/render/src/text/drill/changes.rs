@@ -3,11 +3,11 @@
 use lbsim_analysis::drill::{
     Change, Direction, Directive, DrillReport, Hazard, MainDifference, Risk, TestId,
 };
-use sim_core::base::text::unique;
-use sim_core::document::units::format_duration;
+use sim_core::util::format::unique;
+use sim_core::settings::units::format_duration;
 
 use super::format::{letter, p99, percent, test_names, whole_seconds};
-use crate::format::number::rounded;
+use crate::format::number::format_rounded_duration;
 
 /// The most regressions that the verdict describes. It only counts them if there are more.
 const MAX_DESCRIBED_REGRESSIONS: usize = 2;
@@ -120,7 +120,7 @@ fn differences(
                 };
                 format!(
                     "the outage is {} {longer_or_shorter}",
-                    rounded(difference_ns)
+                    format_rounded_duration(difference_ns)
                 )
             }
             MainDifference::LateRate { current, changed } => format!(

@@ -5,11 +5,11 @@ use std::fmt::Write;
 use std::path::Path;
 
 use lbsim_analysis::drill::{DrillReport, Progress, TestResult};
-use lbsim_import::Imported;
+use lbsim_import::ImportedScenario;
 
 use super::format::errors_and_p99;
 use super::summary::{assumptions_warning, worst_test_and_fix};
-use crate::format::number::counted;
+use crate::format::number::pluralize;
 
 /// The drill of one Deployment in a namespace.
 pub struct DeploymentReport<'a> {
@@ -40,7 +40,7 @@ pub fn progress(event: &Progress<'_>) -> String {
     }
     format!(
         "{text}trying {}",
-        counted(*candidate_count as u64, "change")
+        pluralize(*candidate_count as u64, "change")
     )
 }
 
@@ -73,12 +73,12 @@ pub fn prove_hint(scenario: Option<&str>, config_file: &str, proxy_title: &str) 
 }
 
 /// Lists what an import has read, and what the user should check.
-pub fn import_notes(imported: &Imported) -> String {
+pub fn import_notes(imported: &ImportedScenario) -> String {
     let mut text = "\nread from your files\n".to_owned();
-    for finding in &imported.found {
+    for finding in &imported.notes {
         let _ = writeln!(text, "  {finding}");
     }
-    for question in &imported.open {
+    for question in &imported.warnings {
         let _ = writeln!(text, "  to check: {question}");
     }
     text

@@ -2,9 +2,9 @@
 
 use lbsim_analysis::comparison::default_latency_metric;
 use lbsim_analysis::drill::{DrillReport, Measurement, Slo, SloStatus, TestId};
-use sim_core::base::time::{MILLISECOND, Nanos, seconds};
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::Expectation;
-use sim_core::report::MetricId;
+use sim_core::metrics::MetricId;
 
 use crate::format::number;
 
@@ -25,7 +25,7 @@ pub fn percent(fraction: f64) -> String {
 
 /// Formats a time in milliseconds with three significant digits and a suitable unit.
 pub fn millis(ms: f64) -> String {
-    number::rounded(ms * MILLISECOND as f64)
+    number::format_rounded_duration(ms * MILLISECOND as f64)
 }
 
 /// Formats a time in whole seconds, rounded up.

@@ -17,13 +17,13 @@ pub mod table;
 use std::fmt::Write;
 
 use lbsim_analysis::drill::DrillReport;
-use lbsim_import::proxy::edit::Configured;
+use lbsim_import::proxy::patch::ConfigFile;
 
 use self::sections::ScenarioKeys;
 
 /// Formats a whole report for the terminal. If the user's configuration `file` is known, the
 /// recommendations are given as edits to it.
-pub fn report(report: &DrillReport, file: Option<&Configured>) -> String {
+pub fn report(report: &DrillReport, file: Option<&ConfigFile>) -> String {
     let mut text = format!(
         "{}{}\n{}\n{}\n",
         summary::summary(report, file),

@@ -6,7 +6,7 @@ use lbsim_analysis::drill::{DrillReport, Recommendation, TestId, TestResult};
 use super::changes::{Label, hazard, risks, verdict};
 use super::format::{capitalize, slo_bounds};
 use super::summary::user_impact;
-use crate::format::number::counted;
+use crate::format::number::pluralize;
 
 /// Replaces the headroom and the minimum server count if the load is only assumed.
 pub const LOAD_ASSUMED: &str = "How much more traffic you carry, and how few servers do, nobody can \
@@ -18,7 +18,7 @@ pub const SEARCHING_FOR_HEADROOM: &str = "Working out your reserve";
 
 /// Returns the status message while the tests are first simulated.
 pub fn tests_done(done: usize, total: usize) -> String {
-    format!("{done} of {} tried", counted(total as u64, "accident"))
+    format!("{done} of {} tried", pluralize(total as u64, "accident"))
 }
 
 /// Names a test and says what users notice with the current configuration.
@@ -62,7 +62,7 @@ pub fn test_outcome(report: &DrillReport, test: TestId) -> String {
 pub fn caveats(recommendation: &Recommendation) -> String {
     let regressions = match recommendation.regressed.len() as u64 {
         0 => String::new(),
-        count => format!("It makes {} worse.", counted(count, "other accident")),
+        count => format!("It makes {} worse.", pluralize(count, "other accident")),
     };
     let text = regressions + &risks(&recommendation.change);
     text.trim_start().to_owned()

@@ -7,7 +7,7 @@ use lbsim_analysis::drill::{Assumption, ChangedLine, RegressionReport, TestCompa
 
 use super::summary::assumptions_warning;
 use super::table::{aligned_cell, empty_table, legend};
-use crate::format::number::counted;
+use crate::format::number::pluralize;
 
 /// The most changed lines that are listed.
 const MAX_LISTED_LINES: usize = 10;
@@ -45,7 +45,7 @@ impl RegressionText<'_> {
             text,
             "{new} breaks the objective in {} of {}, {old} in {}.",
             tests.iter().filter(|test| test.new_fails()).count(),
-            counted(tests.len() as u64, "accident"),
+            pluralize(tests.len() as u64, "accident"),
             tests.iter().filter(|test| test.old_fails()).count(),
         );
         let blocking = tests.iter().filter(|test| test.blocks());

@@ -7,7 +7,7 @@ use lbsim_analysis::drill::{
     AffinityLoss, Curve, DrillReport, Headroom, Sensitivity, Stress, TestId, TestResult,
     baseline_cache_hit_ratio,
 };
-use lbsim_import::proxy::edit::Configured;
+use lbsim_import::proxy::patch::ConfigFile;
 use sim_core::config::PolicyConfig;
 
 use super::assumptions::describe;
@@ -38,7 +38,7 @@ impl Section {
 }
 
 /// Lists each recommendation with its steps and its effects.
-pub fn recommendations(report: &DrillReport, file: Option<&Configured>) -> Option<Section> {
+pub fn recommendations(report: &DrillReport, file: Option<&ConfigFile>) -> Option<Section> {
     let recommendations = report.recommendations.iter().enumerate();
     let entries = recommendations.map(|(index, recommendation)| {
         let mut entry = labeled_steps(index, &recommendation.change, file);
@@ -75,7 +75,7 @@ pub fn hazards(report: &DrillReport) -> Option<Section> {
 pub fn causes(report: &DrillReport) -> Option<Section> {
     let mut tests_by_cause: Vec<(String, Vec<&str>)> = Vec::new();
     for result in report.failing_worst_first() {
-        let cause = tiers::why(&result.current.point)
+        let cause = tiers::explain(&result.current.point)
             .unwrap_or_else(|| "some requests take longer than the objective allows".to_owned());
         match tests_by_cause.iter_mut().find(|(seen, _)| *seen == cause) {
             Some((_, tests)) => tests.push(&result.test.name),
@@ -107,7 +107,7 @@ pub fn affinity_losses(report: &DrillReport) -> Option<Section> {
             symptoms.push(format!("{hits} of the requests find what they need"));
         }
         if loss.is_new_server_idle {
-            let hint = match result.current.point.config().plain() {
+            let hint = match result.current.point.config().underlying() {
                 PolicyConfig::CacheAware(_) => {
                     "; a lower `difference` (--balance-abs-threshold 16) gives it some"
                 }

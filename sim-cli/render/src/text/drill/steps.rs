@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use lbsim_analysis::drill::{Change, Directive, DrillReport, Placeholder, are_pods};
-use lbsim_import::proxy::edit::{Configured, Edit};
+use lbsim_import::proxy::patch::{ConfigFile, Edit};
 
 use super::format::{letter, wrap};
 
@@ -31,7 +31,7 @@ impl Step {
 
 /// Returns the steps that apply `change`. They are exact edits to `file` where that is possible,
 /// and otherwise describe where each directive belongs.
-pub fn steps(change: &Change, file: Option<&Configured>) -> Vec<Step> {
+pub fn steps(change: &Change, file: Option<&ConfigFile>) -> Vec<Step> {
     let Some((file, edits)) = file.and_then(|file| Some((file, change.edits(file)?))) else {
         return change.directives_by_location().map(manual_step).collect();
     };
@@ -44,7 +44,7 @@ pub fn steps(change: &Change, file: Option<&Configured>) -> Vec<Step> {
 }
 
 /// Formats the steps for the recommendation with this index, labeled with its letter.
-pub fn labeled_steps(index: usize, change: &Change, file: Option<&Configured>) -> String {
+pub fn labeled_steps(index: usize, change: &Change, file: Option<&ConfigFile>) -> String {
     let steps = steps(change, file);
     let text: String = steps.iter().map(|step| step.format("     ")).collect();
     format!("  {}  {}", letter(index), text.trim_start())
@@ -119,7 +119,7 @@ impl Reload {
         let scenario = &report.baseline().point.scenario;
         let (system, _) = scenario.policies[0]
             .system()
-            .filter(|_| scenario.behind.is_empty())?;
+            .filter(|_| scenario.dependencies.is_empty())?;
         let edits_manifest = are_pods(system.name, &scenario.servers[0])
             && directives.iter().all(|line| !line.yaml_path.is_empty());
         let (default_file, instructions) = match system.name {
@@ -163,7 +163,7 @@ pub fn default_file_name(report: &DrillReport) -> &'static str {
 }
 
 /// Says how to validate and load the configuration after applying the best recommendation.
-pub fn reload_instructions(report: &DrillReport, file: Option<&Configured>) -> Option<String> {
+pub fn reload_instructions(report: &DrillReport, file: Option<&ConfigFile>) -> Option<String> {
     let reload = Reload::for_best_change(report)?;
     let name = file.map_or(reload.default_file, |file| &file.name);
     Some(reload.instructions.replace("FILE", name))

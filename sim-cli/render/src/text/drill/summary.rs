@@ -7,8 +7,8 @@ use lbsim_analysis::drill::{
     Assumption, DrillReport, InsufficientFleet, Measurement, MinServers, Sizing, SizingUnavailable,
     Stress, WorstTestRemedy,
 };
-use lbsim_import::proxy::edit::Configured;
-use sim_core::report::MetricId;
+use lbsim_import::proxy::patch::ConfigFile;
+use sim_core::metrics::MetricId;
 
 use super::assumptions::describe;
 use super::changes::{Label, verdict};
@@ -25,7 +25,7 @@ const ORDINALS: [&str; 9] = [
 ];
 
 /// Formats all opening paragraphs for the terminal.
-pub fn summary(report: &DrillReport, file: Option<&Configured>) -> String {
+pub fn summary(report: &DrillReport, file: Option<&ConfigFile>) -> String {
     let mut text = worst_test_and_fix(report, file);
     let paragraphs = [traffic_headroom(report), min_servers(report)];
     for paragraph in paragraphs.into_iter().flatten() {
@@ -35,7 +35,7 @@ pub fn summary(report: &DrillReport, file: Option<&Configured>) -> String {
 }
 
 /// Formats the worst test, the steps of the best recommendation, and what it achieves.
-pub fn worst_test_and_fix(report: &DrillReport, file: Option<&Configured>) -> String {
+pub fn worst_test_and_fix(report: &DrillReport, file: Option<&ConfigFile>) -> String {
     let mut text = wrap(&headline(report));
     if let Some(note) = unfixed_note(report) {
         text += &wrap(&format!("{note} For other accidents:"));

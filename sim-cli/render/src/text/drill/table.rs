@@ -9,7 +9,7 @@ use sim_core::config::FRONT;
 use super::format::{
     is_first_token_latency, letter, p99, percent, slo_bounds, status_symbol, whole_seconds,
 };
-use crate::format::number::counted;
+use crate::format::number::pluralize;
 
 /// The formatted metrics of one result.
 pub struct Cell {
@@ -89,10 +89,10 @@ pub fn legend(slo: &Slo, baseline: &Measurement) -> String {
         "of those answered"
     };
     let scenario = &baseline.point.scenario;
-    let front_tier = if scenario.behind.is_empty() {
+    let front_tier = if scenario.dependencies.is_empty() {
         String::new()
     } else {
-        let servers = counted(scenario.configured_count().into(), "server");
+        let servers = pluralize(scenario.configured_count().into(), "server");
         let policy = baseline.point.config().name();
         format!(
             "accidents that name no fleet happen in `{FRONT}`, which is {policy} with {servers}\n"

@@ -7,8 +7,8 @@
 //! Each loop keeps its data in registers, which the general loop cannot.
 
 use super::BalancerStep;
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::{ArrivalOrder, Dispatch, Response, Status};
 use crate::model::failure::FailureKind;
@@ -26,9 +26,9 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     pub(super) fn run_fast_path(&mut self, due: &[Response], arrivals: &[Arrival]) {
         let mut chosen = std::mem::take(&mut self.worker.chosen);
         // After a crash, a node still receives responses to the requests that it lost.
-        let is_open = |response: &Response| response.request >= self.in_flight.since_ns;
+        let is_open = |response: &Response| response.request >= self.in_flight.reset_ns;
         let mut open = Vec::new();
-        let due = if self.in_flight.since_ns > 0 && !due.iter().all(is_open) {
+        let due = if self.in_flight.reset_ns > 0 && !due.iter().all(is_open) {
             open.extend(due.iter().copied().filter(is_open));
             &open[..]
         } else {
@@ -51,16 +51,16 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         let (mut measured, mut all_ok) = (0, true);
         for response in due {
             measured += usize::from(is_measured(response));
-            all_ok &= response.moment.status() == Status::Ok;
+            all_ok &= response.arrival.status() == Status::Ok;
         }
         if all_ok && (measured == 0 || measured == due.len()) {
             return self.record(usize::from(measured > 0), due);
         }
         for response in due {
             let measured = is_measured(response);
-            match FailureKind::of(response.moment.status()) {
+            match FailureKind::from_status(response.arrival.status()) {
                 None => self.record(usize::from(measured), std::slice::from_ref(response)),
-                Some(kind) => self.counters.end(measured, kind.outcome()),
+                Some(kind) => self.counters.record_outcome(measured, kind.outcome()),
             }
         }
     }
@@ -74,7 +74,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             latency, recent, ..
         } = &mut *self.worker;
         let latencies_ns = responses.iter().map(|response| {
-            start_ns + Nanos::from(response.moment.offset_ns(&ticks)) - response.request
+            start_ns + Nanos::from(response.arrival.offset_ns(&ticks)) - response.request
         });
         let sum_ns = latency[measured].record_all(latencies_ns, recent.recorder());
         self.counters.latency_sum_ns[measured] += sum_ns;
@@ -91,7 +91,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             // `Failed` sorts last, so all simultaneous responses come before this arrival.
             let moment = ArrivalOrder::new(&self.setup.ticks, offset_ns, Status::Failed);
             while let [response, rest @ ..] = due
-                && response.moment <= moment
+                && response.arrival <= moment
             {
                 self.update_view(response);
                 due = rest;
@@ -115,7 +115,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             Some(server) => self.record_send(at_ns, server),
             None => self
                 .counters
-                .end(self.is_measured(at_ns), Outcome::Rejected),
+                .record_outcome(self.is_measured(at_ns), Outcome::Rejected),
         }
         chosen
     }
@@ -130,7 +130,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         let delay_ns = self
             .setup
             .to_server_ns(node, server, &mut self.streams.network);
-        let attempt = self.in_flight.next_number();
+        let attempt = self.in_flight.next_attempt_number();
         Some((
             at_ns + delay_ns,
             Dispatch {
@@ -147,14 +147,14 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     /// Processes one response for the event loop.
     #[inline(always)]
     pub(super) fn on_single_response(&mut self, response: &Response) {
-        let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));
+        let at_ns = self.start_ns + Nanos::from(response.arrival.offset_ns(&self.setup.ticks));
         let (latency_ns, is_measured) =
             (at_ns - response.request, self.is_measured(response.request));
-        if response.moment.is_ok() {
+        if response.arrival.is_ok() {
             self.counters
                 .record_completion(latency_ns, is_measured, Outcome::Ok, self.worker);
-        } else if let Some(kind) = FailureKind::of(response.moment.status()) {
-            self.counters.end(is_measured, kind.outcome());
+        } else if let Some(kind) = FailureKind::from_status(response.arrival.status()) {
+            self.counters.record_outcome(is_measured, kind.outcome());
         }
         self.update_view(response);
     }
@@ -162,8 +162,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     /// Reports a response to the view and the policy.
     #[inline(always)]
     fn update_view(&mut self, response: &Response) {
-        let (server, status) = (ServerId(response.server), response.moment.status());
-        let at_ns = self.start_ns + Nanos::from(response.moment.offset_ns(&self.setup.ticks));
+        let (server, status) = (ServerId(response.server), response.arrival.status());
+        let at_ns = self.start_ns + Nanos::from(response.arrival.offset_ns(&self.setup.ticks));
         self.forget_attempt(
             server,
             &AttemptResult {
@@ -192,7 +192,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         }
         for (&Arrival { at_ns, demand, .. }, &server) in arrivals.iter().zip(chosen) {
             if server != NO_SERVER {
-                let attempt = self.in_flight.next_number();
+                let attempt = self.in_flight.next_attempt_number();
                 self.send(at_ns, ServerId(server), at_ns, attempt, demand);
             }
         }
@@ -228,7 +228,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
                 offset_ns: sent.at_ns.wrapping_sub(zero_ns) as u32,
                 server,
                 node: *id,
-                attempt: in_flight.next_number(),
+                attempt: in_flight.next_attempt_number(),
                 request: sent.at_ns,
                 demand: sent.demand,
             };

@@ -18,16 +18,16 @@ mod timers;
 mod waiting;
 
 use super::prelude::*;
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
-use crate::base::timing_wheel::Wheel;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
+use crate::util::timing_wheel::TimingWheel;
 use crate::config::OnNoServer;
 use crate::messages::attempt_result::AttemptResult;
-use crate::messages::{Dispatch, Message, Response};
+use crate::messages::{Dispatch, ServerMessage, Response};
 use crate::model::session::Session;
 use crate::node::counters::WorkerBuffers;
 use crate::node::requests::waiting::ClientRequest;
-use crate::policy::view::{Candidates, Freshness, TOUCH_SERVERS};
+use crate::policy::view::{Candidates, Freshness, MAX_CACHED_SERVERS};
 use crate::policy::{Policy, fallback, with_policy};
 
 /// Lets each node that has work in this tick process its responses, timers and arrivals in time
@@ -35,7 +35,7 @@ use crate::policy::{Policy, fallback, with_policy};
 ///
 /// It has no access to [`Servers`]: a node decides from its [`View`] alone.
 pub fn selection(
-    setup: Res<Setup>,
+    setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
     cookies: Res<LastServers>,
@@ -46,17 +46,17 @@ pub fn selection(
     nodes: Query<(
         &mut NextWakeup,
         &mut View,
-        &mut SelectionIndex,
+        &mut PolicyState,
         &mut Traffic,
         &mut InFlight,
-        &mut HealthRules,
+        &mut HealthMonitor,
         &mut NodeStreams,
         &mut NodeCounters,
     )>,
 ) {
     let (wakeups, views, indexes, traffic, in_flight, health, streams, counters) = columns(nodes);
     let (responses, workers) = (columns(shards), &mut workers.0[..]);
-    let shared = Shared {
+    let shared = TickContext {
         setup: &setup,
         start_ns: clock.now_ns(),
         freshness: &clock.freshness,
@@ -91,7 +91,7 @@ pub fn selection(
         &mut workers[..parallelism.node_tasks()],
         nodes,
         |first, chunk, worker| {
-            let mut nodes = Nodes::new(chunk);
+            let mut nodes = NodeColumns::new(chunk);
             for i in 0..nodes.wakeups.len() {
                 if nodes.wakeups[i].requests_ns < end_ns {
                     step_balancer(
@@ -124,7 +124,7 @@ pub fn selection(
 }
 
 /// Returns the next tick in which a node wakes up or a message reaches a server.
-fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffers]) -> u64 {
+fn next_busy_tick(setup: &RunParams, wakeups: &[NextWakeup], workers: &[WorkerBuffers]) -> u64 {
     let wakeup_ns = wakeups
         .iter()
         .map(|wakeup| wakeup.requests_ns)
@@ -135,14 +135,14 @@ fn next_busy_tick(setup: &Setup, wakeups: &[NextWakeup], workers: &[WorkerBuffer
         NEVER
     };
     let outboxes = workers.iter().flat_map(|worker| &worker.outbox.by_shard);
-    outboxes.filter_map(Wheel::next_due).fold(wakeup, u64::min)
+    outboxes.filter_map(TimingWheel::next_due).fold(wakeup, u64::min)
 }
 
 /// The data that all nodes read during a tick.
 #[derive(Clone, Copy)]
-pub(in crate::engine) struct Shared<'a> {
+pub(in crate::engine) struct TickContext<'a> {
     /// The parameters of the run.
-    pub setup: &'a Setup,
+    pub setup: &'a RunParams,
     /// The start of the tick. Messages store their arrival time as an offset from it.
     pub start_ns: Nanos,
     /// Which heartbeats are recent enough to count.
@@ -156,43 +156,43 @@ pub(in crate::engine) struct Shared<'a> {
 }
 
 /// The columns of the node query of [`selection`].
-pub(in crate::engine) struct Nodes<'a> {
+pub(in crate::engine) struct NodeColumns<'a> {
     /// When each node next has work to do.
     pub wakeups: &'a mut [NextWakeup],
     views: &'a mut [View],
-    indexes: &'a mut [SelectionIndex],
+    indexes: &'a mut [PolicyState],
     /// The request source of each node.
     pub traffic: &'a mut [Traffic],
     in_flight: &'a mut [InFlight],
-    health: &'a mut [HealthRules],
+    health: &'a mut [HealthMonitor],
     streams: &'a mut [NodeStreams],
     /// The counters of each node.
     pub counters: &'a mut [NodeCounters],
 }
 
 /// One row of [`NodeColumns`].
-pub(in crate::engine) struct Node<'a> {
+pub(in crate::engine) struct NodeRow<'a> {
     wakeup: &'a mut NextWakeup,
     view: &'a mut View,
-    index: &'a mut SelectionIndex,
+    index: &'a mut PolicyState,
     traffic: &'a mut Traffic,
     in_flight: &'a mut InFlight,
-    health: &'a mut HealthRules,
+    health: &'a mut HealthMonitor,
     streams: &'a mut NodeStreams,
     counters: &'a mut NodeCounters,
 }
 
-impl<'a> Nodes<'a> {
+impl<'a> NodeColumns<'a> {
     /// Slices all columns to one length, so that [`Self::get`] needs only one bounds check.
     #[inline(always)]
     pub fn new(
         (wakeups, views, indexes, traffic, in_flight, health, streams, counters): (
             &'a mut [NextWakeup],
             &'a mut [View],
-            &'a mut [SelectionIndex],
+            &'a mut [PolicyState],
             &'a mut [Traffic],
             &'a mut [InFlight],
-            &'a mut [HealthRules],
+            &'a mut [HealthMonitor],
             &'a mut [NodeStreams],
             &'a mut [NodeCounters],
         ),
@@ -212,8 +212,8 @@ impl<'a> Nodes<'a> {
 
     /// Returns the components of the node in row `i`.
     #[inline(always)]
-    pub fn get(&mut self, i: usize) -> Node<'_> {
-        Node {
+    pub fn get(&mut self, i: usize) -> NodeRow<'_> {
+        NodeRow {
             wakeup: &mut self.wakeups[i],
             view: &mut self.views[i],
             index: &mut self.indexes[i],
@@ -258,13 +258,13 @@ use balancer_step;
 
 /// Processes one tick of one node.
 fn step_balancer(
-    shared: &Shared<'_>,
+    shared: &TickContext<'_>,
     is_boundary: bool,
     id: u32,
-    node: Node<'_>,
+    node: NodeRow<'_>,
     worker: &mut WorkerBuffers,
 ) {
-    let Shared {
+    let TickContext {
         setup,
         start_ns,
         responses,
@@ -273,14 +273,14 @@ fn step_balancer(
     let end_ns = start_ns + setup.ticks.tick_ns;
     let mut sorter = None;
     let due = if let [shard] = responses {
-        shard.to_node(id)
+        shard.for_node(id)
     } else {
         let sorter = sorter.insert(std::mem::take(&mut worker.sorter));
         let inbox = responses
             .iter()
-            .flat_map(|shard| shard.to_node(id))
+            .flat_map(|shard| shard.for_node(id))
             .copied();
-        let offset_ns = |r: &Response| r.moment.offset_ns(&setup.ticks);
+        let offset_ns = |r: &Response| r.arrival.offset_ns(&setup.ticks);
         sorter.sort(inbox, setup.ticks.tick_ns, offset_ns, Response::precedes)
     };
     let mut arrivals = std::mem::take(&mut worker.arrivals);
@@ -292,10 +292,10 @@ fn step_balancer(
     let is_measured = setup.window().contains(&start_ns);
     node.counters.counts[usize::from(is_measured)].arrived += arrivals.len() as u64;
     worker.events += (arrivals.len() + due.len()) as u64;
-    if node.view.states.len() > TOUCH_SERVERS {
+    if node.view.states.len() > MAX_CACHED_SERVERS {
         prefetch_view(node.view, due);
         let (view, stream) = (&*node.view, &node.streams.policy);
-        with_policy!(&mut *node.index, p => p.touch_ahead(view, stream, arrivals.len()));
+        with_policy!(&mut *node.index, p => p.prefetch_for_selections(view, stream, arrivals.len()));
     }
 
     if setup.needs_general_loop {
@@ -319,8 +319,8 @@ fn step_balancer(
 /// Sets the [`NextWakeup`] of a node that has processed its events at `now_ns`. Returns whether it
 /// has left work for the control schedule.
 #[inline(always)]
-fn schedule_wakeup(setup: &Setup, now_ns: Nanos, node: Node<'_>) -> bool {
-    let Node {
+fn schedule_wakeup(setup: &RunParams, now_ns: Nanos, node: NodeRow<'_>) -> bool {
+    let NodeRow {
         wakeup,
         in_flight,
         traffic,
@@ -347,20 +347,20 @@ fn schedule_wakeup(setup: &Setup, now_ns: Nanos, node: Node<'_>) -> bool {
     in_flight
         .sessions
         .as_ref()
-        .is_some_and(|sessions| !sessions.answered.is_empty())
+        .is_some_and(|sessions| !sessions.responses.is_empty())
 }
 
 /// Loads the view entries that the responses will update. The reads are independent, so their
 /// cache misses overlap.
 fn prefetch_view(view: &View, due: &[Response]) {
-    let read = |response: &Response| view.states[ServerId(response.server)].own;
+    let read = |response: &Response| view.states[ServerId(response.server)].local_in_flight;
     std::hint::black_box(due.iter().fold(0, |sum, response| sum ^ read(response)));
 }
 
 /// One node while it processes events. The fast path uses a concrete policy type `P`, which avoids
 /// dynamic dispatch. The general loop uses `dyn Policy`.
 struct BalancerStep<'a, P: ?Sized> {
-    setup: &'a Setup,
+    setup: &'a RunParams,
     start_ns: Nanos,
     freshness: &'a Freshness,
     links: &'a Links,
@@ -373,7 +373,7 @@ struct BalancerStep<'a, P: ?Sized> {
     streams: &'a mut NodeStreams,
     counters: &'a mut NodeCounters,
     worker: &'a mut WorkerBuffers,
-    health: &'a mut HealthRules,
+    health: &'a mut HealthMonitor,
     traffic: &'a mut Traffic,
 }
 
@@ -418,15 +418,15 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         let number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.health.connections.as_mut();
         request.connection = connections.map_or(0, |connections| {
-            connections.draw(self.setup, number, arrived_ns)
+            connections.assign(self.setup, number, arrived_ns)
         });
-        request.demand = self.setup.demand_of(demand, key, session, request.client);
+        request.demand = self.setup.demand_with_key(demand, key, session, request.client);
         request.key = if self.setup.hashes_sessions {
             session.id()
         } else {
             key
         };
-        let connected = self.health.connected(request.connection, arrived_ns);
+        let connected = self.health.connection_server(request.connection, arrived_ns);
         connected.or_else(|| self.sticky_server(arrived_ns, session, None))
     }
 
@@ -439,7 +439,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     ) -> Option<ServerId> {
         let sessions = self.in_flight.sessions.as_ref()?;
         let candidates = Candidates::new(self.view, self.freshness, at_ns, exclude);
-        sessions.keeper(self.setup, self.cookies, session, &candidates)
+        sessions.sticky_server(self.setup, self.cookies, session, &candidates)
     }
 
     /// Asks the policy for a server other than `exclude`. Returns `None` if no server is eligible.
@@ -452,13 +452,13 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     ) -> Option<ServerId> {
         let candidates = Candidates::new(self.view, self.freshness, at_ns, exclude)
             .with_key(request.key)
-            .within_pool()
+            .within_subset()
             .with_slow_starts(self.health.slow_starts(at_ns));
         if self.setup.needs.prompts {
             self.policy
-                .ask(self.setup.prompt(request.demand, request.key));
+                .set_prompt(self.setup.prompt(request.demand, request.key));
         }
-        if candidates.choosable() == 0 {
+        if candidates.server_count() == 0 {
             return None;
         }
         let chosen = self.policy.choose(&candidates, &mut self.streams.policy);
@@ -474,7 +474,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         if !matches!(self.setup.health.on_no_server, OnNoServer::LeastBad) {
             return None;
         }
-        let candidates = Candidates::new(self.view, self.freshness, at_ns, None).within_pool();
+        let candidates = Candidates::new(self.view, self.freshness, at_ns, None).within_subset();
         let server = fallback::choose(self.view, &candidates, &mut self.streams.policy)?;
         self.counters.least_bad += 1;
         Some(server)
@@ -483,7 +483,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     /// Counts a new attempt to `server` in the view, and notifies the policy.
     #[inline]
     fn record_send(&mut self, at_ns: Nanos, server: ServerId) {
-        let state = self.view.count_own(server, true);
+        let state = self.view.update_in_flight(server, true);
         self.policy.on_send(server, &state, at_ns);
     }
 
@@ -491,18 +491,18 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     #[inline(always)]
     fn send(&mut self, at_ns: Nanos, server: ServerId, request: u64, attempt: u32, demand: u64) {
         self.count_sent(server.0);
-        self.post(at_ns, server, attempt, Message::Attempt { request, demand });
+        self.post(at_ns, server, attempt, ServerMessage::Attempt { request, demand });
     }
 
     #[inline(always)]
     fn count_sent(&mut self, server: u32) {
         self.counters.dispatched += 1;
-        self.counters.crossed += u64::from(self.setup.crosses(self.id, server));
+        self.counters.cross_zone += u64::from(self.setup.crosses_zones(self.id, server));
     }
 
     /// Sends a message of any kind to a server.
     #[inline(always)]
-    fn post(&mut self, at_ns: Nanos, server: ServerId, number: u32, message: Message) {
+    fn post(&mut self, at_ns: Nanos, server: ServerId, number: u32, message: ServerMessage) {
         let delay_ns = self
             .setup
             .to_server_ns(self.id, server.0, &mut self.streams.network);
@@ -515,7 +515,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
 
     /// Removes an attempt that has ended from the view, and notifies the policy.
     fn forget_attempt(&mut self, server: ServerId, response: &AttemptResult) {
-        let state = self.view.count_own(server, false);
+        let state = self.view.update_in_flight(server, false);
         self.policy.on_response(server, &state, response);
     }
 }

@@ -3,7 +3,7 @@
 
 use super::BalancerStep;
 use super::request_lifecycle::AttemptKind;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::model::result::Outcome;
 use crate::policy::Policy;
 
@@ -13,9 +13,9 @@ impl BalancerStep<'_, dyn Policy> {
     #[cold]
     pub(super) fn start_decode(&mut self, at_ns: Nanos, slot: u32) {
         let request = self.in_flight.attempts.history(slot).request;
-        self.policy.ask_for_decoder(true);
+        self.policy.set_decode_phase(true);
         let server = self.select(at_ns, &request, None);
-        self.policy.ask_for_decoder(false);
+        self.policy.set_decode_phase(false);
         match server {
             Some(server) => self.start_attempt(at_ns, slot, server, AttemptKind::Regular),
             None => self.fail_request(at_ns, slot, Outcome::Rejected),

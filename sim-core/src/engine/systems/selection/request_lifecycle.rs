@@ -16,12 +16,12 @@
 use std::iter::Peekable;
 
 use super::BalancerStep;
-use crate::base::ids::ServerId;
-use crate::base::time::Nanos;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 use crate::config::{Avoid, RetryConcurrency};
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::load_signal::SignalMessage;
-use crate::messages::{Message, Response, ServiceTime, Status};
+use crate::messages::{ServerMessage, Response, ServiceTime, Status};
 use crate::model::failure::FailureKind;
 use crate::model::result::{LoggedRequest, Outcome};
 use crate::model::session::Session;
@@ -30,11 +30,11 @@ use crate::node::requests::InFlight;
 use crate::node::requests::attempts::Attempt;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::node::requests::waiting::ClientRequest;
-use crate::node::sessions::Visit;
+use crate::node::sessions::SessionVisit;
 use crate::node::traffic::Arrival;
 use crate::policy::Policy;
 use crate::policy::view::Candidates;
-use crate::policy::view::barred::Reasons;
+use crate::policy::view::blocklist::BlockReasons;
 
 /// Why an attempt is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,14 +68,14 @@ impl BalancerStep<'_, dyn Policy> {
             .iter()
             .flat_map(|shard| shard.signals_for(self.id));
         let mut signals: Vec<&SignalMessage> = signals.collect();
-        signals.sort_unstable_by_key(|signal| signal.order());
+        signals.sort_unstable_by_key(|signal| signal.sort_key());
         let mut signals = signals
             .into_iter()
             .map(|signal| (at_offset(signal.offset_ns), signal))
             .peekable();
         let due = due
             .iter()
-            .map(|r| (at_offset(r.moment.offset_ns(&ticks)), r));
+            .map(|r| (at_offset(r.arrival.offset_ns(&ticks)), r));
         let mut due = due.peekable();
         let mut arrivals = arrivals
             .iter()
@@ -105,11 +105,11 @@ impl BalancerStep<'_, dyn Policy> {
     }
 
     fn on_load_signal(&mut self, at_ns: Nanos, signal: &SignalMessage) {
-        if !self.health.is_running || self.links.cut_to_node(signal.server, self.id) {
+        if !self.health.is_running || self.links.is_blocked_to_node(signal.server, self.id) {
             return;
         }
-        self.counters.notes += u64::from(signal.kind.is_alone());
-        self.policy.on_note(signal, at_ns);
+        self.counters.notes += u64::from(signal.kind.is_separate_packet());
+        self.policy.on_load_signal(signal, at_ns);
     }
 
     /// Processes a response to an attempt or a health check. A response that is no longer awaited
@@ -120,31 +120,31 @@ impl BalancerStep<'_, dyn Policy> {
             server,
             attempt: number,
             request,
-            moment,
+            arrival: moment,
             ..
         } = *response;
         let status = moment.status();
         if response.is_health_check() {
-            if !self.links.cut_to_node(server, self.id) {
+            if !self.links.is_blocked_to_node(server, self.id) {
                 self.health
-                    .check_answered(ServerId(server), number, at_ns, status);
+                    .on_check_response(ServerId(server), number, at_ns, status);
             }
             return;
         }
         let slot = request as u32;
         let Some(attempt) = self.in_flight.attempts.awaited(slot, number) else {
-            if status == Status::Ok && self.setup.has_active_clients {
-                self.counters.efforts.wasted_ns +=
+            if status == Status::Ok && self.setup.has_advanced_clients {
+                self.counters.extra_attempts.wasted_ns +=
                     u128::from(self.service_time(response).service_ns);
-                self.counters.efforts.unawaited += 1;
+                self.counters.extra_attempts.unawaited += 1;
             }
             return;
         };
-        if self.links.cut_to_node(attempt.server.0, self.id) {
+        if self.links.is_blocked_to_node(attempt.server.0, self.id) {
             self.counters.answers_cut += 1;
             return;
         }
-        self.health.response(
+        self.health.on_attempt_end(
             attempt.sent_ns,
             attempt.server,
             at_ns,
@@ -158,7 +158,7 @@ impl BalancerStep<'_, dyn Policy> {
         if status == Status::Full {
             self.view.mark_full(attempt.server);
         }
-        match FailureKind::of(status) {
+        match FailureKind::from_status(status) {
             None if server < self.setup.prefill_servers => self.start_decode(at_ns, slot),
             None => self.succeed(at_ns, slot, &attempt),
             Some(kind) => self.attempt_failed(at_ns, slot, &attempt, kind),
@@ -178,7 +178,7 @@ impl BalancerStep<'_, dyn Policy> {
     /// Records which server holds the session, and the token timings of the response.
     #[cold]
     fn record_response(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, response: &Response) {
-        let status = response.moment.status();
+        let status = response.arrival.status();
         let ClientRequest {
             arrived_ns,
             demand,
@@ -188,7 +188,7 @@ impl BalancerStep<'_, dyn Policy> {
         if let (Some(sessions), Status::Ok | Status::Failed) =
             (&mut self.in_flight.sessions, status)
         {
-            sessions.answered.push(Visit {
+            sessions.responses.push(SessionVisit {
                 at_ns,
                 session,
                 server: attempt.server,
@@ -197,7 +197,7 @@ impl BalancerStep<'_, dyn Policy> {
         let is_decoding =
             self.setup.workload.tokens.is_some() && attempt.server.0 >= self.setup.prefill_servers;
         if is_decoding && status == Status::Ok && self.is_measured(arrived_ns) {
-            let decode_ns = self.service_time(response).writing_ns;
+            let decode_ns = self.service_time(response).decode_ns;
             self.worker
                 .tokens
                 .record(self.setup, demand, at_ns - arrived_ns, decode_ns);
@@ -215,12 +215,12 @@ impl BalancerStep<'_, dyn Policy> {
         if let Some(sessions) = &mut self.in_flight.sessions
             && !attempt.is_hedge
         {
-            let visit = Visit {
+            let visit = SessionVisit {
                 at_ns,
                 session: request.session,
                 server: attempt.server,
             };
-            sessions.send(self.setup, &visit);
+            sessions.on_send(self.setup, &visit);
         }
     }
 
@@ -242,7 +242,7 @@ impl BalancerStep<'_, dyn Policy> {
             let first_ns = self.in_flight.attempts.first_sent_ns(slot);
             self.counters.queued_ns += u128::from(first_ns - arrived_ns);
         }
-        self.counters.efforts.hedges_won += u64::from(winner.is_hedge);
+        self.counters.extra_attempts.hedges_won += u64::from(winner.is_hedge);
         let cancels_losers = self
             .setup
             .workload
@@ -271,23 +271,23 @@ impl BalancerStep<'_, dyn Policy> {
             slot,
         } = *timer;
         match kind {
-            TimerKind::Deadline | TimerKind::Retry if !self.in_flight.is_named(slot, number) => {}
+            TimerKind::Deadline | TimerKind::Retry if !self.in_flight.holds_request(slot, number) => {}
             TimerKind::Deadline => {
-                let blame = Blame::server_if(self.setup.workload.attempts.blames_late_servers());
+                let blame = Blame::server_if(self.setup.workload.attempts.deadline_counts_as_failure());
                 self.time_out(at_ns, slot, blame);
             }
-            TimerKind::HangUp => self.hang_up(
+            TimerKind::CallerCanceled => self.hang_up(
                 at_ns,
                 Session {
                     number: slot,
-                    earlier: number,
+                    generation: number,
                 },
             ),
             TimerKind::Retry => {
                 self.end_backoff(slot);
                 self.retry(at_ns, slot);
             }
-            TimerKind::GiveUp => {
+            TimerKind::AttemptTimeout => {
                 let awaited = self.in_flight.attempts.awaited(slot, number);
                 let is_connected =
                     |sent: &Attempt| !self.setup.is_connecting(sent.server, sent.sent_ns);
@@ -295,7 +295,7 @@ impl BalancerStep<'_, dyn Policy> {
                     return;
                 };
                 self.give_up(at_ns, slot, &attempt, Some(Status::TimedOut), Blame::Server);
-                self.counters.efforts.attempts_timed_out += 1;
+                self.counters.extra_attempts.attempts_timed_out += 1;
                 self.attempt_failed(at_ns, slot, &attempt, FailureKind::TimedOut);
                 self.serve_waiting(at_ns);
             }
@@ -308,11 +308,11 @@ impl BalancerStep<'_, dyn Policy> {
                 }
                 if !hedging
                     .as_mut()
-                    .is_some_and(|hedging| hedging.budget.spend())
+                    .is_some_and(|hedging| hedging.budget.try_withdraw())
                 {
-                    self.counters.efforts.hedges_denied += 1;
+                    self.counters.extra_attempts.hedges_denied += 1;
                 } else if let Some(server) = self.choose_untried(at_ns, slot) {
-                    self.counters.efforts.hedges += 1;
+                    self.counters.extra_attempts.hedges += 1;
                     self.in_flight.attempts.history_mut(slot).hedges += 1;
                     self.start_attempt(at_ns, slot, server, AttemptKind::Hedge);
                 }
@@ -345,7 +345,7 @@ impl BalancerStep<'_, dyn Policy> {
         {
             hedging.delay.measure(at_ns, at_ns - sent_ns);
         }
-        let sent_ns = if self.setup.needs.timed_answers {
+        let sent_ns = if self.setup.needs.response_times {
             sent_ns
         } else {
             0
@@ -362,8 +362,8 @@ impl BalancerStep<'_, dyn Policy> {
 
     /// Tells the server of an attempt to drop it.
     pub(super) fn cancel(&mut self, at_ns: Nanos, attempt: &Attempt) {
-        self.counters.efforts.cancels += 1;
-        self.post(at_ns, attempt.server, attempt.number, Message::Cancel);
+        self.counters.extra_attempts.cancels += 1;
+        self.post(at_ns, attempt.server, attempt.number, ServerMessage::Cancel);
     }
 
     /// Ends the request in `slot` without a successful attempt.
@@ -402,7 +402,7 @@ impl BalancerStep<'_, dyn Policy> {
             });
         }
         if self.setup.callers.is_some() {
-            self.worker.ended.push((at_ns, request.session, outcome));
+            self.worker.ended_calls.push((at_ns, request.session, outcome));
         }
         let is_measured = self.is_measured(arrived_ns);
         self.counters
@@ -413,7 +413,7 @@ impl BalancerStep<'_, dyn Policy> {
         if outcome == Outcome::TimedOut && is_measured && self.setup.parts.counts_tokens() {
             self.worker
                 .tokens
-                .wait(self.setup, demand, at_ns - arrived_ns);
+                .record_first_token(self.setup, demand, at_ns - arrived_ns);
         }
         if let (Some(clients), Some(client)) = (&mut self.traffic.clients, client) {
             clients.think(client, at_ns);
@@ -423,7 +423,7 @@ impl BalancerStep<'_, dyn Policy> {
     /// Retries or ends a request after a failed attempt, unless another attempt is still in flight.
     fn attempt_failed(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt, kind: FailureKind) {
         let history = self.in_flight.attempts.history_mut(slot);
-        (history.last, history.last_server) = (kind, attempt.server);
+        (history.last_failure, history.last_server) = (kind, attempt.server);
         let is_retried = self.setup.workload.attempts.retries.on.contains(&kind);
         if self.in_flight.attempts.is_awaiting(slot) {
             return;
@@ -440,7 +440,7 @@ impl BalancerStep<'_, dyn Policy> {
         if start_ns == at_ns {
             return self.retry(at_ns, slot);
         }
-        let number = self.in_flight.name(slot);
+        let number = self.in_flight.request_id(slot);
         let timer = Timer {
             at_ns: start_ns,
             kind: TimerKind::Retry,
@@ -455,7 +455,7 @@ impl BalancerStep<'_, dyn Policy> {
     /// to that server.
     fn begin_backoff(&mut self, slot: u32) {
         if let Some(server) = self.pinned_server(slot) {
-            self.policy.on_report(server, &self.view.hold(server, true));
+            self.policy.on_heartbeat(server, &self.view.update_retry_reservation(server, true));
         }
     }
 
@@ -463,7 +463,7 @@ impl BalancerStep<'_, dyn Policy> {
     pub(super) fn end_backoff(&mut self, slot: u32) {
         if let Some(server) = self.pinned_server(slot) {
             self.policy
-                .on_report(server, &self.view.hold(server, false));
+                .on_heartbeat(server, &self.view.update_retry_reservation(server, false));
         }
     }
 
@@ -496,7 +496,7 @@ impl BalancerStep<'_, dyn Policy> {
                 let others = self.in_flight.retrying - u32::from(retries > 0);
                 u64::from(others) < share.max(min.into())
             });
-        let is_allowed = has_room && self.in_flight.budget.spend();
+        let is_allowed = has_room && self.in_flight.budget.try_withdraw();
         self.counters.retries_denied += u64::from(!is_allowed);
         is_allowed.then_some(start_ns)
     }
@@ -504,11 +504,11 @@ impl BalancerStep<'_, dyn Policy> {
     /// Sends a retry. If no server is available, the request ends with its last failure.
     fn retry(&mut self, at_ns: Nanos, slot: u32) {
         let history = self.in_flight.attempts.history(slot);
-        let (kind, last) = (history.last, history.last_server);
+        let (kind, last) = (history.last_failure, history.last_server);
         let request = history.request;
-        let connected = self.health.connected(request.connection, at_ns);
+        let connected = self.health.connection_server(request.connection, at_ns);
         let server = connected.or_else(|| match self.setup.workload.attempts.retries.avoid {
-            Avoid::Nobody => self.choose(at_ns, &request, None),
+            Avoid::Nothing => self.choose(at_ns, &request, None),
             Avoid::Last => self.choose(
                 at_ns,
                 &request,
@@ -522,7 +522,7 @@ impl BalancerStep<'_, dyn Policy> {
             return self.fail_request(at_ns, slot, kind.outcome());
         };
         self.counters.retried += 1;
-        self.counters.efforts.retried_for[kind as usize] += 1;
+        self.counters.extra_attempts.retried_for[kind as usize] += 1;
         self.start_attempt(at_ns, slot, server, AttemptKind::Regular);
     }
 
@@ -549,13 +549,13 @@ impl BalancerStep<'_, dyn Policy> {
     /// selection.
     fn choose_untried(&mut self, at_ns: Nanos, slot: u32) -> Option<ServerId> {
         for server in self.in_flight.attempts.tried(slot) {
-            self.view.bar(server, Reasons::TRIED);
+            self.view.block(server, BlockReasons::TRIED);
         }
         let request = self.in_flight.attempts.history(slot).request;
         let chosen = self.choose(at_ns, &request, None);
         for server in self.in_flight.attempts.tried(slot) {
-            if self.view.unbar(server, Reasons::TRIED) {
-                self.policy.on_report(server, &self.view.states[server]);
+            if self.view.unblock(server, BlockReasons::TRIED) {
+                self.policy.on_heartbeat(server, &self.view.states[server]);
             }
         }
         chosen
@@ -575,8 +575,8 @@ impl BalancerStep<'_, dyn Policy> {
         let Self {
             setup, in_flight, ..
         } = self;
-        let number = in_flight.next_number();
-        let earlier = in_flight.attempts.history(slot).count as usize;
+        let number = in_flight.next_attempt_number();
+        let earlier = in_flight.attempts.history(slot).attempt_count as usize;
         let attempt = Attempt {
             number,
             server,
@@ -586,7 +586,7 @@ impl BalancerStep<'_, dyn Policy> {
         in_flight.attempts.add(slot, attempt);
         let mut set_timer = |kind, after_ns| {
             let at_ns = at_ns.saturating_add(after_ns);
-            if at_ns < setup.over_ns() {
+            if at_ns < setup.after_end_ns() {
                 in_flight.timers.set(Timer {
                     at_ns,
                     kind,
@@ -596,7 +596,7 @@ impl BalancerStep<'_, dyn Policy> {
             }
         };
         if let Some(timeout_ns) = setup.workload.attempts.retries.attempt_timeout_ns {
-            set_timer(TimerKind::GiveUp, timeout_ns);
+            set_timer(TimerKind::AttemptTimeout, timeout_ns);
         }
         let (hedge, history) = (
             &setup.workload.attempts.hedge,
@@ -618,12 +618,12 @@ impl BalancerStep<'_, dyn Policy> {
         let needs_handshake = self
             .health
             .connect(setup, connection, server, at_ns, self.counters);
-        let demand = setup.sent_demand((demand, client), earlier, server, needs_handshake);
+        let demand = setup.demand_to_send((demand, client), earlier, server, needs_handshake);
         if setup.has_affinity {
             self.record_affinity_start(at_ns, slot, &attempt);
         }
         self.record_send(at_ns, server);
-        self.health.sent(server, at_ns, self.view);
+        self.health.on_send(server, at_ns, self.view);
         self.send(at_ns, server, slot.into(), number, demand);
     }
 
@@ -645,15 +645,15 @@ impl BalancerStep<'_, dyn Policy> {
             client,
             connection,
         };
-        let needs_binding = self.setup.knows_clients;
+        let needs_binding = self.setup.tracks_clients;
         let mut server = if needs_binding {
             self.bind_client(&mut request)
         } else {
             None
         };
-        self.in_flight.budget.earn();
+        self.in_flight.budget.deposit();
         if let Some(hedging) = &mut self.in_flight.hedging {
-            hedging.budget.earn();
+            hedging.budget.deposit();
         }
         if self.enforce_limits(&request) {
             return;
@@ -667,9 +667,9 @@ impl BalancerStep<'_, dyn Policy> {
         if self
             .in_flight
             .waiting
-            .push(request, self.view.healthy() > 0)
+            .push(request, self.view.healthy_count() > 0)
         {
-            self.health.track.detection.queued += 1;
+            self.health.tracker.stats.queued += 1;
         } else {
             self.end(at_ns, &request, Outcome::Rejected, None);
         }
@@ -688,10 +688,10 @@ impl BalancerStep<'_, dyn Policy> {
         };
         let slow_starts = self
             .health
-            .warming
+            .slow_start
             .as_mut()
-            .filter(|_| !self.setup.policy.scales_weights());
-        let accepts = slow_starts.is_none_or(|slow_starts| slow_starts.stands(server, at_ns));
+            .filter(|_| !self.setup.policy.handles_slow_start());
+        let accepts = slow_starts.is_none_or(|slow_starts| slow_starts.accepts(server, at_ns));
         if accepts {
             Some(server)
         } else {
@@ -712,15 +712,15 @@ impl BalancerStep<'_, dyn Policy> {
         if !self.setup.needs.probes {
             return;
         }
-        let mut targets = std::mem::take(&mut self.worker.asked);
+        let mut targets = std::mem::take(&mut self.worker.probe_targets);
         let candidates = Candidates::new(self.view, self.freshness, at_ns, None);
-        let candidates = candidates.with_key(request.key).within_pool();
+        let candidates = candidates.with_key(request.key).within_subset();
         self.policy
-            .probes(&candidates, &mut self.streams.policy, &mut targets);
+            .select_probe_targets(&candidates, &mut self.streams.policy, &mut targets);
         for server in targets.drain(..) {
-            self.post(at_ns, server, self.counters.probes as u32, Message::Probe);
+            self.post(at_ns, server, self.counters.probes as u32, ServerMessage::Probe);
             self.counters.probes += 1;
         }
-        self.worker.asked = targets;
+        self.worker.probe_targets = targets;
     }
 }

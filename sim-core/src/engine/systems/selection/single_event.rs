@@ -1,7 +1,7 @@
 //! Entry points for the event loop: a node processes one event at a time.
 
-use super::{BalancerStep, Freshness, Node, Nodes, Shared, balancer_step, schedule_wakeup};
-use crate::base::time::Nanos;
+use super::{BalancerStep, Freshness, NodeRow, NodeColumns, TickContext, balancer_step, schedule_wakeup};
+use crate::util::time::Nanos;
 use crate::messages::{Dispatch, Response};
 use crate::node::counters::WorkerBuffers;
 use crate::node::traffic::Arrival;
@@ -22,9 +22,9 @@ pub enum NodeEvent {
 /// control step.
 #[inline(always)]
 pub fn on_event(
-    shared: &Shared<'_>,
+    shared: &TickContext<'_>,
     id: u32,
-    node: Node<'_>,
+    node: NodeRow<'_>,
     worker: &mut WorkerBuffers,
     at_ns: Nanos,
     event: NodeEvent,
@@ -37,8 +37,8 @@ pub fn on_event(
 /// Processes one response on the fast path.
 #[inline(always)]
 pub fn on_response_fast(
-    shared: &Shared<'_>,
-    nodes: &mut Nodes<'_>,
+    shared: &TickContext<'_>,
+    nodes: &mut NodeColumns<'_>,
     worker: &mut WorkerBuffers,
     response: &Response,
 ) {
@@ -53,14 +53,14 @@ pub fn on_response_fast(
 /// reaches its server and the attempt, or `None` if the request was rejected.
 #[inline(always)]
 pub fn on_arrival_fast(
-    shared: &Shared<'_>,
-    nodes: &mut Nodes<'_>,
+    shared: &TickContext<'_>,
+    nodes: &mut NodeColumns<'_>,
     worker: &mut WorkerBuffers,
     id: u32,
 ) -> Option<(Nanos, Dispatch)> {
     let node = nodes.get(id as usize);
     let arrival = node.traffic.take();
-    node.counters.arrive(shared.setup, arrival.at_ns);
+    node.counters.record_arrival(shared.setup, arrival.at_ns);
     with_policy!(node.index, policy => {
         balancer_step!(shared, id, node, worker, policy, panic_mode: false)
             .on_single_arrival(arrival)
@@ -72,7 +72,7 @@ impl BalancerStep<'_, dyn Policy> {
     fn on_event(&mut self, at_ns: Nanos, event: NodeEvent) {
         // Waiting requests are tried once on each boundary, before any other event.
         let waiting = &mut self.in_flight.waiting;
-        if std::mem::replace(&mut waiting.event_ns, at_ns) < at_ns
+        if std::mem::replace(&mut waiting.last_event_ns, at_ns) < at_ns
             && !waiting.requests.is_empty()
             && at_ns.is_multiple_of(self.setup.ticks.quantum_ns)
         {
@@ -85,7 +85,7 @@ impl BalancerStep<'_, dyn Policy> {
             NodeEvent::Wakeup => return,
             NodeEvent::Call(arrival) => arrival,
         };
-        self.counters.arrive(self.setup, at_ns);
+        self.counters.record_arrival(self.setup, at_ns);
         self.on_arrival(&arrival, None);
     }
 }

@@ -1,7 +1,7 @@
 //! Requests that are abandoned, because they timed out or their caller canceled them.
 
 use super::BalancerStep;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::messages::Status;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
@@ -32,10 +32,10 @@ impl BalancerStep<'_, dyn Policy> {
         blame: Blame,
     ) {
         self.health
-            .give_up(attempt.server, attempt.sent_ns, at_ns, blame, self.view);
+            .on_timeout(attempt.server, attempt.sent_ns, at_ns, blame, self.view);
         if let Some(connections) = &mut self.health.connections {
             let connection = self.in_flight.attempts.history(slot).request.connection;
-            connections.give_up(connection, attempt.sent_ns);
+            connections.abandon(connection, attempt.sent_ns);
         }
         self.end_attempt(at_ns, slot, attempt, status);
         if self.setup.workload.attempts.cancel_on_timeout {

@@ -1,7 +1,7 @@
 //! Events that originate at the node: timers, queue timeouts and closed-loop clients.
 
 use super::BalancerStep;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::node::requests::InFlight;
 use crate::policy::Policy;
 
@@ -31,7 +31,7 @@ impl BalancerStep<'_, dyn Policy> {
         } else if at_ns == waiting.next_ns()
             && let Some(request) = waiting.requests.pop_front()
         {
-            self.end(at_ns, &request, self.in_flight.waiting.outcome, None);
+            self.end(at_ns, &request, self.in_flight.waiting.timeout_outcome, None);
         } else {
             self.on_client_ready();
         }
@@ -41,11 +41,11 @@ impl BalancerStep<'_, dyn Policy> {
         let Some(clients) = &mut self.traffic.clients else {
             return;
         };
-        let Some((arrived_ns, client)) = clients.take() else {
+        let Some((arrived_ns, client)) = clients.pop() else {
             return;
         };
-        let arrival = clients.ask(client, arrived_ns);
-        self.counters.arrive(self.setup, arrived_ns);
+        let arrival = clients.draw_request(client, arrived_ns);
+        self.counters.record_arrival(self.setup, arrived_ns);
         self.on_arrival(&arrival, Some(client));
     }
 }

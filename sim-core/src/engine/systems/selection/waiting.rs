@@ -9,10 +9,10 @@
 //! proceed like new arrivals.
 
 use super::BalancerStep;
-use crate::base::time::Nanos;
+use crate::util::time::Nanos;
 use crate::config::OnNoServer;
 use crate::model::result::Outcome;
-use crate::node::health::pacing::MISSES;
+use crate::node::health::pacing::MAX_FULL_SELECTIONS;
 use crate::node::requests::waiting::ClientRequest;
 use crate::policy::Policy;
 
@@ -25,13 +25,13 @@ impl BalancerStep<'_, dyn Policy> {
         if self
             .setup
             .health
-            .most_under_way()
+            .max_in_flight()
             .is_some_and(|max| open_requests >= max)
         {
             self.counters.over_limit += 1;
             self.end(request.arrived_ns, request, Outcome::Rejected, None);
-        } else if self.setup.health.has_no_connection(open_requests) {
-            self.health.track.detection.queued += 1;
+        } else if self.setup.health.connections_exhausted(open_requests) {
+            self.health.tracker.stats.queued += 1;
             self.in_flight.waiting.requests.push_back(*request);
         } else {
             return false;
@@ -50,11 +50,11 @@ impl BalancerStep<'_, dyn Policy> {
     #[inline(never)]
     fn try_waiting(&mut self, at_ns: Nanos) {
         let mut misses = 0;
-        while misses < MISSES
-            && !self.setup.health.has_no_connection(self.in_flight.len)
+        while misses < MAX_FULL_SELECTIONS
+            && !self.setup.health.connections_exhausted(self.in_flight.len)
             && let Some(&request) = self.in_flight.waiting.requests.front()
         {
-            let connected = self.health.connected(request.connection, at_ns);
+            let connected = self.health.connection_server(request.connection, at_ns);
             if !matches!(self.setup.health.on_no_server, OnNoServer::Queue { .. }) {
                 self.in_flight.waiting.requests.pop_front();
                 let bound = connected.or_else(|| self.sticky_server(at_ns, request.session, None));
@@ -75,7 +75,7 @@ impl BalancerStep<'_, dyn Policy> {
             self.in_flight.waiting.requests.pop_front();
             self.start_request(at_ns, &request, server);
             if let Some(pacing) = &mut self.health.pacing {
-                pacing.send(server, free_slots, self.view);
+                pacing.on_send(server, free_slots, self.view);
             }
         }
     }

@@ -3,7 +3,7 @@
 use lbsim_analysis::drill::{DrillTarget, Simulate};
 use lbsim_analysis::scenario::{Overrides, parse};
 use lbsim_import::proxy;
-use sim_core::document::tables::built_in;
+use sim_core::settings::tables::built_in;
 
 use super::*;
 
@@ -22,7 +22,7 @@ const APPROXIMATE_CHANGES: [&str; 2] = ["option redispatch", "timeout connect"];
 /// Imports a configuration file and passes the result to `inspect`.
 fn with_imported<T>(file: &str, inspect: impl FnOnce(&DrillTarget<'_>) -> T) -> T {
     let fleets = proxy::read(file).expect("a configuration").expect(file);
-    let toml = proxy::imported(&fleets, None).expect(file).scenario();
+    let toml = proxy::import_upstream(&fleets, None).expect(file).to_toml();
     let read = |overrides: &Overrides| parse(&toml, overrides, &|_| Err(String::new()), &|_| None);
     let simulate: &Simulate<'_> = &|_| unreachable!("nothing is simulated");
     inspect(&DrillTarget::new(&toml, &[], &read, simulate).expect(file))
@@ -31,7 +31,7 @@ fn with_imported<T>(file: &str, inspect: impl FnOnce(&DrillTarget<'_>) -> T) -> 
 /// Dumps the settings that `target` is simulated with after `change`, one per line.
 fn simulated_settings(target: &DrillTarget<'_>, change: &Change) -> String {
     let scenario = target.builder.build(target.baseline(), change);
-    let scenario = scenario.expect("a valid scenario").nameless(0);
+    let scenario = scenario.expect("a valid scenario").canonical_for(0);
     let settings = (scenario.balancer(0), &scenario.servers, &scenario.policies);
     format!("{settings:#?}")
 }
@@ -42,7 +42,7 @@ fn applying_the_printed_edits_gives_the_simulated_configuration() {
     for case in built_in::<EditCase>(include_str!("edits.toml"), "case") {
         let mut printed = String::new();
         with_imported(&case.text, |target| {
-            let file = Configured::new(case.name.clone(), &case.text, &target.builder.base.name);
+            let file = ConfigFile::new(case.name.clone(), &case.text, &target.builder.base.name);
             let file = file.expect(&case.name);
             let mut changes = target.candidates();
             changes.retain(|change| change.hazard.is_none());
@@ -56,7 +56,7 @@ fn applying_the_printed_edits_gives_the_simulated_configuration() {
                 let Some(edits) = change.edits(&file) else {
                     continue;
                 };
-                let imported = with_imported(&file.with(&edits), |edited| {
+                let imported = with_imported(&file.apply(&edits), |edited| {
                     simulated_settings(edited, &edited.builder.current)
                 });
                 let simulated = simulated_settings(target, change);
@@ -82,7 +82,7 @@ fn a_step_with_a_placeholder_says_what_to_fill_in() {
     let text = "backend app\nmode http\nserver a 192.0.2.1:80 check\nserver b 192.0.2.2:80 check\n";
     let changes = with_imported(text, |target| target.candidates());
     let change = changes.iter().find(|change| change.has_placeholders());
-    let file = Configured::new("haproxy.cfg".to_owned(), text, "app");
+    let file = ConfigFile::new("haproxy.cfg".to_owned(), text, "app");
     let steps = steps(change.expect("a new health check"), file.as_ref());
     assert!(steps[0].instruction.contains("Replace `{{your"));
 }

@@ -1,0 +1,269 @@
+//! The first line of an animation, which describes the scenario to the player.
+//!
+//! The field names are the JSON keys that the web page reads. Times are simulated times. `None`
+//! becomes `null` and means that a value is unknown or not set.
+
+use serde::Serialize;
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
+use sim_core::config::{
+    Arrivals, Balancer, FRONT, Fault, FaultKind, Scenario, Slowdown, all_faults,
+};
+use sim_core::settings::one_of::SettingsEnum as _;
+use sim_core::settings::overrides::SYSTEM;
+use sim_core::metrics::columns::policy_labels;
+
+/// The maximum number of faults that are listed per tier. Random faults can be numerous.
+const MAX_EVENTS: usize = 1_000;
+
+/// The dimensions of an animation.
+#[derive(Clone, Copy)]
+pub(super) struct Timeline {
+    /// The simulated time per frame.
+    pub frame_ns: Nanos,
+    /// The number of frames.
+    pub frames: u64,
+    /// The number of runs that are shown.
+    pub runs: usize,
+}
+
+/// The description of an animation.
+#[derive(Serialize)]
+pub(super) struct Header<'a> {
+    #[serde(flatten)]
+    front: Tier,
+    /// The text of the scenario file.
+    scenario: &'a str,
+    sides: Vec<Side>,
+    nodes: u32,
+    duration_s: f64,
+    warmup_s: f64,
+    /// The length of a frame.
+    step_s: f64,
+    frames: u64,
+    /// The offered load as a fraction of the capacity.
+    load: Option<f64>,
+    /// The scenario key that sets the arrival rate, if a single key does.
+    load_key: Option<String>,
+    warnings: Vec<String>,
+}
+
+/// The servers and faults of one tier, which do not depend on the policy.
+#[derive(Serialize)]
+struct Tier {
+    name: String,
+    servers: u32,
+    groups: Vec<Group>,
+    zones: Vec<Zone>,
+    requests_per_s: Option<f64>,
+    events: Vec<Event>,
+}
+
+/// Servers with consecutive IDs that belong to the same server group.
+#[derive(Serialize)]
+struct Group {
+    name: Option<String>,
+    /// The ID of the first server.
+    first: u32,
+    count: usize,
+    /// The concurrency of each server.
+    slots: u32,
+}
+
+/// Servers with consecutive IDs in the same zone.
+#[derive(Serialize)]
+struct Zone {
+    name: String,
+    /// The ID of the first server.
+    first: usize,
+}
+
+/// One panel of the animation: a policy and its effective settings. A policy that models a real
+/// proxy has its own defaults.
+#[derive(Serialize)]
+struct Side {
+    policy: String,
+    /// The description of the policy.
+    about: String,
+    heartbeat_ms: Option<f64>,
+    timeout_ms: Option<f64>,
+    retries: u32,
+    /// The settings that the scenario file has for this policy alone.
+    #[serde(rename = "own")]
+    policy_settings: Option<toml::Value>,
+    /// In a multi-tier system, the tier that this side shows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fleet: Option<Tier>,
+}
+
+/// A fault on the timeline.
+#[derive(Serialize)]
+struct Event {
+    kind: &'static str,
+    /// Whether crashed servers hang instead of refusing connections.
+    silent: bool,
+    /// The description of the fault.
+    text: String,
+    /// What `ids` refers to: `servers`, `nodes`, or `fleet` for servers that are added.
+    #[serde(rename = "of")]
+    target: &'static str,
+    /// The first and the last ID of each affected range.
+    ids: Vec<[u32; 2]>,
+    from_s: f64,
+    to_s: Option<f64>,
+    /// The factor of a slowdown.
+    factor: Option<f64>,
+    /// The index of the fault in the settings of its tier, or `None` for a random fault.
+    fault: Option<usize>,
+}
+
+impl<'a> Header<'a> {
+    /// Describes the animation of a scenario, whose file has the text `toml`.
+    pub fn new(scenario: &Scenario, toml: &'a str, timeline: Timeline) -> Self {
+        let file: toml::Table = toml.parse().unwrap_or_default();
+        let sides = if scenario.dependencies.is_empty() {
+            (0..scenario.policies.len())
+                .map(|policy| Side::new(scenario, &file, policy))
+                .collect()
+        } else {
+            tier_sides(scenario, &file)
+        };
+        let load = scenario
+            .offered_per_s()
+            .map(|rate| rate / scenario.capacity_per_s());
+        let mut warnings = Vec::new();
+        if let Some(load) = load.filter(|load| *load >= 1.0 && !scenario.is_autoscaled()) {
+            warnings.push(format!(
+                "The load is {:.0} % of the capacity: queues grow until requests are refused or time out.",
+                100.0 * load
+            ));
+        }
+        if timeline.runs < scenario.policies.len() {
+            let shown = scenario.policies[0].name();
+            warnings.push(format!(
+                "Only {shown} is shown: of fleets behind fleets, a film has one policy. `lbsim run` compares all."
+            ));
+        }
+        Self {
+            front: Tier::new(scenario, &scenario.name),
+            scenario: toml,
+            sides,
+            nodes: scenario.nodes.count,
+            duration_s: seconds(scenario.duration_ns),
+            warmup_s: seconds(scenario.warmup_ns),
+            step_s: seconds(timeline.frame_ns),
+            frames: timeline.frames,
+            load,
+            load_key: load_key(&scenario.workload.arrivals),
+            warnings,
+        }
+    }
+}
+
+impl Tier {
+    fn new(scenario: &Scenario, name: &str) -> Self {
+        let groups = scenario.groups_by_id().map(|(ids, group)| Group {
+            name: group.name.clone(),
+            first: ids.start,
+            count: ids.len(),
+            slots: group.capacity,
+        });
+        let (mut zones, mut first) = (Vec::new(), 0);
+        for same_zone in scenario.server_zones().chunk_by(|a, b| a == b) {
+            let name = same_zone[0].to_owned();
+            zones.push(Zone { name, first });
+            first += same_zone.len();
+        }
+        let faults = all_faults(scenario, 0);
+        let events = faults.iter().enumerate().take(MAX_EVENTS);
+        Self {
+            name: name.to_owned(),
+            servers: scenario.server_count(),
+            groups: groups.collect(),
+            zones,
+            requests_per_s: scenario.offered_per_s(),
+            events: events
+                .map(|(index, fault)| Event::new(scenario, index, fault))
+                .collect(),
+        }
+    }
+}
+
+impl Side {
+    /// Describes a policy. `file` is the part of the scenario file that configures its tier.
+    fn new(scenario: &Scenario, file: &toml::Table, policy: usize) -> Self {
+        let config = &scenario.policies[policy];
+        let Balancer {
+            attempts,
+            has_heartbeats: has_reports,
+            ..
+        } = scenario.balancer(policy);
+        let milliseconds = |ns: Nanos| ns as f64 / MILLISECOND as f64;
+        let policies = file.get("policy").or_else(|| file.get(SYSTEM));
+        Self {
+            policy: policy_labels(scenario).swap_remove(policy),
+            about: config.description().to_owned(),
+            heartbeat_ms: has_reports.then(|| milliseconds(scenario.heartbeat.interval_ns)),
+            timeout_ms: attempts.deadline_ns().map(milliseconds),
+            retries: attempts.retries.max,
+            policy_settings: policies.and_then(|policies| policies.get(config.name()).cloned()),
+            fleet: None,
+        }
+    }
+}
+
+impl Event {
+    fn new(scenario: &Scenario, index: usize, fault: &Fault) -> Self {
+        let (target, ids) = fault.labeled_targets(scenario, index);
+        let (silent, factor) = match fault.kind {
+            FaultKind::Crash { silent, .. } | FaultKind::Flap { silent, .. } => (silent, None),
+            FaultKind::Slow {
+                slowdown: Slowdown::Factor(factor),
+                ..
+            } => (false, Some(factor)),
+            _ => (false, None),
+        };
+        Self {
+            kind: fault.kind.name(),
+            silent,
+            text: fault.describe(scenario, index),
+            target,
+            ids: ids.iter().map(|ids| [ids.start, ids.end - 1]).collect(),
+            from_s: seconds(fault.at_ns),
+            to_s: fault
+                .for_ns
+                .map(|for_ns| seconds(fault.at_ns.saturating_add(for_ns))),
+            factor,
+            fault: (index < scenario.faults.len()).then_some(index),
+        }
+    }
+}
+
+/// Returns the sides of a multi-tier system: one per tier, each with its first policy.
+fn tier_sides(scenario: &Scenario, file: &toml::Table) -> Vec<Side> {
+    let side = |name: &str, tier: &Scenario, file: &toml::Table| Side {
+        fleet: Some(Tier::new(tier, name)),
+        ..Side::new(tier, file, 0)
+    };
+    let mut sides = vec![side(FRONT, scenario, file)];
+    for (index, dependency) in scenario.dependencies.iter().enumerate() {
+        let settings = file
+            .get("fleet")
+            .and_then(|fleets| fleets.get(&dependency.name)?.as_table());
+        sides.push(side(
+            &dependency.name,
+            &scenario.dependency_scenario(index),
+            settings.unwrap_or(&toml::Table::new()),
+        ));
+    }
+    sides
+}
+
+/// Returns the scenario key that sets the arrival rate, or `None` if no single key does.
+fn load_key(arrivals: &Arrivals) -> Option<String> {
+    let key = match arrivals {
+        Arrivals::Poisson { .. } | Arrivals::Constant { .. } => "rate",
+        Arrivals::Diurnal { .. } => "mean",
+        _ => return None,
+    };
+    Some(format!("workload.arrivals.{}.{key}", arrivals.word()))
+}

@@ -1,0 +1,184 @@
+//! Helpers that run the real `lbsim` binary, usually in a temporary directory.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The root directory of the repository.
+pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+const BASE: &str = include_str!("../base.toml");
+
+/// A small sweep over `base.toml`, with 6 points and 18 runs.
+pub const SWEEP: &str = include_str!("../sweep.toml");
+
+/// A scenario with two policies, for `small.toml`.
+pub const SMALL: &str = include_str!("../small.toml");
+
+/// The exit code, stdout and stderr of a command that succeeds and prints nothing.
+pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
+
+/// Runs a command and returns its exit code, stdout and stderr.
+pub fn run(command: &mut Command) -> (i32, String, String) {
+    let output = command.output().expect("started");
+    let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
+    (
+        output.status.code().expect("an exit code"),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+/// Runs `lbsim` in `folder` with space-separated arguments.
+pub fn lbsim(folder: impl AsRef<Path>, arguments: &str) -> (i32, String, String) {
+    run(&mut command(folder, arguments))
+}
+
+/// Builds an `lbsim` command that runs in `folder` with space-separated arguments.
+pub fn command(folder: impl AsRef<Path>, arguments: &str) -> Command {
+    command_for(env!("CARGO_BIN_EXE_lbsim").as_ref(), folder, arguments)
+}
+
+/// Builds a command for any binary. Single quotes are removed, since no shell is involved.
+pub fn command_for(program: &Path, folder: impl AsRef<Path>, arguments: &str) -> Command {
+    let mut command = Command::new(program);
+    let arguments = arguments.replace('\'', "");
+    command
+        .current_dir(folder)
+        .args(arguments.split_whitespace())
+        .env("NO_COLOR", "1");
+    command
+}
+
+/// Asserts that `text` contains every one of `parts`.
+pub fn assert_contains(text: &str, parts: &[&str]) {
+    let missing: Vec<_> = parts.iter().filter(|part| !text.contains(**part)).collect();
+    assert!(missing.is_empty(), "{missing:?} not in\n{text}");
+}
+
+/// Returns the sorted entries of a directory, or nothing if it cannot be read.
+pub fn files(folder: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return Vec::new();
+    };
+    let mut paths: Vec<PathBuf> = entries
+        .map(|entry| entry.expect("readable").path())
+        .collect();
+    paths.sort();
+    paths
+}
+
+/// A temporary directory in which to run `lbsim`. It is removed on drop.
+pub struct Sandbox {
+    folder: tempfile::TempDir,
+}
+
+impl Sandbox {
+    /// Creates a sandbox with `base.toml` and the given `sweep.toml`.
+    pub fn new(sweep: &str) -> Self {
+        Self::with_files(&[("base.toml", BASE), ("sweep.toml", sweep)])
+    }
+
+    /// Creates a sandbox with the given `small.toml`.
+    pub fn with_scenario(scenario: &str) -> Self {
+        Self::with_files(&[("small.toml", scenario)])
+    }
+
+    /// Creates a sandbox with only the given files, as pairs of name and contents.
+    pub fn with_files(files: &[(&str, &str)]) -> Self {
+        let sandbox = Self {
+            folder: tempfile::tempdir().expect("a folder"),
+        };
+        for (name, text) in files {
+            sandbox.write(name, text);
+        }
+        sandbox
+    }
+
+    /// Creates a sandbox with a sweep of 8 runs per replication, long enough to be interrupted.
+    pub fn with_long_sweep(replications: u32, duration: &str) -> Self {
+        let head = format!("replications = {replications}\nset.duration = \"{duration}\"");
+        let sweep = SWEEP.replace("replications = 3", &head);
+        Self::new(&sweep.replace("\"random\"]", "\"random\", \"round_robin\"]"))
+    }
+
+    /// Returns the absolute path of a file in the sandbox.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Writes a file in the sandbox.
+    pub fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.path(name), text).expect("written");
+    }
+
+    /// Reads a file in the sandbox.
+    pub fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
+    }
+
+    /// Builds an `lbsim` command that runs in the sandbox.
+    pub fn command(&self, arguments: &str) -> Command {
+        command(self.folder.path(), arguments)
+    }
+
+    /// Runs `lbsim` in the sandbox and returns its exit code, stdout and stderr.
+    pub fn lbsim(&self, arguments: &str) -> (i32, String, String) {
+        run(&mut self.command(arguments))
+    }
+
+    /// Asserts that a command succeeds with an empty stderr, and returns its stdout.
+    pub fn stdout(&self, arguments: &str) -> String {
+        let (code, stdout, stderr) = self.lbsim(arguments);
+        assert_eq!((code, stderr.as_str()), (0, ""), "{arguments}");
+        stdout
+    }
+
+    /// Asserts that a command rejects its input with an error that contains `message`.
+    pub fn assert_rejects(&self, arguments: &str, message: &str) {
+        let (code, stdout, stderr) = self.lbsim(arguments);
+        assert!(
+            code == 2 && stdout.is_empty() && stderr.contains(message),
+            "{arguments}: {stdout}{stderr}"
+        );
+    }
+
+    /// Runs a command with `--quiet` and asserts that it succeeds without output.
+    pub fn run_quietly(&self, arguments: &str) {
+        assert_eq!(
+            self.lbsim(&format!("{arguments} --quiet")),
+            SILENT,
+            "{arguments}"
+        );
+    }
+
+    /// Runs the sweep into `out`, which may be followed by further arguments.
+    pub fn sweep(&self, out: &str) {
+        self.run_quietly(&format!("sweep sweep.toml --out {out}"));
+    }
+
+    /// Runs a shard of the sweep, such as `3/20`, into `out`.
+    pub fn shard(&self, shard: &str, out: &str) {
+        self.sweep(&format!("{out} --shard {shard}"));
+    }
+
+    /// Returns the lines of all journals in the results directory `out`.
+    pub fn journal(&self, out: &str) -> Vec<String> {
+        let read = |path: PathBuf| std::fs::read_to_string(path).expect("readable");
+        let texts = files(&self.path(out).join("journal")).into_iter().map(read);
+        texts
+            .flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>())
+            .collect()
+    }
+
+    /// Returns the CSV files of a finished sweep, keyed by file name.
+    pub fn results(&self, out: &str) -> BTreeMap<String, Vec<u8>> {
+        let mut paths = files(&self.path(out));
+        paths.retain(|path| path.extension().is_some_and(|end| end == "csv"));
+        let name = |path: &Path| path.file_name().expect("a name").display().to_string();
+        paths
+            .iter()
+            .map(|path| (name(path), std::fs::read(path).expect("readable")))
+            .collect()
+    }
+}

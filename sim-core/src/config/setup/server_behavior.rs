@@ -1,0 +1,195 @@
+//! The run parameters of optional server behaviors, with their distributions turned into samplers.
+
+use std::ops::Deref;
+
+use crate::util::time::{Nanos, SECOND, round_to_u64};
+use crate::config::*;
+use crate::model::distribution::{ServiceDistribution, ServiceSampler};
+use crate::model::part_cache::CacheLimits;
+
+/// Work done per nanosecond at full speed. Speeds are integers so that sums of work are exact. 48
+/// bits give a precision of 4e-15.
+pub const FULL_SPEED: u64 = 1 << 48;
+/// Maximum factor by which overload slows a server down.
+const MAX_OVERLOAD_SLOWDOWN: f64 = 1e6;
+
+/// The run parameters of a server's cache. See [`CacheConfig`].
+#[derive(Clone, Debug)]
+pub struct CacheParams {
+    /// Size and time to live.
+    pub limits: CacheLimits,
+    /// Extra service time on a miss. `None` on LLM servers.
+    pub miss: Option<ServiceSampler>,
+}
+
+/// The run parameters of an LLM server, scaled by its group's speed. See [`LlmConfig`].
+#[derive(Clone, Copy, Debug)]
+pub struct LlmParams {
+    /// Prefill time per prompt token.
+    pub prefill_ns: f64,
+    /// Base duration of a decode step.
+    pub step_ns: f64,
+    /// Extra duration of a decode step per token in the KV cache.
+    pub context_ns: f64,
+    /// Number of prompt tokens between decode steps. `None` prefills each prompt without
+    /// interruption.
+    pub chunk: Option<u32>,
+    /// The KV cache in main memory, if any.
+    pub offload: Option<Offload>,
+}
+
+/// The run parameters of a group's [`ServerBehavior`], to which this type dereferences.
+#[derive(Clone, Debug)]
+pub struct BehaviorParams {
+    config: ServerBehavior,
+    /// For a noisy neighbor: samplers for the periods at full speed and at reduced speed, and the
+    /// reduced speed.
+    pub antagonist: Option<([ServiceSampler; 2], u64)>,
+    /// Fraction of the time spent at reduced speed.
+    pub antagonist_share: f64,
+    /// Samplers for the time between pauses and for the length of a pause, in that order.
+    pub pauses: Option<[ServiceSampler; 2]>,
+    /// The cache, if any.
+    pub cache: Option<CacheParams>,
+    /// The LLM parameters, if this is an LLM server.
+    pub tokens: Option<LlmParams>,
+}
+
+impl Deref for BehaviorParams {
+    type Target = ServerBehavior;
+
+    fn deref(&self) -> &ServerBehavior {
+        &self.config
+    }
+}
+
+impl BehaviorParams {
+    /// Returns `None` for a plain FIFO server at constant speed.
+    pub(super) fn new(group: &ServerGroup) -> Option<Box<Self>> {
+        let behavior = &group.behavior;
+        if *behavior == ServerBehavior::default() {
+            return None;
+        }
+        let exponential = |mean_ns| ServiceDistribution::Exponential { mean_ns }.sampler();
+        let antagonist_share = behavior.antagonist.map_or(
+            0.0,
+            |Antagonist {
+                 normal_ns, slow_ns, ..
+             }| { slow_ns as f64 / (normal_ns as f64 + slow_ns as f64) },
+        );
+        let antagonist = behavior.antagonist.map(
+            |Antagonist {
+                 factor,
+                 normal_ns,
+                 slow_ns,
+             }| {
+                (
+                    [exponential(normal_ns as f64), exponential(slow_ns as f64)],
+                    slowed_speed(factor),
+                )
+            },
+        );
+        let pauses = behavior
+            .pauses
+            .as_ref()
+            .map(|Pauses { rate, length }| [exponential(SECOND as f64 / rate), length.sampler()]);
+        Some(Box::new(Self {
+            config: behavior.clone(),
+            antagonist,
+            antagonist_share,
+            pauses,
+            cache: behavior.cache.as_ref().map(
+                |CacheConfig {
+                     size,
+                     miss,
+                     ttl_ns: keep_ns,
+                 }| {
+                    CacheParams {
+                        limits: CacheLimits {
+                            size: *size,
+                            ttl_ns: *keep_ns,
+                        },
+                        miss: miss.as_ref().map(ServiceDistribution::sampler),
+                    }
+                },
+            ),
+            tokens: behavior.tokens.map(
+                |LlmConfig {
+                     prefill_per_s,
+                     step_ns,
+                     context_ns,
+                     chunk,
+                     offload,
+                 }| LlmParams {
+                    prefill_ns: 1e9 / prefill_per_s / group.speed,
+                    step_ns: step_ns / group.speed,
+                    context_ns: context_ns / 1e3 / group.speed,
+                    chunk,
+                    offload,
+                },
+            ),
+        }))
+    }
+
+    /// Returns whether all requests in the server are served concurrently.
+    pub fn is_processor_sharing(&self) -> bool {
+        self.discipline == Discipline::ProcessorSharing
+    }
+
+    /// Returns whether the speed can change during service, so that a request's completion time is
+    /// unknown when it starts.
+    pub fn has_variable_speed(&self) -> bool {
+        self.is_processor_sharing()
+            || self.antagonist.is_some()
+            || self.pauses.is_some()
+            || self.slowdown.is_some()
+    }
+
+    /// Returns the speed of each request in service.
+    ///
+    /// `available` is the speed that remains after noisy neighbors and pauses. The server holds
+    /// `in_server` requests, of which `active` are in service on `slots` slots.
+    pub fn speed(&self, available: u64, slots: u32, active: u32, in_server: u32) -> u64 {
+        if available == 0 {
+            return 0;
+        }
+        let speed = match self.slowdown {
+            Some(OverloadSlowdown { knee, slope }) if in_server > knee => {
+                let divisor = 1.0 + slope * f64::from(in_server - knee);
+                let part = slowed_speed(divisor.min(MAX_OVERLOAD_SLOWDOWN));
+                (u128::from(available) * u128::from(part) / u128::from(FULL_SPEED)) as u64
+            }
+            _ => available,
+        };
+        // At a speed of 0, the request would never finish.
+        self.share(speed, slots, active).max(1)
+    }
+
+    /// Returns each active request's part of `amount`. That is all of it, unless processor sharing
+    /// has more active requests than slots.
+    pub fn share(&self, amount: u64, slots: u32, active: u32) -> u64 {
+        if self.is_processor_sharing() && active > slots {
+            (u128::from(amount) * u128::from(slots) / u128::from(active)) as u64
+        } else {
+            amount
+        }
+    }
+
+    /// Returns the service time of a request that starts `age_ns` after its server did.
+    /// `service_ns` is the time on a warm server.
+    pub fn cold_ns(&self, service_ns: Nanos, age_ns: Nanos) -> Nanos {
+        match self.cold_start {
+            None => service_ns,
+            Some(ColdStart { factor, decay_ns }) => {
+                let excess = (factor - 1.0) * libm::exp(-(age_ns as f64 / decay_ns as f64));
+                let service = service_ns as f64 * (1.0 + excess);
+                round_to_u64(service).unwrap_or(service as u64).max(1)
+            }
+        }
+    }
+}
+
+/// Returns [`FULL_SPEED`] divided by `factor`.
+fn slowed_speed(factor: f64) -> u64 {
+    (FULL_SPEED as f64 / factor).round() as u64
+}

@@ -1,0 +1,187 @@
+//! The columns of the tables that have one row per server, node or sample interval.
+
+use super::{
+    HEARTBEAT_BYTES, MetricValue, PartColumn, columns, group, mean_ms, milliseconds, ratio,
+    utilization, window_ns,
+};
+use crate::util::time::seconds;
+use crate::messages::load_signal::SIGNAL_BYTES;
+use crate::model::result::Outcome;
+
+columns! {
+    /// The columns of `servers.csv`, which has one row per server.
+    SERVER_COLUMNS = (s, r, i) { let server = r.servers.get(i)?; }
+
+    /// Number of the server, from 0.
+    server: "id" = i;
+    /// Number of the server's `[[servers]]` group, from 0. Groups that faults add come last.
+    group: "id" = group(s, i)?.0;
+    /// Number of the server's zone, from 0 in file order; unknown without zones.
+    zone: "id" = s.zone_of_server(i as u32);
+    /// Number of the server's service slots.
+    capacity: "slots" = group(s, i)?.1.capacity;
+    /// Speed of the server.
+    speed: "ratio" = group(s, i)?.1.speed;
+    /// Busy slot-time divided by the slot-time that the server offered in the window.
+    utilisation: "share" = utilization(server);
+    /// Share of the window in which an antagonist slowed the server.
+    slowed_share: "share" = ratio(server.slowed_ns, window_ns(s));
+    /// Share of the window that the server spent in pauses.
+    paused_share: "share" = ratio(server.paused_ns, window_ns(s));
+    /// Attempts that arrived in the window, whether admitted or not.
+    picks: "attempts" = server.picks;
+    /// The server's share of the `picks` of all servers.
+    picks_share: "share" = ratio(server.picks, r.picks);
+    /// Share of what requests needed that the server had cached.
+    hit_share: "share" = ratio(server.cache_hits, server.cache_requested);
+    /// Nodes that have the server in their subset when the run ends; unknown without `[subset]`.
+    connections: "nodes" = s.subset.map(|_| server.connections);
+    /// Attempts admitted in the whole run.
+    admitted_total: "attempts" = server.admitted;
+    /// Attempts rejected because the server was full.
+    full_total: "attempts" = server.full;
+    /// Attempts served to the end.
+    completed_total: "attempts" = server.completed;
+    /// Admitted attempts that were lost in a crash.
+    lost_total: "attempts" = server.lost;
+    /// Attempts that the server admitted and then shed.
+    shed_total: "attempts" = server.shed;
+    /// Attempts that were canceled at the server.
+    cancelled_total: "attempts" = server.cancelled;
+    /// Attempts that found the server down.
+    arrived_dead_total: "attempts" = server.arrived_dead;
+    /// Attempts to which the server immediately returned an error.
+    failed_total: "attempts" = server.failed;
+    /// Attempts in service when the run ended.
+    active_end: "attempts" = server.active;
+    /// Attempts waiting when the run ended.
+    waiting_end: "attempts" = server.waiting;
+}
+
+columns! {
+    /// The columns of `nodes.csv`, which has one row per node.
+    NODE_COLUMNS = (s, r, i) { let node = r.nodes.get(i)?; }
+
+    /// Number of the node, from 0.
+    node: "id" = i;
+    /// Number of the node's zone, as in `servers.csv`.
+    zone: "id" = s.zone_of_node(i as u32);
+    /// Requests that arrived at the node in the window.
+    arrived: "requests" = node.measured.arrived;
+    /// The node's requests of the window that got a successful response in time.
+    ok: "requests" = node.measured.count(Outcome::Ok);
+    /// The node's requests of the window that found no eligible server.
+    rejected: "requests" = node.measured.count(Outcome::Rejected);
+    /// The node's requests of the window that full servers rejected.
+    full: "requests" = node.measured.count(Outcome::Full);
+    /// The node's requests of the window that were refused by servers that were down.
+    refused: "requests" = node.measured.count(Outcome::Refused);
+    /// The node's requests of the window for which the client timed out.
+    timed_out: "requests" = node.measured.count(Outcome::TimedOut);
+    /// The node's requests of the window that got an error response.
+    failed: "requests" = node.measured.count(Outcome::Failed);
+    /// The node's requests of the window that were lost in a crash.
+    lost: "requests" = node.measured.count(Outcome::Lost);
+    /// The node's requests of the window that were in flight at the end of the run.
+    in_flight: "requests" = node.measured.count(Outcome::InFlight);
+    /// `ok` divided by `arrived`.
+    success_rate: "share" = ratio(node.measured.count(Outcome::Ok), node.measured.arrived);
+    /// Mean latency of the node's requests, as in `runs.csv`.
+    latency_ms_mean: "ms" = mean_ms(node.latency_sum_ns, node.measured.with_latency());
+    /// Attempts that the node sent in the whole run.
+    dispatched_total: "attempts" = node.dispatched;
+    /// Attempts that the node sent to servers in other zones.
+    crossed_total: "attempts" = s.zone_of_node(i as u32).map(|_| node.cross_zone);
+    /// Attempts after the first one of their request.
+    retried_total: "attempts" = node.retried;
+    /// Retries that the node's budget denied.
+    retries_denied_total: "attempts" = node.retries_denied;
+    /// Heartbeats that the node received.
+    reports_total: "heartbeats" = node.reports;
+    /// Packets that the node sent to other nodes.
+    peer_messages_total: "packets" = node.peer_messages;
+    /// Bytes that the node sent to other nodes, including headers.
+    peer_bytes_total: "bytes" = node.peer_bytes;
+}
+
+columns! {
+    /// The columns of `server_series.csv`, which has one row per server and interval.
+    SERVER_SERIES_COLUMNS = (s, r, i) {
+        let frame = r.frames.get(i / r.servers.len())?;
+        let server = &frame.servers[i % r.servers.len()];
+    }
+
+    /// Start of the interval; the warm-up is included.
+    time_s: "s" = seconds(frame.start_ns);
+    /// Number of the server, from 0.
+    server: "id" = i % r.servers.len();
+    /// Attempts in service at the end of the interval.
+    active: "attempts" = server.active;
+    /// Attempts in the server's backlog at the end of the interval.
+    waiting: "attempts" = server.waiting;
+    /// Attempts that arrived in the interval, whether admitted or not.
+    picks: "attempts" = server.picks;
+}
+
+columns! {
+    /// The columns of `timeseries.csv`, which has one row per interval. An event counts in the
+    /// interval in which it happens. The last interval ends with the measurement window.
+    SERIES_COLUMNS = (s, r, i) { let bin = r.series.get(i)?; }
+
+    /// Start of the interval; the warm-up is included.
+    time_s: "s" = i as f64 * seconds(s.engine.sample_interval_ns);
+    /// Requests that arrived in the interval.
+    arrived: "requests" = bin.counts.arrived;
+    /// Requests answered in the interval.
+    ok: "requests" = bin.counts.count(Outcome::Ok);
+    /// Requests rejected in the interval.
+    rejected: "requests" = bin.counts.count(Outcome::Rejected);
+    /// Requests rejected by full servers in the interval.
+    full: "requests" = bin.counts.count(Outcome::Full);
+    /// Requests refused in the interval by servers that were down.
+    refused: "requests" = bin.counts.count(Outcome::Refused);
+    /// Requests that timed out in the interval.
+    timed_out: "requests" = bin.counts.count(Outcome::TimedOut);
+    /// Requests answered with an error in the interval.
+    failed: "requests" = bin.counts.count(Outcome::Failed);
+    /// Requests lost in crashes in the interval.
+    lost: "requests" = bin.counts.count(Outcome::Lost);
+    /// Attempts sent in the interval.
+    dispatched: "attempts" = bin.dispatched;
+    /// Mean latency of the requests that succeeded or timed out in the interval.
+    latency_ms_mean: "ms" = mean_ms(bin.latency_sum_ns, bin.counts.with_latency());
+    /// 99th percentile of the latency of the requests that succeeded or timed out in the interval.
+    latency_ms_p99: "ms" =
+        (bin.counts.with_latency() > 0).then(|| milliseconds(bin.latency_p99_ns));
+    /// Servers that accept requests at the end of the interval.
+    servers: "servers" = bin.servers;
+    /// Attempts in service at the end of the interval.
+    active: "attempts" = bin.active;
+    /// Attempts in backlogs at the end of the interval.
+    waiting: "attempts" = bin.waiting;
+    /// Length of the longest server queue at the end of the interval.
+    waiting_max: "attempts" = bin.waiting_max;
+    /// Requests waiting at load balancers at the end of the interval.
+    queued: "requests" = bin.queued;
+    /// Mean age of the view entries sampled at the end of the interval.
+    view_age_ms_mean: "ms" = mean_ms(bin.view_age_sum_ns, bin.view_samples);
+    /// Mean error of the load estimates in the sampled view entries.
+    view_error_mean: "requests" = ratio(bin.view_error_sum, bin.view_samples);
+    /// Share of the sampled view entries that mark their server as up.
+    view_available_share: "share" = ratio(bin.view_available, bin.view_samples);
+    /// Largest share of one server in the picks of a heartbeat interval that ended in this one.
+    herd_share: "share" = (bin.herd_max_ppm > 0).then(|| bin.herd_max_ppm as f64 / 1e6);
+    /// Share of the servers for which two nodes hold different reports.
+    view_divergence: "share" = ratio(bin.view_divergent, bin.view_compared);
+    /// Heartbeats received, probes, load signals and packets between nodes.
+    control_messages: "packets" = bin.reports + bin.notes + bin.peer_messages;
+    /// Size of the `control_messages`, including headers.
+    control_bytes: "bytes" =
+        bin.reports * HEARTBEAT_BYTES + bin.notes * SIGNAL_BYTES + bin.peer_bytes;
+    /// Nodes that are up at the end of the interval.
+    nodes_up: "nodes" = bin.nodes_up;
+    /// Mean number of live members that a live node knows, including itself.
+    members_known: "nodes" = ratio(bin.members_known, bin.nodes_up);
+    /// Smallest number of live members that a live node knows.
+    members_known_min: "nodes" = (bin.nodes_up > 0).then_some(bin.members_known_min);
+}

@@ -1,0 +1,105 @@
+//! A small scenario and a run of it with numbers that are easy to check by hand.
+
+use crate::util::histogram::LatencyHistogram;
+use crate::util::time::{MILLISECOND, SECOND};
+use crate::config::{PolicyConfig, Scenario, ServerGroup};
+use crate::model::result::{
+    SeriesBin, ConsistencyResult, Counts, Frame, NodeResult, RunResult, ServerFrame, ServerResult,
+    SpreadResult,
+};
+
+/// Returns a 10 s scenario without warm-up. Two servers have 2 slots each, and one has 4.
+pub fn scenario() -> Scenario {
+    let mut scenario = crate::tests::base_scenario_with(
+        "duration = '10s'
+         engine.quantum = '1ms'
+         servers.0.count = 2
+         servers.0.capacity = 2
+         servers.0.backlog = 4
+         workload.arrivals.poisson.rate = '100/s'",
+    );
+    let fast = ServerGroup {
+        count: 1,
+        capacity: 4,
+        speed: 2.0,
+        ..scenario.servers[0].clone()
+    };
+    scenario.servers.push(fast);
+    scenario.policies = ["random", "round_robin", "random"]
+        .map(|name| PolicyConfig::named(name).expect("a policy"))
+        .to_vec();
+    scenario
+}
+
+/// Returns a run with 1,000 requests, of which 990 succeed after 1 ms to 990 ms.
+pub fn result() -> RunResult {
+    let mut latency = LatencyHistogram::default();
+    (1..=990).for_each(|ms| _ = latency.record(ms * MILLISECOND));
+    let latency_sum_ns = 990 * 991 / 2 * u128::from(MILLISECOND);
+    let measured = Counts {
+        arrived: 1000,
+        by_outcome: [990, 1, 3, 1, 2, 1, 1, 1],
+    };
+    let server = |busy_s: u128, slots: u128, picks| ServerResult {
+        busy_ns: busy_s * u128::from(SECOND),
+        slot_ns: slots * 10 * u128::from(SECOND),
+        picks,
+        full: 2,
+        arrived_dead: 1,
+        ..ServerResult::default()
+    };
+    let node = NodeResult {
+        measured,
+        latency_sum_ns,
+        dispatched: 1100,
+        reports: 300,
+        peer_messages: 120,
+        peer_bytes: 12_000,
+        ..NodeResult::default()
+    };
+    RunResult {
+        end_ns: 12 * SECOND,
+        total: measured,
+        measured,
+        latency,
+        latency_sum_ns,
+        wait_sum_ns: 500 * u128::from(MILLISECOND),
+        service_sum_ns: 10_000 * u128::from(MILLISECOND),
+        served: 1000,
+        // The utilizations are 0.5, 0.25 and 0.25.
+        servers: vec![server(10, 2, 100), server(5, 2, 100), server(10, 4, 200)],
+        picks: 400,
+        nodes: vec![node, NodeResult::default()],
+        series: vec![
+            SeriesBin {
+                active: 1,
+                ..SeriesBin::default()
+            };
+            100
+        ],
+        view_error_sum: 30,
+        view_samples: 20,
+        herd_sum_ppm: 1_500_000,
+        herd_intervals: 6,
+        spread: SpreadResult {
+            samples: 10,
+            loaded: 8,
+            max_over_mean_sum_ppm: 12_000_000,
+            queued_while_idle: 3,
+        },
+        frames: vec![
+            Frame {
+                servers: vec![ServerFrame::default(); 3],
+                ..Frame::default()
+            };
+            2
+        ],
+        consistency: ConsistencyResult {
+            compared: 600,
+            divergent: 150,
+            divergence_max_ppm: 750_000,
+            ..ConsistencyResult::default()
+        },
+        ..RunResult::default()
+    }
+}

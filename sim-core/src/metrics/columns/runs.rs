@@ -1,0 +1,530 @@
+//! Declares the metrics of a whole run. The doc comments are also the reference text for users.
+
+use std::iter::Sum;
+
+use super::{
+    Direction, HEARTBEAT_BYTES, Metric, MetricValue, mean_ms, metrics, milliseconds, ratio,
+    servers, utilization, window_bins, window_ns, zones,
+};
+use crate::util::histogram::LatencyHistogram;
+use crate::util::statistics;
+use crate::util::time::{Nanos, seconds};
+use crate::config::Scenario;
+use crate::messages::load_signal::SIGNAL_BYTES;
+use crate::model::failure::FailureKind;
+use crate::model::result::{
+    SeriesBin, DetectionTimes, MembershipResult, NodeResult, Outcome, RunResult, ServerResult,
+};
+use crate::node::health::checks::CHECK_BYTES;
+
+metrics! {
+    (s, r)
+
+    /// Requests that arrived in the measurement window.
+    "arrived" => Arrived: "requests" = r.measured.arrived;
+    /// Requests of the measurement window that got a successful response in time.
+    "ok" => Ok: "requests", more = r.measured.count(Outcome::Ok);
+    /// Requests of the measurement window that the node rejected because it found no eligible
+    /// server.
+    "rejected" => Rejected: "requests", less = r.measured.count(Outcome::Rejected);
+    /// Requests of the measurement window whose last attempt found the server full.
+    "full" => Full: "requests", less = r.measured.count(Outcome::Full);
+    /// Requests of the measurement window whose last attempt found the server down. The connection
+    /// was refused, so nothing was sent.
+    "refused" => Refused: "requests", less = r.measured.count(Outcome::Refused);
+    /// Requests of the measurement window for which the client timed out.
+    "timed_out" => TimedOut: "requests", less = r.measured.count(Outcome::TimedOut);
+    /// Requests of the measurement window that got an error response.
+    "failed" => Failed: "requests", less = r.measured.count(Outcome::Failed);
+    /// Requests of the measurement window that were lost in a server or node that crashed.
+    "lost" => Lost: "requests", less = r.measured.count(Outcome::Lost);
+    /// Requests of the measurement window that were still in flight when the run ended.
+    "in_flight" => InFlight: "requests" = r.measured.count(Outcome::InFlight);
+    /// `ok` divided by `arrived`.
+    "success_rate" => SuccessRate: "share", more = ratio(r.measured.count(Outcome::Ok), r.measured.arrived);
+    /// `ok` divided by the length of the measurement window. A request counts if it arrived in the
+    /// window, even if it finished later. Responses that missed one of the `workload.goals` do not
+    /// count.
+    "goodput_per_s" => GoodputPerS: "1/s", more = ratio(r.measured.count(Outcome::Ok) - r.goal_misses, seconds(window_ns(s)));
+    /// Mean time that clients waited after their request arrived at the node: until the response
+    /// for `ok` requests, until the timeout for `timed_out` ones, and until the end of the run for
+    /// `in_flight` ones. `rejected`, `full`, `refused`, `failed` and `lost` requests are left out.
+    "latency_ms_mean" => LatencyMsMean: "ms", less = mean_ms(r.latency_sum_ns, r.measured.with_latency());
+    /// Median of the latency, as defined for `latency_ms_mean`.
+    "latency_ms_p50" => LatencyMsP50: "ms", less = quantile_ms(&r.latency, 0.5);
+    /// 90th percentile of the latency, as defined for `latency_ms_mean`.
+    "latency_ms_p90" => LatencyMsP90: "ms", less = quantile_ms(&r.latency, 0.9);
+    /// 99th percentile of the latency, as defined for `latency_ms_mean`.
+    "latency_ms_p99" => LatencyMsP99: "ms", less = quantile_ms(&r.latency, 0.99);
+    /// 99.9th percentile of the latency, as defined for `latency_ms_mean`.
+    "latency_ms_p999" => LatencyMsP999: "ms", less = quantile_ms(&r.latency, 0.999);
+    /// 99.99th percentile of the latency, as defined for `latency_ms_mean`.
+    "latency_ms_p9999" => LatencyMsP9999: "ms", less = quantile_ms(&r.latency, 0.9999);
+    /// Maximum of the latency, as defined for `latency_ms_mean`.
+    "latency_ms_max" => LatencyMsMax: "ms", less = max_ms(&r.latency);
+    /// Shortest latency of an `in_flight` request; unknown if there is none. Percentiles that are
+    /// at least this long are lower bounds, and the mean may be one too.
+    "unfinished_ms_min" => UnfinishedMsMin: "ms" = r.unfinished_ns.map(milliseconds);
+    /// Median time to first token. `timed_out` and `in_flight` requests count with their latency.
+    /// Token metrics are known only for LLM servers.
+    "first_token_ms_p50" => FirstTokenMsP50: "ms", less = quantile_ms(&r.first_token, 0.5);
+    /// 90th percentile of the time to first token.
+    "first_token_ms_p90" => FirstTokenMsP90: "ms", less = quantile_ms(&r.first_token, 0.9);
+    /// 99th percentile of the time to first token.
+    "first_token_ms_p99" => FirstTokenMsP99: "ms", less = quantile_ms(&r.first_token, 0.99);
+    /// Median of a response's mean time between two tokens.
+    "token_gap_ms_p50" => TokenGapMsP50: "ms", less = quantile_ms(&r.token_gap, 0.5);
+    /// 99th percentile of a response's mean time between two tokens.
+    "token_gap_ms_p99" => TokenGapMsP99: "ms", less = quantile_ms(&r.token_gap, 0.99);
+    /// Tokens in `ok` responses, divided by the length of the measurement window.
+    "output_tokens_per_s" => OutputTokensPerS: "tokens/s", more =
+        s.workload.tokens.map(|_| r.output_tokens as f64 / seconds(window_ns(s)));
+    /// Mean wait for a free slot: `balancer_wait_ms_mean` plus the mean wait at the server. The
+    /// latter covers the attempts that arrived there in the window and were served before the end
+    /// of the run.
+    "wait_ms_mean" => WaitMsMean: "ms", less = {
+        let at_server_ms = mean_ms(r.wait_sum_ns, r.served)?;
+        at_server_ms + balancer_wait_ms(r).unwrap_or(0.0)
+    };
+    /// Share of the served attempts of the window that had to wait at the server.
+    "waited_share" => WaitedShare: "share", less = ratio(r.waited, r.served);
+    /// Mean service time of the served attempts of the window.
+    "service_ms_mean" => ServiceMsMean: "ms" = mean_ms(r.service_sum_ns, r.served);
+    /// Mean wait of `ok` requests in the load balancer's own queue, before the first attempt.
+    "balancer_wait_ms_mean" => BalancerWaitMsMean: "ms", less = balancer_wait_ms(r);
+    /// Check of Little's law: the sampled number of requests at the servers, divided by the product
+    /// of the attempt rate and the mean time at the server. It is near 1 in a steady state.
+    "little_ratio" => LittleRatio: "ratio" = little_ratio(s, r);
+    /// Arrivals times the mean service time, divided by the slot-time that the servers offered in
+    /// the window. At 1 or more, the servers cannot keep up.
+    "offered_load" => OfferedLoad: "ratio" = offered_load(r);
+    /// Busy slot-time divided by the slot-time that the servers offered in the window. A server
+    /// offers its slots while it is up and accepts requests.
+    "utilisation" => Utilization: "share" =
+        ratio(servers(r, |server| server.busy_ns), servers(r, |server| server.slot_ns));
+    /// Mean number of servers that accepted requests, sampled in the window.
+    "servers_mean" => ServersMean: "servers" = {
+        let bins = window_bins(s, r);
+        ratio(bins.iter().map(|bin| bin.servers).sum::<u64>(), bins.len())
+    };
+    /// Largest number of servers that accepted requests in any sample of the window.
+    "servers_max" => ServersMax: "servers" = window_bins(s, r).iter().map(|bin| bin.servers).max();
+    /// Time in the window in which significantly more work arrived than the available servers could
+    /// do.
+    "short_of_servers_s" => ShortOfServersS: "s", less = short_of_servers_s(s, r);
+    /// Highest server utilization divided by the mean; 1 is perfect balance.
+    "imbalance_max_over_mean" => ImbalanceMaxOverMean: "ratio", less = statistics::max_over_mean(&utilizations(r));
+    /// Gini coefficient of the servers' utilizations; 0 is perfect balance.
+    "imbalance_gini" => ImbalanceGini: "share", less = statistics::gini(&utilizations(r));
+    /// Servers that were up in the window and got no request.
+    "idle_servers" => IdleServers: "servers", less =
+        r.servers.iter().filter(|server| server.slot_ns > 0 && server.picks == 0).count();
+    /// Cache hit ratio: the share of what requests needed that their server had cached. Known only
+    /// if servers have a `memory`.
+    "hit_share" => HitShare: "share", more = ratio(servers(r, |server| server.cache_hits), servers(r, |server| server.cache_requested));
+    /// Requests at the most loaded server divided by the mean of all servers, averaged over the
+    /// samples of the window; 1 is perfect balance at every moment.
+    "load_max_over_mean" => LoadMaxOverMean: "ratio", less =
+        ratio(r.spread.max_over_mean_sum_ppm as f64 / 1e6, r.spread.loaded);
+    /// Share of the window's samples in which requests waited at one server while another had a
+    /// free slot.
+    "queue_beside_idle_share" => QueueBesideIdleShare: "share", less = ratio(r.spread.queued_while_idle, r.spread.samples);
+    /// Share of all picks that went to the most picked server of a heartbeat interval, averaged
+    /// over the intervals.
+    "herd_index" => HerdIndex: "share", less = ratio(r.herd_sum_ppm as f64 / 1e6, r.herd_intervals as f64);
+    /// Median age of the nodes' information about the servers, sampled at even intervals.
+    "view_age_ms_p50" => ViewAgeMsP50: "ms", less = quantile_ms(&r.view_age, 0.5);
+    /// 99th percentile of the age of the nodes' information about the servers.
+    "view_age_ms_p99" => ViewAgeMsP99: "ms", less = quantile_ms(&r.view_age, 0.99);
+    /// Mean absolute difference between a node's estimate of a server's load and the true load,
+    /// sampled at even intervals.
+    "view_error_mean" => ViewErrorMean: "requests", less = ratio(r.view_error_sum, r.view_samples);
+    /// Share of the servers for which two nodes hold different reports, averaged over sampled pairs
+    /// of nodes.
+    "view_divergence_mean" => ViewDivergenceMean: "share", less = ratio(r.consistency.divergent, r.consistency.compared);
+    /// Largest share of the servers for which one pair of nodes held different reports in one
+    /// sample.
+    "view_divergence_max" => ViewDivergenceMax: "share", less =
+        (r.consistency.compared > 0).then(|| r.consistency.divergence_max_ppm as f64 / 1e6);
+    /// Median time from when a node first holds a new report until all live nodes hold it or a
+    /// newer one, over sampled servers.
+    "convergence_ms_p50" => ConvergenceMsP50: "ms", less = quantile_ms(&r.consistency.convergence, 0.5);
+    /// 99th percentile of the convergence time, as defined for `convergence_ms_p50`.
+    "convergence_ms_p99" => ConvergenceMsP99: "ms", less = quantile_ms(&r.consistency.convergence, 0.99);
+    /// Maximum of the convergence time, as defined for `convergence_ms_p50`.
+    "convergence_ms_max" => ConvergenceMsMax: "ms", less = max_ms(&r.consistency.convergence);
+    /// Sampled reports that had not reached all live nodes by the end of the run.
+    "convergence_unfinished_total" => ConvergenceUnfinishedTotal: "reports", less = r.consistency.unfinished;
+    /// Attempts sent to servers in the whole run, warm-up and drain included.
+    "dispatched_total" => DispatchedTotal: "attempts" = nodes(r, |node| node.dispatched);
+    /// Share of the attempts that went to a server in another zone. Zone metrics are known only if
+    /// there are zones.
+    "cross_zone_share" => CrossZoneShare: "share", less = {
+        let crossed = zones(s, r).first().map(|_| nodes(r, |node| node.cross_zone))?;
+        ratio(crossed, nodes(r, |node| node.dispatched))
+    };
+    /// Cost of the cross-zone attempts per 30 days. Known only if `network.zone_price` is set.
+    "cross_zone_price_month" => CrossZonePriceMonth: "price", less = {
+        let price = s.network.zone_price?;
+        Some(price / 1e6 * 30.0 * 86_400.0 * per_s(r, |node| node.cross_zone)?)
+    };
+    /// Utilization of the servers in the busiest zone.
+    "zone_utilisation_max" => ZoneUtilizationMax: "share", less =
+        zones(s, r).iter().filter_map(|zone| zone.utilization).reduce(f64::max);
+    /// Highest mean latency of any zone, counting each request in the zone where it entered.
+    "zone_latency_ms_max" => ZoneLatencyMsMax: "ms", less =
+        zones(s, r).iter().filter_map(|zone| zone.latency_ms_mean).reduce(f64::max);
+    /// Connections that clients opened in the whole run. Known only if connections are persistent
+    /// or cost a `handshake`.
+    "connections_opened_total" => ConnectionsOpenedTotal: "connections" = (s.has_handshakes() || s.balancer(r.policy).attempts.connections.is_some())
+        .then(|| nodes(r, |node| node.connections));
+    /// Attempts after the first one of their request, in the whole run.
+    "retried_total" => RetriedTotal: "attempts", less = nodes(r, |node| node.retried);
+    /// Retries not made in the whole run because the retry budget was spent.
+    "retries_denied_total" => RetriesDeniedTotal: "attempts" = nodes(r, |node| node.retries_denied);
+    /// Retries after a full server.
+    "retried_full_total" => RetriedFullTotal: "attempts" = retried_for(r, FailureKind::Full);
+    /// Retries after a refused connection.
+    "retried_refused_total" => RetriedRefusedTotal: "attempts" = retried_for(r, FailureKind::Refused);
+    /// Retries of attempts that were lost in a server that crashed.
+    "retried_lost_total" => RetriedLostTotal: "attempts" = retried_for(r, FailureKind::Lost);
+    /// Retries after an error.
+    "retried_failed_total" => RetriedFailedTotal: "attempts" = retried_for(r, FailureKind::Failed);
+    /// Retries after a timeout.
+    "retried_timed_out_total" => RetriedTimedOutTotal: "attempts" = retried_for(r, FailureKind::TimedOut);
+    /// Attempts that timed out.
+    "attempts_timed_out_total" => AttemptsTimedOutTotal: "attempts", less = nodes(r, |node| node.extra_attempts.attempts_timed_out);
+    /// Hedges: additional attempts sent while an earlier one was slow to respond.
+    "hedged_total" => HedgedTotal: "attempts" = nodes(r, |node| node.extra_attempts.hedges);
+    /// Hedges not sent because the hedge budget was spent.
+    "hedges_denied_total" => HedgesDeniedTotal: "attempts" = nodes(r, |node| node.extra_attempts.hedges_denied);
+    /// Requests answered by a hedge.
+    "hedges_won_total" => HedgesWonTotal: "requests" = nodes(r, |node| node.extra_attempts.hedges_won);
+    /// Share of the responses in sessions that came from a different server than the session's
+    /// previous response.
+    "moved_share" => MovedShare: "share", less = {
+        ratio(nodes(r, |node| node.affinity.moved), nodes(r, |node| node.affinity.returned))
+    };
+    /// Mean number of times that a session of the window moved to another server. Each move loses
+    /// the state on the old server.
+    "moves_per_session" => MovesPerSession: "ratio", less =
+        ratio(nodes(r, |node| node.affinity.moved), s.expected_sessions(r.measured.arrived));
+    /// Cancellations sent to servers.
+    "cancels_total" => CancelsTotal: "messages" = nodes(r, |node| node.extra_attempts.cancels);
+    /// Attempts sent per request that arrived. Prefill and decode on two servers count as one
+    /// attempt.
+    "amplification" => Amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived << s.prefill_servers.min(1));
+    /// Successful responses in the whole run that arrived when they were no longer needed. Known
+    /// only if clients do more than wait and retry immediately.
+    "unawaited_total" => UnawaitedTotal: "responses", less =
+        tracks_waste(s, r).then(|| nodes(r, |node| node.extra_attempts.unawaited));
+    /// Share of the window's service time that was spent on responses that were no longer needed,
+    /// or on canceled attempts. Known whenever `unawaited_total` is.
+    "wasted_share" => WastedShare: "share", less = {
+        let unawaited = nodes(r, |node| node.extra_attempts.wasted_ns);
+        let cancelled = servers(r, |server| u128::from(server.cancelled_ns));
+        let busy = servers(r, |server| server.busy_ns);
+        tracks_waste(s, r).then(|| ratio(unawaited + cancelled, busy))?
+    };
+    /// Attempts of the whole run that found their server down.
+    "dispatched_dead_total" => DispatchedDeadTotal: "attempts", less = servers(r, |server| server.arrived_dead);
+    /// Attempts of the whole run that found slots and backlog full.
+    "dispatched_full_total" => DispatchedFullTotal: "attempts", less = servers(r, |server| server.full);
+    /// Attempts of the whole run that their server answered with an error.
+    "dispatched_failed_total" => DispatchedFailedTotal: "attempts", less = servers(r, |server| server.failed);
+    /// Attempts of the whole run that a partition kept from reaching their server.
+    "dispatched_cut_total" => DispatchedCutTotal: "attempts" = r.cut_off;
+    /// Awaited responses of the whole run that a partition kept from reaching their node.
+    "answers_cut_total" => AnswersCutTotal: "responses" = nodes(r, |node| node.answers_cut);
+    /// Server crashes caused by too many requests.
+    "breakdowns_total" => BreakdownsTotal: "crashes", less = servers(r, |server| server.breakdowns);
+    /// Responses that were preempted because their server's memory was full. The server processes
+    /// the prompt again later.
+    "put_back_total" => PutBackTotal: "attempts", less = servers(r, |server| server.put_back);
+    /// Attempts of the whole run that a server admitted and then shed.
+    "shed_total" => ShedTotal: "attempts", less = servers(r, |server| server.shed);
+    /// Attempts of the whole run that were canceled at their server.
+    "cancelled_total" => CancelledTotal: "attempts" = servers(r, |server| server.cancelled);
+    /// Share of the time in which an antagonist slowed a server, averaged over servers.
+    "slowed_share" => SlowedShare: "share" = time_share(s, r, |server| server.slowed_ns);
+    /// Share of the time that a server spent in pauses, averaged over servers.
+    "paused_share" => PausedShare: "share" = time_share(s, r, |server| server.paused_ns);
+    /// Share of all attempts that found their server down or full.
+    "misroute_share" => MisrouteShare: "share", less = {
+        let misrouted = servers(r, |server| server.arrived_dead + server.full);
+        ratio(misrouted, nodes(r, |node| node.dispatched))
+    };
+    /// Mean time from a server's crash until a node marks it as unavailable, over nodes and
+    /// crashes. Nodes that had already done so are left out.
+    "detection_ms_mean" => DetectionMsMean: "ms", less = mean_ms_of(&detection_times(r, |times| &times.detection_ns));
+    /// 99th percentile of the time from a server's crash until a node marks it as unavailable.
+    "detection_ms_p99" => DetectionMsP99: "ms", less = p99_ms_of(&detection_times(r, |times| &times.detection_ns));
+    /// Maximum of the time from a server's crash until a node marks it as unavailable.
+    "detection_ms_max" => DetectionMsMax: "ms", less = max_ms_of(&detection_times(r, |times| &times.detection_ns));
+    /// Mean time from a server's return until a node marks it as available again.
+    "recovery_ms_mean" => RecoveryMsMean: "ms", less = mean_ms_of(&detection_times(r, |times| &times.recovery_ns));
+    /// 99th percentile of the time from a server's return until a node marks it as available again.
+    "recovery_ms_p99" => RecoveryMsP99: "ms", less = p99_ms_of(&detection_times(r, |times| &times.recovery_ns));
+    /// Maximum of the time from a server's return until a node marks it as available again.
+    "recovery_ms_max" => RecoveryMsMax: "ms", less = max_ms_of(&detection_times(r, |times| &times.recovery_ns));
+    /// Mean time from a server's start until a node first learns of it.
+    "discovery_ms_mean" => DiscoveryMsMean: "ms", less = mean_ms_of(&detection_times(r, |times| &times.discovery_ns));
+    /// 99th percentile of the time from a server's start until a node first learns of it.
+    "discovery_ms_p99" => DiscoveryMsP99: "ms", less = p99_ms_of(&detection_times(r, |times| &times.discovery_ns));
+    /// Maximum of the time from a server's start until a node first learns of it.
+    "discovery_ms_max" => DiscoveryMsMax: "ms", less = max_ms_of(&detection_times(r, |times| &times.discovery_ns));
+    /// Crashes that were over before a node noticed them, summed over nodes.
+    "missed_failures_total" => MissedFailuresTotal: "failures", less = nodes(r, |node| node.detection.missed_failures);
+    /// Times that a node marked a healthy server as failed, because of missing or irregular
+    /// heartbeats or failed health checks.
+    "false_failures_total" => FalseFailuresTotal: "failures", less = nodes(r, |node| node.detection.false_failures);
+    /// Share of the time in which a node had a healthy server marked as failed, averaged over all
+    /// pairs of a node and a server.
+    "false_failure_share" => FalseFailureShare: "share", less = {
+        let pairs = r.nodes.len() as f64 * r.servers.len() as f64;
+        ratio(nodes(r, |node| node.detection.false_failure_ns), pairs * r.end_ns as f64)
+    };
+    /// Health checks per second, summed over nodes.
+    "health_checks_per_s" => HealthChecksPerS: "1/s", less = per_s(r, |node| node.detection.checks);
+    /// Health check traffic, at 160 bytes per round trip. It is not part of `control_bytes_per_s`.
+    "health_check_bytes_per_s" => HealthCheckBytesPerS: "bytes/s", less =
+        per_s(r, |node| node.detection.checks * CHECK_BYTES);
+    /// Times that a node ejected a server because of its responses.
+    "ejections_total" => EjectionsTotal: "ejections" = nodes(r, |node| node.detection.ejections);
+    /// Times that a node entered panic mode and ignored server health, because too few servers were
+    /// left.
+    "panics_total" => PanicsTotal: "panics" = nodes(r, |node| node.detection.panics);
+    /// Reports that were rejected because they stated no service slots. Flawed reports are counted
+    /// only if `[trust]` is set.
+    "reports_no_slots_total" => ReportsNoSlotsTotal: "reports" = nodes(r, |node| node.detection.flaws[0]);
+    /// Reports with an impossible latency. The node keeps the previous latency.
+    "reports_bad_latency_total" => ReportsBadLatencyTotal: "reports" = nodes(r, |node| node.detection.flaws[1]);
+    /// Reports with more requests in service than slots.
+    "reports_too_active_total" => ReportsTooActiveTotal: "reports" = nodes(r, |node| node.detection.flaws[2]);
+    /// Reports with more load than slots and backlog together. The node clamps the load.
+    "reports_too_loaded_total" => ReportsTooLoadedTotal: "reports" = nodes(r, |node| node.detection.flaws[3]);
+    /// Reports older than the one that the node held.
+    "reports_late_total" => ReportsLateTotal: "reports" = nodes(r, |node| node.detection.flaws[4]);
+    /// Reports with the same version as the one that the node held, but different contents.
+    "reports_two_faced_total" => ReportsTwoFacedTotal: "reports" = nodes(r, |node| node.detection.flaws[5]);
+    /// Reports with a latency far from what the node measured.
+    "reports_far_off_total" => ReportsFarOffTotal: "reports" = nodes(r, |node| node.detection.flaws[6]);
+    /// Times that a node began to trust its own measurement instead of a server's reports.
+    "quarantines_total" => QuarantinesTotal: "quarantines" = nodes(r, |node| node.detection.quarantines);
+    /// Requests of the whole run that waited at a node for an eligible server, or for a connection.
+    "queued_total" => QueuedTotal: "requests" = nodes(r, |node| node.detection.queued);
+    /// Requests of the whole run that were sent to the fallback server because no server was
+    /// eligible.
+    "least_bad_total" => LeastBadTotal: "requests" = nodes(r, |node| node.least_bad);
+    /// Requests of the whole run that a node rejected because of `max_requests` or `max_pending`.
+    "over_limit_total" => OverLimitTotal: "requests" = nodes(r, |node| node.over_limit);
+    /// Time from the start until every node knew all initial nodes. Membership metrics are known
+    /// only if `[membership]` is set.
+    "members_formed_ms" => MembersFormedMs: "ms", less = membership(s, r)?.formed_ns.map(milliseconds);
+    /// Mean time from a node's joining or leaving until all live nodes knew of it.
+    "members_known_ms_mean" => MembersKnownMsMean: "ms", less =
+        mean_ms(membership(s, r)?.known_sum_ns, r.membership.changes_known);
+    /// Longest time from a node's joining or leaving until all live nodes knew of it.
+    "members_known_ms_max" => MembersKnownMsMax: "ms", less = {
+        let known = membership(s, r)?;
+        (known.changes_known > 0).then(|| milliseconds(known.known_max_ns))
+    };
+    /// Joins and leaves that had not reached all live nodes before the same node's next change or
+    /// the end of the run.
+    "members_missed_total" => MembersMissedTotal: "changes", less = membership(s, r)?.changes_missed;
+    /// Mean time from a node's crash until the first member suspected it because of its own probes.
+    "first_suspicion_ms_mean" => FirstSuspicionMsMean: "ms", less = mean_ms_of(&membership(s, r)?.first_suspicion_ns);
+    /// Longest time from a node's crash until the first member suspected it because of its own
+    /// probes.
+    "first_suspicion_ms_max" => FirstSuspicionMsMax: "ms", less = max_ms_of(&membership(s, r)?.first_suspicion_ns);
+    /// Times that a node suspected a live node because of its own probes.
+    "false_suspicions_total" => FalseSuspicionsTotal: "suspicions", less =
+        membership(s, r).map(|_| nodes(r, |node| node.members.false_suspicions));
+    /// Times that a node marked a live node as dead.
+    "false_deaths_total" => FalseDeathsTotal: "deaths", less =
+        membership(s, r).map(|_| nodes(r, |node| node.members.false_deaths));
+    /// Membership packets per second, summed over nodes. They are part of `peer_messages_per_s`.
+    "member_messages_per_s" => MemberMessagesPerS: "1/s", less =
+        membership(s, r).and_then(|_| per_s(r, |node| node.members.messages));
+    /// Membership traffic of all nodes, including headers.
+    "member_bytes_per_s" => MemberBytesPerS: "bytes/s", less =
+        membership(s, r).and_then(|_| per_s(r, |node| node.members.bytes));
+    /// Number of nodes that have a server in their subset when the run ends, averaged over the
+    /// configured servers; unknown without `[subset]`.
+    "connections_mean" => ConnectionsMean: "nodes" = connections(s, r).map(|(mean, _)| mean);
+    /// Coefficient of variation, over servers, of the number of nodes that have a server in their
+    /// subset.
+    "connections_cv" => ConnectionsCv: "ratio", less = connections(s, r)?.1;
+    /// Heartbeats received per second, summed over nodes.
+    "reports_per_s" => ReportsPerS: "1/s" = per_s(r, |node| node.reports);
+    /// Packets per second that nodes sent to each other, including lost ones.
+    "peer_messages_per_s" => PeerMessagesPerS: "1/s", less = per_s(r, |node| node.peer_messages);
+    /// Traffic between nodes, including headers.
+    "peer_bytes_per_s" => PeerBytesPerS: "bytes/s", less = per_s(r, |node| node.peer_bytes);
+    /// Probes sent by nodes plus unsolicited load signals from servers, per second.
+    "notes_per_s" => NotesPerS: "1/s", less = notes_per_s(r);
+    /// Sum of `reports_per_s`, `notes_per_s` and `peer_messages_per_s`.
+    "control_messages_per_s" => ControlMessagesPerS: "1/s", less =
+        Some(per_s(r, |node| node.reports)? + notes_per_s(r)? + per_s(r, |node| node.peer_messages)?);
+    /// Sum of `peer_bytes_per_s`, `reports_per_s` at 72 bytes per heartbeat (44 of payload and 28
+    /// of IPv4 and UDP headers) and `notes_per_s` at 48 bytes each.
+    "control_bytes_per_s" => ControlBytesPerS: "bytes/s", less = {
+        let reports = per_s(r, |node| node.reports)? * HEARTBEAT_BYTES as f64;
+        let notes = notes_per_s(r)? * SIGNAL_BYTES as f64;
+        Some(reports + notes + per_s(r, |node| node.peer_bytes)?)
+    };
+    /// Server selections per second of simulated time, summed over nodes.
+    "decisions_per_s" => DecisionsPerS: "1/s" = per_s(r, |node| node.dispatched);
+}
+
+/// Sums a value over all nodes.
+fn nodes<Number: Sum>(result: &RunResult, get: impl Fn(&NodeResult) -> Number) -> Number {
+    result.nodes.iter().map(get).sum()
+}
+
+fn retried_for(result: &RunResult, kind: FailureKind) -> u64 {
+    nodes(result, |node| node.extra_attempts.retried_for[kind as usize])
+}
+
+fn per_s(result: &RunResult, get: impl Fn(&NodeResult) -> u64) -> Option<f64> {
+    ratio(nodes(result, get), seconds(result.end_ns))
+}
+
+fn notes_per_s(result: &RunResult) -> Option<f64> {
+    per_s(result, |node| node.probes + node.notes)
+}
+
+/// Returns whether clients do more than wait and retry immediately. Wasted work is only recorded
+/// if they do.
+fn tracks_waste(scenario: &Scenario, result: &RunResult) -> bool {
+    scenario.workload.closed_loop.is_some()
+        || scenario.balancer(result.policy).attempts.has_advanced_features()
+}
+
+/// Returns the membership results, or `None` without `[membership]`.
+fn membership<'a>(scenario: &Scenario, result: &'a RunResult) -> Option<&'a MembershipResult> {
+    scenario.membership.is_some().then_some(&result.membership)
+}
+
+fn quantile_ms(table: &LatencyHistogram, q: f64) -> Option<f64> {
+    table.quantile_ns(q).map(milliseconds)
+}
+
+fn max_ms(table: &LatencyHistogram) -> Option<f64> {
+    (!table.is_empty()).then(|| milliseconds(table.max_ns()))
+}
+
+/// Collects one kind of detection time from all nodes.
+fn detection_times(result: &RunResult, get: impl Fn(&DetectionTimes) -> &Vec<Nanos>) -> Vec<Nanos> {
+    result
+        .nodes
+        .iter()
+        .flat_map(|node| get(&node.detection))
+        .copied()
+        .collect()
+}
+
+fn mean_ms_of(times_ns: &[Nanos]) -> Option<f64> {
+    mean_ms(
+        times_ns.iter().map(|&ns| u128::from(ns)).sum(),
+        times_ns.len(),
+    )
+}
+
+fn p99_ms_of(times_ns: &[Nanos]) -> Option<f64> {
+    let mut table = LatencyHistogram::default();
+    for &ns in times_ns {
+        table.record(ns);
+    }
+    quantile_ms(&table, 0.99)
+}
+
+fn max_ms_of(times_ns: &[Nanos]) -> Option<f64> {
+    times_ns.iter().max().copied().map(milliseconds)
+}
+
+/// Returns `time_ns` as a share of the measurement window, averaged over servers.
+fn time_share(
+    scenario: &Scenario,
+    result: &RunResult,
+    time_ns: impl Fn(&ServerResult) -> Nanos,
+) -> Option<f64> {
+    let total = servers(result, |server| u128::from(time_ns(server)));
+    ratio(
+        total,
+        result.servers.len() as f64 * window_ns(scenario) as f64,
+    )
+}
+
+/// Returns the utilization of each server that was available in the window.
+fn utilizations(result: &RunResult) -> Vec<f64> {
+    result.servers.iter().filter_map(utilization).collect()
+}
+
+fn offered_load(result: &RunResult) -> Option<f64> {
+    let service_ns = ratio(result.service_sum_ns, result.served)?;
+    let work_ns = result.measured.arrived as f64 * service_ns;
+    ratio(work_ns, servers(result, |server| server.slot_ns))
+}
+
+fn short_of_servers_s(scenario: &Scenario, result: &RunResult) -> Option<f64> {
+    let service_ns = ratio(result.service_sum_ns, result.served)?;
+    let interval_ns = scenario.engine.sample_interval_ns;
+    let is_short = |bin: &&SeriesBin| {
+        if scenario.workload.tokens.is_some() {
+            // An LLM server prefills one prompt at a time, so few requests wait unless it is
+            // overloaded.
+            return bin.waiting + bin.queued > bin.servers;
+        }
+        let possible = bin.slots as f64 * interval_ns as f64 / service_ns;
+        let excess = bin.counts.arrived as f64 - possible;
+        // While slots are free, an excess of up to three standard deviations counts as noise.
+        let is_full = bin.active + bin.waiting + bin.queued >= bin.slots;
+        let noise = 3.0 * (bin.counts.arrived as f64).sqrt();
+        excess > if is_full { 0.0 } else { noise }
+    };
+    let short = window_bins(scenario, result)
+        .iter()
+        .filter(is_short)
+        .count();
+    Some(seconds(
+        (short as Nanos * interval_ns).min(window_ns(scenario)),
+    ))
+}
+
+fn balancer_wait_ms(result: &RunResult) -> Option<f64> {
+    mean_ms(
+        nodes(result, |node| node.queued_ns),
+        result.measured.count(Outcome::Ok),
+    )
+}
+
+/// Returns the sampled mean number of requests at the servers, divided by the number that Little's
+/// law predicts from their times there.
+fn little_ratio(scenario: &Scenario, result: &RunResult) -> Option<f64> {
+    let samples = window_bins(scenario, result);
+    let present: u64 = samples.iter().map(|bin| bin.active + bin.waiting).sum();
+    let stays_ns = result.wait_sum_ns + result.service_sum_ns;
+    ratio(
+        ratio(present, samples.len()),
+        ratio(stays_ns, window_ns(scenario)),
+    )
+}
+
+/// Returns the mean and the coefficient of variation of the number of nodes per server.
+fn connections(scenario: &Scenario, result: &RunResult) -> Option<(f64, Option<f64>)> {
+    scenario.subset?;
+    let servers = result.servers.get(..scenario.configured_count() as usize)?;
+    let connections: Vec<f64> = servers
+        .iter()
+        .map(|server| server.connections as f64)
+        .collect();
+    let number = connections.len() as f64;
+    let mean = connections.iter().sum::<f64>() / number;
+    let variance = connections
+        .iter()
+        .map(|each| (each - mean).powi(2))
+        .sum::<f64>()
+        / number;
+    Some((mean, ratio(variance.sqrt(), mean)))
+}

@@ -1,0 +1,274 @@
+//! Checks the columns against values calculated by hand.
+
+use std::collections::BTreeSet;
+
+use crate::util::histogram::LatencyHistogram;
+use crate::util::time::SECOND;
+use crate::config::MembershipConfig;
+use crate::model::result::{Counts, MemberCounts};
+use crate::metrics::columns::*;
+use crate::tests::behavior::value;
+
+/// The expected value of a metric that must be unknown.
+const UNKNOWN: f64 = f64::NAN;
+
+/// Applies `change` to the fixture and compares its values, which are named as in
+/// `tests/behavior.toml`.
+fn check(change: impl Fn(&mut Scenario, &mut RunResult), expected: &[(&str, f64)]) {
+    let (mut scenario, mut result) = (fixture::scenario(), fixture::result());
+    change(&mut scenario, &mut result);
+    for &(name, expected) in expected {
+        let actual = value(&scenario, &result, name);
+        let is_equal = actual.map_or(expected.is_nan(), |actual| {
+            (actual - expected).abs() <= 1e-9 * expected.abs()
+        });
+        assert!(is_equal, "{name} is {actual:?}, not {expected}");
+    }
+}
+
+#[test]
+fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
+    let expected = [
+        ("success_rate", 0.99),
+        ("goodput_per_s", 99.0),
+        ("latency_ms_mean", 490_545.0 / 993.0),
+        ("latency_ms_max", 990.0),
+        ("view_age_ms_p50", UNKNOWN),
+        ("wait_ms_mean", 0.5),
+        ("service_ms_mean", 10.0),
+        // Every sample sees 1 request, and the stays add up to 10.5 s in 10 s.
+        ("little_ratio", 1.0 / 1.05),
+        // 100 req/s of 10 ms each on 8 slots.
+        ("offered_load", 0.125),
+        // 25 s of 80 s of slot-time.
+        ("utilisation", 0.3125),
+        ("imbalance_max_over_mean", 1.5),
+        // Of the 9 ordered pairs, 4 differ by 0.25. Half the mean difference (1/9), divided by the
+        // mean (1/3), is 1/6.
+        ("imbalance_gini", 1.0 / 6.0),
+        ("load_max_over_mean", 1.5),
+        ("queue_beside_idle_share", 0.3),
+        ("herd_index", 0.25),
+        ("view_error_mean", 1.5),
+        ("dispatched_dead_total", 3.0),
+        ("dispatched_full_total", 6.0),
+        ("reports_per_s", 25.0),
+        ("peer_messages_per_s", 10.0),
+        ("peer_bytes_per_s", 1000.0),
+        ("control_messages_per_s", 35.0),
+        ("control_bytes_per_s", 2800.0),
+        ("view_divergence_mean", 0.25),
+        ("view_divergence_max", 0.75),
+        ("decisions_per_s", 1100.0 / 12.0),
+        ("server[1].group", 0.0),
+        ("server[2].group", 1.0),
+        ("server[1].capacity", 2.0),
+        ("server[2].capacity", 4.0),
+        ("server[0].utilisation", 0.5),
+        ("server[2].utilisation", 0.25),
+        ("server[2].picks_share", 0.5),
+    ];
+    check(|_, _| {}, &expected);
+}
+
+/// Eight slots can serve 80 requests of 10 ms in 100 ms, so 100 are too many and 60 are not.
+#[test]
+fn shortage_is_the_time_in_which_arrivals_exceed_capacity() {
+    let scale = |scenario: &mut Scenario, result: &mut RunResult| {
+        scenario.engine.sample_interval_ns = SECOND / 10;
+        for (number, bin) in result.series.iter_mut().enumerate() {
+            (bin.servers, bin.slots, bin.active) = (3, 8, 8);
+            bin.counts.arrived = if number < 15 { 100 } else { 60 };
+        }
+        // An excess while a slot is free counts as noise.
+        (result.series[90].counts.arrived, result.series[90].active) = (100, 7);
+        result.series[99].servers = 13;
+    };
+    let expected = [
+        ("short_of_servers_s", 1.5),
+        ("servers_mean", 3.1),
+        ("servers_max", 13.0),
+    ];
+    check(scale, &expected);
+}
+
+#[test]
+fn metrics_of_members_are_known_only_with_membership() {
+    let membership_metrics = METRICS.iter().map(|metric| metric.name).filter(|name| {
+        name.contains("member") || name.contains("suspicion") || *name == "false_deaths_total"
+    });
+    let unknown: Vec<(&str, f64)> = membership_metrics.map(|name| (name, UNKNOWN)).collect();
+    check(|_, _| {}, &unknown);
+
+    let members = |scenario: &mut Scenario, result: &mut RunResult| {
+        scenario.membership = Some(MembershipConfig::default().with_default_seeds(2));
+        result.nodes[1].members = MemberCounts {
+            messages: 36,
+            bytes: 2400,
+            false_suspicions: 3,
+            false_deaths: 1,
+        };
+        result.membership.first_suspicion_ns = vec![SECOND, 2 * SECOND];
+    };
+    let expected = [
+        ("first_suspicion_ms_mean", 1500.0),
+        ("first_suspicion_ms_max", 2000.0),
+        ("false_suspicions_total", 3.0),
+        ("false_deaths_total", 1.0),
+        ("member_messages_per_s", 3.0),
+        ("member_bytes_per_s", 200.0),
+        // No change has reached all nodes, so the times are unknown rather than 0.
+        ("members_formed_ms", UNKNOWN),
+        ("members_known_ms_mean", UNKNOWN),
+        ("members_known_ms_max", UNKNOWN),
+    ];
+    check(members, &expected);
+
+    let changes = |scenario: &mut Scenario, result: &mut RunResult| {
+        members(scenario, result);
+        result.membership.changes_known = 4;
+        result.membership.known_sum_ns = 2 * u128::from(SECOND);
+        result.membership.known_max_ns = SECOND;
+    };
+    check(
+        changes,
+        &[
+            ("members_known_ms_mean", 500.0),
+            ("members_known_ms_max", 1000.0),
+        ],
+    );
+}
+
+#[test]
+fn shares_of_the_window_are_a_mean_over_servers() {
+    let slow = |_: &mut Scenario, result: &mut RunResult| {
+        result.servers[1].slowed_ns = 6 * SECOND;
+        (result.servers[0].paused_ns, result.servers[2].paused_ns) = (SECOND, 2 * SECOND);
+    };
+    let expected = [
+        ("slowed_share", 0.2),
+        ("server[1].slowed_share", 0.6),
+        ("paused_share", 0.1),
+        ("server[2].paused_share", 0.2),
+    ];
+    check(slow, &expected);
+}
+
+#[test]
+fn members_known_are_a_mean_over_the_nodes_that_are_up() {
+    let known = |_: &mut Scenario, result: &mut RunResult| {
+        (result.series[3].nodes_up, result.series[3].members_known) = (4, 14);
+    };
+    let expected = [
+        ("series[3].members_known", 3.5),
+        ("series[0].members_known", UNKNOWN),
+    ];
+    check(known, &expected);
+}
+
+#[test]
+fn percentiles_are_within_the_histogram_precision() {
+    for (name, expected) in [
+        ("latency_ms_p50", 495.0),
+        ("latency_ms_p90", 891.0),
+        ("latency_ms_p99", 981.0),
+        ("latency_ms_p999", 990.0),
+        ("latency_ms_p9999", 990.0),
+    ] {
+        let actual = value(&fixture::scenario(), &fixture::result(), name).expect(name);
+        assert!(
+            (actual / expected - 1.0).abs() < 0.002,
+            "{name} is {actual}, not {expected}"
+        );
+    }
+}
+
+#[test]
+fn what_was_not_measured_is_unknown_and_not_zero() {
+    let empty = |scenario: &mut Scenario, result: &mut RunResult| {
+        scenario.warmup_ns = scenario.duration_ns;
+        (result.end_ns, result.served) = (0, 0);
+        result
+            .servers
+            .iter_mut()
+            .for_each(|server| server.slot_ns = 0);
+        (result.measured, result.latency) = (Counts::default(), LatencyHistogram::default());
+    };
+    let names = "success_rate goodput_per_s latency_ms_mean latency_ms_p50 latency_ms_max wait_ms_mean \
+                 offered_load utilisation imbalance_gini reports_per_s decisions_per_s";
+    check(
+        empty,
+        &names
+            .split(' ')
+            .map(|name| (name, UNKNOWN))
+            .collect::<Vec<_>>(),
+    );
+}
+
+#[test]
+fn columns_have_no_value_beyond_the_last_row() {
+    let (scenario, result) = (fixture::scenario(), fixture::result());
+    for (columns, length) in [
+        (SERVER_COLUMNS, 3),
+        (NODE_COLUMNS, 2),
+        (SERIES_COLUMNS, 100),
+        (SERVER_SERIES_COLUMNS, 6),
+    ] {
+        assert!((columns[0].get)(&scenario, &result, length - 1).is_some());
+        for column in columns {
+            assert_eq!(
+                (column.get)(&scenario, &result, length),
+                None,
+                "{}",
+                column.name
+            );
+        }
+    }
+}
+
+fn assert_well_named(keys: &[KeyColumn], columns: impl Iterator<Item = (&'static str, &'static str)>) {
+    let mut seen: BTreeSet<&str> = keys.iter().map(|key| key.name).collect();
+    assert_eq!(seen.len(), keys.len());
+    for (name, unit) in columns {
+        assert!(seen.insert(name), "{name} twice");
+        assert_eq!(name.contains("_ms"), unit == "ms", "{name} in {unit}");
+        assert_eq!(
+            name.ends_with("_per_s"),
+            unit.ends_with("/s"),
+            "{name} in {unit}"
+        );
+    }
+}
+
+#[test]
+fn names_are_distinct_and_carry_their_unit() {
+    assert_well_named(
+        &tables::RUN_KEYS,
+        METRICS.iter().map(|metric| (metric.name, metric.unit)),
+    );
+    for columns in [
+        SERVER_COLUMNS,
+        NODE_COLUMNS,
+        SERIES_COLUMNS,
+        SERVER_SERIES_COLUMNS,
+    ] {
+        assert_well_named(
+            &DETAIL_KEYS,
+            columns.iter().map(|column| (column.name, column.unit)),
+        );
+    }
+}
+
+#[test]
+fn repeated_policies_get_distinct_labels() {
+    assert_eq!(
+        policy_labels(&fixture::scenario()),
+        ["random", "round_robin", "random-2"]
+    );
+}
+
+#[test]
+fn the_description_states_the_heartbeat_size_in_use() {
+    let meaning = metric("control_bytes_per_s").expect("a metric").meaning;
+    assert!(meaning.contains(&format!("{HEARTBEAT_BYTES} bytes")));
+}

@@ -1,0 +1,343 @@
+//! Estimates the memory that a run needs before it starts. Most of it goes to views and queues.
+//!
+//! The estimate errs on the high side. It leaves out what cannot be known in advance, such as
+//! queues that grow while servers are down or because a policy overloads one server.
+//! `bench_harness` monitors the actual memory use for those cases.
+
+use crate::util::time::seconds;
+use crate::config::{ConfigError, PolicyConfig, Scenario, SubsetConfig};
+use crate::model::result::{SeriesBin, NodeResult, ServerResult};
+
+/// The engine's tables and buffers, which do not depend on the size of the fleet.
+const ENGINE_BYTES: f64 = 1.5e6;
+/// One entry of Maglev's lookup table.
+const MAGLEV_ENTRY_BYTES: f64 = 4.0;
+/// One point of a hash ring while the ring is being sorted.
+const RING_POINT_BYTES: f64 = 28.0;
+/// One load balancer, without its view.
+const NODE_BYTES: f64 = 6_000.0;
+/// One server with its random streams and heartbeats.
+const SERVER_BYTES: f64 = 770.0;
+/// Additional state per server if any server is simulated event by event.
+const EVENTS_BYTES: f64 = 800.0;
+/// One server's entry in a load balancer's view.
+const VIEW_BYTES: f64 = 24.0;
+/// State per server that most policies keep in addition to the view.
+const POLICY_BYTES: f64 = 46.0;
+/// The cached values that an expression policy keeps per server.
+const VALUES_BYTES: f64 = 64.0;
+/// State per server for each of gossip, health checks, outlier detection and `[trust]`.
+const HEALTH_BYTES: f64 = 140.0;
+/// A load balancer's state about one other load balancer.
+const PEER_BYTES: f64 = 120.0;
+/// A load balancer's state about one persistent connection.
+const CONNECTION_BYTES: f64 = 24.0;
+/// The record of a session's last server, kept by the client or by a load balancer.
+const SESSION_BYTES: f64 = 110.0;
+/// One key in a server's cache.
+const KEY_BYTES: f64 = 80.0;
+/// One request in service.
+const REQUEST_BYTES: f64 = 40.0;
+/// One request in a long queue, whose response is scheduled far ahead.
+const WAITING_BYTES: f64 = 140.0;
+/// A load balancer's state about one request in the general request loop.
+const ATTEMPT_BYTES: f64 = 260.0;
+/// One request's timer, which is kept until it is due.
+const TIMER_BYTES: f64 = 30.0;
+
+/// The estimated memory use of one run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryEstimate {
+    /// What load balancers know about servers and peers, plus sessions, connections and caches.
+    pub views_bytes: u64,
+    /// Requests that wait or are in service.
+    pub queues_bytes: u64,
+    /// The result, which is kept after the run.
+    pub result_bytes: u64,
+    /// The total, which also includes the engine's fixed costs.
+    pub total_bytes: u64,
+}
+
+/// Estimates the memory for a run of `scenario` and its dependencies, under the most demanding
+/// policy.
+pub fn estimate(scenario: &Scenario) -> MemoryEstimate {
+    let policies = 0..scenario.policies.len();
+    let estimates = policies.map(|policy| estimate_tier(&scenario.resolved_for(policy)));
+    let front = estimates
+        .max_by_key(|estimate| estimate.total_bytes)
+        .expect("a policy");
+    scenario
+        .dependencies
+        .iter()
+        .map(|fleet| estimate(&fleet.scenario))
+        .fold(front, |all, fleet| MemoryEstimate {
+            views_bytes: all.views_bytes + fleet.views_bytes,
+            queues_bytes: all.queues_bytes + fleet.queues_bytes,
+            result_bytes: all.result_bytes + fleet.result_bytes,
+            total_bytes: all.total_bytes + fleet.total_bytes,
+        })
+}
+
+/// Estimates the memory for one tier whose load balancer settings are already resolved.
+fn estimate_tier(scenario: &Scenario) -> MemoryEstimate {
+    let servers = f64::from(scenario.server_count());
+    let nodes = f64::from(scenario.nodes.count);
+    let bins = scenario.duration_ns / scenario.engine.sample_interval_ns.max(1) + 1;
+    let result = servers * size_of::<ServerResult>() as f64
+        + nodes * size_of::<NodeResult>() as f64
+        + bins as f64 * size_of::<SeriesBin>() as f64;
+    let peers = if scenario.has_peer_messages() {
+        nodes * PEER_BYTES
+    } else {
+        0.0
+    };
+    let connections = scenario
+        .workload
+        .attempts
+        .connections
+        .map_or(0, |config| config.per_node);
+    let connections = f64::from(connections) * CONNECTION_BYTES;
+    let sessions = scenario.session_count() * SESSION_BYTES;
+    // Under some policies, each load balancer mirrors the contents of every server's cache.
+    let mirrors_caches = |policy: &PolicyConfig| policy.requirements().prompts;
+    let copies = if scenario.policies.iter().any(mirrors_caches) {
+        1.0 + nodes
+    } else {
+        1.0
+    };
+    let caches = copies * scenario.max_cached_keys() * KEY_BYTES;
+    let views = sessions + caches + nodes * (servers * view_bytes(scenario) + peers + connections);
+    let queues = queues_bytes(scenario);
+    let tables = scenario.policies.iter().map(|policy| match policy.underlying() {
+        PolicyConfig::Maglev(maglev) => MAGLEV_ENTRY_BYTES * f64::from(maglev.table_size),
+        PolicyConfig::RingHash(ring) => RING_POINT_BYTES * f64::from(ring.size(servers)),
+        _ => 0.0,
+    });
+    let has_events = scenario
+        .policies
+        .iter()
+        .any(|policy| scenario.needs_event_model(policy));
+    let server = SERVER_BYTES + if has_events { EVENTS_BYTES } else { 0.0 };
+    let rest = tables.fold(ENGINE_BYTES, f64::max) + nodes * NODE_BYTES + servers * server;
+    MemoryEstimate {
+        views_bytes: views as u64,
+        queues_bytes: queues as u64,
+        result_bytes: result as u64,
+        total_bytes: (views + queues + result + rest) as u64,
+    }
+}
+
+/// Returns the size of one load balancer's state about one server.
+fn view_bytes(scenario: &Scenario) -> f64 {
+    let is_plain = |policy: &PolicyConfig| {
+        use PolicyConfig::{Random, RoundRobin, TwoChoices};
+        matches!(policy.underlying(), Random(_) | RoundRobin(_) | TwoChoices(_))
+    };
+    let has_values = |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Expression(_));
+    let health = &scenario.health;
+    let trackers = [
+        scenario.gossip.is_some(),
+        health.health_checks.is_some(),
+        health.outlier_detection.is_some(),
+        scenario.reports.trust.is_some(),
+    ];
+    let trackers = trackers.iter().filter(|&&used| used).count();
+    VIEW_BYTES
+        + if scenario.policies.iter().all(is_plain) {
+            0.0
+        } else {
+            POLICY_BYTES
+        }
+        + if scenario.policies.iter().any(has_values) {
+            VALUES_BYTES
+        } else {
+            0.0
+        }
+        + trackers as f64 * HEALTH_BYTES
+}
+
+/// Returns the peak memory of requests, assuming that every slot is busy and that an overload keeps
+/// queueing until the end.
+fn queues_bytes(scenario: &Scenario) -> f64 {
+    let capacity = scenario.capacity_per_s();
+    let rate = Some(scenario.arrivals_per_s())
+        .filter(|rate| !rate.is_nan())
+        .unwrap_or(capacity);
+    let workload = &scenario.workload;
+    let clients = scenario
+        .closed_loops()
+        .flatten()
+        .map(|all| f64::from(all.clients))
+        .sum::<f64>();
+    let duration_s = seconds(scenario.duration_ns);
+    // Closed-loop clients send nothing while they wait, so only open arrivals can pile up.
+    let open = workload.arrivals.mean_rate(scenario.duration_ns);
+    let waiting = waiting(scenario, if open.is_nan() { capacity } else { open });
+    let served = (scenario.slots() as f64).min(rate * duration_s) + clients;
+    let timers = workload
+        .attempts
+        .deadline_ns()
+        .map_or(0.0, |ns| rate * seconds(ns).min(duration_s));
+    let is_general = scenario
+        .policies
+        .iter()
+        .any(|policy| scenario.needs_general_loop(policy));
+    served * REQUEST_BYTES
+        + waiting * WAITING_BYTES
+        + if is_general {
+            (served + waiting) * ATTEMPT_BYTES
+        } else {
+            0.0
+        }
+        + timers * TIMER_BYTES
+}
+
+/// Returns the number of requests that have piled up by the end. The overload may affect the whole
+/// fleet, a zone, or the servers of the most popular keys.
+fn waiting(scenario: &Scenario, rate: f64) -> f64 {
+    let (capacity, servers) = (
+        scenario.capacity_per_s(),
+        f64::from(scenario.configured_count()),
+    );
+    // The requests that pile up at `count` servers which receive `share` of the load.
+    let backlog_at = |count: f64, share: f64| {
+        let (rate, part) = (rate * share, count / servers);
+        let piled_up = (rate - capacity * part).max(0.0) * scenario.run_length_s(rate, part);
+        piled_up.min(scenario.total_backlog() * part)
+    };
+    let keys = scenario
+        .workload
+        .keys
+        .as_ref()
+        .filter(|_| scenario.policies.iter().any(follows_keys));
+    // The n most popular keys go to at most n servers.
+    let counts = (0..32)
+        .map(|power| f64::from(1_u32 << power))
+        .take_while(|n| *n < servers);
+    let hot = counts.filter_map(|n| Some(backlog_at(n, keys?.popularity.share_of_top(n))));
+    let zones = scenario
+        .zone_shares()
+        .into_iter()
+        .map(|(_, share, part)| backlog_at(servers * part, share));
+    hot.chain([zones.sum()]).fold(
+        backlog_at(reachable_servers(scenario).min(servers), 1.0),
+        f64::max,
+    )
+}
+
+/// Returns the largest number of servers that all load balancers together can be connected to.
+fn reachable_servers(scenario: &Scenario) -> f64 {
+    let kept = scenario
+        .workload
+        .attempts
+        .connections
+        .map(|connections| connections.per_node);
+    let known = scenario.subset.map(SubsetConfig::size);
+    let per_node = kept.into_iter().chain(known).min();
+    per_node.map_or(f64::INFINITY, |per_node| {
+        f64::from(per_node) * f64::from(scenario.nodes.count)
+    })
+}
+
+/// Returns whether a policy sends each key to its server regardless of that server's load.
+fn follows_keys(policy: &PolicyConfig) -> bool {
+    let bound = match policy.underlying() {
+        PolicyConfig::RingHash(hash) => hash.keyed.hash_balance_factor,
+        PolicyConfig::Maglev(hash) => hash.keyed.hash_balance_factor,
+        _ => None,
+    };
+    policy.requirements().keys && bound.is_none()
+}
+
+/// Returns an error if one run, or the results of all runs, do not fit into `memory_bytes`.
+pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError> {
+    let run = estimate(scenario);
+    let policies = scenario.policies.len() as u64;
+    let spare = memory_bytes.checked_sub(run.total_bytes);
+    let runs = spare.map_or(0, |spare| spare / run.result_bytes.max(1) + 1);
+    let (key, replications) = if scenario.target.is_empty() {
+        ("replications", scenario.replications)
+    } else {
+        ("replications_max", scenario.replications_max)
+    };
+    if runs >= u64::from(replications) * policies {
+        return None;
+    }
+    let allowed = format!("at most {} of memory", format_bytes(memory_bytes));
+    if runs > 0 {
+        let problem = format!(
+            "the results of all runs need {} each",
+            format_bytes(run.result_bytes)
+        );
+        let error = ConfigError::new(key, problem).found(replications);
+        let replications = (runs / policies).max(1);
+        return Some(
+            error
+                .allowed(allowed)
+                .fix(format!("write at most {replications}")),
+        );
+    }
+    let servers = scenario.server_count();
+    let largest = (0..)
+        .zip(&scenario.servers)
+        .max_by_key(|(_, group)| group.count);
+    let unbounded_group = scenario
+        .servers
+        .iter()
+        .position(|group| group.backlog.is_none());
+    let sessions = scenario.session_count();
+    let (key, value, fix) = if sessions * SESSION_BYTES > run.total_bytes as f64 / 2.0 {
+        let value = format!("{sessions} sessions");
+        (
+            "workload.sessions.count".to_owned(),
+            value,
+            "simulate fewer sessions",
+        )
+    } else if let Some(index) = unbounded_group.filter(|_| run.queues_bytes > run.total_bytes / 2) {
+        let fix =
+            "write a number of requests that may wait, or lower workload.arrivals or the duration";
+        (
+            format!("servers.{index}.backlog"),
+            "unbounded".to_owned(),
+            fix,
+        )
+    } else if run.views_bytes > run.total_bytes / 2 && scenario.nodes.count > 1 {
+        let value = format!(
+            "{} load balancers x {servers} servers",
+            scenario.nodes.count
+        );
+        (
+            "nodes.count".to_owned(),
+            value,
+            "simulate fewer load balancers, or fewer servers",
+        )
+    } else {
+        let key = largest.map_or_else(String::new, |(index, _)| format!("servers.{index}.count"));
+        (
+            key,
+            format!("{servers} servers"),
+            "simulate fewer servers, or a shorter duration",
+        )
+    };
+    let problem = format!(
+        "a run needs about {} of memory ({} for views, {} for queues)",
+        format_bytes(run.total_bytes),
+        format_bytes(run.views_bytes),
+        format_bytes(run.queues_bytes)
+    );
+    Some(
+        ConfigError::new(key, problem)
+            .found(value)
+            .allowed(allowed)
+            .fix(fix),
+    )
+}
+
+/// Formats a size with a binary unit: `1.5 GiB`.
+pub fn format_bytes(bytes: u64) -> String {
+    let units = ["bytes", "KiB", "MiB", "GiB", "TiB"];
+    let power = (bytes.max(1).ilog2() / 10).min(4) as usize;
+    let amount = bytes as f64 / (1_u64 << (10 * power)) as f64;
+    let digits = usize::from(power > 0 && amount < 100.0);
+    format!("{amount:.digits$} {}", units[power])
+}

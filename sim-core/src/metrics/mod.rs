@@ -1,0 +1,15 @@
+//! Turns the raw results of runs into metrics, confidence intervals and verdicts.
+//!
+//! [`columns`] declares every metric. [`results`] aggregates the metrics over replications. The
+//! other modules analyze the time series of a run, or estimate its memory before it starts.
+
+pub mod columns;
+pub mod memory;
+pub mod results;
+pub mod stability;
+pub mod recovery_time;
+pub mod warmup;
+pub mod worst_period;
+
+pub use columns::{METRICS, Metric, MetricId, MetricRef, metric};
+pub use results::{Inputs, Point, Results};

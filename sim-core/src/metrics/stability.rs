@@ -1,0 +1,285 @@
+//! Decides whether the measured metrics describe a steady state.
+//!
+//! The rules look at all replications of a policy together. The first one that matches wins:
+//!
+//! 1. `overloaded`: less than 99% of the requests succeeded, and the servers could not do more.
+//!    Either the requests alone were too much work (`offered_load >= 1`), or retries and other
+//!    additional work saturated the servers (`utilisation > 0.95`).
+//! 2. `backlogged`: work piled up, so the latencies depend on the length of the run. One of three
+//!    quantities is more than 1.5 times as high in the last tenth of the measurement window as in
+//!    the first tenth, and the increase exceeds an allowance for noise:
+//!    * All requests in service or waiting. The allowance is 2% of the arrivals between the two
+//!      tenths, or zero if `offered_load >= 1`.
+//!    * Only the waiting requests, so that many long requests in service cannot hide a queue. The
+//!      allowance is 2% of those arrivals at any load.
+//!    * The longest server queue, which reveals one slow server in a large fleet. The allowance is
+//!      6 times the square root of the mean number of attempts per server.
+//! 3. `refusing`: more than 1% of the requests met a full server or found no eligible one, although
+//!    there is spare capacity (`offered_load < 0.8`). The usual cause is herding.
+//! 4. `failing`: more than 0.1% of the requests failed.
+//! 5. `stable`: none of the above.
+//!
+//! The last three verdicts describe a steady state.
+//!
+//! The allowances have this form because excess work is a share of the arrivals. It grows with the
+//! length of the run, while the fluctuations of a stable queue do not. Longer runs and more
+//! replications therefore make the verdict more certain, and slower growth cannot be distinguished
+//! from noise. At a server with a load of exactly 1, `n` arrivals and `n` completions differ by a
+//! standard deviation of about `sqrt(2 n)`, so `6 sqrt(n)` is about four standard deviations.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::columns::{self, MetricId};
+use super::results::RunMetrics;
+use crate::config::Scenario;
+use crate::model::result::{SeriesBin, RunResult};
+
+/// Below this success rate, a saturated fleet is overloaded. Its complement is the share of refused
+/// requests above which a fleet is refusing.
+const MIN_SUCCESS_RATE: f64 = 0.99;
+/// A policy is failing above this error rate.
+pub const MAX_STABLE_ERROR_RATE: f64 = 1e-3;
+/// Work piles up only if a queue grows by more than this factor.
+const MIN_GROWTH_FACTOR: f64 = 1.5;
+/// Allowance for noise in the growth of all queues together, as a share of the arrivals.
+const TOTAL_NOISE_SHARE: f64 = 0.02;
+/// Allowance for noise in the growth of the longest queue, in square roots of the attempts per
+/// server.
+const LONGEST_QUEUE_NOISE_FACTOR: f64 = 6.0;
+/// Below this offered load, every request should find a free slot.
+const LOW_LOAD: f64 = 0.8;
+/// Above this utilization, servers count as saturated.
+pub const SATURATED_UTILIZATION: f64 = 0.95;
+
+/// How well a policy copes with its load, from best to worst. The module documentation has the
+/// exact rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    /// Nearly all requests succeed, and queues do not grow.
+    Stable,
+    /// More than 0.1% of the requests fail.
+    Failing,
+    /// Requests are refused although the fleet has spare capacity.
+    Refusing,
+    /// Queues keep growing.
+    Backlogged,
+    /// The servers are saturated and requests fail.
+    Overloaded,
+}
+
+impl Verdict {
+    /// The verdicts that describe a steady state.
+    pub const STEADY: [Self; 3] = [Self::Stable, Self::Failing, Self::Refusing];
+
+    /// Returns whether the metrics are independent of the length of the run.
+    pub fn is_steady(self) -> bool {
+        Self::STEADY.contains(&self)
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Stable => "stable",
+            Self::Failing => "failing",
+            Self::Refusing => "refusing",
+            Self::Backlogged => "backlogged",
+            Self::Overloaded => "overloaded",
+        })
+    }
+}
+
+/// Compares the queues at the start and at the end of a run's measurement window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueGrowth {
+    /// Number of sample intervals in a tenth of the window, or 0 if there are too few to show
+    /// growth.
+    tenth: u64,
+    /// Requests at servers and load balancers, summed over the first tenth and over the last tenth.
+    present: [u64; 2],
+    /// Waiting requests, summed over the first tenth and over the last tenth.
+    #[serde(default)]
+    waiting: [u64; 2],
+    /// Length of the longest server queue, summed over the first tenth and over the last tenth.
+    longest: [u64; 2],
+    /// Requests that arrived between the middle of the first tenth and the middle of the last.
+    arrived: u64,
+    /// Mean number of attempts that a server received in the window.
+    received: u64,
+}
+
+impl QueueGrowth {
+    /// Extracts the growth from the time series of a run.
+    pub fn from_result(scenario: &Scenario, result: &RunResult) -> Self {
+        let bins = columns::window_bins(scenario, result);
+        let tenth = bins.len().div_ceil(10);
+        // The first and the last tenth must not overlap.
+        if bins.len() < 2 * tenth.max(1) {
+            return Self::default();
+        }
+        let last = bins.len() - tenth;
+        let ends = |get: fn(&SeriesBin) -> u64| {
+            [&bins[..tenth], &bins[last..]].map(|part| part.iter().map(get).sum())
+        };
+        let received: u64 = result.servers.iter().map(|server| server.picks).sum();
+        let between = &bins[tenth / 2..bins.len() - tenth / 2];
+        Self {
+            tenth: tenth as u64,
+            present: ends(|bin| bin.active + bin.waiting + bin.queued),
+            waiting: ends(|bin| bin.waiting + bin.queued),
+            longest: ends(|bin| bin.waiting_max),
+            arrived: between.iter().map(|bin| bin.counts.arrived).sum(),
+            received: received / result.servers.len().max(1) as u64,
+        }
+    }
+}
+
+/// Returns the verdict on the replications of one policy. Without replications it is `Stable`.
+pub fn classify(replications: &[&RunMetrics]) -> Verdict {
+    // Without values the mean is NaN, which is neither above nor below any threshold.
+    let mean = |metric: MetricId| {
+        let values: Vec<f64> = replications
+            .iter()
+            .filter_map(|run| run.value(metric))
+            .collect();
+        values.iter().sum::<f64>() / values.len() as f64
+    };
+    let (load, utilisation) = (mean(MetricId::OfferedLoad), mean(MetricId::Utilization));
+    let sum = |metric: MetricId| {
+        replications
+            .iter()
+            .filter_map(|run| run.value(metric))
+            .sum::<f64>()
+    };
+    let (arrived, ok) = (sum(MetricId::Arrived), sum(MetricId::Ok));
+    if (load >= 1.0 || utilisation > SATURATED_UTILIZATION) && ok / arrived < MIN_SUCCESS_RATE {
+        Verdict::Overloaded
+    } else if has_piled_up(replications, load >= 1.0) {
+        Verdict::Backlogged
+    } else if (load.is_nan() || load < LOW_LOAD)
+        && (sum(MetricId::Full) + sum(MetricId::Rejected)) / arrived > 1.0 - MIN_SUCCESS_RATE
+    {
+        Verdict::Refusing
+    } else if ok / arrived < 1.0 - MAX_STABLE_ERROR_RATE {
+        Verdict::Failing
+    } else {
+        Verdict::Stable
+    }
+}
+
+fn has_piled_up(replications: &[&RunMetrics], is_overfull: bool) -> bool {
+    let growths = || replications.iter().map(|run| &run.growth);
+    // All replications have the same length.
+    let tenth = growths().map(|growth| growth.tenth).min().unwrap_or(0) as f64;
+    let grew = |ends: fn(&QueueGrowth) -> [u64; 2], noise: f64| {
+        let [first, last] = [0, 1].map(|end| growths().map(|g| ends(g)[end]).sum::<u64>() as f64);
+        last > MIN_GROWTH_FACTOR * first && (last - first) / tenth > noise
+    };
+    let sum = |get: fn(&QueueGrowth) -> u64| growths().map(get).sum::<u64>() as f64;
+    let noise = TOTAL_NOISE_SHARE * sum(|growth| growth.arrived);
+    tenth > 0.0
+        && (grew(
+            |growth| growth.present,
+            if is_overfull { 0.0 } else { noise },
+        ) || grew(|growth| growth.waiting, noise)
+            || grew(
+                |growth| growth.longest,
+                LONGEST_QUEUE_NOISE_FACTOR * sum(|growth| growth.received).sqrt(),
+            ))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::metrics::columns::fixture;
+    use crate::metrics::stability::*;
+
+    fn classify(scenario: &Scenario, results: &[RunResult]) -> Verdict {
+        let figures: Vec<RunMetrics> = results
+            .iter()
+            .map(|result| RunMetrics::from_result(scenario, result))
+            .collect();
+        super::classify(&figures.iter().collect::<Vec<_>>())
+    }
+
+    /// Judges a run with 100 arrivals in each of 100 intervals and 133 attempts per server. The
+    /// number of waiting requests changes linearly, and one in `lost` requests is refused.
+    fn verdict((from, to): (u64, u64), load: f64, lost: u64) -> Verdict {
+        let (scenario, mut result) = (fixture::scenario(), fixture::result());
+        for (i, bin) in (0_u64..).zip(&mut result.series) {
+            bin.counts.arrived = 100;
+            bin.active = 0;
+            bin.waiting = (from * (99 - i) + to * i) / 99;
+        }
+        let refused = result.measured.arrived.checked_div(lost).unwrap_or(0);
+        result.measured.by_outcome = [result.measured.arrived - refused, 0, refused, 0, 0, 0, 0, 0];
+        result.served = result.measured.arrived;
+        result.service_sum_ns =
+            (load * scenario.slots() as f64 * scenario.duration_ns as f64) as u128;
+        classify(&scenario, &[result])
+    }
+
+    /// A growing queue is detected even if it is one of many or is at a load balancer. A queue that
+    /// comes and goes is not.
+    #[test]
+    fn a_single_growing_queue_means_backlogged() {
+        type Queue = fn(u64) -> u64;
+        let queues: [(Queue, Verdict); 2] = [
+            (|i| 2 * i, Verdict::Backlogged),
+            (|i| 200 * (i % 2), Verdict::Stable),
+        ];
+        let waits = |bin: &mut SeriesBin, queue| (bin.waiting, bin.waiting_max) = (queue, queue);
+        for (queue, expected) in queues {
+            let (scenario, mut result) = (fixture::scenario(), fixture::result());
+            result.measured.by_outcome = [result.measured.arrived, 0, 0, 0, 0, 0, 0, 0];
+            for (i, bin) in (0..).zip(&mut result.series) {
+                bin.counts.arrived = 1_000;
+                waits(bin, queue(i));
+            }
+            assert_eq!(classify(&scenario, &[result.clone()]), expected);
+            for (i, bin) in (0..).zip(&mut result.series) {
+                waits(bin, 0);
+                bin.queued = 20 * queue(i);
+            }
+            assert_eq!(classify(&scenario, &[result.clone()]), expected);
+            // Many requests in service must not hide the queue.
+            result
+                .series
+                .iter_mut()
+                .for_each(|bin| bin.active = 100_000);
+            assert_eq!(classify(&scenario, &[result]), expected);
+        }
+    }
+
+    #[test]
+    fn the_verdict_follows_from_growth_load_and_losses() {
+        for (waiting, load, lost, expected) in [
+            ((50, 50), 0.9, 0, Verdict::Stable),
+            // The queue grows by more than 2% of the arrivals.
+            ((0, 300), 0.9, 0, Verdict::Backlogged),
+            ((0, 100), 0.9, 0, Verdict::Stable),
+            // The queue grows by less than a factor of 1.5.
+            ((2000, 2900), 0.9, 0, Verdict::Stable),
+            ((0, 100), 1.01, 0, Verdict::Backlogged),
+            ((50, 50), 1.2, 50, Verdict::Overloaded),
+            ((50, 50), 0.9, 50, Verdict::Failing),
+            ((50, 50), 0.7, 50, Verdict::Refusing),
+            ((50, 50), 0.7, 100, Verdict::Failing),
+            ((50, 50), 0.7, 1000, Verdict::Stable),
+            // A success rate of exactly 99% is not an overload.
+            ((50, 50), 1.2, 100, Verdict::Failing),
+        ] {
+            assert_eq!(
+                verdict(waiting, load, lost),
+                expected,
+                "{waiting:?} {load} {lost}"
+            );
+        }
+        let (scenario, mut result) = (fixture::scenario(), fixture::result());
+        result.series.truncate(1);
+        assert_eq!(classify(&scenario, &[result]), Verdict::Failing);
+        assert_eq!(classify(&scenario, &[]), Verdict::Stable);
+    }
+}

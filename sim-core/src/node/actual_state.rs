@@ -1,0 +1,127 @@
+//! The ground truth about which servers are up, against which failure detection is measured.
+
+use bevy_ecs::prelude::Resource;
+
+use crate::util::ids::ServerId;
+use crate::config::fault_schedule::{ServerChange, CrashMode};
+use crate::config::setup::RunParams;
+
+/// Which servers are actually up, according to the fault schedule and to overload crashes.
+#[derive(Resource, Clone, Debug)]
+pub struct ActualState {
+    /// The index of the next server change in the fault schedule.
+    next: usize,
+    servers: Vec<ServerStatus>,
+    /// The servers that changed in the current control step, in order. The flag is `true` if the
+    /// server came up, and `false` if it crashed or was removed.
+    pub changed: Vec<(ServerId, bool)>,
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+#[derive(Clone, Copy, Debug)]
+struct ServerStatus {
+    /// Whether the server is up according to the fault schedule.
+    up: bool,
+    /// Whether the server is restarting after an overload crash.
+    is_restarting: bool,
+    /// Whether the server is up, as last published in [`ActualState::changed`].
+    was_up: bool,
+    /// Whether the server has not been added yet or was removed on purpose. Its absence is then not
+    /// a failure.
+    leaving: bool,
+    /// Whether the server's connections hang instead of being reset.
+    hangs: bool,
+    /// The quantum in which the server last came up.
+    since: u32,
+}
+
+impl ActualState {
+    /// Creates the state at time 0, when only the initially configured servers are up.
+    pub fn new(setup: &RunParams) -> Self {
+        let state = |server| {
+            let up = server < setup.initial_servers;
+            ServerStatus {
+                up,
+                was_up: up,
+                is_restarting: false,
+                leaving: !up,
+                hangs: false,
+                since: 0,
+            }
+        };
+        let servers = (0..setup.servers).map(state).collect();
+        Self {
+            next: 0,
+            servers,
+            changed: Vec::new(),
+        }
+    }
+
+    /// Applies the planned changes that are due by `quantum`, and replaces [`Self::changed`] with
+    /// them.
+    pub fn advance(&mut self, setup: &RunParams, quantum: u64) {
+        self.changed.clear();
+        while let Some(planned) = setup.plan.servers.get(self.next)
+            && planned.quantum <= quantum
+        {
+            self.next += 1;
+            for server in planned.first..planned.end {
+                let state = &mut self.servers[server as usize];
+                state.leaving = match planned.change {
+                    ServerChange::Leave => true,
+                    ServerChange::Join => false,
+                    _ => state.leaving,
+                };
+                state.up = match planned.change {
+                    ServerChange::Crash(_) | ServerChange::Leave | ServerChange::Close => false,
+                    ServerChange::Recover | ServerChange::Join | ServerChange::Open => !state.leaving,
+                    _ => continue,
+                };
+                state.hangs = matches!(planned.change, ServerChange::Crash(CrashMode::Hanging | CrashMode::Unreachable));
+                self.publish_change(ServerId(server), planned.quantum);
+            }
+        }
+    }
+
+    /// Applies the overload crashes (`false`) and restarts (`true`) since the last boundary. The
+    /// changes of each server must be in time order.
+    pub fn apply_overload_crashes(&mut self, mut changes: Vec<(ServerId, bool)>, quantum: u64) {
+        changes.sort_by_key(|&(server, _)| server);
+        for (server, up) in changes {
+            self.servers[server.index()].is_restarting = !up;
+            self.publish_change(server, quantum);
+        }
+    }
+
+    /// Adds `server` to [`Self::changed`] if it has gone down or come up.
+    fn publish_change(&mut self, server: ServerId, quantum: u64) {
+        let state = &mut self.servers[server.index()];
+        let up = state.up && !state.is_restarting;
+        if std::mem::replace(&mut state.was_up, up) != up {
+            self.changed.push((server, up));
+            if up {
+                state.since = quantum as u32;
+            }
+        }
+    }
+
+    /// Returns whether the connections to `server` hang instead of being reset.
+    pub fn hangs(&self, server: ServerId) -> bool {
+        self.servers[server.index()].hangs
+    }
+
+    /// Returns whether `server` has been up continuously since the quantum `since`.
+    pub fn is_up_since(&self, server: ServerId, since: u32) -> bool {
+        self.servers[server.index()].was_up && self.started_at(server) <= since
+    }
+
+    /// Returns whether `server` is absent on purpose: not added yet, or removed.
+    pub fn is_leaving(&self, server: ServerId) -> bool {
+        self.servers[server.index()].leaving
+    }
+
+    /// Returns the quantum in which `server` last came up.
+    pub fn started_at(&self, server: ServerId) -> u32 {
+        self.servers[server.index()].since
+    }
+}

@@ -1,0 +1,236 @@
+//! Connects the [`super::membership`] protocol of one node to the simulation: sends its messages,
+//! and compares its conclusions with the actual state of the other nodes.
+
+use bevy_ecs::prelude::Component;
+
+use super::counters::NodeCounters;
+use super::membership::message::MembershipMessage;
+use super::membership::{Membership, MembershipEvent, MembershipOutput, MembershipContext};
+use super::peer_messages::{Payload, PeerOutbox, Transmission};
+use super::statuses::NodeStatuses;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, SimRng};
+use crate::config::setup::RunParams;
+
+/// The maximum payload of a packet, as in HashiCorp's memberlist. A full member list can take
+/// several packets.
+const MAX_PAYLOAD_BYTES: u64 = 1_400;
+
+/// One node's view of the cluster of nodes.
+///
+/// If the scenario has no `[membership]` table, this is empty and the node considers all other
+/// nodes alive.
+#[derive(Component, Debug)]
+pub struct ClusterView {
+    protocol: Option<Box<Protocol>>,
+}
+
+/// The state of a node that runs the membership protocol.
+#[derive(Debug)]
+struct Protocol {
+    membership: Membership,
+    stream: SimRng,
+    out: MembershipOutput,
+    /// The quantum of the protocol's next timer, or `u64::MAX` if there is none.
+    due: u64,
+    /// Whether the node is leaving and has not announced it yet.
+    is_leaving: bool,
+    /// Whether the node has restarted and has not met another member yet.
+    is_new: bool,
+    /// The first member that the node met after its restart.
+    first_contact: Option<u32>,
+}
+
+/// What a node reads and writes while it handles messages from other nodes.
+pub struct PeerContext<'a> {
+    /// The parameters of the run.
+    pub setup: &'a RunParams,
+    /// Which nodes are actually up. It is used only to count false suspicions.
+    pub statuses: &'a NodeStatuses,
+    /// The current quantum.
+    pub quantum: u64,
+    /// The node's outgoing messages.
+    pub outbox: &'a mut PeerOutbox,
+    /// The node's counters.
+    pub counters: &'a mut NodeCounters,
+}
+
+impl ClusterView {
+    /// Creates the state of `node`, and starts the protocol if the node is up at time 0.
+    pub fn new(setup: &RunParams, node: NodeId, statuses: &NodeStatuses) -> Self {
+        let protocol = setup.membership.is_some().then(|| {
+            Box::new(Protocol {
+                membership: Membership::new(node.0, setup.nodes),
+                stream: setup.node_stream(Purpose::Membership, node),
+                out: MembershipOutput::default(),
+                due: u64::MAX,
+                is_leaving: false,
+                is_new: false,
+                first_contact: None,
+            })
+        });
+        let mut cluster = Self { protocol };
+        if statuses.is_up(node.0) {
+            cluster.start(setup, 0, 0);
+        }
+        cluster
+    }
+
+    /// Starts the protocol with an empty member list. `generation` is the number of the node's
+    /// earlier starts.
+    pub fn start(&mut self, setup: &RunParams, generation: u32, quantum: u64) {
+        let (Some(protocol), Some(rules)) = (&mut self.protocol, &setup.membership) else {
+            return;
+        };
+        let Protocol {
+            membership,
+            stream,
+            out,
+            ..
+        } = &mut **protocol;
+        membership.start(
+            generation,
+            &mut MembershipContext {
+                rules,
+                quantum,
+                stream,
+                out,
+            },
+        );
+        protocol.due = protocol.membership.next_due(rules);
+        (protocol.is_leaving, protocol.is_new, protocol.first_contact) =
+            (false, generation > 0, None);
+    }
+
+    /// Stops the protocol without notifying the other nodes, as in a crash.
+    pub fn stop(&mut self) {
+        if let Some(protocol) = &mut self.protocol {
+            protocol.membership.stop();
+            protocol.due = u64::MAX;
+        }
+    }
+
+    /// Makes the node announce its departure in its next [`Self::tick`].
+    pub fn leave(&mut self) {
+        if let Some(protocol) = &mut self.protocol {
+            protocol.is_leaving = true;
+        }
+    }
+
+    /// Handles a membership message from the node `from`.
+    pub fn handle(&mut self, from: u32, message: &MembershipMessage, context: &mut PeerContext<'_>) {
+        self.drive(context, |membership, turn| {
+            membership.handle(from, message, turn)
+        });
+    }
+
+    /// Announces a pending departure, or runs the protocol's timers that are due.
+    pub fn tick(&mut self, context: &mut PeerContext<'_>) {
+        let Some(protocol) = &mut self.protocol else {
+            return;
+        };
+        if std::mem::take(&mut protocol.is_leaving) {
+            self.drive(context, Membership::leave);
+        } else if protocol.due <= context.quantum {
+            self.drive(context, Membership::tick);
+        }
+    }
+
+    /// Runs `action` on the protocol, then sends the resulting messages and counts its events.
+    fn drive(
+        &mut self,
+        context: &mut PeerContext<'_>,
+        action: impl FnOnce(&mut Membership, &mut MembershipContext<'_>),
+    ) {
+        let PeerContext {
+            setup,
+            statuses,
+            quantum,
+            outbox,
+            counters,
+        } = context;
+        let (Some(protocol), Some(rules)) = (&mut self.protocol, &setup.membership) else {
+            return;
+        };
+        let Protocol {
+            membership,
+            stream,
+            out,
+            due,
+            is_new,
+            first_contact,
+            ..
+        } = &mut **protocol;
+        action(
+            membership,
+            &mut MembershipContext {
+                rules,
+                quantum: *quantum,
+                stream,
+                out,
+            },
+        );
+        *due = membership.next_due(rules);
+        for (to, message) in out.messages.drain(..) {
+            let transmission = Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
+            counters.members.messages += transmission.packets;
+            counters.members.bytes += transmission.bytes;
+            outbox.send(
+                setup,
+                counters,
+                *quantum,
+                to,
+                Payload::Membership(message),
+                transmission,
+            );
+        }
+        for event in out.events.drain(..) {
+            match event {
+                MembershipEvent::Suspected(node) if statuses.is_up(node) => {
+                    counters.members.false_suspicions += 1;
+                }
+                MembershipEvent::Suspected(node) => {
+                    counters
+                        .suspicions
+                        .push((node, *quantum * setup.ticks.quantum_ns));
+                }
+                MembershipEvent::Died(node) => {
+                    counters.members.false_deaths += u64::from(statuses.is_up(node));
+                }
+                MembershipEvent::Joined(node) if std::mem::take(is_new) => *first_contact = Some(node),
+                MembershipEvent::Joined(_) => {}
+            }
+        }
+    }
+
+    /// Returns the quantum of the protocol's next timer.
+    pub fn next_due(&self) -> Option<u64> {
+        self.protocol
+            .as_ref()
+            .map(|protocol| protocol.due)
+            .filter(|&due| due != u64::MAX)
+    }
+
+    /// Returns the other nodes that this node considers alive, sorted. Returns `None` if the
+    /// scenario has no membership protocol.
+    pub fn peers(&self) -> Option<&[u32]> {
+        self.protocol
+            .as_ref()
+            .map(|protocol| protocol.membership.others())
+    }
+
+    /// Takes the first member that the node met after a restart. The node pulls the heartbeats that
+    /// it missed from this member.
+    pub fn take_first_contact(&mut self) -> Option<u32> {
+        self.protocol
+            .as_mut()
+            .and_then(|protocol| protocol.first_contact.take())
+    }
+
+    /// Returns whether this node considers `node` alive.
+    pub fn considers_alive(&self, node: u32) -> bool {
+        self.protocol
+            .as_ref()
+            .is_none_or(|protocol| protocol.membership.considers_alive(node))
+    }
+}

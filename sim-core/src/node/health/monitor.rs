@@ -1,0 +1,673 @@
+//! Combines the health mechanisms of one node and applies their decisions to its view. The engine
+//! and the reference engine both use this code.
+//!
+//! [`HealthMonitor::apply`] runs in control steps. The request path reports each attempt through
+//! [`HealthMonitor::on_send`] and [`HealthMonitor::on_attempt_end`].
+
+use std::collections::BTreeSet;
+
+use bevy_ecs::prelude::Component;
+
+use super::checks::{HealthChecker, CheckResult};
+use super::outlier_detection::OutlierDetector;
+use super::update_batching::UpdateBatcher;
+use super::pacing::Pacing;
+use super::slow_start::SlowStarts;
+use super::detection::{DetectionTracker, ControlStep};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::Purpose;
+use crate::util::time::Nanos;
+use crate::config::OnNoServer;
+use crate::config::fault_schedule::Planned;
+use crate::config::setup::RunParams;
+use crate::messages::Status;
+use crate::model::result::{DetectionTimes, NodeResult};
+use crate::node::connections::{ConnectionSetup, Connections};
+use crate::node::service_discovery;
+use crate::node::subset::{self, Subset};
+use crate::policy::view::blocklist::BlockReasons;
+use crate::policy::view::merge_log::MergeRecord;
+use crate::policy::view::{self, View};
+
+/// The exclusion reasons that the node derives itself. Panic mode ignores them.
+const HEALTH_REASONS: BlockReasons = BlockReasons::CHECKS_FAILED.with(BlockReasons::EJECTED);
+
+/// Whether an abandoned attempt counts against its server in outlier detection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// The attempt counts as a failure of its server.
+    Server,
+    /// The attempt does not count.
+    None,
+}
+
+impl Blame {
+    /// Returns [`Blame::Server`] if `condition` holds, and otherwise [`Blame::None`].
+    pub const fn server_if(condition: bool) -> Self {
+        if condition { Self::Server } else { Self::None }
+    }
+}
+
+/// What health checks or outlier detection have concluded about a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ServerHealth {
+    Healthy,
+    Unhealthy,
+}
+
+/// The health state of one node. Each optional mechanism is `None` unless the scenario uses it.
+#[derive(Component, Debug, Default)]
+pub struct HealthMonitor {
+    /// The ID of the node.
+    pub node: u32,
+    /// Active health checks.
+    pub checks: Option<HealthChecker>,
+    detector: Option<OutlierDetector>,
+    /// The slow starts of servers that have recently become available.
+    pub slow_start: Option<SlowStarts>,
+    /// The limits on sending queued requests to recovered servers.
+    pub pacing: Option<Pacing>,
+    batcher: Option<UpdateBatcher>,
+    /// The servers that have left, each preceded by the quantum in which the view drops it.
+    tombstones: BTreeSet<(u64, u32)>,
+    /// Measures how quickly and how accurately the node detects failures.
+    pub tracker: DetectionTracker,
+    /// The servers that have become usable again. The caller passes them to the policy and clears
+    /// the list.
+    pub readmitted: Vec<ServerId>,
+    /// The servers that the view has dropped. The caller removes them from the gossip log and
+    /// clears the list.
+    pub dropped: Vec<ServerId>,
+    /// The fraction of usable servers below which the node enters panic mode. 0 disables panic
+    /// mode.
+    panic_threshold: f64,
+    /// Whether the node is in panic mode, in which it also uses servers that are unhealthy or whose
+    /// heartbeats are overdue.
+    pub in_panic_mode: bool,
+    /// Whether outlier detection has changed the state of a server since panic mode was last
+    /// evaluated.
+    pub has_outlier_changes: bool,
+    subset: Option<Subset>,
+    /// The node's connections to the servers.
+    pub connections: Option<Connections>,
+    /// Whether the node is running, which includes a graceful shutdown.
+    pub is_running: bool,
+}
+
+/// Returns the planned bad requests whose client errors count as failures of their servers. The
+/// list is empty unless outlier detection counts client errors.
+fn client_errors(setup: &RunParams) -> &[Planned<u32>] {
+    let counts = setup
+        .health
+        .outlier_detection
+        .as_ref()
+        .is_some_and(|config| config.client_errors);
+    if counts {
+        &setup.plan.bad_requests
+    } else {
+        &[]
+    }
+}
+
+impl HealthMonitor {
+    /// Creates the mechanisms that the scenario configures for `node`.
+    pub fn new(setup: &RunParams, node: NodeId) -> Self {
+        let health = &setup.health;
+        let checks = health
+            .health_checks
+            .as_ref()
+            .map(|c| HealthChecker::new(setup, c, node));
+        let stream = || setup.node_stream(Purpose::Ejection, node);
+        let detector = health
+            .outlier_detection
+            .as_ref()
+            .map(|e| OutlierDetector::new(setup, e, stream()));
+        let slow_start = health.discovery.slow_start.as_ref();
+        let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
+        let can_exclude = checks.is_some() || detector.is_some();
+        Self {
+            node: node.0,
+            panic_threshold: if can_exclude {
+                health.panic_threshold
+            } else {
+                0.0
+            },
+            checks,
+            detector,
+            slow_start: slow_start.map(|slow_start| SlowStarts::new(setup, slow_start, node)),
+            pacing: is_paced.then(|| Pacing::new(setup)),
+            batcher: health.discovery.merge_window_ns.map(UpdateBatcher::new),
+            subset: Subset::new(setup, node),
+            connections: Connections::new(setup, node),
+            is_running: true,
+            ..Self::default()
+        }
+    }
+
+    /// Recomputes the node's subset and restricts `view` to it. Returns the servers that were
+    /// removed from the subset.
+    pub fn select_subset(&mut self, setup: &RunParams, quantum: u64, view: &mut View) -> Vec<ServerId> {
+        let Some(subset) = &mut self.subset else {
+            return Vec::new();
+        };
+        let (removed, entered) = view.set_subset(subset.pick(setup, subset::listed_servers(setup, quantum)));
+        for &server in &removed {
+            self.tracker.forget(quantum * setup.ticks.quantum_ns, server);
+        }
+        self.tracker
+            .entered
+            .extend(entered.iter().map(|server| (server.0, quantum)));
+        for report in service_discovery::initial_list(setup, quantum) {
+            let server = ServerId(report.server);
+            if entered.contains(&server) && view.merge(&report) {
+                self.readmitted.push(server);
+            }
+        }
+        removed
+    }
+
+    /// Returns the first quantum after `quantum` in which [`Self::apply`] has scheduled work.
+    pub fn next_due(&self, setup: &RunParams, quantum: u64) -> Option<u64> {
+        let can_exclude = self.checks.is_some() || self.detector.is_some();
+        let has_pending = !self.tracker.pending.is_empty() || !self.tombstones.is_empty();
+        if !can_exclude && !has_pending && !self.has_outlier_changes {
+            return None;
+        }
+        // This chain of `min` calls is ten times as fast as an iterator over an array.
+        let or_never = |due: Option<u64>| due.unwrap_or(u64::MAX);
+        let due = or_never(self.has_outlier_changes.then_some(quantum + 1))
+            .min(or_never(self.tracker.next_timeout))
+            .min(or_never(
+                client_errors(setup)
+                    .iter()
+                    .map(|bad_requests| bad_requests.quantum)
+                    .find(|due| *due > quantum),
+            ))
+            .min(or_never(
+                self.checks
+                    .as_ref()
+                    .and_then(|checks| checks.next_due(quantum)),
+            ))
+            .min(or_never(
+                self.tombstones.first().map(|&(quantum, _)| quantum),
+            ))
+            .min(or_never(
+                self.detector.as_ref().map(|detector| detector.next_due(setup)),
+            ))
+            .min(or_never(self.batcher.as_ref().and_then(|batcher| {
+                batcher
+                    .due_ns
+                    .map(|due_ns| setup.ticks.quantum_from(due_ns))
+            })));
+        (due < u64::MAX).then(|| due.max(quantum + 1))
+    }
+
+    /// Runs one control step: processes heartbeats, health checks and outlier detection, and
+    /// updates `view`. While the node is down, only its timers advance.
+    pub fn apply(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        if self.is_running {
+            for heard in view.take_merge_records() {
+                self.on_heartbeat(now, &heard, view);
+            }
+            self.on_actual_changes(now, view);
+            self.count_client_errors(now, view);
+        }
+        self.run_checks(now, view);
+        self.sweep_outliers(now, view);
+        if self.is_running {
+            self.flush_updates(now, view);
+            self.expire_tombstones(now, view);
+            self.update_panic(now, view);
+            self.tracker.observe(now, view);
+        }
+    }
+
+    /// Reports the client errors of this quantum to outlier detection.
+    fn count_client_errors(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        for bad in client_errors(now.setup)
+            .iter()
+            .filter(|bad| bad.quantum == now.quantum)
+        {
+            for server in
+                (bad.first..bad.end).flat_map(|id| (0..bad.change).map(move |_| ServerId(id)))
+            {
+                if view.reasons(server).is_empty() {
+                    self.count_outcome(server, false, now.now_ns(), now.now_ns(), view);
+                }
+            }
+        }
+    }
+
+    /// Returns whether the request path has left work for the next control step.
+    pub fn needs_control_step(&self) -> bool {
+        self.has_outlier_changes || self.checks.as_ref().is_some_and(HealthChecker::has_results)
+    }
+
+    /// Reacts to a heartbeat that was merged into the view. `heard` is the server's state before
+    /// the merge.
+    fn on_heartbeat(&mut self, now: &ControlStep<'_>, heard: &MergeRecord, view: &mut View) {
+        self.tracker.on_heartbeat(now, heard, view);
+        let MergeRecord {
+            server,
+            reasons: before,
+            sent_quantum: stamp,
+            ..
+        } = *heard;
+        if let Some(checks) = self
+            .checks
+            .as_mut()
+            .filter(|_| before.has(BlockReasons::UNKNOWN))
+            && checks.on_server_added(now.setup, server, now.quantum)
+        {
+            view.block(server, BlockReasons::CHECKS_FAILED);
+        }
+        let reasons = view.reasons(server);
+        let was_available = before.is_empty() && now.heartbeat_timeout_ns(stamp) >= now.now_ns();
+        if reasons.is_empty() && !was_available {
+            self.begin_slow_start(server, now.now_ns());
+        }
+        if reasons.has(BlockReasons::GONE) && !before.has(BlockReasons::GONE) {
+            let ttl_ns = now.setup.health.discovery.tombstone_ttl_ns;
+            self.tombstones
+                .insert((now.setup.ticks.quantum_from(now.now_ns() + ttl_ns), server.0));
+        }
+    }
+
+    /// Returns the slow start weights, or `None` if no server is in slow start at `now_ns`.
+    pub fn slow_starts(&self, now_ns: Nanos) -> Option<&dyn view::SlowStart> {
+        let starts = self
+            .slow_start
+            .as_ref()
+            .filter(|warming| warming.is_active(now_ns))?;
+        Some(starts)
+    }
+
+    fn begin_slow_start(&mut self, server: ServerId, now_ns: Nanos) {
+        if let Some(warming) = &mut self.slow_start {
+            warming.begin(server, now_ns);
+        }
+    }
+
+    /// Removes one exclusion reason from a server. If that makes the server usable, its slow start
+    /// begins.
+    fn readmit(&mut self, view: &mut View, server: ServerId, reason: BlockReasons, now_ns: Nanos) {
+        if view.unblock(server, reason) {
+            self.readmitted.push(server);
+            self.begin_slow_start(server, now_ns);
+        }
+    }
+
+    /// Adds or removes one of the `HEALTH_REASONS`, either immediately or with the next batch.
+    fn update_exclusion(
+        &mut self,
+        view: &mut View,
+        server: ServerId,
+        reason: BlockReasons,
+        health: ServerHealth,
+        at_ns: Nanos,
+    ) {
+        let is_out = health == ServerHealth::Unhealthy;
+        if let Some(batcher) = &mut self.batcher {
+            let reasons = batcher
+                .pending(server)
+                .unwrap_or_else(|| view.reasons(server));
+            let reasons = if is_out {
+                reasons.with(reason)
+            } else {
+                reasons.without(reason)
+            };
+            batcher.push(server, reasons, at_ns);
+        } else if is_out {
+            view.block(server, reason);
+        } else {
+            self.readmit(view, server, reason, at_ns);
+        }
+    }
+
+    /// Applies the batched health changes to `view` if they are due.
+    fn flush_updates(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        let due = self
+            .batcher
+            .as_mut()
+            .map(|batcher| batcher.take_due(now.now_ns()));
+        for (server, reasons) in due.into_iter().flatten() {
+            let before = view.current_record(ServerId(server));
+            if before.reasons.has(BlockReasons::UNKNOWN) {
+                continue;
+            }
+            for reason in [BlockReasons::CHECKS_FAILED, BlockReasons::EJECTED] {
+                if reasons.has(reason) {
+                    view.block(ServerId(server), reason);
+                } else {
+                    self.readmit(view, ServerId(server), reason, now.now_ns());
+                }
+            }
+            self.tracker.update_false_failure(now, &before, view);
+        }
+    }
+
+    /// Reacts to the servers that have actually gone down or come up in this control step.
+    fn on_actual_changes(&mut self, now: &ControlStep<'_>, view: &View) {
+        self.tracker.on_actual_changes(now, view);
+        if let Some(connections) = &mut self.connections {
+            connections.on_actual_changes(now, self.node);
+        }
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
+        for &(server, up) in &now.actual.changed {
+            if !up && !now.actual.is_leaving(server) && now.resets_connections(self.node, server) {
+                checks.on_server_crash(now.setup, server, now.quantum);
+            }
+        }
+    }
+
+    /// Processes the results of health checks, and sends the checks that are due.
+    fn run_checks(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
+        for ended in checks.take_results(now.setup, now.quantum) {
+            self.on_check_result(now, &ended, view);
+        }
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
+        let is_down = |server| {
+            let reasons = view.reasons(server);
+            let is_checked = self.is_running && !reasons.has(BlockReasons::UNUSABLE);
+            is_checked.then(|| reasons.has(BlockReasons::CHECKS_FAILED))
+        };
+        let sent = checks.send_due(now.setup, now.quantum, is_down);
+        self.tracker.stats.checks += sent;
+    }
+
+    fn on_check_result(&mut self, now: &ControlStep<'_>, ended: &CheckResult, view: &mut View) {
+        let server = ended.server;
+        let before = view.current_record(server);
+        let pending = self
+            .batcher
+            .as_ref()
+            .and_then(|batcher| batcher.pending(server));
+        let is_out = pending
+            .unwrap_or(before.reasons)
+            .has(BlockReasons::CHECKS_FAILED);
+        let ends_ejections = now
+            .setup
+            .health
+            .health_checks
+            .is_some_and(|checks| checks.end_ejections);
+        let detector = self
+            .detector
+            .as_mut()
+            .filter(|detector| !detector.ends_by_checks());
+        if ended.passed()
+            && ends_ejections
+            && detector.is_some_and(|detector| detector.release(server))
+        {
+            self.update_exclusion(
+                view,
+                server,
+                BlockReasons::EJECTED,
+                ServerHealth::Healthy,
+                now.now_ns(),
+            );
+        }
+        let Some(checks) = &mut self.checks else {
+            return;
+        };
+        let change = checks.apply_result(now.setup, now.quantum, ended, is_out);
+        let Some(is_out) = change.filter(|_| !before.reasons.has(BlockReasons::UNUSABLE)) else {
+            return;
+        };
+        if let Some(detector) = self
+            .detector
+            .as_mut()
+            .filter(|detector| detector.ends_by_checks())
+            && !is_out
+        {
+            detector.release(server);
+        }
+        let health = if is_out {
+            ServerHealth::Unhealthy
+        } else {
+            ServerHealth::Healthy
+        };
+        self.update_exclusion(view, server, BlockReasons::CHECKS_FAILED, health, now.now_ns());
+        self.tracker.update_false_failure(now, &before, view);
+    }
+
+    /// Returns the server of a persistent connection, or `None` if it is closed or the node has no
+    /// such connections.
+    pub fn connection_server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
+        self.connections.as_ref()?.server(connection, at_ns)
+    }
+
+    /// Acquires a connection for an attempt, and returns whether the server must perform a
+    /// handshake. `connection` is `None` for a hedge, which does not use the persistent connection
+    /// of its request.
+    #[inline]
+    pub fn connect(
+        &mut self,
+        setup: &RunParams,
+        connection: Option<u32>,
+        server: ServerId,
+        at_ns: Nanos,
+        counters: &mut NodeResult,
+    ) -> bool {
+        let Some(connections) = &mut self.connections else {
+            return false;
+        };
+        let opening = connections.acquire(setup, connection, server, at_ns);
+        counters.connections += u64::from(opening != ConnectionSetup::Reused);
+        opening == ConnectionSetup::Handshake
+    }
+
+    /// Records that an attempt was sent. If it is the trial of an ejected server, excludes the
+    /// server until the outcome is known.
+    #[inline]
+    pub fn on_send(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
+        if let Some(detector) = &mut self.detector
+            && detector.on_send(server, at_ns)
+        {
+            view.block(server, BlockReasons::EJECTED);
+            self.has_outlier_changes = true;
+        }
+    }
+
+    /// Records that an attempt has ended in a way that says nothing about the health of its server.
+    pub fn abandon(&mut self, server: ServerId, sent_ns: Nanos) {
+        if let Some(detector) = &mut self.detector {
+            self.has_outlier_changes |= detector.abandon(server, sent_ns);
+        }
+    }
+
+    /// Records that the node has stopped waiting for an attempt.
+    pub fn on_timeout(
+        &mut self,
+        server: ServerId,
+        sent_ns: Nanos,
+        at_ns: Nanos,
+        blame: Blame,
+        view: &mut View,
+    ) {
+        match blame {
+            Blame::Server => self.on_attempt_end(sent_ns, server, at_ns, None, view),
+            Blame::None => self.abandon(server, sent_ns),
+        }
+    }
+
+    /// Records the response to a health check.
+    pub fn on_check_response(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
+        if let Some(checks) = &mut self.checks {
+            checks.on_response(server, number, at_ns, status);
+        }
+    }
+
+    /// Drops the servers whose tombstones have expired from the view, unless they have returned.
+    fn expire_tombstones(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        let later = self.tombstones.split_off(&(now.quantum + 1, 0));
+        for (_, server) in std::mem::replace(&mut self.tombstones, later) {
+            let server = ServerId(server);
+            if view.reasons(server).has(BlockReasons::GONE) {
+                view.forget(server);
+                self.dropped.push(server);
+            }
+        }
+    }
+
+    /// Ends expired ejections and ejects servers with a low success rate, if that is due.
+    fn sweep_outliers(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        let is_due = |detector: &&mut OutlierDetector| detector.next_due(now.setup) <= now.quantum;
+        let Some(detector) = self.detector.as_mut().filter(is_due) else {
+            return;
+        };
+        let decision = detector.sweep(now.now_ns(), view.known_count());
+        for server in decision.readmitted {
+            self.update_exclusion(
+                view,
+                server,
+                BlockReasons::EJECTED,
+                ServerHealth::Healthy,
+                now.now_ns(),
+            );
+        }
+        for server in decision.ejected {
+            self.eject(server, now.now_ns(), view);
+        }
+    }
+
+    /// Excludes a server that outlier detection has ejected. If only health checks can end the
+    /// ejection, the server is treated as if it had failed them.
+    fn eject(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
+        self.tracker.stats.ejections += 1;
+        let ends_by_checks = self
+            .detector
+            .as_ref()
+            .is_some_and(OutlierDetector::ends_by_checks);
+        let mut reason = BlockReasons::EJECTED;
+        if let Some(checks) = self.checks.as_mut().filter(|_| ends_by_checks) {
+            checks.mark_down(server, at_ns);
+            reason = BlockReasons::CHECKS_FAILED;
+        }
+        self.update_exclusion(view, server, reason, ServerHealth::Unhealthy, at_ns);
+    }
+
+    /// Enters panic mode if too few servers are usable, and leaves it otherwise.
+    fn update_panic(&mut self, now: &ControlStep<'_>, view: &mut View) {
+        self.has_outlier_changes = false;
+        if self.panic_threshold == 0.0 {
+            return;
+        }
+        let known = view.known_count();
+        let usable = known.saturating_sub(view.count_blocked(HEALTH_REASONS));
+        let panics = f64::from(usable) < self.panic_threshold * f64::from(known);
+        if panics && !self.in_panic_mode {
+            self.tracker.stats.panics += 1;
+            self.readmitted.extend(view.timed_out(now.oldest_live()));
+        }
+        self.in_panic_mode = panics;
+        self.readmitted.extend(view.waive(if panics {
+            HEALTH_REASONS
+        } else {
+            BlockReasons::NONE
+        }));
+    }
+
+    /// Records the end of an attempt that was sent at `sent_ns`. `status` is `None` if it timed
+    /// out.
+    #[inline]
+    pub fn on_attempt_end(
+        &mut self,
+        sent_ns: Nanos,
+        server: ServerId,
+        at_ns: Nanos,
+        status: Option<Status>,
+        view: &mut View,
+    ) {
+        let is_ok = status == Some(Status::Ok);
+        if is_ok && let Some(inspector) = view.plausibility_checker_mut() {
+            inspector.record_response(server.0, at_ns, at_ns - sent_ns);
+        }
+        if let (Some(connections), Some(Status::Ok | Status::Failed | Status::Full)) =
+            (&mut self.connections, status)
+        {
+            connections.release(server);
+        }
+        if status == Some(Status::Full) {
+            return self.abandon(server, sent_ns);
+        }
+        if let Some(Status::Refused | Status::Lost) = status {
+            self.checks
+                .iter_mut()
+                .for_each(|checks| checks.on_connection_lost(server, at_ns));
+            self.connections
+                .iter_mut()
+                .for_each(|connections| connections.close_server(server));
+        }
+        if let (Some(pacing), Some(_)) = (&self.pacing, status) {
+            pacing.on_response(server, view);
+        }
+        self.count_outcome(server, is_ok, sent_ns, at_ns, view);
+    }
+
+    /// Reports the outcome of an attempt to outlier detection, and applies its decision.
+    #[inline]
+    fn count_outcome(
+        &mut self,
+        server: ServerId,
+        is_ok: bool,
+        sent_ns: Nanos,
+        at_ns: Nanos,
+        view: &mut View,
+    ) {
+        let Some(detector) = &mut self.detector else {
+            return;
+        };
+        match detector.record_outcome(server, is_ok, sent_ns, at_ns, view.known_count()) {
+            Some(true) => self.eject(server, at_ns, view),
+            Some(false) => {
+                self.update_exclusion(view, server, BlockReasons::EJECTED, ServerHealth::Healthy, at_ns)
+            }
+            None => return,
+        }
+        self.has_outlier_changes = true;
+    }
+
+    /// Stops the node at the end of the run, and takes its detection statistics.
+    pub fn finish(&mut self, now: &ControlStep<'_>, view: &View) -> DetectionTimes {
+        self.stop(now, view);
+        std::mem::take(&mut self.tracker.stats)
+    }
+
+    /// Clears all state except the statistics, because the node has stopped. Does nothing if it is
+    /// already stopped.
+    pub fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
+        if !std::mem::replace(&mut self.is_running, false) {
+            return;
+        }
+        if let Some(inspector) = view.plausibility_checker() {
+            let detection = &mut self.tracker.stats;
+            detection.quarantines += inspector.quarantines;
+            for (sum, count) in detection.flaws.iter_mut().zip(inspector.counts) {
+                *sum += count;
+            }
+        }
+        self.checks.iter_mut().for_each(HealthChecker::reset);
+        self.detector.iter_mut().for_each(OutlierDetector::reset);
+        self.slow_start.iter_mut().for_each(SlowStarts::reset);
+        self.pacing.iter_mut().for_each(Pacing::reset);
+        self.batcher.iter_mut().for_each(UpdateBatcher::reset);
+        self.connections.iter_mut().for_each(Connections::reset);
+        self.tombstones.clear();
+        self.tracker.stop(now, view);
+        self.readmitted.clear();
+        self.in_panic_mode = false;
+    }
+
+    /// Records that the node starts in `quantum`.
+    pub const fn start(&mut self, quantum: u64) {
+        self.is_running = true;
+        self.tracker.started = quantum;
+    }
+}

@@ -1,0 +1,495 @@
+//! Outlier detection: a node ejects servers because of their responses to ordinary requests.
+//!
+//! Error responses, refused connections, lost attempts and timeouts count as failures. A rejection
+//! by a full server does not. Consecutive failures eject a server immediately. Success rates are
+//! compared in a *sweep* at the end of each interval. The first interval of a node ends at a random
+//! time, as if it had started before the run.
+//!
+//! Repeated ejections of a server can last longer each time. Each sweep during which the server is
+//! not ejected reduces its ejection count by one.
+
+use std::collections::BTreeSet;
+
+use crate::util::ids::ServerId;
+use crate::util::rng::{RngExt, SimRng};
+use crate::util::time::Nanos;
+use crate::config::setup::RunParams;
+use crate::config::{EjectionCap, EjectionEnd, OutlierDetection};
+
+/// The outlier detection state of one node.
+#[derive(Clone, Debug)]
+pub struct OutlierDetector {
+    config: OutlierDetection,
+    stream: SimRng,
+    servers: Vec<ServerRecord>,
+    ejected: BTreeSet<u32>,
+    next_sweep_ns: Nanos,
+}
+
+/// What the detector knows about one server.
+#[derive(Clone, Copy, Debug, Default)]
+struct ServerRecord {
+    consecutive_failures: u32,
+    /// The number of successes in the current interval.
+    successes: u32,
+    /// The number of failures in the current interval.
+    failures: u32,
+    /// The number of ejections, reduced by one for each sweep during which the server was not
+    /// ejected.
+    ejection_count: u32,
+    /// When the current ejection expires.
+    until_ns: Nanos,
+    trial: TrialState,
+}
+
+/// The progress of the trial request that decides whether an ejected server returns, as in a
+/// half-open circuit breaker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum TrialState {
+    /// No trial is in progress.
+    #[default]
+    None,
+    /// The ejection has expired, and the next attempt to the server is the trial.
+    Open,
+    /// The trial was sent at this time, in nanoseconds. Its outcome decides.
+    Sent(Nanos),
+}
+
+/// The changes that [`OutlierDetector::sweep`] has made.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SweepResult {
+    /// The servers whose ejection has expired.
+    pub readmitted: Vec<ServerId>,
+    /// The servers that were newly ejected.
+    pub ejected: Vec<ServerId>,
+}
+
+impl OutlierDetector {
+    /// Creates a detector whose first sweep is at a random time within one interval.
+    pub fn new(setup: &RunParams, config: &OutlierDetection, mut stream: SimRng) -> Self {
+        let phase = stream.random::<f64>();
+        let mut config = *config;
+        if config.ends == EjectionEnd::Checks && setup.health.health_checks.is_none() {
+            config.ends = EjectionEnd::Sweep;
+        }
+        Self {
+            config,
+            stream,
+            servers: vec![ServerRecord::default(); setup.servers as usize],
+            ejected: BTreeSet::new(),
+            next_sweep_ns: (phase * config.interval_ns as f64) as Nanos,
+        }
+    }
+
+    /// Counts the outcome of an attempt that was sent at `sent_ns` and ended at `at_ns`. `known` is
+    /// the number of servers that the node knows.
+    ///
+    /// Returns `Some(true)` if the server is ejected or has failed its trial, `Some(false)` if it
+    /// has passed its trial, and `None` if nothing changes.
+    pub fn record_outcome(
+        &mut self,
+        server: ServerId,
+        is_ok: bool,
+        sent_ns: Nanos,
+        at_ns: Nanos,
+        known: u32,
+    ) -> Option<bool> {
+        let record = &mut self.servers[server.index()];
+        record.successes += u32::from(is_ok);
+        record.failures += u32::from(!is_ok);
+        record.consecutive_failures = if is_ok {
+            0
+        } else {
+            record.consecutive_failures + 1
+        };
+        if record.trial == TrialState::Sent(sent_ns) {
+            self.release(server);
+            if is_ok {
+                self.servers[server.index()].ejection_count = 0;
+            } else {
+                self.mark_ejected(server, at_ns);
+            }
+            return Some(!is_ok);
+        }
+        let limit = self.config.consecutive_failures;
+        let is_over_limit = limit > 0 && record.consecutive_failures >= limit;
+        if is_over_limit {
+            // As in Envoy, the count restarts even if the cap prevents the ejection.
+            record.consecutive_failures = 0;
+        }
+        (is_over_limit && self.eject(server, at_ns, known)).then_some(true)
+    }
+
+    /// Records an attempt to `server`. Returns whether it is the trial, in which case the caller
+    /// must block further attempts.
+    pub fn on_send(&mut self, server: ServerId, at_ns: Nanos) -> bool {
+        let trial = &mut self.servers[server.index()].trial;
+        let is_trial = *trial == TrialState::Open;
+        if is_trial {
+            *trial = TrialState::Sent(at_ns);
+        }
+        is_trial
+    }
+
+    /// Records that the outcome of an attempt will never be known. If it was the trial, a new trial
+    /// becomes due and the function returns `true`.
+    pub fn abandon(&mut self, server: ServerId, sent_ns: Nanos) -> bool {
+        let record = &mut self.servers[server.index()];
+        let was_trial = record.trial == TrialState::Sent(sent_ns);
+        if was_trial {
+            (record.trial, record.until_ns) = (TrialState::None, sent_ns);
+        }
+        was_trial
+    }
+
+    /// Ejects a server unless it is already ejected or the cap is reached. Returns whether it did.
+    fn eject(&mut self, server: ServerId, at_ns: Nanos, known: u32) -> bool {
+        let OutlierDetection {
+            cap, max_ejected, ..
+        } = self.config;
+        let limit = max_ejected * f64::from(known);
+        let ejected = self.ejected.len() as f64;
+        let fits = match cap {
+            EjectionCap::Never => ejected + 1.0 <= limit,
+            EjectionCap::ButOne => ejected == 0.0 || ejected + 1.0 <= limit,
+            EjectionCap::Once => ejected < limit,
+        };
+        let is_new = fits && !self.ejected.contains(&server.0);
+        if is_new {
+            self.mark_ejected(server, at_ns);
+        }
+        is_new
+    }
+
+    /// Returns whether only health checks can end an ejection.
+    pub fn ends_by_checks(&self) -> bool {
+        self.config.ends == EjectionEnd::Checks
+    }
+
+    fn mark_ejected(&mut self, server: ServerId, at_ns: Nanos) {
+        self.ejected.insert(server.0);
+        let expires = !self.ends_by_checks();
+        let record = &mut self.servers[server.index()];
+        record.until_ns = if expires {
+            at_ns
+                + self
+                    .config
+                    .length_ns(record.ejection_count, &mut self.stream)
+        } else {
+            Nanos::MAX
+        };
+        record.ejection_count += 1;
+        record.consecutive_failures = 0;
+    }
+
+    /// Ends the ejection of a server. Returns whether the server was ejected.
+    pub fn release(&mut self, server: ServerId) -> bool {
+        self.servers[server.index()].trial = TrialState::None;
+        self.ejected.remove(&server.0)
+    }
+
+    /// Returns the quantum of the next sweep, or of the next trial if that is earlier.
+    pub fn next_due(&self, setup: &RunParams) -> u64 {
+        let has_trials = self.config.ends == EjectionEnd::Trial;
+        let ejected = self
+            .ejected
+            .iter()
+            .filter(|_| has_trials)
+            .map(|&s| &self.servers[s as usize]);
+        let expiries_ns = ejected
+            .filter(|record| record.trial == TrialState::None)
+            .map(|record| record.until_ns);
+        setup
+            .ticks
+            .quantum_from(expiries_ns.fold(self.next_sweep_ns, Nanos::min))
+    }
+
+    /// Starts the trials that are due. At the end of an interval, also ends expired ejections and
+    /// ejects servers with a low success rate. `known` is the number of servers that the node
+    /// knows.
+    pub fn sweep(&mut self, now_ns: Nanos, known: u32) -> SweepResult {
+        let mut decision = SweepResult::default();
+        let is_sweep = self.next_sweep_ns <= now_ns;
+        let has_expired = |server: &u32| {
+            let ServerRecord {
+                until_ns, trial, ..
+            } = self.servers[*server as usize];
+            until_ns <= now_ns && trial == TrialState::None
+        };
+        decision.readmitted.extend(
+            self.ejected
+                .iter()
+                .copied()
+                .filter(has_expired)
+                .map(ServerId),
+        );
+        if self.config.ends == EjectionEnd::Trial {
+            for server in &decision.readmitted {
+                self.servers[server.index()].trial = TrialState::Open;
+            }
+        } else if !is_sweep {
+            decision.readmitted.clear();
+        }
+        if !is_sweep {
+            return decision;
+        }
+        while self.next_sweep_ns <= now_ns {
+            self.next_sweep_ns += self.config.interval_ns;
+        }
+        for (server, record) in (0..).zip(&mut self.servers) {
+            if !self.ejected.contains(&server) {
+                record.ejection_count = record.ejection_count.saturating_sub(1);
+            }
+        }
+        if self.config.ends == EjectionEnd::Sweep {
+            decision
+                .readmitted
+                .iter()
+                .for_each(|server| _ = self.ejected.remove(&server.0));
+        }
+        decision.ejected = self.outliers();
+        decision
+            .ejected
+            .retain(|&server| self.eject(server, now_ns, known));
+        for record in &mut self.servers {
+            (record.successes, record.failures) = (0, 0);
+        }
+        decision
+    }
+
+    /// Returns the servers that are not ejected and whose success rate is too low, sorted by ID.
+    fn outliers(&self) -> Vec<ServerId> {
+        let OutlierDetection {
+            success_rate,
+            failure_share,
+            ..
+        } = self.config;
+        let rates = |min_requests: u32, min_hosts: u32| -> Vec<(ServerId, f64)> {
+            let counted = (0..)
+                .map(ServerId)
+                .zip(&self.servers)
+                .filter(|(server, record)| {
+                    !self.ejected.contains(&server.0)
+                        && record.successes + record.failures >= min_requests
+                });
+            let rate =
+                |r: &ServerRecord| f64::from(r.successes) / f64::from(r.successes + r.failures);
+            let rates: Vec<_> = counted
+                .map(|(server, record)| (server, rate(record)))
+                .collect();
+            if rates.len() < min_hosts as usize {
+                Vec::new()
+            } else {
+                rates
+            }
+        };
+        let below = |rates: Vec<(ServerId, f64)>, floor: f64| -> Vec<ServerId> {
+            rates
+                .into_iter()
+                .filter(|&(_, rate)| rate < floor)
+                .map(|(server, _)| server)
+                .collect()
+        };
+        let mut outliers = success_rate.map_or_else(Vec::new, |rule| {
+            let rates = rates(rule.min_requests, rule.min_hosts);
+            let hosts = rates.len() as f64;
+            let mean = rates.iter().map(|(_, rate)| rate).sum::<f64>() / hosts;
+            let square = |rate: f64| (rate - mean) * (rate - mean);
+            let variance = rates.iter().map(|&(_, rate)| square(rate)).sum::<f64>() / hosts;
+            below(rates, mean - rule.factor * libm::sqrt(variance))
+        });
+        if let Some(rule) = failure_share {
+            // `next_up` also ejects a server that is exactly at the threshold.
+            let floor = (1.0 - rule.share).next_up();
+            outliers.extend(below(rates(rule.min_requests, rule.min_hosts), floor));
+            outliers.sort_unstable();
+            outliers.dedup();
+        }
+        outliers
+    }
+
+    /// Clears all statistics and ejections, but keeps the time of the next sweep.
+    pub fn reset(&mut self) {
+        self.servers.fill(ServerRecord::default());
+        self.ejected.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::base_scenario_with;
+
+    /// Returns a detector for ten servers that sweeps every 100 ns.
+    fn detector(settings: &str) -> OutlierDetector {
+        let text = format!(
+            "outlier_ejection = {{ success_rate = {{ min_requests = 10 }}, max_ejected = 0.2 }}\n{settings}"
+        );
+        let setup = RunParams::new(&base_scenario_with(text.trim()), 0, 0);
+        let config = OutlierDetection {
+            interval_ns: 100,
+            base_time_ns: 150,
+            max_time_ns: 400,
+            ..setup.health.outlier_detection.expect("given")
+        };
+        let stream = setup.node_stream(
+            crate::util::rng::Purpose::Policy,
+            crate::util::ids::NodeId(0),
+        );
+        OutlierDetector {
+            next_sweep_ns: 100,
+            ..OutlierDetector::new(&setup, &config, stream)
+        }
+    }
+
+    /// Reports five consecutive failures, and returns whether the server was ejected.
+    fn fail(detector: &mut OutlierDetector, server: u32, at_ns: Nanos, known: u32) -> bool {
+        let count = |_| detector.record_outcome(ServerId(server), false, at_ns, at_ns, known);
+        (0..5).filter_map(count).any(|out| out)
+    }
+
+    /// Every server fails. Each case gives the fleet size and how many servers may be ejected
+    /// concurrently. Sources: the changelog of Envoy 1.28, Envoy's `outlier_detection_impl.cc`, and
+    /// `outlierdetection` in grpc-go.
+    #[test]
+    fn ejection_caps_match_envoy_and_grpc() {
+        for (cap, cases) in [
+            ("never", [(5, 0), (10, 1), (19, 1), (20, 2)]),
+            ("but_one", [(5, 1), (10, 1), (19, 1), (20, 2)]),
+            ("once", [(5, 1), (10, 1), (15, 2), (20, 2)]),
+        ] {
+            for (servers, expected) in cases {
+                let mut detector = detector(&format!(
+                    "servers.0.count = 20\noutlier_ejection.max_ejected = 0.1\noutlier_ejection.cap = '{cap}'"
+                ));
+                let ejected = (0..servers)
+                    .filter(|&s| fail(&mut detector, s, 7, servers))
+                    .count();
+                assert_eq!(ejected, expected, "{cap} of {servers}");
+            }
+        }
+    }
+
+    #[test]
+    fn consecutive_failures_eject_and_a_success_resets_the_count() {
+        let mut detector = detector("outlier_ejection.consecutive_failures = 3");
+        for (server, outcomes, expected) in [
+            (0, "--+---", "     x"),
+            (1, "---", "  x"), // This reaches the cap of two in ten.
+            (2, "---", "   "),
+            (0, "---", "   "), // It is ejected already.
+            (2, "--", "  "),
+        ] {
+            let count = |c| {
+                detector
+                    .record_outcome(ServerId(server), c == '+', 7, 7, 10)
+                    .is_some()
+            };
+            let ejected = outcomes
+                .chars()
+                .map(count)
+                .map(|out| if out { 'x' } else { ' ' });
+            assert_eq!(ejected.collect::<String>(), expected, "{server}");
+        }
+    }
+
+    /// The expected values are ejection durations. Sweeps are 100 ns apart, and four sweeps without
+    /// an ejection reduce the ejection count by four.
+    #[test]
+    fn repeated_ejections_last_longer_until_the_count_decays() {
+        for (growth, expected_ns) in [
+            ("linear", [200, 300, 400, 400]),
+            ("double", [200, 300, 400, 400]),
+            ("none", [200; 4]),
+        ] {
+            let mut detector = detector(&format!("outlier_ejection.growth = '{growth}'"));
+            let mut now_ns = 0;
+            for expected_ns in expected_ns.into_iter().chain([200]) {
+                if expected_ns == 200 {
+                    for _ in 0..4 {
+                        now_ns += 100;
+                        detector.sweep(now_ns, 10);
+                    }
+                }
+                assert!(fail(&mut detector, 4, now_ns, 10));
+                let start_ns = now_ns;
+                while detector.sweep(now_ns, 10).readmitted != [ServerId(4)] {
+                    now_ns += 100;
+                }
+                assert_eq!(now_ns - start_ns, expected_ns, "{growth}");
+            }
+        }
+    }
+
+    /// As in Linkerd and NGINX, a server gets one request after its ejection, and the outcome
+    /// decides whether it returns.
+    #[test]
+    fn a_trial_request_decides_whether_an_ejected_server_returns() {
+        let mut detector = detector("outlier_ejection.ends = 'trial'");
+        let server = ServerId(4);
+        assert!(fail(&mut detector, 4, 0, 10));
+        assert_eq!(detector.sweep(149, 10).readmitted, []);
+        assert_eq!(detector.sweep(150, 10).readmitted, [server]);
+        assert_eq!(
+            [160, 161].map(|at_ns| detector.on_send(server, at_ns)),
+            [true, false]
+        );
+        // An attempt from before the trial does not decide it.
+        assert_eq!(detector.record_outcome(server, true, 0, 170, 10), None);
+        assert_eq!(detector.record_outcome(server, false, 160, 170, 10), Some(true));
+        // The second ejection lasts twice as long.
+        assert_eq!(
+            [469, 470].map(|ns| detector.sweep(ns, 10).readmitted.len()),
+            [0, 1]
+        );
+        assert!(detector.on_send(server, 480) && detector.abandon(server, 480));
+        assert_eq!(detector.sweep(490, 10).readmitted, [server]);
+        assert!(detector.on_send(server, 500));
+        assert_eq!(detector.record_outcome(server, true, 500, 510, 10), Some(false));
+        assert!(!detector.release(server));
+    }
+
+    /// With nine servers at 100% and one at 50%, the mean is 0.95, the standard deviation is 0.15,
+    /// and the threshold is 0.665.
+    #[test]
+    fn a_low_success_rate_ejects_a_server() {
+        for (settings, is_out) in [
+            ("outlier_ejection.consecutive_failures = 0", true),
+            ("outlier_ejection.success_rate = 'off'", false),
+            (
+                "outlier_ejection = { success_rate = 'off', failure_share = { share = 0.5, min_requests = 10 } }",
+                true,
+            ),
+            (
+                "outlier_ejection = { success_rate = 'off', failure_share = { share = 0.51, min_requests = 10 } }",
+                false,
+            ),
+        ] {
+            let mut detector = detector(settings);
+            for server in (0..10).map(ServerId) {
+                for attempt in 0..10 {
+                    let is_good = server.0 != 3 || attempt % 2 == 0;
+                    assert_eq!(detector.record_outcome(server, is_good, 1, 1, 10), None);
+                }
+            }
+            let ejected = if is_out {
+                vec![ServerId(3)]
+            } else {
+                Vec::new()
+            };
+            assert_eq!(
+                detector.sweep(100, 10),
+                SweepResult {
+                    readmitted: Vec::new(),
+                    ejected
+                },
+                "{settings}"
+            );
+            assert_eq!(
+                detector.sweep(200, 10),
+                SweepResult::default(),
+                "no responses, no rates"
+            );
+        }
+    }
+}

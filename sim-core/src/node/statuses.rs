@@ -1,0 +1,217 @@
+//! Which nodes are actually running, and where the requests of the other nodes go.
+//!
+//! This is the ground truth. What a node believes about its peers is in [`super::membership`].
+//!
+//! Traffic follows a crash or a start with a delay of `nodes.failover_delay`. During that delay,
+//! requests for a crashed node are lost, and requests for a started node still go to the others.
+//! When a node leaves gracefully, its requests are redirected immediately.
+//!
+//! Redirected requests are distributed round robin. They keep their arrival time and demand, so a
+//! crash does not change the random numbers of other nodes.
+
+use bevy_ecs::prelude::Resource;
+
+use crate::util::time::Nanos;
+use crate::config::fault_schedule::NodeChange;
+use crate::config::setup::RunParams;
+use crate::config::setup::zones::joins_later;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NodeStatus {
+    Up,
+    /// The node finishes its requests in flight and accepts no new ones.
+    Leaving,
+    /// The node has crashed or has not started yet.
+    Down,
+}
+
+/// Where a request goes after failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// The request stays at its original node.
+    Original,
+    /// The request is redirected to this node.
+    Redirected(u32),
+    /// The request is lost, because its node has crashed and the crash has not been noticed yet.
+    Lost,
+    /// The request is rejected, because no node is up.
+    NoNode,
+}
+
+/// A node has joined or left the cluster, gracefully or not.
+#[derive(Clone, Copy, Debug)]
+pub struct MembershipChange {
+    /// When the change happened.
+    pub quantum: u64,
+    /// The node that changed.
+    pub node: u32,
+    /// Whether the node is up after the change.
+    pub is_up: bool,
+    /// Whether the node is one of those that form the cluster at time 0.
+    pub is_initial: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct StatusEntry {
+    status: NodeStatus,
+    /// The number of times that the node has restarted or joined after time 0.
+    incarnation: u32,
+    /// When the traffic starts to follow `status`.
+    effective_ns: Nanos,
+}
+
+impl StatusEntry {
+    const fn takes_requests(&self, at_ns: Nanos) -> bool {
+        matches!(self.status, NodeStatus::Up) && at_ns >= self.effective_ns
+    }
+}
+
+/// The actual status of every node.
+#[derive(Resource, Clone, Debug)]
+pub struct NodeStatuses {
+    entries: Vec<StatusEntry>,
+    /// The nodes whose requests may need to be redirected, sorted. It is empty in a run without
+    /// node faults.
+    pub unavailable: Vec<u32>,
+    /// The round-robin position for redirected requests.
+    round_robin: u32,
+    /// The index of the next node change in the fault schedule.
+    next: usize,
+    /// The changes that the sampling system has not processed yet.
+    pub unsampled_changes: Vec<MembershipChange>,
+}
+
+impl NodeStatuses {
+    /// Creates the statuses at time 0. Nodes that join later are down.
+    pub fn new(setup: &RunParams) -> Self {
+        let (out, up): (Vec<u32>, Vec<u32>) =
+            (0..setup.nodes).partition(|&node| joins_later(&setup.plan.nodes, node));
+        let entry = StatusEntry {
+            status: NodeStatus::Up,
+            incarnation: 0,
+            effective_ns: 0,
+        };
+        let mut entries = vec![entry; setup.nodes as usize];
+        for &node in &out {
+            entries[node as usize].status = NodeStatus::Down;
+        }
+        let first = |node| MembershipChange {
+            quantum: 0,
+            node,
+            is_up: true,
+            is_initial: true,
+        };
+        Self {
+            entries,
+            unavailable: out,
+            round_robin: 0,
+            next: 0,
+            unsampled_changes: up.into_iter().map(first).collect(),
+        }
+    }
+
+    /// Returns the quantum of the next planned node change.
+    pub fn next_quantum(&self, setup: &RunParams) -> Option<u64> {
+        setup
+            .plan
+            .nodes
+            .get(self.next)
+            .map(|planned| planned.quantum)
+    }
+
+    /// Applies the next planned change if it is due by `quantum`, and returns whether it was. Calls
+    /// `on_change` with each affected node, the change, and the node's new incarnation.
+    pub fn apply_next_change(
+        &mut self,
+        setup: &RunParams,
+        quantum: u64,
+        mut on_change: impl FnMut(u32, NodeChange, u32),
+    ) -> bool {
+        let Some(planned) = setup
+            .plan
+            .nodes
+            .get(self.next)
+            .filter(|p| p.quantum <= quantum)
+        else {
+            return false;
+        };
+        self.next += 1;
+        let at_ns = quantum * setup.ticks.quantum_ns;
+        let noticed_ns = at_ns.saturating_add(setup.failover_delay_ns);
+        // A caller with a dedicated node, such as a sidecar, never fails over to another one.
+        let [lost_until_ns, back_ns] = if setup.callers_share_nodes() {
+            [noticed_ns; 2]
+        } else {
+            [Nanos::MAX, at_ns]
+        };
+        for node in planned.first..planned.end {
+            let entry = &mut self.entries[node as usize];
+            (entry.status, entry.effective_ns) = match planned.change {
+                NodeChange::Crash => (NodeStatus::Down, lost_until_ns),
+                NodeChange::Leave => (NodeStatus::Leaving, at_ns),
+                NodeChange::Recover | NodeChange::Join => {
+                    entry.incarnation += 1;
+                    (NodeStatus::Up, back_ns)
+                }
+            };
+            if let Err(index) = self.unavailable.binary_search(&node) {
+                self.unavailable.insert(index, node);
+            }
+            let is_here = entry.status == NodeStatus::Up;
+            self.unsampled_changes.push(MembershipChange {
+                quantum,
+                node,
+                is_up: is_here,
+                is_initial: false,
+            });
+            on_change(node, planned.change, entry.incarnation);
+        }
+        true
+    }
+
+    /// Removes the nodes that accept requests again at `start_ns` from [`Self::unavailable`].
+    pub fn restore_routing(&mut self, start_ns: Nanos) {
+        let entries = &self.entries;
+        self.unavailable
+            .retain(|&node| !entries[node as usize].takes_requests(start_ns));
+    }
+
+    /// Returns whether `node` is up or is still finishing its requests before it leaves.
+    pub fn is_running(&self, node: u32) -> bool {
+        self.entries[node as usize].status != NodeStatus::Down
+    }
+
+    /// Returns whether `node` is running and is not leaving.
+    pub fn is_up(&self, node: u32) -> bool {
+        self.entries[node as usize].status == NodeStatus::Up
+    }
+
+    /// Returns the destination of a request for `node` that arrives at `at_ns`. Calls must be in
+    /// the order of time and then node, because they advance the round robin.
+    pub fn route(&mut self, node: u32, at_ns: Nanos) -> Destination {
+        let entry = self.entries[node as usize];
+        if entry.takes_requests(at_ns) {
+            return Destination::Original;
+        }
+        if entry.status == NodeStatus::Down && at_ns < entry.effective_ns {
+            return Destination::Lost;
+        }
+        let nodes = self.entries.len() as u32;
+        let mut candidates = (0..nodes).map(|step| (self.round_robin + step) % nodes);
+        let is_known = |&node: &u32| self.entries[node as usize].takes_requests(at_ns);
+        // If no node is known to be up, use one whose start has not been noticed yet.
+        let next = candidates
+            .clone()
+            .find(is_known)
+            .or_else(|| candidates.find(|&n| self.is_up(n)));
+        let Some(next) = next else {
+            return Destination::NoNode;
+        };
+        self.round_robin = (next + 1) % nodes;
+        if next == node {
+            Destination::Original
+        } else {
+            Destination::Redirected(next)
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The static information from which policies and views are built.
+
+use std::sync::Arc;
+
+use super::registry::PolicyConfig;
+use super::view::plausibility::TrustConfig;
+use super::view::sets::{ServerSets, Zones};
+use crate::util::server_columns::ServerLayout;
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
+use crate::model::failure::FailureKind;
+use crate::model::hashing::{Hasher, SharedTable};
+use crate::model::key_parts::KeyParts;
+
+/// What every load balancer knows about the fleet and the scenario before the first heartbeat.
+///
+/// Per-server slices are indexed by server ID. Cloning is cheap because they are shared.
+#[derive(Clone, Debug)]
+pub struct PolicyContext {
+    /// Number of servers that can exist during the run. IDs are assigned first to the initial
+    /// servers, then to those that faults add, then to those that autoscalers may add.
+    pub servers: u32,
+    /// Number of servers, excluding those that autoscalers may add.
+    pub planned_servers: u32,
+    /// Number of servers that exist at the start of the run.
+    pub initial_servers: u32,
+    /// Number of load balancers.
+    pub nodes: u32,
+    /// Number of requests that each server can process concurrently.
+    pub capacities: Arc<[u16]>,
+    /// The capacity that load balancers assume for each server until it sends a heartbeat.
+    pub assumed_capacities: Arc<[u16]>,
+    /// Maximum number of requests at each server, in service and queued together.
+    pub max_loads: Arc<[u32]>,
+    /// The configured weight of each server (`servers.N.weight`).
+    pub weights: Arc<[f64]>,
+    /// The cache size of each server (`servers.N.memory.size`), or `u64::MAX` if it has no cache.
+    pub cache_sizes: Arc<[u64]>,
+    /// Decodes the prompts that are passed to [`super::Policy::set_prompt`].
+    pub parts: KeyParts,
+    /// Prefill time per prompt token in the first server group, or 0 if it does not serve an LLM.
+    pub prefill_ns_per_token: f64,
+    /// The division of servers into priority levels, zones or LLM phases, if it affects routing.
+    pub sets: Option<ServerSets>,
+    /// The zones of servers and load balancers, if the scenario has zones.
+    pub zones: Option<Zones>,
+    /// The kinds of failure after which a request is retried.
+    pub retry_on: Vec<FailureKind>,
+    /// Whether each load balancer uses only a subset of the servers.
+    pub has_subsets: bool,
+    /// Duration of slow start, if it is enabled.
+    pub slow_start_ns: Option<Nanos>,
+    /// The policy of this run, without any preset or custom name.
+    pub policy: PolicyConfig,
+
+    /// The time grid of the run. Heartbeat times are counted in its quanta.
+    pub ticks: TimeGrid,
+    /// Whether servers send heartbeats.
+    pub has_heartbeats: bool,
+    /// Time constant with which the reported latency of an idle server decays.
+    pub latency_decay_ns: Option<Nanos>,
+    /// A server is unavailable if its last heartbeat is older than this. The value exceeds any
+    /// run's duration if the scenario detects failures in another way.
+    pub heartbeat_timeout_ns: Nanos,
+    /// Mean network delay of a request and its response together.
+    pub round_trip_ns: f64,
+
+    /// Whether load balancers know the initial servers from the start. If not, they discover each
+    /// server through its first heartbeat.
+    pub knows_initial_servers: bool,
+    /// Settings of the plausibility checks for heartbeats. `None` accepts every heartbeat.
+    pub trust: Option<TrustConfig>,
+
+    /// Memory order of per-server columns. It affects speed but not results.
+    pub column_layout: ServerLayout,
+    /// Hashes servers and request keys for consistent hashing.
+    pub hasher: Hasher,
+    /// The lookup table of a hashing policy, built once and shared by all load balancers.
+    pub hash_table: SharedTable,
+}

@@ -1,0 +1,326 @@
+//! Tracks servers that must not be used, however recent their heartbeats are.
+//!
+//! A selection tests availability with one comparison: `sent_quantum >= oldest_live`. A *blocked*
+//! server has the sentinel [`BLOCKED`] in that field, which is below every `oldest_live`. A side
+//! table holds the true send time and the reasons for these few servers.
+//!
+//! Invariants:
+//!
+//! 1. `sent_quantum` is `BLOCKED` exactly while the server has a reason that is not waived.
+//! 2. A blocked server without a table entry has the single reason `UNKNOWN`.
+//! 3. While all reasons of an entry are waived, the entry's `sent_quantum` may be outdated and the
+//!    server's state has the true value.
+
+use std::collections::BTreeMap;
+
+use super::{ServerState, View};
+use crate::util::ids::ServerId;
+use crate::messages::{Heartbeat, Lifecycle};
+
+/// The `sent_quantum` of a blocked server. No real heartbeat has this value.
+pub const BLOCKED: u32 = 0;
+
+/// The `sent_quantum` of a server that is known from the start but has not yet sent a heartbeat. It
+/// is treated as if it had sent one at time 0.
+pub const KNOWN_AT_START: u32 = 1;
+
+/// A bit set of reasons not to use a server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlockReasons(u8);
+
+impl BlockReasons {
+    /// The empty set.
+    pub const NONE: Self = Self(0);
+    /// No heartbeat has arrived yet.
+    pub const UNKNOWN: Self = Self(1);
+    /// The server announced that it accepts no new requests.
+    pub const DRAINING: Self = Self(2);
+    /// The server announced that it is leaving permanently.
+    pub const GONE: Self = Self(4);
+    /// The server failed its health checks.
+    pub const CHECKS_FAILED: Self = Self(8);
+    /// Outlier detection ejected the server.
+    pub const EJECTED: Self = Self(16);
+    /// The server is down. Only a view with perfect information has this reason.
+    pub const DOWN: Self = Self(64);
+    /// The current request was already sent to the server. It is set for one selection only.
+    pub const TRIED: Self = Self(128);
+    /// The reasons that depend only on the newest heartbeat: `UNKNOWN`, `DRAINING` and `GONE`. They
+    /// apply even in panic mode.
+    pub const UNUSABLE: Self = Self(1 | 2 | 4);
+
+    /// Returns the union of the two sets.
+    #[must_use]
+    pub const fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Returns this set without the reasons in `other`.
+    #[must_use]
+    pub const fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
+    /// Returns whether the two sets have any reason in common.
+    pub const fn has(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    /// Returns whether there is no reason to block the server.
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// Returns the reasons that follow from the lifecycle stage in a heartbeat.
+    const fn for_stage(stage: Lifecycle) -> Self {
+        match stage {
+            Lifecycle::Serving => Self::NONE,
+            Lifecycle::Draining => Self::DRAINING,
+            Lifecycle::Leaving => Self::GONE,
+        }
+    }
+}
+
+/// The information about a server that its [`ServerState`] hides while it is blocked.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockEntry {
+    /// The true send time of the newest heartbeat, in quanta.
+    pub(super) sent_quantum: u32,
+    pub(super) reasons: BlockReasons,
+}
+
+/// The blocked servers of one view.
+#[derive(Clone, Debug, Default)]
+pub struct Blocklist {
+    /// Entries by server ID, for servers that have any reason other than `UNKNOWN`.
+    pub(super) table: BTreeMap<u32, BlockEntry>,
+    /// Number of unknown servers.
+    pub(super) unknown: u32,
+    /// Reasons that currently have no effect, because of panic mode.
+    pub(super) waived: BlockReasons,
+}
+
+impl View {
+    /// Returns the reasons not to use `server`, including waived ones. O(log blocked servers).
+    pub fn reasons(&self, server: ServerId) -> BlockReasons {
+        self.block_entry(server, self.states[server].sent_quantum)
+            .reasons
+    }
+
+    /// Returns when the server's newest heartbeat was sent, in quanta by its clock, or 0 before the
+    /// first. Unlike [`ServerState::sent_quantum`], this is also valid for a blocked server.
+    pub fn sent_quantum(&self, server: ServerId) -> u32 {
+        let BlockEntry { sent_quantum: stamp, .. } = self.block_entry(server, self.states[server].sent_quantum);
+        if self.versions[server] == 0 { 0 } else { stamp }
+    }
+
+    /// Returns the true send time and the reasons of a server whose state has this `sent_quantum`.
+    pub(super) fn block_entry(&self, server: ServerId, sent_quantum: u32) -> BlockEntry {
+        match self.blocklist.table.get(&server.0) {
+            Some(&entry) if sent_quantum == BLOCKED => entry,
+            Some(&entry) => BlockEntry {
+                sent_quantum: sent_quantum,
+                ..entry
+            },
+            None if sent_quantum == BLOCKED => BlockEntry {
+                sent_quantum: BLOCKED,
+                reasons: BlockReasons::UNKNOWN,
+            },
+            None => BlockEntry {
+                sent_quantum: sent_quantum,
+                reasons: BlockReasons::NONE,
+            },
+        }
+    }
+
+    /// Returns the number of known servers.
+    pub const fn known_count(&self) -> u32 {
+        self.states.len() as u32 - self.blocklist.unknown
+    }
+
+    /// Returns the number of known servers that have no lasting reason to be blocked. Servers whose
+    /// heartbeats have timed out are included. O(blocked servers).
+    pub fn healthy_count(&self) -> u32 {
+        let lasting = BlockReasons(u8::MAX).without(BlockReasons::TRIED);
+        self.known_count().saturating_sub(self.count_blocked(lasting))
+    }
+
+    /// Returns whether any reasons are currently waived.
+    pub const fn has_waived_reasons(&self) -> bool {
+        !self.blocklist.waived.is_empty()
+    }
+
+    /// Returns the number of servers with any of these reasons, excluding those that are merely
+    /// unknown.
+    pub fn count_blocked(&self, reasons: BlockReasons) -> u32 {
+        self.blocklist
+            .table
+            .values()
+            .filter(|entry| entry.reasons.has(reasons))
+            .count() as u32
+    }
+
+    /// Adds reasons not to use a server.
+    pub fn block(&mut self, server: ServerId, reasons: BlockReasons) {
+        let before = self.block_entry(server, self.states[server].sent_quantum);
+        self.set_reasons(server, before.sent_quantum, before.reasons.with(reasons));
+    }
+
+    /// Removes reasons not to use a server. Returns `true` if this unblocked the server; the caller
+    /// must then notify the policy with [`crate::policy::Policy::on_heartbeat`].
+    #[inline]
+    pub fn unblock(&mut self, server: ServerId, reasons: BlockReasons) -> bool {
+        if !self.blocklist.table.contains_key(&server.0) {
+            return false;
+        }
+        let before = self.states[server].sent_quantum;
+        let entry = self.block_entry(server, before);
+        self.set_reasons(server, entry.sent_quantum, entry.reasons.without(reasons));
+        before == BLOCKED && self.states[server].sent_quantum != BLOCKED
+    }
+
+    /// Makes exactly these reasons ineffective, replacing any earlier waiver. Returns the servers
+    /// that this unblocked, in ID order. O(n log n) for n blocked servers if the waiver changes.
+    pub fn waive(&mut self, reasons: BlockReasons) -> Vec<ServerId> {
+        debug_assert!(
+            !reasons.has(BlockReasons::UNUSABLE),
+            "reasons that come from heartbeats cannot be waived"
+        );
+        if self.blocklist.waived == reasons {
+            return Vec::new();
+        }
+        self.blocklist.waived = reasons;
+        // Panic mode also makes timed-out servers available, so the cached list is stale.
+        self.recently_seen.take();
+        let mut servers: Vec<_> = self.blocklist.table.keys().copied().map(ServerId).collect();
+        servers.retain(|&server| self.unblock(server, BlockReasons::NONE));
+        servers
+    }
+
+    /// Forgets all heartbeats of a server, which makes it unknown. Its local in-flight count is
+    /// kept.
+    pub fn forget(&mut self, server: ServerId) {
+        self.changes += 1;
+        let before = self.reasons(server);
+        self.blocklist.unknown += u32::from(!before.has(BlockReasons::UNKNOWN));
+        let state = &mut self.states[server];
+        *state = ServerState {
+            local_in_flight: state.local_in_flight,
+            ..ServerState::default()
+        };
+        self.versions[server] = 0;
+        self.blocklist.table.remove(&server.0);
+    }
+
+    /// Updates a server's reasons after merging `heartbeat`. `before` holds its previous reasons.
+    pub(super) fn update_reasons_after_merge(&mut self, heartbeat: &Heartbeat, before: BlockReasons) {
+        if before.has(BlockReasons::UNKNOWN) {
+            self.blocklist.unknown -= 1;
+            if heartbeat.server >= self.id_limit {
+                self.id_limit = heartbeat.server + 1;
+                self.server_list_changes += 1;
+            }
+        }
+        let reasons = before
+            .without(BlockReasons::UNUSABLE)
+            .with(BlockReasons::for_stage(heartbeat.lifecycle));
+        self.set_reasons(ServerId(heartbeat.server), heartbeat.sent_quantum, reasons);
+    }
+
+    /// Stores a server's reasons, and blocks or unblocks it accordingly.
+    fn set_reasons(&mut self, server: ServerId, stamp: u32, reasons: BlockReasons) {
+        if reasons.is_empty() || reasons == BlockReasons::UNKNOWN {
+            self.blocklist.table.remove(&server.0);
+        } else {
+            self.blocklist.table.insert(server.0, BlockEntry { sent_quantum: stamp, reasons });
+        }
+        self.changes += 1;
+        let in_effect = !reasons.without(self.blocklist.waived).is_empty();
+        self.states[server].sent_quantum = if in_effect { BLOCKED } else { stamp };
+        if !in_effect
+            && let Some(recent) = self.recently_seen.get_mut()
+            && let Err(index) = recent.binary_search(&server.0)
+        {
+            recent.insert(index, server.0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::tests;
+    use proptest::prelude::*;
+
+    const SERVERS: usize = 4;
+
+    proptest! {
+        /// The reference model stores the version, send time and reasons of every server directly.
+        #[test]
+        fn blocking_agrees_with_a_reference_model(
+            known in 0..=SERVERS,
+            actions in proptest::collection::vec((0..12, 0..SERVERS, 1_u32..30), 1..60),
+        ) {
+            let id = |server| ServerId(server as u32);
+            let mut view = tests::view(SERVERS as u32, 1);
+            (known..SERVERS).for_each(|server| view.forget(id(server)));
+            let start = |server| if server < known { BlockReasons::NONE } else { BlockReasons::UNKNOWN };
+            let mut model: Vec<_> = (0..SERVERS).map(|server| (0, 0, start(server))).collect();
+            let mut waived = BlockReasons::NONE;
+            let is_usable = |model: &[(u32, u32, BlockReasons)], waived| -> Vec<bool> {
+                model.iter().map(|server| server.2.without(waived).is_empty()).collect()
+            };
+            for (action, s, number) in actions {
+                let before = is_usable(&model, waived);
+                // Reasons that the load balancer detects itself: failed checks, ejection, down.
+                let detected = BlockReasons([8, 16, 64, 24][number as usize % 4]);
+                let mut unblocked = None;
+                match action {
+                    0..4 => {
+                        // The server's clock is wrong, so send times do not order heartbeats.
+                        let sent_quantum = 1 + crate::util::rng::mix(number.into()) as u32 % 50;
+                        let stages = [Lifecycle::Serving, Lifecycle::Draining, Lifecycle::Leaving];
+                        let stage = stages[number as usize / 2 % 3];
+                        if number > model[s].0 {
+                            let kept = model[s].2.without(BlockReasons(7 | 32));
+                            model[s] = (number, sent_quantum, kept.with(BlockReasons::for_stage(stage)));
+                        }
+                        let (server, version, rest) = (s as u32, number, Heartbeat::default());
+                        view.merge(&Heartbeat { server, version, sent_quantum, lifecycle: stage, ..rest });
+                    }
+                    4..7 => {
+                        model[s].2 = model[s].2.with(detected);
+                        view.block(id(s), detected);
+                    }
+                    7..10 => {
+                        model[s].2 = model[s].2.without(detected);
+                        unblocked = Some(if view.unblock(id(s), detected) { vec![id(s)] } else { Vec::new() });
+                    }
+                    10 => {
+                        model[s] = (0, 0, BlockReasons::UNKNOWN);
+                        view.forget(id(s));
+                    }
+                    _ => {
+                        waived = BlockReasons((number as u8 % 8) << 3);
+                        unblocked = Some(view.waive(waived));
+                    }
+                }
+                let usable = is_usable(&model, waived);
+                if let Some(unblocked) = unblocked {
+                    let expected = (0..SERVERS).filter(|&s| usable[s] && !before[s]).map(id);
+                    prop_assert_eq!(unblocked, expected.collect::<Vec<_>>(), "{} {}", action, s);
+                }
+                for (server, &(version, stamp, reasons)) in model.iter().enumerate() {
+                    let expected = if usable[server] { stamp.max(KNOWN_AT_START) } else { BLOCKED };
+                    let actual = view.states[id(server)].sent_quantum;
+                    prop_assert_eq!(actual, expected, "{} {}", action, server);
+                    prop_assert_eq!(view.sent_quantum(id(server)), stamp, "{} {}", action, server);
+                    prop_assert_eq!(view.versions[id(server)], version);
+                    prop_assert_eq!(view.reasons(id(server)), reasons, "{} {}", action, server);
+                }
+                let unknown = model.iter().filter(|server| server.2.has(BlockReasons::UNKNOWN)).count();
+                prop_assert_eq!(view.known_count() as usize, SERVERS - unknown);
+            }
+        }
+    }
+}

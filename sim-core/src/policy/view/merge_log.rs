@@ -1,0 +1,167 @@
+//! The slow path of merging, and the log that it writes for failure detection.
+//!
+//! A heartbeat takes the slow path if its server was unavailable, if it announces that the server
+//! is draining or leaving, or if plausibility checks are enabled. The slow path records what was
+//! known before the merge, and the records are consumed once per control step. Only the first
+//! record of each server is kept, so that the result does not depend on the order in which
+//! simultaneous heartbeats are merged.
+
+use super::blocklist::{BlockEntry, KNOWN_AT_START, BlockReasons};
+use super::plausibility::PlausibilityChecker;
+use super::{ServerState, View};
+use crate::util::ids::ServerId;
+use crate::messages::{Heartbeat, Lifecycle};
+use crate::policy::context::PolicyContext;
+
+/// What the view knew about a server, usually just before a heartbeat was merged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MergeRecord {
+    /// The server that the record describes.
+    pub server: ServerId,
+    /// Why the server was blocked, if it was.
+    pub reasons: BlockReasons,
+    /// When the previous heartbeat was sent, in quanta.
+    pub sent_quantum: u32,
+    /// The version of the previous heartbeat, or 0 if there was none.
+    pub version: u32,
+}
+
+/// The state of a view's slow merge path.
+#[derive(Clone, Debug)]
+pub struct MergeLog {
+    /// A merge takes the slow path if the previous heartbeat was sent before this quantum.
+    /// `u32::MAX` sends every merge there. Always greater than [`super::blocklist::BLOCKED`].
+    pub(super) slow_path_below: u32,
+    records: Vec<MergeRecord>,
+    checker: Option<Box<PlausibilityChecker>>,
+}
+
+impl MergeLog {
+    /// Creates an empty log, with a plausibility checker if the scenario has `[trust]`.
+    pub fn new(context: &PolicyContext) -> Self {
+        Self {
+            slow_path_below: if context.trust.is_some() {
+                u32::MAX
+            } else {
+                KNOWN_AT_START
+            },
+            records: Vec::new(),
+            checker: context
+                .trust
+                .map(|trust| Box::new(PlausibilityChecker::new(context, trust))),
+        }
+    }
+}
+
+impl View {
+    /// Starts a control step. From now on, a merge is logged if the server's previous heartbeat is
+    /// older than `oldest_live`.
+    pub fn start_control_step(&mut self, oldest_live: u32) {
+        self.recently_seen.take();
+        if self.merge_log.slow_path_below != u32::MAX {
+            self.merge_log.slow_path_below = oldest_live;
+        }
+    }
+
+    /// Removes and returns the first record of each server since the last call, in ID order.
+    pub fn take_merge_records(&mut self) -> Vec<MergeRecord> {
+        let mut records = std::mem::take(&mut self.merge_log.records);
+        records.sort_by_key(|record| record.server);
+        records.dedup_by_key(|record| record.server);
+        records
+    }
+
+    /// Returns what the view currently knows about `server`, in the form of a log record.
+    pub fn current_record(&self, server: ServerId) -> MergeRecord {
+        let BlockEntry { sent_quantum: stamp, reasons } = self.block_entry(server, self.states[server].sent_quantum);
+        MergeRecord {
+            server,
+            reasons,
+            sent_quantum: stamp,
+            version: self.versions[server],
+        }
+    }
+
+    /// Returns whether [`Self::take_merge_records`] would return any records.
+    pub const fn has_merge_records(&self) -> bool {
+        !self.merge_log.records.is_empty()
+    }
+
+    /// Returns the plausibility checker for modification, if checks are enabled.
+    pub fn plausibility_checker_mut(&mut self) -> Option<&mut PlausibilityChecker> {
+        self.merge_log.checker.as_deref_mut()
+    }
+
+    /// Returns the plausibility checker, if checks are enabled.
+    pub fn plausibility_checker(&self) -> Option<&PlausibilityChecker> {
+        self.merge_log.checker.as_deref()
+    }
+
+    /// Overwrites a server's known state with its true state, regardless of versions. Scenarios
+    /// with perfect information (`view.oracle`) use this instead of heartbeats.
+    #[inline]
+    pub fn set_ground_truth(&mut self, heartbeat: &Heartbeat, is_up: bool) {
+        let server = ServerId(heartbeat.server);
+        self.versions[server] = 0;
+        self.merge(heartbeat);
+        if is_up {
+            self.unblock(server, BlockReasons::DOWN);
+        } else {
+            self.block(server, BlockReasons::DOWN);
+        }
+    }
+
+    /// Completes and logs a merge that [`View::merge`] began. `version` and `before` are the values
+    /// that it replaced. If the heartbeat is implausible, restores them and returns `false`.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn merge_slow(
+        &mut self,
+        heartbeat: &Heartbeat,
+        version: u32,
+        before: &ServerState,
+    ) -> bool {
+        let server = ServerId(heartbeat.server);
+        let BlockEntry { sent_quantum: stamp, reasons } = self.block_entry(server, before.sent_quantum);
+        let mut heartbeat = *heartbeat;
+        if let Some(checker) = &mut self.merge_log.checker {
+            let Some(amended) = checker.check(&heartbeat, before) else {
+                self.states[server] = *before;
+                self.versions[server] = version;
+                return false;
+            };
+            heartbeat = amended;
+        }
+        self.merge_log.records.push(MergeRecord {
+            server,
+            reasons,
+            sent_quantum: stamp,
+            version,
+        });
+        let mut state = ServerState::new(&heartbeat, before.local_in_flight, self.corrects_load);
+        if let Some(checker) = &self.merge_log.checker
+            && let Some(measured_ns) = checker.quarantine_latency_ns(heartbeat.server, heartbeat.version)
+        {
+            // The server is quarantined: use local measurements instead of its reports.
+            let in_flight = before.local_in_flight.min(u32::from(u16::MAX)) as u16;
+            (state.latency_ns, state.remote_load) =
+                (measured_ns, if self.corrects_load { 0 } else { in_flight });
+        }
+        self.states[server] = state;
+        if !reasons.is_empty() || heartbeat.lifecycle != Lifecycle::Serving {
+            self.update_reasons_after_merge(&heartbeat, reasons);
+        }
+        true
+    }
+
+    /// Handles a heartbeat that is not newer than the known one. Always returns `false`, the result
+    /// of [`View::merge`] for this case.
+    #[cold]
+    pub(super) fn reject_stale(&mut self, heartbeat: &Heartbeat) -> bool {
+        let version = self.known_version(ServerId(heartbeat.server));
+        if let (Some(checker), Some(version)) = (&mut self.merge_log.checker, version) {
+            checker.count_stale(heartbeat, version);
+        }
+        false
+    }
+}

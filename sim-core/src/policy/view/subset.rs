@@ -1,0 +1,147 @@
+//! Subsetting: restricts a load balancer to some of the servers.
+//!
+//! A server outside the subset is unknown. Its version is set to `OUTSIDE_SUBSET`, which is higher
+//! than that of any heartbeat, so merging ignores its heartbeats without an extra check.
+
+use super::View;
+use crate::util::ids::ServerId;
+use crate::util::rng::{Rng, SimRng, uniform_below};
+
+/// The servers that a load balancer, or the policy of one set, selects from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServerSubset {
+    /// Server IDs, in ring order if there is a `slice`.
+    pub members: Vec<u32>,
+    /// The load balancer's part of the server ring, if subsets use a deterministic aperture.
+    pub(crate) slice: Option<RingSlice>,
+}
+
+/// An arc of a ring on which every server occupies a segment of equal length.
+///
+/// Lengths are in units of `1 / nodes` of a segment, which keeps them whole numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RingSlice {
+    /// Length of one server's segment.
+    pub(crate) segment: u64,
+    /// Offset of the arc's start within its first segment.
+    pub(crate) offset: u64,
+    /// Length of the arc.
+    pub(crate) length: u64,
+}
+
+impl ServerSubset {
+    /// Creates a subset of the first `size` of `servers`, sorted by ID.
+    pub(crate) fn from_first(mut servers: Vec<u32>, size: usize) -> Self {
+        servers.truncate(size);
+        servers.sort_unstable();
+        Self {
+            members: servers,
+            slice: None,
+        }
+    }
+
+    /// Creates the subset of load balancer `node` out of `nodes`: an arc of `ring` that covers at
+    /// least `aperture` servers.
+    pub(crate) fn slice(ring: &[u32], node: u32, nodes: u32, aperture: u32) -> Self {
+        let servers = ring.len() as u64;
+        if servers == 0 {
+            return Self::default();
+        }
+        let segment = u64::from(nodes);
+        let parts = (u64::from(aperture) * segment)
+            .div_ceil(servers)
+            .min(segment);
+        let (begin, length) = (u64::from(node) * servers, parts * servers);
+        let slice = RingSlice {
+            segment: segment,
+            offset: begin % segment,
+            length,
+        };
+        // An arc that covers the whole ring ends in its first segment; list that server once.
+        let segments = (slice.offset + length).div_ceil(segment).min(servers);
+        let first = begin / segment;
+        let member = |step: u64| ring[((first + step) % servers) as usize];
+        Self {
+            members: (0..segments).map(member).collect(),
+            slice: Some(slice),
+        }
+    }
+
+    /// Draws a random member. A server at the end of an arc is drawn in proportion to the part of
+    /// its segment that the arc covers.
+    pub fn draw(&self, stream: &mut SimRng) -> u32 {
+        let members = self.members.len();
+        let position = match self.slice {
+            None => uniform_below(stream, members as u32) as usize,
+            Some(RingSlice {
+                segment: piece,
+                offset: from,
+                length,
+            }) => {
+                let point = (u128::from(stream.next_u64()) * u128::from(length)) >> 64;
+                ((from + point as u64) / piece) as usize % members
+            }
+        };
+        self.members[position]
+    }
+}
+
+/// The version that is stored for a server outside the subset.
+const OUTSIDE_SUBSET: u32 = u32::MAX;
+
+impl View {
+    /// Returns whether `server` is outside this load balancer's subset.
+    pub fn is_outside_subset(&self, server: ServerId) -> bool {
+        self.versions[server] == OUTSIDE_SUBSET
+    }
+
+    /// Returns the version of the server's newest heartbeat (0 before the first), or `None` if the
+    /// server is outside the subset.
+    pub fn known_version(&self, server: ServerId) -> Option<u32> {
+        Some(self.versions[server]).filter(|_| !self.is_outside_subset(server))
+    }
+
+    /// Increments `counts[server]` for each server in the subset. Does nothing without a subset.
+    pub fn count_subset_members(&self, counts: &mut [u64]) {
+        for &server in self.subset.iter().flat_map(|subset| &subset.members) {
+            counts[server as usize] += 1;
+        }
+    }
+
+    /// Returns whether a server has joined the subset since the last call.
+    pub const fn take_subset_grew(&mut self) -> bool {
+        std::mem::replace(&mut self.subset_grew, false)
+    }
+
+    /// Replaces the subset. Returns the servers that left and those that joined, each in ID order.
+    ///
+    /// The view forgets the servers that left. Those that joined are unknown until their next
+    /// heartbeat. O(servers).
+    pub fn set_subset(&mut self, subset: ServerSubset) -> (Vec<ServerId>, Vec<ServerId>) {
+        let servers = self.states.len() as u32;
+        let mut is_member = vec![false; servers as usize];
+        subset
+            .members
+            .iter()
+            .for_each(|&server| is_member[server as usize] = true);
+        let (mut left, mut joined) = (Vec::new(), Vec::new());
+        for server in (0..servers).map(ServerId) {
+            match (is_member[server.index()], self.is_outside_subset(server)) {
+                (true, true) => {
+                    self.versions[server] = 0;
+                    joined.push(server);
+                }
+                (false, false) => {
+                    self.forget(server);
+                    self.versions[server] = OUTSIDE_SUBSET;
+                    left.push(server);
+                }
+                _ => {}
+            }
+        }
+        self.subset_grew |= !joined.is_empty();
+        self.subset = Some(subset);
+        self.server_list_changes += 1;
+        (left, joined)
+    }
+}

@@ -1,0 +1,255 @@
+//! Service at a varying speed: processor sharing, noisy neighbors and pauses.
+//!
+//! At any moment, all attempts in service progress at the same speed. A single work clock runs at
+//! that speed, and each attempt finishes at a fixed reading of the clock. A change of speed changes
+//! no reading, so each event takes O(log n) time. This is the virtual time of Demers, Keshav and
+//! Shenker (1989).
+//!
+//! Readings are integers, and [`FULL_SPEED`] is one nanosecond of work. Results therefore do not
+//! depend on how often the clock is advanced. An attempt finishes at the first whole nanosecond at
+//! which its work is done. Simultaneous finishes are ordered by reading, then by admission.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, Rng, SimRng};
+use crate::util::time::{Nanos, round_to_u64};
+use crate::util::ziggurat::unit_interval;
+use crate::config::setup::RunParams;
+use crate::config::setup::server_behavior::{BehaviorParams, FULL_SPEED};
+use crate::model::distribution::ServiceSampler;
+use crate::server::window_overlap_ns;
+
+/// The virtual clock of one server.
+#[derive(Clone, Debug, Default)]
+pub(super) struct WorkClock {
+    /// The noisy neighbor and the pauses, in this order.
+    disturbances: [Option<Disturbance>; 2],
+    /// For each disturbance, how long it was active within the measurement window.
+    pub disturbed_ns: [Nanos; 2],
+    /// The time up to which the clock has been advanced.
+    at_ns: Nanos,
+    /// The clock's reading: the work done for an attempt that has been in service all along.
+    work: u128,
+    /// The busy time within the measurement window of an attempt that has been in service all
+    /// along, in units of `1 / FULL_SPEED` ns.
+    busy_per_attempt: u128,
+    /// Work per nanosecond.
+    speed: u64,
+    /// The fraction of a slot that each attempt gets, scaled by [`FULL_SPEED`].
+    share: u64,
+    load: Load,
+    /// Busy time of all slots within the measurement window.
+    pub busy_ns: u128,
+    /// Busy time of all slots since the start of the run.
+    pub total_busy_ns: Nanos,
+    /// The `(reading at which it finishes, admission number)` of each attempt in service.
+    pub finishing: BinaryHeap<Reverse<(u128, u32)>>,
+    /// When the next poll is scheduled.
+    next_poll_ns: Option<Nanos>,
+    /// Sequence number of the latest poll. Earlier polls are ignored.
+    latest_poll: u32,
+}
+
+/// The counts that determine a server's speed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Load {
+    pub slots: u32,
+    pub active: u32,
+    pub in_server: u32,
+}
+
+/// Something that slows the server, and turns on and off independently of its load.
+#[derive(Clone, Debug)]
+struct Disturbance {
+    is_on: bool,
+    end_ns: Nanos,
+    stream: SimRng,
+}
+
+impl Disturbance {
+    /// Draws the duration of the current state from `lengths`, which is `[off, on]`.
+    fn extend(&mut self, lengths: &[ServiceSampler; 2]) {
+        let length = lengths[usize::from(self.is_on)].sample_ns(self.stream.next_u64());
+        let length_ns = round_to_u64(length).unwrap_or(length as u64).max(1);
+        self.end_ns = self.end_ns.saturating_add(length_ns);
+    }
+}
+
+/// Returns the `[off, on]` duration samplers of each disturbance that the server has.
+fn lengths(behavior: &BehaviorParams) -> [Option<&[ServiceSampler; 2]>; 2] {
+    [
+        behavior.antagonist.as_ref().map(|(lengths, _)| lengths),
+        behavior.pauses.as_ref(),
+    ]
+}
+
+impl WorkClock {
+    pub(super) fn new(setup: &RunParams, behavior: &BehaviorParams, id: ServerId) -> Self {
+        // No run starts with a pause.
+        let starts = [
+            (Purpose::Antagonist, behavior.antagonist_share),
+            (Purpose::Pauses, 0.0),
+        ];
+        let disturbances = std::array::from_fn(|i| {
+            let (purpose, probability_on) = starts[i];
+            let mut stream = setup.server_stream(purpose, id);
+            lengths(behavior)[i].map(|lengths| {
+                let is_on = unit_interval(stream.next_u64()) < probability_on;
+                let mut disturbance = Disturbance {
+                    is_on,
+                    end_ns: 0,
+                    stream,
+                };
+                disturbance.extend(lengths);
+                disturbance
+            })
+        });
+        let mut clock = Self {
+            disturbances,
+            share: FULL_SPEED,
+            ..Self::default()
+        };
+        clock.set_speed(behavior);
+        clock
+    }
+
+    fn active_disturbances(&self) -> [bool; 2] {
+        self.disturbances.each_ref().map(|disturbance| {
+            disturbance
+                .as_ref()
+                .is_some_and(|disturbance| disturbance.is_on)
+        })
+    }
+
+    /// Returns when a disturbance next turns on or off, or [`Nanos::MAX`] if there is none.
+    fn next_change_ns(&self) -> Nanos {
+        self.disturbances
+            .iter()
+            .flatten()
+            .map(|disturbance| disturbance.end_ns)
+            .min()
+            .unwrap_or(Nanos::MAX)
+    }
+
+    /// Returns when the current pause ends, or 0 if the server is not paused.
+    pub(super) fn resumes_ns(&self) -> Nanos {
+        let [_, pause] = &self.disturbances;
+        pause
+            .as_ref()
+            .filter(|pause| pause.is_on)
+            .map_or(0, |pause| pause.end_ns)
+    }
+
+    /// Advances the clock to `at_ns`, through all changes of the disturbances.
+    pub(super) fn advance(&mut self, setup: &RunParams, behavior: &BehaviorParams, at_ns: Nanos) {
+        while self.next_change_ns() <= at_ns {
+            let change_ns = self.next_change_ns();
+            self.count_to(setup, change_ns);
+            for (disturbance, lengths) in self.disturbances.iter_mut().zip(lengths(behavior)) {
+                if let (Some(disturbance), Some(lengths)) = (disturbance, lengths)
+                    && disturbance.end_ns == change_ns
+                {
+                    disturbance.is_on = !disturbance.is_on;
+                    disturbance.extend(lengths);
+                }
+            }
+            self.set_speed(behavior);
+        }
+        self.count_to(setup, at_ns);
+    }
+
+    /// Advances the clock to `at_ns` at the current speed.
+    fn count_to(&mut self, setup: &RunParams, at_ns: Nanos) {
+        let inside_ns = window_overlap_ns(setup, self.at_ns, at_ns);
+        let active_disturbances = self.active_disturbances();
+        for (taken_ns, is_on) in self.disturbed_ns.iter_mut().zip(active_disturbances) {
+            *taken_ns += inside_ns * Nanos::from(is_on);
+        }
+        self.work += u128::from(self.speed) * u128::from(at_ns - self.at_ns);
+        self.busy_per_attempt += u128::from(self.share) * u128::from(inside_ns);
+        let slots_in_use = self.load.active.min(self.load.slots);
+        self.busy_ns += u128::from(slots_in_use) * u128::from(inside_ns);
+        self.total_busy_ns += Nanos::from(slots_in_use) * (at_ns - self.at_ns);
+        self.at_ns = at_ns;
+    }
+
+    fn set_speed(&mut self, behavior: &BehaviorParams) {
+        let Load {
+            slots,
+            active,
+            in_server,
+        } = self.load;
+        let available_speed = match (self.active_disturbances(), &behavior.antagonist) {
+            ([_, true], _) => 0,
+            ([true, _], Some((_, speed))) => *speed,
+            _ => FULL_SPEED,
+        };
+        self.speed = behavior.speed(available_speed, slots, active, in_server);
+        self.share = behavior.share(FULL_SPEED, slots, active);
+    }
+
+    /// Starts serving an attempt that takes `service_ns` at full speed.
+    pub(super) fn begin(&mut self, admission: u32, service_ns: Nanos) {
+        let reading = self.work + u128::from(service_ns) * u128::from(FULL_SPEED);
+        self.finishing.push(Reverse((reading, admission)));
+    }
+
+    pub(super) fn remove(&mut self, admission: u32) {
+        self.finishing
+            .retain(|&Reverse((_, other))| other != admission);
+    }
+
+    /// Returns the busy time within the measurement window of an attempt that has been in service
+    /// all along. The difference of two values is the busy time of a real attempt.
+    pub(super) const fn busy_per_attempt_ns(&self) -> Nanos {
+        (self.busy_per_attempt / FULL_SPEED as u128) as Nanos
+    }
+
+    /// Removes an attempt whose work is done, and returns its admission number.
+    pub(super) fn take_finished(&mut self) -> Option<u32> {
+        let &Reverse((reading, admission)) = self.finishing.peek()?;
+        (reading <= self.work).then(|| {
+            self.finishing.pop();
+            admission
+        })
+    }
+
+    /// Adapts the speed to `load`, and returns the `(time, sequence number)` of a poll to schedule.
+    ///
+    /// Returns `None` if no poll is needed, or if one is already scheduled for that time.
+    pub(super) fn next_poll(
+        &mut self,
+        setup: &RunParams,
+        behavior: &BehaviorParams,
+        load: Load,
+    ) -> Option<(Nanos, u32)> {
+        if self.load != load {
+            self.load = load;
+            self.set_speed(behavior);
+        }
+        let next_ns = self.finishing.peek().map(|Reverse((reading, _))| {
+            let remaining_work = reading.saturating_sub(self.work);
+            let in_ns = if self.speed == 0 {
+                u128::MAX
+            } else {
+                remaining_work.div_ceil(self.speed.into())
+            };
+            let in_ns = Nanos::try_from(in_ns).unwrap_or(Nanos::MAX);
+            self.at_ns.saturating_add(in_ns).min(self.next_change_ns())
+        });
+        if next_ns == self.next_poll_ns {
+            return None;
+        }
+        self.next_poll_ns = next_ns;
+        self.latest_poll = self.latest_poll.wrapping_add(1);
+        let at_ns = next_ns.filter(|&at_ns| at_ns < setup.after_end_ns())?;
+        Some((at_ns, self.latest_poll))
+    }
+
+    /// Returns whether the poll with this number is still valid, and marks it as handled.
+    pub(super) fn take_poll(&mut self, number: u32) -> bool {
+        self.latest_poll == number && self.next_poll_ns.take().is_some()
+    }
+}

@@ -1,0 +1,154 @@
+//! Heartbeat faults: lost, delayed, false and inconsistent heartbeats.
+//!
+//! Each server has one random stream for these faults. It is used once per heartbeat, and then once
+//! per recipient in the order of sending.
+
+use std::collections::BTreeMap;
+
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
+use crate::config::Inconsistency;
+use crate::config::fault_schedule::HeartbeatChange;
+use crate::config::setup::RunParams;
+use crate::messages::Heartbeat;
+
+/// The heartbeat faults of the servers in one shard.
+#[derive(Debug, Default)]
+pub struct ShardHeartbeatFaults {
+    /// Index of the next change in the fault schedule.
+    next: usize,
+    by_server: BTreeMap<u32, HeartbeatFaults>,
+}
+
+impl ShardHeartbeatFaults {
+    /// Applies the scheduled changes up to and including `quantum` to the servers `first..end`.
+    pub fn advance(&mut self, setup: &RunParams, quantum: u64, first: u32, end: u32) {
+        while let Some(planned) = setup.plan.heartbeats.get(self.next)
+            && planned.quantum <= quantum
+        {
+            for server in planned.first.max(first)..planned.end.min(end) {
+                let new = || HeartbeatFaults::new(setup.server_stream(STREAM_PURPOSE, ServerId(server)));
+                self.by_server
+                    .entry(server)
+                    .or_insert_with(new)
+                    .apply_change(planned.change);
+            }
+            self.next += 1;
+        }
+    }
+
+    /// Returns the heartbeat faults of `server`, or `None` if none is active.
+    pub fn for_server(&mut self, server: ServerId) -> Option<&mut HeartbeatFaults> {
+        self.by_server
+            .get_mut(&server.0)
+            .filter(|misreport| misreport.is_active())
+    }
+}
+
+/// The purpose of the random stream that heartbeat faults use.
+pub const STREAM_PURPOSE: Purpose = Purpose::HeartbeatFault;
+
+/// The heartbeat faults of one server.
+#[derive(Clone, Debug)]
+pub struct HeartbeatFaults {
+    stream: SimRng,
+    faults: ActiveFaults,
+    /// The last version that was sent backward, or the version that conflicting heartbeats repeat.
+    version: Option<u32>,
+    /// Number of impossible heartbeats sent. They cycle through four kinds of impossible values.
+    impossible_count: u32,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct ActiveFaults {
+    /// Probability that a heartbeat is lost.
+    loss: f64,
+    delay_ns: Nanos,
+    /// Factors applied to the reported `[load, latency]`.
+    lie: Option<[f64; 2]>,
+    /// The kind of inconsistency, and the probability that a heartbeat has it.
+    inconsistent: Option<(Inconsistency, f64)>,
+}
+
+impl HeartbeatFaults {
+    /// Creates the state of a server with no active fault.
+    pub fn new(stream: SimRng) -> Self {
+        Self {
+            stream,
+            faults: ActiveFaults::default(),
+            version: None,
+            impossible_count: 0,
+        }
+    }
+
+    /// Starts, changes or ends a fault.
+    pub const fn apply_change(&mut self, change: HeartbeatChange) {
+        let faults = &mut self.faults;
+        match change {
+            HeartbeatChange::Loss(probability) => faults.loss = probability,
+            HeartbeatChange::Delay(by_ns) => faults.delay_ns = by_ns,
+            HeartbeatChange::Lie(lie) => faults.lie = lie,
+            HeartbeatChange::Inconsistent(kind) => (faults.inconsistent, self.version) = (kind, None),
+        }
+    }
+
+    /// Returns whether any fault is active.
+    pub fn is_active(&self) -> bool {
+        self.faults != ActiveFaults::default()
+    }
+
+    /// Returns the heartbeat that the server sends in place of the true one.
+    pub fn distort(&mut self, report: Heartbeat) -> Heartbeat {
+        let mut sent = report;
+        if let Some([load, latency]) = self.faults.lie {
+            // The cast saturates, so a large factor cannot wrap around.
+            sent.load = (f64::from(report.load) * load).round() as u16;
+            sent.active = sent.load.min(report.capacity);
+            sent.latency_ns = (f64::from(report.latency_ns) * latency) as f32;
+        }
+        if let Some((kind, probability)) = self.faults.inconsistent
+            && draw(&mut self.stream, probability)
+        {
+            self.make_inconsistent(kind, &mut sent);
+        }
+        sent
+    }
+
+    fn make_inconsistent(&mut self, kind: Inconsistency, sent: &mut Heartbeat) {
+        match kind {
+            Inconsistency::Impossible => {
+                match self.impossible_count % 4 {
+                    0 => sent.capacity = 0,
+                    1 => {
+                        sent.active = sent.capacity.saturating_add(1);
+                        sent.load = sent.load.max(sent.active);
+                    }
+                    2 => sent.latency_ns = -1.0 - sent.latency_ns,
+                    _ => sent.latency_ns = f32::NAN,
+                }
+                self.impossible_count = self.impossible_count.wrapping_add(1);
+            }
+            Inconsistency::Backwards => {
+                let version = self
+                    .version
+                    .unwrap_or(sent.version)
+                    .saturating_sub(1)
+                    .max(1);
+                self.version = Some(version);
+                sent.version = version;
+            }
+            Inconsistency::Conflicting => sent.version = *self.version.get_or_insert(sent.version),
+        }
+    }
+
+    /// Draws the extra delay of a heartbeat to one node. Returns `None` if the heartbeat is lost.
+    pub fn draw_extra_delay_ns(&mut self) -> Option<Nanos> {
+        (!draw(&mut self.stream, self.faults.loss)).then_some(self.faults.delay_ns)
+    }
+}
+
+/// Returns true with the given probability. Uses no random number if the outcome is certain.
+fn draw(stream: &mut SimRng, probability: f64) -> bool {
+    probability > 0.0 && (probability >= 1.0 || stream.random_bool(probability))
+}

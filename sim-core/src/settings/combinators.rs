@@ -1,0 +1,279 @@
+//! Value types that wrap other value types: options, tables, lists, and wrappers that change only
+//! the key reference.
+
+use super::checker::Checker;
+use super::error::{ConfigError, ErrorKind};
+use super::value_types::ValueType;
+use super::reader::{Item, Section, SettingsReader, enter, join, list};
+use super::schema::{KeyDoc, KeyVisitor, Settings, Serialized};
+use super::toml_tree::{Value, format_key};
+
+/// An `Option`. The first field is the word that stands for `None`, such as `"never"`. If it is
+/// empty, only a missing key means `None`.
+pub struct OrWord<K>(pub &'static str, pub K);
+
+/// Returns the value type for an `Option` that is `None` when the key is missing.
+pub const fn optional<K>(kind: K) -> OrWord<K> {
+    OrWord("", kind)
+}
+
+impl<T, K: ValueType<T>> ValueType<Option<T>> for OrWord<K> {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Option<T>> {
+        let Self(word, kind) = self;
+        if word.is_empty() {
+            return kind.read(reader, item).map(Some);
+        }
+        if matches!(&item.node.value, Value::Text(text) if text == word) {
+            return Some(None);
+        }
+        let error_count = reader.errors.len();
+        let read = kind.read(reader, item).map(Some);
+        also_allow(
+            word,
+            item,
+            reader
+                .errors
+                .get_mut(error_count)
+                .filter(|error| error.key == item.path),
+        );
+        read
+    }
+
+    fn write(&self, value: &mut Option<T>) -> Serialized {
+        match value {
+            Some(value) => self.1.write(value),
+            None if self.0.is_empty() => Serialized::Omitted,
+            None => Serialized::text(self.0),
+        }
+    }
+
+    fn check(&self, value: &mut Option<T>, checker: &mut Checker) {
+        if let Some(value) = value {
+            self.1.check(value, checker);
+        }
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let first = keys.len();
+        self.1.list(key, keys);
+        also_list(self.0, key, keys, first);
+    }
+}
+
+/// Extends an error about `item` to say that `word` is also allowed.
+fn also_allow(word: &str, item: &Item<'_>, error: Option<&mut ConfigError>) {
+    let Some(error) = error else { return };
+    // A string is not the wrong type here, because `word` is one.
+    if error.kind == ErrorKind::WrongType && matches!(item.node.value, Value::Text(_)) {
+        error.problem = "unknown choice".into();
+    }
+    let also = error
+        .allowed
+        .take()
+        .map_or_else(String::new, |also| format!(", or {also}"));
+    error.allowed = Some(format!("\"{word}\"{also}"));
+}
+
+/// Extends the reference entries from index `first` on to say that `word` is also allowed.
+fn also_list(word: &str, key: KeyDoc, keys: &mut Vec<KeyDoc>, first: usize) {
+    match (word, keys[first]) {
+        ("", _) => {}
+        (word, KeyDoc { path, range, .. }) if path == key.path => {
+            keys[first].range = format!("{range}, or {word}").leak();
+        }
+        (word, _) => {
+            let range = format!("{word}, or the following").leak();
+            keys.insert(first, KeyDoc { range, ..key });
+        }
+    }
+}
+
+/// Forwards `read`, `write` and `check` to the value type in the given field.
+macro_rules! forward_to_inner {
+    ($inner:tt) => {
+        fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+            self.$inner.read(reader, item)
+        }
+
+        fn write(&self, value: &mut T) -> Written {
+            self.$inner.write(value)
+        }
+
+        fn check(&self, value: &mut T, checker: &mut Checker) {
+            self.$inner.check(value, checker);
+        }
+    };
+}
+
+/// Wraps a value type and replaces its description of the allowed values with the first field.
+pub struct WithRangeText<K>(pub &'static str, pub K);
+
+impl<T, K: ValueType<T>> ValueType<T> for WithRangeText<K> {
+    forward_to_inner!(1);
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let first = keys.len();
+        self.1.list(key, keys);
+        keys[first].range = self.0;
+    }
+}
+
+/// Wraps a value type and collapses its key reference to one entry. The first two fields are the
+/// unit and the description of the allowed values.
+pub struct Summarized<K>(pub &'static str, pub &'static str, pub K);
+
+impl<T, K: ValueType<T>> ValueType<T> for Summarized<K> {
+    forward_to_inner!(2);
+
+    fn allowed(&self) -> (&'static str, String) {
+        (self.0, self.1.into())
+    }
+}
+
+/// Wraps a value type whose nested keys are already documented under another path. Each reference
+/// entry gets the description of the outer key and a pointer to its counterpart.
+pub struct Like<K> {
+    /// Dotted path of the key that has the same nested keys.
+    pub other: &'static str,
+    /// Replaces the default of the first entry, which describes the default of the whole value.
+    pub default: Option<&'static str>,
+    /// The wrapped value type.
+    pub inner: K,
+}
+
+impl<T, K: ValueType<T>> ValueType<T> for Like<K> {
+    forward_to_inner!(inner);
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let first = keys.len();
+        self.inner.list(key, keys);
+        for entry in &mut keys[first..] {
+            let suffix = &entry.path[key.path.len()..];
+            entry.meaning = format!("{} See `{}{suffix}`.", key.meaning, self.other).leak();
+        }
+        if let Some(default) = self.default {
+            keys[first].default = default;
+        }
+    }
+}
+
+/// A nested table that is read into a [`Settings`] struct.
+pub struct Table;
+
+impl<T: Settings + Default> ValueType<T> for Table {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+        let mut value = T::default();
+        let mut section = Section::open(reader, item);
+        value.keys(&mut KeyVisitor::Read(reader, &mut section));
+        section.close(reader);
+        Some(value)
+    }
+
+    fn write(&self, value: &mut T) -> Serialized {
+        Serialized::Table(KeyVisitor::serialize(|keys| value.keys(keys)))
+    }
+
+    fn check(&self, value: &mut T, checker: &mut Checker) {
+        value.keys(&mut KeyVisitor::Check(checker));
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        T::default().keys(&mut KeyVisitor::List(keys, key.path));
+    }
+}
+
+/// An array of tables, each read into a [`Settings`] struct.
+pub struct Tables;
+
+impl<T: Settings + Default> ValueType<Vec<T>> for Tables {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<T>> {
+        let items = list(reader, item)?;
+        items.iter().map(|item| Table.read(reader, item)).collect()
+    }
+
+    fn write(&self, tables: &mut Vec<T>) -> Serialized {
+        if tables.is_empty() {
+            return Serialized::Omitted;
+        }
+        Serialized::List(tables.iter_mut().map(|table| Table.write(table)).collect())
+    }
+
+    fn check(&self, tables: &mut Vec<T>, checker: &mut Checker) {
+        for (index, table) in tables.iter_mut().enumerate() {
+            checker.within(&index.to_string(), |checker| Table.check(table, checker));
+        }
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let path = join(key.path, "N").leak();
+        ValueType::<T>::list(&Table, KeyDoc { path, ..key }, keys);
+    }
+}
+
+/// A table with user-chosen keys whose values all have the wrapped type.
+pub struct ByName<K>(pub K);
+
+impl<T, K: ValueType<T>> ValueType<Vec<(String, T)>> for ByName<K> {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<(String, T)>> {
+        let Value::Table(entries) = &item.node.value else {
+            reader.reject_type(item, "a table").fix = Some("write { a = 2, b = 1 }, say".into());
+            return None;
+        };
+        let named = entries.iter().map(|entry| {
+            let inner = enter(reader, join(&item.path, &entry.key), entry);
+            Some((entry.key.clone(), self.0.read(reader, &inner)?))
+        });
+        named.collect()
+    }
+
+    fn write(&self, named: &mut Vec<(String, T)>) -> Serialized {
+        if named.is_empty() {
+            return Serialized::Omitted;
+        }
+        let written = named
+            .iter_mut()
+            .map(|(key, value)| (format_key(key).into_owned(), self.0.write(value)));
+        Serialized::Table(written.collect())
+    }
+
+    fn check(&self, named: &mut Vec<(String, T)>, checker: &mut Checker) {
+        for (name, value) in named {
+            checker.within(name, |checker| self.0.check(value, checker));
+        }
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", "{ NAME = number }".into())
+    }
+}
+
+/// An array whose elements all have the wrapped type.
+pub struct ListOf<K>(pub K);
+
+impl<T, K: ValueType<T>> ValueType<Vec<T>> for ListOf<K> {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<T>> {
+        let Value::List(nodes) = &item.node.value else {
+            reader.reject_type(item, "a list of words").fix =
+                Some("write [\"refused\"], say".into());
+            return None;
+        };
+        let read_element = |node| {
+            self.0.read(
+                reader,
+                &Item {
+                    path: item.path.clone(),
+                    node,
+                },
+            )
+        };
+        nodes.iter().map(read_element).collect()
+    }
+
+    fn write(&self, values: &mut Vec<T>) -> Serialized {
+        Serialized::List(values.iter_mut().map(|value| self.0.write(value)).collect())
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        self.0.list(key, keys);
+    }
+}

@@ -1,0 +1,137 @@
+//! Errors in settings: what is wrong, where it is, and how to fix it.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::ops::Range;
+
+/// The input that an error points into.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// The scenario file. Also used, without a span, for a scenario that was built in code.
+    #[default]
+    File,
+    /// The sweep file.
+    Overlay,
+    /// A command-line override, with its `key=value` text.
+    Override(String),
+}
+
+/// The category of a [`ConfigError`], for code that treats some errors specially.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The table has no such key.
+    UnknownKey,
+    /// The value has the wrong TOML type.
+    WrongType,
+    /// Any other error.
+    #[default]
+    Other,
+}
+
+/// The wording of an error whose key and location are not known yet.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ErrorMessage {
+    problem: Cow<'static, str>,
+    allowed: Option<Cow<'static, str>>,
+    help: Option<Cow<'static, str>>,
+}
+
+impl ErrorMessage {
+    /// Creates a message. `problem` is printed after the key, for example "is out of range".
+    pub fn new(problem: impl Into<Cow<'static, str>>) -> Self {
+        Self {
+            problem: problem.into(),
+            allowed: None,
+            help: None,
+        }
+    }
+
+    /// Adds a description of the allowed values.
+    pub fn allowed(mut self, allowed: impl Into<Cow<'static, str>>) -> Self {
+        self.allowed = Some(allowed.into());
+        self
+    }
+
+    /// Adds advice on how to fix the error.
+    pub fn help(mut self, help: impl Into<Cow<'static, str>>) -> Self {
+        self.help = Some(help.into());
+        self
+    }
+}
+
+/// An error in a scenario, a sweep file or an override.
+#[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
+#[error("{key}{}{problem}", if key.is_empty() { "" } else { ": " })]
+pub struct ConfigError {
+    /// Dotted path of the key, with list elements by index: `servers.0.capacity`.
+    pub key: String,
+    /// The category of the error.
+    pub kind: ErrorKind,
+    /// The input that contains the error.
+    pub origin: Origin,
+    /// Byte range within that input. `None` if there is nothing to point at, as for a missing
+    /// top-level key.
+    pub span: Option<Range<usize>>,
+    /// The offending value, as written.
+    pub found: Option<String>,
+    /// What is wrong.
+    pub problem: String,
+    /// Description of the allowed values.
+    pub allowed: Option<String>,
+    /// Advice on how to fix the error.
+    pub fix: Option<String>,
+}
+
+impl ConfigError {
+    /// Creates an error for `key` that has no location yet.
+    pub fn new(key: impl Into<String>, problem: impl Into<String>) -> Self {
+        Self {
+            key: key.into(),
+            problem: problem.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Creates an error for `key` from `message`. The error has no location yet.
+    pub fn from_message(key: &str, message: ErrorMessage) -> Self {
+        Self {
+            allowed: message.allowed.map(Cow::into_owned),
+            fix: message.help.map(Cow::into_owned),
+            ..Self::new(key, message.problem)
+        }
+    }
+
+    /// Sets the offending value.
+    #[must_use]
+    pub fn found(mut self, value: impl fmt::Display) -> Self {
+        self.found = Some(value.to_string());
+        self
+    }
+
+    /// Sets the description of the allowed values.
+    #[must_use]
+    pub fn allowed(mut self, allowed: impl Into<String>) -> Self {
+        self.allowed = Some(allowed.into());
+        self
+    }
+
+    /// Sets the advice on how to fix the error.
+    #[must_use]
+    pub fn fix(mut self, fix: impl Into<String>) -> Self {
+        self.fix = Some(fix.into());
+        self
+    }
+}
+
+/// Sorts errors by input (scenario file, sweep file, overrides) and then by position.
+pub fn sort_by_location(errors: &mut [ConfigError]) {
+    errors.sort_by_key(|error| {
+        let layer = match error.origin {
+            Origin::File => 0,
+            Origin::Overlay => 1,
+            Origin::Override(_) => 2,
+        };
+        (layer, error.span.as_ref().map_or(0, |span| span.start))
+    });
+}

@@ -1,0 +1,32 @@
+//! Reads, validates, writes and documents TOML settings files such as scenarios and sweeps.
+//!
+//! Every value keeps its location in the source text, unknown keys are errors, and all errors in a
+//! file are reported together.
+//!
+//! [`parse_file`] turns text into a tree of [`TomlNode`]s. A [`Section`] reads the values of one
+//! table from that tree, and a [`SettingsReader`] collects the errors. Most code uses neither
+//! directly: the [`settings!`](crate::settings!) macro generates the reader, writer, range checks
+//! and key reference from one declaration.
+
+pub mod checker;
+pub mod combinators;
+pub mod error;
+pub mod value_types;
+pub mod one_of;
+pub mod overrides;
+pub mod prelude;
+pub mod reader;
+pub mod schema;
+pub mod suggest;
+pub mod tables;
+pub mod toml_tree;
+pub mod units;
+pub mod values;
+
+pub use overrides::{Overlay, split_key, resolve_policy_alias};
+pub use reader::{Item, Section, SettingsReader, SourceTexts, path_covers, join, list};
+pub use schema::KeyDeclaration;
+pub use suggest::{did_you_mean, nearest};
+pub use toml_tree::{Entry, TomlNode, Location, SourceLayer, Value, parse_file};
+pub use units::{RawRate, parse_rate};
+pub use values::text;

@@ -1,0 +1,171 @@
+//! Reads, writes and documents enums declared with `settings!`.
+//!
+//! The functions take `dyn Alternatives`, because one copy per enum would make up about a tenth of
+//! the binary.
+
+use super::checker::Checker;
+use super::value_types::ValueType;
+use super::reader::{Item, Section, SettingsReader};
+use super::schema::{KeyDoc, KeyVisitor, Serialized};
+use super::toml_tree::Value;
+use super::values;
+
+/// An enum of which a settings file selects one variant by name.
+pub trait SettingsEnum {
+    /// Returns the first variant with its default values.
+    fn first() -> Self
+    where
+        Self: Sized;
+
+    /// Returns the names of all variants.
+    fn words(&self) -> &'static [&'static str];
+
+    /// Replaces `self` with the variant called `name`, with its default values.
+    fn choose(&mut self, name: &str);
+
+    /// Returns the name of the current variant.
+    fn word(&self) -> &'static str;
+
+    /// Returns the doc comment of the current variant.
+    fn about(&self) -> &'static str;
+
+    /// Visits the keys of the current variant. A plain word has none.
+    fn chosen(&mut self, keys: &mut KeyVisitor<'_, '_, '_>);
+}
+
+/// Calls `visit` with each variant and its default values.
+///
+/// Afterwards `value` is the original variant, but its fields are reset to their defaults.
+pub fn for_each_variant(
+    value: &mut dyn SettingsEnum,
+    visit: &mut dyn FnMut(&mut dyn SettingsEnum),
+) {
+    let original = value.word();
+    for word in value.words() {
+        value.choose(word);
+        visit(value);
+    }
+    value.choose(original);
+}
+
+/// The value type of an enum, written as a word or as a table with exactly one key.
+pub struct OneOf;
+
+impl<T: SettingsEnum> ValueType<T> for OneOf {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+        let mut value = T::first();
+        read_variant(&mut value, reader, item).then_some(value)
+    }
+
+    fn write(&self, value: &mut T) -> Serialized {
+        write_variant(value)
+    }
+
+    fn check(&self, value: &mut T, checker: &mut Checker) {
+        value.chosen(&mut KeyVisitor::Check(checker));
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        list_variants(&mut T::first(), key, keys);
+    }
+}
+
+/// Returns the names of the variants that can be written as a plain word.
+fn single_words(value: &mut dyn SettingsEnum) -> Vec<&'static str> {
+    let mut words = Vec::new();
+    for_each_variant(value, &mut |variant| {
+        if matches!(write_variant(variant), Serialized::Value(_)) {
+            words.push(variant.word());
+        }
+    });
+    words
+}
+
+/// Reads the variant that `item` selects into `value`. Returns `false` for an unknown word.
+fn read_variant(
+    value: &mut dyn SettingsEnum,
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+) -> bool {
+    let words = value.words();
+    if matches!(item.node.value, Value::Text(_)) || single_words(value).len() == words.len() {
+        let Some(word) = values::word(reader, item, words.iter().copied()) else {
+            return false;
+        };
+        value.choose(word);
+        value.chosen(&mut KeyVisitor::Read(reader, &mut Section::empty(item)));
+    } else {
+        let mut section = Section::open(reader, item);
+        KeyVisitor::Read(reader, &mut section).one_of(value);
+        section.close(reader);
+    }
+    true
+}
+
+fn write_variant(value: &mut dyn SettingsEnum) -> Serialized {
+    let keys = KeyVisitor::serialize(|keys| value.chosen(keys));
+    let is_empty = |(_, table): &(String, Serialized)| *table == Serialized::Table(Vec::new());
+    match value.word() {
+        "" => Serialized::Omitted,
+        word if keys.iter().all(is_empty) => Serialized::text(word),
+        _ => Serialized::Table(keys),
+    }
+}
+
+fn list_variants(value: &mut dyn SettingsEnum, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+    let words = single_words(value);
+    if !words.is_empty() {
+        let more = match value.words().len() - words.len() {
+            0 => "",
+            1 => ", or the following",
+            _ => ", or one of the following",
+        };
+        keys.push(KeyDoc {
+            range: format!("{}{more}", words.join(", ")).leak(),
+            ..key
+        });
+    }
+    KeyVisitor::List(keys, key.path).one_of(value);
+}
+
+impl KeyVisitor<'_, '_, '_> {
+    /// Visits an enum whose variant names are keys of the current table.
+    pub fn one_of(&mut self, value: &mut dyn SettingsEnum) {
+        match self {
+            Self::Read(reader, section) => {
+                // The variant without a name has no key.
+                let (words, unnamed): (Vec<_>, Vec<_>) = value
+                    .words()
+                    .iter()
+                    .copied()
+                    .partition(|word| !word.is_empty());
+                let mut chosen = words.clone();
+                chosen.retain(|word| section.get(reader, word).is_some());
+                if chosen.is_empty() {
+                    chosen = unnamed;
+                }
+                let allowed = format!("exactly one of {}", words.join(", "));
+                match chosen[..] {
+                    [""] => value.choose(""),
+                    [word] => {
+                        value.choose(word);
+                        let is_word = KeyVisitor::serialize(|keys| value.chosen(keys)).is_empty();
+                        if let (true, Some(item)) = (is_word, section.get(reader, word)) {
+                            Section::open(reader, &item).close(reader);
+                        }
+                        value.chosen(self);
+                    }
+                    // An unknown key may be a misspelled variant name, and is reported separately.
+                    [] if section.unknown().next().is_some() => {}
+                    [] => self.reject_table("nothing is chosen: it is not clear what holds", &allowed),
+                    _ => self.reject_table(
+                        "says two things: with a second choice it is not clear what holds",
+                        &allowed,
+                    ),
+                }
+            }
+            Self::List(..) => for_each_variant(value, &mut |variant| variant.chosen(self)),
+            _ => value.chosen(self),
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Applies sweep values and command-line overrides, such as `servers.0.capacity=8`, to a parsed
+//! scenario file before it is read.
+
+use super::error::{ConfigError, Origin};
+use super::reader::{path_covers, join};
+use super::toml_tree::{Entry, TomlNode, Location, SourceLayer, Value, parse_override};
+
+/// Maximum number of segments in an override's key.
+const MAX_SEGMENTS: usize = 12;
+
+/// An alias of the `policy` key.
+pub const SYSTEM: &str = "system";
+
+/// Pairs of an outer and an inner key for which `outer = "x"` is short for `outer.inner = "x"`.
+const SHORT_FORMS: [(&str, &str); 1] = [("calls", "fleet")];
+
+/// Returns the inner key that a string at `key` is shorthand for, if `key` has a shorthand.
+pub fn shorthand_key(key: &str) -> Option<&'static str> {
+    SHORT_FORMS
+        .iter()
+        .find(|(short, _)| *short == key)
+        .map(|(_, long)| *long)
+}
+
+/// Expands a shorthand such as `calls = "db"` to the table `calls = { fleet = "db" }`.
+pub fn expand_shorthand(Entry { key, node, .. }: &mut Entry) {
+    if let (Value::Text(_), Some(long)) = (&node.value, shorthand_key(key)) {
+        let (key, key_place) = (long.to_owned(), node.location.clone());
+        node.value = Value::Table(vec![Entry {
+            key,
+            key_location: key_place,
+            node: node.clone(),
+        }]);
+    }
+}
+
+/// Returns the dotted `key` with a leading [`SYSTEM`] replaced by `policy`.
+pub fn resolve_policy_alias(key: &str) -> String {
+    if path_covers(SYSTEM, key) {
+        key.replacen(SYSTEM, "policy", 1)
+    } else {
+        key.to_owned()
+    }
+}
+
+/// Formats an override as `key=value`. Spans in its errors are relative to this text.
+pub(crate) fn format_override(key: &str, value: &str) -> String {
+    format!("{key}={value}")
+}
+
+/// Applies the override with the given `index` to the tree, replacing any earlier value. Returns an
+/// error if it cannot be applied.
+pub(crate) fn apply(root: &mut TomlNode, index: usize, key: &str, value: &str) -> Option<ConfigError> {
+    let text = SourceLayer::Override(index);
+    let key_place = &Location {
+        layer: text,
+        span: 0..key.len(),
+    };
+    let (origin, start) = (Origin::Override(format_override(key, value)), key.len() + 1);
+    match parse_override(value, text, start) {
+        Ok(node) => set(
+            root,
+            Overlay {
+                key,
+                key_location: key_place,
+                value: &node,
+            },
+            origin,
+        ),
+        Err(problem) => {
+            let span = Some(start..start + value.len());
+            // Shells strip quotes and expand `{a,b}` into several words.
+            let fix = format!(
+                "write it as in a file, and all of it in single quotes: --set '{key}={{ name = \"text\" }}'"
+            );
+            Some(
+                ConfigError {
+                    origin,
+                    span,
+                    ..ConfigError::new(key, problem)
+                }
+                .fix(fix),
+            )
+        }
+    }
+}
+
+/// A value from a sweep file or an override, and the scenario key that it sets.
+#[derive(Clone, Copy, Debug)]
+pub struct Overlay<'a> {
+    /// Dotted path of the scenario key.
+    pub key: &'a str,
+    /// Where the key is written.
+    pub key_location: &'a Location,
+    /// The new value.
+    pub value: &'a TomlNode,
+}
+
+/// Splits a dotted key at the dots outside double quotes. Inside quotes, a backslash escapes the
+/// next character.
+///
+/// Returns `None` if a quote is unclosed, a segment is empty or there are too many segments.
+pub fn split_key(key: &str) -> Option<Vec<String>> {
+    let mut segments = vec![String::new()];
+    let mut quoted = false;
+    let mut rest = key.trim().chars();
+    while let Some(c) = rest.next() {
+        match c {
+            '\\' if quoted => segments.last_mut()?.push(rest.next()?),
+            '"' => quoted = !quoted,
+            '.' if !quoted => segments.push(String::new()),
+            c => segments.last_mut()?.push(c),
+        }
+    }
+    let usable =
+        !quoted && segments.len() <= MAX_SEGMENTS && segments.iter().all(|s| !s.is_empty());
+    usable.then_some(segments)
+}
+
+/// Expands `policy = "a"` or `policy = ["a", "b"]` to one empty table per name.
+fn policy_tables(names: &TomlNode) -> Option<Vec<Entry>> {
+    let names = match &names.value {
+        Value::List(names) => &names[..],
+        Value::Text(_) => std::slice::from_ref(names),
+        _ => return None,
+    };
+    let table = |TomlNode { location: place, value }: &TomlNode| {
+        let Value::Text(name) = value else {
+            return None;
+        };
+        let node = TomlNode {
+            location: place.clone(),
+            value: Value::Table(Vec::new()),
+        };
+        Some(Entry {
+            key: name.clone(),
+            key_location: place.clone(),
+            node,
+        })
+    };
+    names.iter().map(table).collect()
+}
+
+/// Returns the value of `policy` after `new` overrides `old`. If `new` lists policy names, the
+/// parameters that `old` sets for those policies are kept.
+fn override_policies(old: &TomlNode, new: TomlNode) -> TomlNode {
+    let (Value::Table(existing), Some(mut tables)) = (&old.value, policy_tables(&new)) else {
+        return new;
+    };
+    let mut keeps_parameters = false;
+    for entry in &mut tables {
+        if let Some(known) = existing.iter().find(|known| known.key == entry.key) {
+            (keeps_parameters, entry.node) = (true, known.node.clone());
+        }
+    }
+    if keeps_parameters {
+        TomlNode {
+            value: Value::Table(tables),
+            ..new
+        }
+    } else {
+        new
+    }
+}
+
+/// Stores the overlay's value at its key. Returns an error if the key is malformed or a list index
+/// is out of range.
+///
+/// Missing parent tables are created. A scalar in the way is replaced by a table, and the type
+/// error that results later points at the override.
+pub(crate) fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<ConfigError> {
+    let Overlay {
+        key,
+        key_location: key_place,
+        value,
+    } = overlay;
+    let span = Some(key_place.span.clone());
+    let error = |problem: &str| ConfigError {
+        origin,
+        span,
+        ..ConfigError::new(key, problem)
+    };
+    let Some(segments) = split_key(&resolve_policy_alias(key)) else {
+        let allowed = "names and numbers joined by dots: servers.0.capacity";
+        return Some(error("not a key").allowed(allowed));
+    };
+    let table = || TomlNode {
+        location: key_place.clone(),
+        value: Value::Table(Vec::new()),
+    };
+    let mut target = root;
+    for (depth, segment) in segments.iter().enumerate() {
+        if depth == 1
+            && segments[0] == "policy"
+            && matches!(target.value, Value::List(_))
+            && let Some(tables) = policy_tables(target)
+        {
+            target.value = Value::Table(tables);
+        }
+        if !matches!(target.value, Value::Table(_) | Value::List(_)) {
+            *target = table();
+        }
+        target = match &mut target.value {
+            Value::List(items) => {
+                let last = items.len().checked_sub(1);
+                let item = segment
+                    .parse()
+                    .ok()
+                    .and_then(|index: usize| items.get_mut(index));
+                let Some(item) = item else {
+                    let list = segments[..depth].join(".");
+                    let mut error = error(&format!("`{list}` has no element `{segment}`"));
+                    if let Some(last) = last {
+                        let is_number = segment.parse::<usize>().is_ok();
+                        let rest = segments[depth + usize::from(is_number)..].join(".");
+                        error.allowed = Some(format!("the number of an element, 0 to {last}"));
+                        error.fix = Some(format!("write {}", join(&format!("{list}.0"), &rest)));
+                    }
+                    return Some(error);
+                };
+                item
+            }
+            Value::Table(entries) => {
+                let index = entries.iter().position(|entry| entry.key == *segment);
+                let index = index.unwrap_or_else(|| {
+                    let key_place = key_place.clone();
+                    entries.push(Entry {
+                        key: segment.clone(),
+                        key_location: key_place,
+                        node: table(),
+                    });
+                    entries.len() - 1
+                });
+                if depth + 1 < segments.len() {
+                    expand_shorthand(&mut entries[index]);
+                }
+                &mut entries[index].node
+            }
+            _ => unreachable!("replaced by a table"),
+        };
+    }
+    *target = if segments == ["policy"] {
+        override_policies(target, value.clone())
+    } else {
+        value.clone()
+    };
+    None
+}

@@ -1,0 +1,384 @@
+//! Reads tables from a parsed settings file and collects the errors.
+//!
+//! A value that cannot be read is replaced by a placeholder, so that the rest of the file can still
+//! be read. [`SettingsReader::invalid`] lists those keys, and validation skips them.
+
+use std::collections::BTreeMap;
+use std::iter::successors;
+
+use super::error::{ConfigError, ErrorKind, Origin};
+use super::suggest::nearest;
+use super::toml_tree::{Entry, TomlNode, Location, SourceLayer, Value};
+
+/// Maximum number of source characters quoted in an error.
+const MAX_QUOTED_CHARS: usize = 60;
+
+/// A callback that returns the contents of a file named in a scenario, or an error message.
+pub type ReadFile<'a> = dyn Fn(&str) -> Result<String, String> + 'a;
+
+/// The state shared while one settings file is read: errors, source locations, and values that
+/// later keys depend on.
+#[derive(Default)]
+pub struct SettingsReader<'a> {
+    /// Loads files that the settings refer to. `None` forbids such references.
+    pub read_file: Option<&'a ReadFile<'a>>,
+    /// The errors recorded so far.
+    pub errors: Vec<ConfigError>,
+    /// Keys whose value is a placeholder.
+    pub invalid: Vec<String>,
+    /// The location of each key and of its value, by dotted path.
+    locations: BTreeMap<String, (Location, Location)>,
+    texts: SourceTexts<'a>,
+    /// The request rate that `"100%"` stands for. `None` if it depends on the servers' cache hit
+    /// ratio.
+    pub capacity_per_s: Option<f64>,
+    /// Metric names that the file may use. `None` accepts any name.
+    pub metrics: Option<&'a [&'a str]>,
+    /// Load balancer keys that a `[policy.NAME]` table may set besides the policy's parameters.
+    pub balancer_keys: &'a [&'static str],
+    /// Server group tables by name, for faults that copy a group.
+    pub named_groups: BTreeMap<String, TomlNode>,
+    /// The cost of calling each dependency, by name.
+    pub call_costs: BTreeMap<String, CallCost>,
+    /// Names of the request kinds.
+    pub request_kinds: Vec<String>,
+}
+
+/// What a caller needs to know about a dependency to estimate its capacity.
+#[derive(Clone, Copy, Debug)]
+pub struct CallCost {
+    /// Mean latency of a call when nothing is queued.
+    pub latency_ns: f64,
+    /// Calls per second that the dependency can serve.
+    pub capacity_per_s: f64,
+}
+
+/// The source texts that locations point into.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SourceTexts<'a> {
+    /// The scenario file.
+    pub file: &'a str,
+    /// The sweep file, or an empty string.
+    pub overlay: &'a str,
+    /// The command-line overrides, each as `key=value`.
+    pub overrides: &'a [String],
+}
+
+/// A value in the tree together with its path.
+#[derive(Clone, Debug)]
+pub struct Item<'t> {
+    /// Dotted path of the value.
+    pub path: String,
+    /// The value and its location.
+    pub node: &'t TomlNode,
+}
+
+impl<'a> SettingsReader<'a> {
+    /// Creates a reader. `read` loads files that the settings refer to.
+    pub fn new(read: Option<&'a ReadFile<'a>>, texts: SourceTexts<'a>) -> Self {
+        Self {
+            read_file: read,
+            texts,
+            capacity_per_s: Some(0.0),
+            ..Self::default()
+        }
+    }
+
+    /// Returns a reader with no errors, for reading another tree built from the same sources.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        let Self {
+            read_file: read,
+            texts,
+            balancer_keys: of_balancers,
+            ..
+        } = *self;
+        Self {
+            balancer_keys: of_balancers,
+            call_costs: self.call_costs.clone(),
+            ..Self::new(read, texts)
+        }
+    }
+
+    /// Records that the value of `item` is invalid, and returns the error so that details can be
+    /// added.
+    pub fn reject(&mut self, item: &Item<'_>, problem: impl Into<String>) -> &mut ConfigError {
+        self.reject_at(&item.path, Some(&item.node.location), problem)
+    }
+
+    /// Records an error for `key` that points at `location`, and returns it so that details can be
+    /// added.
+    pub fn reject_at(
+        &mut self,
+        key: &str,
+        location: Option<&Location>,
+        problem: impl Into<String>,
+    ) -> &mut ConfigError {
+        let mut error = ConfigError::new(key, problem);
+        if let Some(location) = location {
+            self.set_location(&mut error, location);
+        }
+        self.invalid.push(key.to_owned());
+        self.errors.push(error);
+        self.errors.last_mut().expect("just pushed")
+    }
+
+    /// Records that `item` has the wrong TOML type. `expected` is a phrase such as "a table".
+    pub fn reject_type(&mut self, item: &Item<'_>, expected: &str) -> &mut ConfigError {
+        let actual = match &item.node.value {
+            Value::Text(_) => "a text",
+            Value::Integer(_) => "a whole number",
+            Value::Float(_) => "a number",
+            Value::Bool(_) => "true or false",
+            Value::Other => "a date",
+            Value::List(_) => "a list",
+            Value::Table(_) => "a table",
+        };
+        let error = self.reject(item, format!("must be {expected}, not {actual}"));
+        error.kind = ErrorKind::WrongType;
+        error
+    }
+
+    /// Adds a location to a validation error: that of its key, or else that of the nearest
+    /// enclosing table.
+    pub fn locate(&self, mut error: ConfigError) -> ConfigError {
+        let mut paths = successors(Some(&*error.key), |path| Some(path.rsplit_once('.')?.0));
+        let location =
+            paths.find_map(|path| Some((path == error.key, &self.locations.get(path)?.1)));
+        if let Some((is_exact, location)) = location {
+            let value_text = error.found.take();
+            self.set_location(&mut error, location);
+            if !is_exact {
+                error.found = value_text;
+            }
+        }
+        error
+    }
+
+    /// Returns whether the value of `key` was set outside the scenario file, as by an override or a
+    /// sweep.
+    pub fn is_overridden(&self, key: &str) -> bool {
+        self.locations
+            .get(key)
+            .is_some_and(|(_, value)| value.layer != SourceLayer::File)
+    }
+
+    /// Returns the location of `key` itself, as opposed to that of its value.
+    pub fn key_location(&self, key: &str) -> Option<Location> {
+        self.locations.get(key).map(|(key, _)| key.clone())
+    }
+
+    /// Sets the origin, span and quoted source text of `error` from `location`.
+    fn set_location(&self, error: &mut ConfigError, location: &Location) {
+        let text = match location.layer {
+            SourceLayer::File => self.texts.file,
+            SourceLayer::Overlay => {
+                error.origin = Origin::Overlay;
+                self.texts.overlay
+            }
+            SourceLayer::Override(index) => {
+                let text = self.texts.overrides.get(index).map_or("", String::as_str);
+                error.origin = Origin::Override(text.to_owned());
+                text
+            }
+            SourceLayer::BuiltIn => return,
+        };
+        error.span = Some(location.span.clone());
+        let source = text.get(location.span.clone()).unwrap_or_default();
+        let line = source.lines().next().unwrap_or_default();
+        let short: String = line.chars().take(MAX_QUOTED_CHARS).collect();
+        error.found = Some(if short.len() < source.len() {
+            format!("{short} ...")
+        } else {
+            short
+        });
+    }
+}
+
+/// A table that is being read. It tracks which keys were requested, so that [`Self::close`] can
+/// report the others as unknown.
+#[derive(Default)]
+pub struct Section<'t> {
+    pub(super) path: String,
+    pub(super) location: Option<Location>,
+    entries: &'t [Entry],
+    known: Vec<&'static str>,
+    /// Whether the file has a plain word in place of the table.
+    is_word: bool,
+}
+
+impl<'t> Section<'t> {
+    /// Opens the top-level table of a file.
+    pub fn root(node: &'t TomlNode) -> Self {
+        Self {
+            entries: node.entries(),
+            ..Self::default()
+        }
+    }
+
+    /// Creates an empty section for a table that is not in the file.
+    pub fn absent(path: String) -> Self {
+        Self {
+            path,
+            ..Self::default()
+        }
+    }
+
+    /// Opens the table in `item`. Any other value is recorded as an error and read as an empty
+    /// table.
+    pub fn open(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Self {
+        if !matches!(item.node.value, Value::Table(_)) {
+            reader.reject_type(item, "a table");
+        }
+        Self {
+            entries: item.node.entries(),
+            is_word: false,
+            ..Self::empty(item)
+        }
+    }
+
+    /// Creates a section with the path and location of `item` but no entries.
+    pub fn empty(item: &Item<'_>) -> Self {
+        let is_word = matches!(item.node.value, Value::Text(_));
+        Self {
+            location: Some(item.node.location.clone()),
+            is_word,
+            ..Self::absent(item.path.clone())
+        }
+    }
+
+    /// Marks `key` as known and returns its value, if the table has one.
+    pub fn get(&mut self, reader: &mut SettingsReader<'_>, key: &'static str) -> Option<Item<'t>> {
+        if !self.known.contains(&key) {
+            self.known.push(key);
+        }
+        let entry = self.entries.iter().find(|entry| entry.key == key)?;
+        Some(enter(reader, join(&self.path, key), entry))
+    }
+
+    /// Reads `key` with `parse`. Returns `None` if the key is missing or invalid.
+    pub fn read<T>(
+        &mut self,
+        reader: &mut SettingsReader<'_>,
+        key: &'static str,
+        parse: impl FnOnce(&mut SettingsReader<'_>, &Item<'t>) -> Option<T>,
+    ) -> Option<T> {
+        let item = self.get(reader, key)?;
+        parse(reader, &item)
+    }
+
+    /// Reads a required key with `parse`. If the key is missing, the error suggests `example` as
+    /// its value.
+    pub fn require<T>(
+        &mut self,
+        reader: &mut SettingsReader<'_>,
+        key: &'static str,
+        example: &str,
+        parse: impl FnOnce(&mut SettingsReader<'_>, &Item<'t>) -> Option<T>,
+    ) -> Option<T> {
+        let item = self.get(reader, key);
+        if item.is_none() {
+            self.report_missing(reader, key, example);
+        }
+        parse(reader, &item?)
+    }
+
+    /// Records that `key` is missing and suggests `example` as its value. Does nothing if the whole
+    /// table is absent.
+    pub fn report_missing(&self, reader: &mut SettingsReader<'_>, key: &str, example: &str) {
+        if self.location.is_none() && !self.path.is_empty() {
+            return;
+        }
+        let path = join(&self.path, key);
+        // A value that should be a table already has an error, so its keys get none.
+        if !reader.invalid.contains(&self.path) {
+            let error = reader.reject_at(&path, self.location.as_ref(), "is missing");
+            error.found = None;
+            error.fix = Some(match example {
+                "" => format!("add a section [[{key}]]"),
+                _ if self.is_word => {
+                    let table = self.path.rsplit('.').next().unwrap_or_default();
+                    format!("write {table} = {{ {key} = {example} }}")
+                }
+                _ if !self.path.is_empty() => format!("add {key} = {example}"),
+                table if table.starts_with('{') => format!("add a section [{key}]"),
+                _ => format!("add {key} = {example} above the first [section]"),
+            });
+        }
+        reader.invalid.push(path);
+    }
+
+    /// Marks `keys` as known without reading them.
+    pub fn allow(&mut self, keys: impl Iterator<Item = &'static str>) {
+        self.known.extend(
+            keys.filter(|key| !self.known.contains(key))
+                .collect::<Vec<_>>(),
+        );
+    }
+
+    /// Returns the entries whose keys have not been marked as known.
+    pub(super) fn unknown(&self) -> impl Iterator<Item = &'t Entry> {
+        self.entries
+            .iter()
+            .filter(|entry| !self.known.contains(&&*entry.key))
+    }
+
+    /// Finishes the table and records an error for each unknown key.
+    pub fn close(self, reader: &mut SettingsReader<'_>) {
+        for entry in self.unknown() {
+            let path = join(&self.path, &entry.key);
+            let error = reader.reject_at(&path, Some(&entry.key_location), "unknown key");
+            error.kind = ErrorKind::UnknownKey;
+            error.allowed = Some(self.known.join(", "));
+            if let Some(suggestion) = nearest(&entry.key, &self.known) {
+                error.fix = Some(format!("did you mean `{suggestion}`?"));
+                // Do not also report the intended key as missing.
+                reader.invalid.push(join(&self.path, suggestion));
+            }
+        }
+    }
+}
+
+/// Records the location of `entry` under `path` and returns its value.
+pub fn enter<'t>(reader: &mut SettingsReader<'_>, path: String, entry: &'t Entry) -> Item<'t> {
+    let locations = (entry.key_location.clone(), entry.node.location.clone());
+    reader.locations.insert(path.clone(), locations);
+    Item {
+        path,
+        node: &entry.node,
+    }
+}
+
+/// Returns the elements of an array of tables. Records an error if `item` is not an array.
+pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<Item<'t>>> {
+    let Value::List(nodes) = &item.node.value else {
+        let fix = format!("write [[{}]] above each of them", item.path);
+        reader.reject_type(item, "a list of tables").fix = Some(fix);
+        return None;
+    };
+    let items = nodes.iter().enumerate().map(|(index, node)| {
+        let path = join(&item.path, &index.to_string());
+        reader
+            .locations
+            .insert(path.clone(), (node.location.clone(), node.location.clone()));
+        Item { path, node }
+    });
+    Some(items.collect())
+}
+
+/// Appends a key to a dotted path.
+pub fn join(path: &str, key: &str) -> String {
+    let dot = if path.is_empty() || key.is_empty() {
+        ""
+    } else {
+        "."
+    };
+    format!("{path}{dot}{key}")
+}
+
+/// Returns whether the dotted path `inner` is `outer` or lies below it.
+pub fn path_covers(outer: &str, inner: &str) -> bool {
+    inner
+        .strip_prefix(outer)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}

@@ -1,0 +1,581 @@
+//! The `settings!` macro and the visitor behind it.
+//!
+//! One declaration generates a type, its defaults and a [`Settings::keys`] method that visits each
+//! key. The [`KeyVisitor`] passed to that method decides whether the keys are read, written,
+//! validated or listed, so those four operations cannot disagree.
+
+use std::fmt;
+
+use serde::Deserialize;
+
+use super::checker::Checker;
+use super::value_types::ValueType;
+use super::reader::{Item, Section, SettingsReader, join};
+use super::toml_tree::quoted;
+use crate::util::format::unique;
+
+/// The reference entry for one key, as printed by `lbsim list keys`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyDoc {
+    /// Dotted path of the key. `N` stands for any list index.
+    pub path: &'static str,
+    /// Unit of the value. Empty for names, booleans and dimensionless numbers.
+    pub unit: &'static str,
+    /// The default value, `required`, or `none`.
+    pub default: &'static str,
+    /// Description of the allowed values.
+    pub range: &'static str,
+    /// Description of what the key does.
+    pub meaning: &'static str,
+}
+
+/// A `keys.toml` entry, which documents a key that `settings!` does not declare.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyDescription {
+    /// The path of the key that follows this one in the list. `None` puts it last.
+    pub before: Option<String>,
+    path: String,
+    #[serde(default)]
+    unit: String,
+    #[serde(default)]
+    default: String,
+    #[serde(default)]
+    range: String,
+    meaning: String,
+}
+
+impl KeyDescription {
+    /// Converts this description to a reference entry.
+    pub fn key(&'static self) -> KeyDoc {
+        let Self {
+            path,
+            unit,
+            default,
+            range,
+            meaning,
+            ..
+        } = self;
+        KeyDoc {
+            path,
+            unit,
+            default,
+            range,
+            meaning,
+        }
+    }
+}
+
+/// Declares structs and enums that are read from a settings file.
+///
+/// # Structs
+///
+/// ```text
+/// pub struct Retries {
+///     /// Description, also printed by `lbsim list keys`.
+///     "key" => field: Type = default, value_type, "default text";
+///     => Self::check;
+/// }
+/// ```
+///
+/// - `default` can refer to earlier fields, which are in scope as references.
+/// - `value_type` implements [`ValueType`](crate::settings::prelude::ValueType).
+/// - `"default text"` is optional and replaces the default in the key reference. `"required"` or
+///   `"required: text"` makes the key required, and `default` becomes the example in error
+///   messages.
+/// - A field without `"key" =>` is flattened: its keys belong to the same table. Such a field can
+///   name a `fn(&mut Type, &mut KeyVisitor)` in place of `value_type` to visit its keys itself.
+/// - The optional last line names a `fn(&Self, &mut Checker)` for checks that involve several keys.
+///
+/// # Enums
+///
+/// A variant has one of three forms:
+///
+/// ```text
+/// "all" => All;                                    a word
+/// "random" => Random(nodes: u32 = 1, count(1..));  a key with one value
+/// "queue" => Queue { /* fields as above */ };      a key with a table
+/// ```
+///
+/// A variant whose name is `""` is chosen when the file names no other.
+#[macro_export]
+macro_rules! settings {
+    ($($(#[$attribute:meta])* pub $item:ident $name:ident { $($body:tt)* })*) => {
+        $($crate::declaration! {
+            $(#[$attribute])* pub $item $name { $($body)* }
+        })*
+    };
+}
+pub use settings;
+
+/// Expands one struct or enum for [`settings!`].
+#[macro_export]
+macro_rules! declaration {
+    (
+        $(#[$attribute:meta])*
+        pub struct $name:ident {
+            $(
+                $(#[doc = $doc:literal])*
+                $($key:literal =>)? $(..)? $field:ident: $type:ty = $default:expr
+                $(, $kind:expr $(, $text:literal)?)?;
+            )*
+            $(=> $check:path;)?
+        }
+    ) => {
+        $(#[$attribute])*
+        #[derive(Clone, Debug, PartialEq)]
+        pub struct $name {
+            $(
+                $(#[doc = $doc])*
+                $(#[doc = ""] #[doc = concat!("Set by the `", $key, "` key.")])?
+                pub $field: $type,
+            )*
+        }
+
+        impl Default for $name {
+            fn default() -> Self {
+                $(let $field: &$type = &$default;)*
+                Self { $($field: ToOwned::to_owned($field),)* }
+            }
+        }
+
+        impl $crate::settings::prelude::Settings for $name {
+            fn keys(&mut self, keys: &mut $crate::settings::prelude::Keys<'_, '_, '_>) {
+                let Self { $($field,)* } = self;
+                $crate::rows! {
+                    keys;
+                    $($(#[doc = $doc])* $($key =>)? $field = $default $(, $kind $(, $text)?)?;)*
+                }
+                $(keys.check(|checker| $check(self, checker));)?
+            }
+        }
+    };
+    (
+        $(#[$attribute:meta])*
+        pub enum $name:ident {
+            $(
+                $(#[doc = $about:literal])*
+                $word:literal => $variant:ident
+                $((
+                    $value:ident: $value_type:ty = $value_default:expr, $value_kind:expr
+                    $(, $value_text:literal)?
+                ))?
+                $({
+                    $(
+                        $(#[doc = $doc:literal])*
+                        $($key:literal =>)? $(..)? $field:ident: $type:ty = $default:expr
+                        $(, $kind:expr $(, $text:literal)?)?;
+                    )*
+                })?;
+            )*
+            $(=> $check:path;)?
+        }
+    ) => {
+        $(#[$attribute])*
+        #[derive(Clone, Debug, PartialEq)]
+        #[allow(clippy::large_enum_variant, reason = "few settings values exist at a time")]
+        pub enum $name {
+            $(
+                $(#[doc = $about])*
+                #[doc = ""]
+                #[doc = concat!("Named `\"", $word, "\"` in settings files.")]
+                $variant $(($value_type))? $({
+                    $(
+                        $(#[doc = $doc])*
+                        $(#[doc = ""] #[doc = concat!("Set by the `", $key, "` key.")])?
+                        $field: $type,
+                    )*
+                })?,
+            )*
+        }
+
+        impl $name {
+            /// The names of the variants in settings files.
+            pub const WORDS: &'static [&'static str] = &[$($word),*];
+
+            /// Returns the variant called `name` with its default values, if there is one.
+            pub fn named(name: &str) -> Option<Self> {
+                match name {
+                    $($word => {
+                        $($(let $field: &$type = &$default;)*)?
+                        Some(
+                            Self::$variant $(($value_default))?
+                                $({ $($field: ToOwned::to_owned($field),)* })?
+                        )
+                    })*
+                    _ => None,
+                }
+            }
+        }
+
+        impl $crate::settings::prelude::Alternatives for $name {
+            fn first() -> Self {
+                Self::named(Self::WORDS[0]).expect("every entry of WORDS names a variant")
+            }
+
+            fn words(&self) -> &'static [&'static str] {
+                Self::WORDS
+            }
+
+            fn choose(&mut self, name: &str) {
+                *self = Self::named(name).expect("the caller passes an entry of WORDS");
+            }
+
+            fn word(&self) -> &'static str {
+                match self {
+                    $(Self::$variant { .. } => $word,)*
+                }
+            }
+
+            fn about(&self) -> &'static str {
+                match self {
+                    $(Self::$variant { .. } => concat!($($about),*),)*
+                }
+            }
+
+            fn chosen(&mut self, keys: &mut $crate::settings::prelude::Keys<'_, '_, '_>) {
+                // Both are unused if every variant is a plain word.
+                let meaning = $crate::settings::prelude::Alternatives::about(self);
+                let _ = (&keys, meaning);
+                match self {
+                    $(Self::$variant $(($value))? $({ $($field,)* })? => {
+                        $(
+                            let declaration = $crate::settings::KeyDeclaration {
+                                key: $word,
+                                meaning,
+                                default_text: concat!($($value_text)?),
+                            };
+                            keys.key(declaration, $value, &$value_kind, &|| $value_default);
+                        )?
+                        $(keys.table($word, &mut |keys| {
+                            let _ = &keys;
+                            $crate::rows! {
+                                keys;
+                                $($(#[doc = $doc])* $($key =>)? $field = $default $(, $kind $(, $text)?)?;)*
+                            }
+                        });)?
+                    })*
+                }
+                $(keys.check(|checker| $check(self, checker));)?
+            }
+        }
+
+        impl $crate::settings::prelude::Settings for $name {
+            fn keys(&mut self, keys: &mut $crate::settings::prelude::Keys<'_, '_, '_>) {
+                keys.one_of(self);
+            }
+        }
+    };
+}
+pub use declaration;
+
+/// Visits keys from a hand-written `keys` function.
+///
+/// The syntax is that of a struct field in [`settings!`] without the type. Each field name must be
+/// a mutable reference that is in scope.
+#[macro_export]
+macro_rules! rows {
+    ($keys:ident; $(
+        $(#[doc = $doc:literal])*
+        $($key:literal =>)? $field:ident = $default:expr $(, $kind:expr $(, $text:literal)?)?;
+    )*) => {
+        $(
+            $crate::row!(
+                $keys, $field, $default, [$($doc)*] [$($key)?] [$($kind $(, $text)?)?]
+            );
+            // Later defaults may read this field through a shared reference.
+            let $field = &*$field;
+            let _ = $field;
+        )*
+    };
+}
+pub use rows;
+
+/// Expands one key or one flattened field for [`rows!`].
+#[macro_export]
+macro_rules! row {
+    ($keys:ident, $field:ident, $default:expr, [$($doc:literal)*] [] []) => {
+        $crate::settings::prelude::Settings::keys($field, $keys)
+    };
+    ($keys:ident, $field:ident, $default:expr, [$($doc:literal)*] [] [$function:expr]) => {
+        $function($field, $keys)
+    };
+    (
+        $keys:ident, $field:ident, $default:expr,
+        [$($doc:literal)*] [$key:literal] [$kind:expr $(, $text:literal)?]
+    ) => {
+        $keys.key(
+            $crate::settings::KeyDeclaration {
+                key: $key,
+                meaning: concat!($($doc),*),
+                default_text: concat!($($text)?),
+            },
+            $field,
+            &$kind,
+            &|| $default,
+        )
+    };
+}
+pub use row;
+
+/// A type that corresponds to one table of a settings file.
+pub trait Settings {
+    /// Visits every key once.
+    fn keys(&mut self, keys: &mut KeyVisitor<'_, '_, '_>);
+}
+
+/// Returns the top-level keys of `T`, without the keys of nested tables.
+pub fn keys_of<T: Settings + Default>() -> Vec<&'static str> {
+    let mut keys = Vec::new();
+    T::default().keys(&mut KeyVisitor::List(&mut keys, ""));
+    unique(keys.iter().filter_map(|key| key.path.split('.').next()))
+}
+
+/// A value serialized for a settings file. `Display` formats it as inline TOML.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Serialized {
+    /// The key is omitted.
+    Omitted,
+    /// A value that is already formatted as TOML.
+    Value(String),
+    /// Keys and their values, in output order.
+    Table(Vec<(String, Serialized)>),
+    /// The elements of an array.
+    List(Vec<Serialized>),
+}
+
+impl Serialized {
+    /// Creates a quoted TOML string.
+    pub fn text(text: &str) -> Self {
+        Self::Value(quoted(text))
+    }
+}
+
+impl fmt::Display for Serialized {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Omitted => Ok(()),
+            Self::Value(value) => f.write_str(value),
+            Self::List(values) => {
+                let values: Vec<_> = values.iter().map(ToString::to_string).collect();
+                write!(f, "[{}]", values.join(", "))
+            }
+            Self::Table(pairs) if pairs.is_empty() => f.write_str("{}"),
+            Self::Table(pairs) => {
+                let pairs = pairs.iter().map(|(key, value)| format!("{key} = {value}"));
+                write!(f, "{{ {} }}", pairs.collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
+/// The parts of a [`settings!`] declaration that describe a key in text.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyDeclaration {
+    /// Name of the key within its table.
+    pub key: &'static str,
+    /// The key's doc comment.
+    pub meaning: &'static str,
+    /// The optional `"default text"` of the declaration, or an empty string.
+    pub default_text: &'static str,
+}
+
+impl KeyDeclaration {
+    fn is_required(self) -> bool {
+        self.default_text.starts_with("required")
+    }
+}
+
+/// The operation to perform on each key of a table.
+pub enum KeyVisitor<'a, 'w, 't> {
+    /// Reads each value from the section and records errors in the reader.
+    Read(&'a mut SettingsReader<'w>, &'a mut Section<'t>),
+    /// Appends each key with its serialized value.
+    Write(&'a mut Vec<(String, Serialized)>),
+    /// Reports values that are out of range.
+    Check(&'a mut Checker),
+    /// Appends a reference entry for each key. The string is the dotted path of the table.
+    List(&'a mut Vec<KeyDoc>, &'a str),
+}
+
+impl KeyVisitor<'_, '_, '_> {
+    /// Serializes the keys that `visit` visits and returns them with their values.
+    pub fn serialize(visit: impl FnOnce(&mut KeyVisitor<'_, '_, '_>)) -> Vec<(String, Serialized)> {
+        let mut pairs = Vec::new();
+        visit(&mut KeyVisitor::Write(&mut pairs));
+        pairs
+    }
+
+    /// Visits one key whose value has type `kind` and is stored in `value`.
+    pub fn key<T: PartialEq>(
+        &mut self,
+        declaration: KeyDeclaration,
+        value: &mut T,
+        kind: &dyn ValueType<T>,
+        default: &dyn Fn() -> T,
+    ) {
+        self.visit_erased_key(
+            declaration,
+            &mut TypedKey {
+                value,
+                kind,
+                default,
+            },
+        );
+    }
+
+    /// Implements [`Self::key`] without generics. One copy per value type would make up about a
+    /// tenth of the binary.
+    fn visit_erased_key(&mut self, declaration: KeyDeclaration, typed: &mut dyn AnyKey) {
+        let KeyDeclaration {
+            key,
+            meaning,
+            default_text,
+        } = declaration;
+        match self {
+            Self::Read(reader, section) => {
+                let item = section.get(reader, key);
+                if item.is_none() && declaration.is_required() {
+                    section.report_missing(reader, key, &typed.write_default().to_string());
+                }
+                typed.read(reader, item);
+            }
+            Self::Write(pairs) => {
+                match (pairs.iter_mut().find(|pair| pair.0 == key), typed.write()) {
+                    (_, Serialized::Omitted) => {}
+                    // Two fields may share a key.
+                    (Some((_, Serialized::Table(existing))), Serialized::Table(more)) => {
+                        existing.extend(more)
+                    }
+                    (Some((_, existing)), written) => *existing = written,
+                    (None, written) => pairs.push((key.to_owned(), written)),
+                }
+            }
+            // A default that was derived from an invalid value is not a second error.
+            Self::Check(checker) if checker.is_invalid("") && typed.is_default() => {}
+            Self::Check(checker) => {
+                let before = checker.errors.len();
+                checker.within(key, |checker| typed.check(checker));
+                // The file does not contain a derived default, so the error says where the value
+                // came from.
+                let has_derived_default = !default_text.is_empty() && !declaration.is_required();
+                for error in &mut checker.errors[before..] {
+                    error.found.get_or_insert_with(|| typed.write().to_string());
+                    if has_derived_default && error.key.ends_with(key) && typed.is_default() {
+                        error.problem =
+                            format!("{default_text} by default, which {}", error.problem);
+                    }
+                }
+            }
+            Self::List(keys, path) => {
+                let default = match typed.write() {
+                    _ if !default_text.is_empty() => default_text.trim_start_matches("required: "),
+                    Serialized::Omitted => "none",
+                    written => written.to_string().replace('"', "").leak(),
+                };
+                let path = join(path, key).leak();
+                let meaning = meaning.trim();
+                typed.list(
+                    KeyDoc {
+                        path,
+                        unit: "",
+                        default,
+                        range: "",
+                        meaning,
+                    },
+                    keys,
+                );
+            }
+        }
+    }
+
+    /// Visits the nested table `key`. `visit` visits the keys inside it.
+    pub fn table(&mut self, key: &'static str, visit: &mut dyn FnMut(&mut KeyVisitor<'_, '_, '_>)) {
+        match self {
+            Self::Read(reader, section) => {
+                let mut inner = match section.get(reader, key) {
+                    Some(item) => Section::open(reader, &item),
+                    None => Section::absent(join(&section.path, key)),
+                };
+                visit(&mut KeyVisitor::Read(reader, &mut inner));
+                inner.close(reader);
+            }
+            Self::Write(pairs) => {
+                pairs.push((key.to_owned(), Serialized::Table(KeyVisitor::serialize(visit))));
+            }
+            Self::Check(checker) => checker.within(key, |checker| visit(&mut KeyVisitor::Check(checker))),
+            Self::List(keys, path) => visit(&mut KeyVisitor::List(keys, &join(path, key))),
+        }
+    }
+
+    /// Reports an error if the file sets `key`. Use it for a key that other settings make
+    /// ineffective. Does nothing unless reading.
+    pub fn forbid(&mut self, key: &'static str, problem: &str, help: &str) {
+        if let Self::Read(reader, section) = self
+            && let Some(item) = section.get(reader, key)
+        {
+            reader.reject(&item, problem).fix = Some(help.to_owned());
+        }
+    }
+
+    /// Reports an error for the table as a whole. Does nothing unless reading.
+    pub fn reject_table(&mut self, problem: &str, allowed: &str) {
+        if let Self::Read(reader, section) = self
+            && !reader.invalid.contains(&section.path)
+        {
+            let error = reader.reject_at(&section.path, section.location.as_ref(), problem);
+            error.allowed = Some(allowed.to_owned());
+        }
+    }
+
+    /// Runs a check that involves several keys of the table. Does nothing unless validating.
+    pub fn check(&mut self, check: impl FnOnce(&mut Checker)) {
+        if let Self::Check(checker) = self {
+            check(checker);
+        }
+    }
+}
+
+/// A key's value together with its value type and default.
+struct TypedKey<'a, T> {
+    value: &'a mut T,
+    kind: &'a dyn ValueType<T>,
+    default: &'a dyn Fn() -> T,
+}
+
+/// A [`TypedKey`] with its type erased.
+trait AnyKey {
+    fn read(&mut self, reader: &mut SettingsReader<'_>, item: Option<Item<'_>>);
+    fn write(&mut self) -> Serialized;
+    fn write_default(&self) -> Serialized;
+    fn is_default(&self) -> bool;
+    fn check(&mut self, checker: &mut Checker);
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>);
+}
+
+impl<T: PartialEq> AnyKey for TypedKey<'_, T> {
+    fn read(&mut self, reader: &mut SettingsReader<'_>, item: Option<Item<'_>>) {
+        let read = item.and_then(|item| self.kind.read(reader, &item));
+        *self.value = read.unwrap_or_else(self.default);
+    }
+
+    fn write(&mut self) -> Serialized {
+        self.kind.write(self.value)
+    }
+
+    fn write_default(&self) -> Serialized {
+        self.kind.write(&mut (self.default)())
+    }
+
+    fn is_default(&self) -> bool {
+        *self.value == (self.default)()
+    }
+
+    fn check(&mut self, checker: &mut Checker) {
+        self.kind.check(self.value, checker);
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        self.kind.list(key, keys);
+    }
+}

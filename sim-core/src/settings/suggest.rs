@@ -1,0 +1,58 @@
+//! "Did you mean" suggestions for misspelled words.
+
+/// Minimum length in bytes for a word to match as a substring of a known word.
+const MIN_SUBSTRING_BYTES: usize = 4;
+
+/// Returns the entry of `known` that `word` most likely means.
+///
+/// That is the entry with the smallest edit distance, if the distance is 1 or at most a third of
+/// the longer word. Otherwise it is the shortest entry that contains `word`. Ties go to the first
+/// entry.
+pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
+    let word: String = word
+        .chars()
+        .take(64)
+        .collect::<String>()
+        .to_lowercase()
+        .replace('-', "_");
+    let near = known
+        .iter()
+        .map(|candidate| (strsim::osa_distance(&word, candidate), *candidate))
+        .filter(|(distance, candidate)| {
+            let longer = word.chars().count().max(candidate.chars().count());
+            *distance <= (longer / 3).max(1)
+        })
+        .min_by_key(|(distance, _)| *distance)
+        .map(|(_, candidate)| candidate);
+    let contains_word = |known: &&&str| word.len() >= MIN_SUBSTRING_BYTES && known.contains(&word);
+    near.or_else(|| {
+        known
+            .iter()
+            .filter(contains_word)
+            .min_by_key(|known| known.len())
+            .copied()
+    })
+}
+
+/// Formats a "did you mean" hint for the [`nearest`] entry of `known`, if there is one.
+pub fn did_you_mean(word: &str, known: &[&str]) -> Option<String> {
+    nearest(word, known).map(|suggestion| format!("did you mean \"{suggestion}\"?"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::suggest::*;
+
+    #[test]
+    fn suggests_for_typos_but_not_for_unrelated_words() {
+        let known = ["capacity", "count", "backlog", "service"];
+        assert_eq!(nearest("capacty", &known), Some("capacity"));
+        assert_eq!(nearest("Backlog", &known), Some("backlog"));
+        assert_eq!(nearest("cuont", &known), Some("count"));
+        assert_eq!(nearest("weather", &known), None);
+        assert_eq!(nearest("", &known), None);
+        let known = ["haproxy_leastconn", "nginx_least_conn", "peak_ewma"];
+        assert_eq!(nearest("leastconn", &known), Some("haproxy_leastconn"));
+        assert_eq!(nearest("pea", &known), None);
+    }
+}

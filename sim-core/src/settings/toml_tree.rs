@@ -1,0 +1,334 @@
+//! Parses a settings file into a tree that keeps file order and source locations.
+//!
+//! The `toml` crate's spanned tables sort their keys and borrow from a single text. This tree owns
+//! its values, so it can mix values from the file, a sweep and overrides.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::ops::Range;
+
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::error::{ConfigError, Origin};
+
+/// The input that a value came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceLayer {
+    /// The scenario file.
+    File,
+    /// A sweep file.
+    Overlay,
+    /// The command-line override with this index.
+    Override(usize),
+    /// Text that lbsim supplies itself, such as the defaults of a real proxy.
+    BuiltIn,
+}
+
+/// The position of a key or value in its input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Location {
+    /// The input.
+    pub layer: SourceLayer,
+    /// Byte range within the input.
+    pub span: Range<usize>,
+}
+
+/// A TOML value with its source location.
+#[derive(Clone, Debug)]
+pub struct TomlNode {
+    /// Where the value is written.
+    pub location: Location,
+    /// The value.
+    pub value: Value,
+}
+
+/// A TOML value whose children have source locations.
+#[derive(Clone, Debug)]
+pub enum Value {
+    /// A string.
+    Text(String),
+    /// An integer, or `None` if it needs more than 128 bits.
+    Integer(Option<i128>),
+    /// A floating-point number.
+    Float(f64),
+    /// A boolean.
+    Bool(bool),
+    /// A date, or a value that is nested too deeply. No key accepts either.
+    Other,
+    /// An array.
+    List(Vec<TomlNode>),
+    /// A table, with its entries in file order.
+    Table(Vec<Entry>),
+}
+
+/// One key of a table and its value.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// The key, without quotes.
+    pub key: String,
+    /// Where the key is written.
+    pub key_location: Location,
+    /// The value.
+    pub node: TomlNode,
+}
+
+/// Formats the value as inline TOML. Equal values produce equal text.
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let joined = |items: Vec<String>| items.join(", ");
+        match self {
+            Self::Text(text) => f.write_str(&quoted(text)),
+            Self::Integer(Some(integer)) => integer.fmt(f),
+            Self::Float(float) => float.fmt(f),
+            Self::Bool(flag) => flag.fmt(f),
+            Self::Integer(None) | Self::Other => f.write_str("?"),
+            Self::List(items) => {
+                write!(
+                    f,
+                    "[{}]",
+                    joined(items.iter().map(|i| i.value.to_string()).collect())
+                )
+            }
+            Self::Table(entries) => {
+                let entry =
+                    |Entry { key, node, .. }: &Entry| format!("{} = {}", format_key(key), node.value);
+                write!(f, "{{ {} }}", joined(entries.iter().map(entry).collect()))
+            }
+        }
+    }
+}
+
+/// Formats `text` as a quoted TOML string.
+pub fn quoted(text: &str) -> String {
+    let quoted = text.chars().map(|c| match c {
+        '"' | '\\' => format!("\\{c}"),
+        c if c.is_control() => format!("\\u{:04X}", u32::from(c)),
+        c => c.into(),
+    });
+    format!("\"{}\"", quoted.collect::<String>())
+}
+
+/// Formats `key` as a TOML key, quoting it only if necessary.
+pub fn format_key(key: &str) -> Cow<'_, str> {
+    let is_bare = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
+    let can_be_bare = !key.is_empty() && key.chars().all(is_bare);
+    if can_be_bare {
+        key.into()
+    } else {
+        quoted(key).into()
+    }
+}
+
+impl TomlNode {
+    /// Parses TOML that lbsim supplies itself. Panics on a syntax error.
+    pub fn built_in(text: &str) -> Self {
+        parse_file(text, SourceLayer::BuiltIn).expect("settings are written as TOML")
+    }
+
+    /// Returns the entries of a table, or an empty slice for any other value.
+    pub fn entries(&self) -> &[Entry] {
+        if let Value::Table(entries) = &self.value {
+            entries
+        } else {
+            &[]
+        }
+    }
+
+    /// Returns the value of `key`, or `None` if the key is missing or this is not a table.
+    pub fn get(&self, key: &str) -> Option<&Self> {
+        self.entries()
+            .iter()
+            .find(|entry| entry.key == key)
+            .map(|entry| &entry.node)
+    }
+
+    /// Returns the entry for `key`, or `None` if the key is missing or this is not a table.
+    pub fn entry_mut(&mut self, key: &str) -> Option<&mut Entry> {
+        let Value::Table(entries) = &mut self.value else {
+            return None;
+        };
+        entries.iter_mut().find(|entry| entry.key == key)
+    }
+
+    /// Returns the value at a dotted path. Array elements are addressed by index.
+    pub fn at(&self, path: &str) -> Option<&Self> {
+        path.split('.')
+            .try_fold(self, |node, key| match &node.value {
+                Value::List(items) => items.get(key.parse::<usize>().ok()?),
+                _ => node.get(key),
+            })
+    }
+
+    /// Returns whether there is a value at the dotted `path`.
+    pub fn has(&self, path: &str) -> bool {
+        self.at(path).is_some()
+    }
+}
+
+/// Maximum nesting depth of the tree. Valid keys are at most 6 levels deep.
+const MAX_DEPTH: usize = 16;
+
+/// Maximum number of syntax errors to report. Later errors are usually caused by earlier ones.
+const MAX_SYNTAX_ERRORS: usize = 20;
+
+/// Parses a settings file and marks all of its values as coming from `layer`.
+///
+/// # Errors
+/// Returns up to 20 syntax errors.
+pub fn parse_file(text: &str, layer: SourceLayer) -> Result<TomlNode, Vec<ConfigError>> {
+    let (table, errors) = DeTable::parse_recoverable(text);
+    if !errors.is_empty() {
+        let errors = errors.iter().take(MAX_SYNTAX_ERRORS);
+        let mut errors: Vec<_> = errors
+            .map(|error| syntax_error(error, text, layer))
+            .collect();
+        errors.dedup();
+        return Err(errors);
+    }
+    let place = Location {
+        layer: layer,
+        span: 0..0,
+    };
+    Ok(TomlNode {
+        location: place,
+        value: Value::Table(entries(table.get_ref(), layer, 0, MAX_DEPTH)),
+    })
+}
+
+/// Parses the value of an override. `offset` is the value's position in the `key=value` text.
+///
+/// Invalid TOML is taken as a bare string, unless it starts like an array or a table.
+pub fn parse_override(value: &str, layer: SourceLayer, offset: usize) -> Result<TomlNode, String> {
+    match DeValue::parse(value) {
+        Ok(parsed) => Ok(node(&parsed, layer, offset, MAX_DEPTH)),
+        Err(error) if value.starts_with(['[', '{']) => {
+            Err(format!("not TOML: {}", error.message()))
+        }
+        Err(_) => {
+            let span = offset..offset + value.len();
+            Ok(TomlNode {
+                location: Location { layer: layer, span },
+                value: Value::Text(value.to_owned()),
+            })
+        }
+    }
+}
+
+fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> ConfigError {
+    let span = error
+        .span()
+        .map(|span| span.start.min(text.len())..span.end.min(text.len()));
+    let origin = if layer == SourceLayer::Overlay {
+        Origin::Overlay
+    } else {
+        Origin::File
+    };
+    // The `toml` crate has no error kinds, so its message is the only way to recognize a key that
+    // has
+    // both a value and a table, as in `policy = "nginx"` followed by `[policy.nginx]`.
+    let redefines_value = error.message().contains("cannot extend value");
+    let error = ConfigError::new("", format!("not TOML: {}", error.message()));
+    let key = span.clone().filter(|_| redefines_value);
+    let fix = key.map(|key| {
+        let key = &text[key];
+        let assigns_key = |line: &str| {
+            line.strip_prefix(key)
+                .is_some_and(|rest| rest.trim_start().starts_with('='))
+        };
+        let line = text
+            .lines()
+            .position(assigns_key)
+            .map_or(String::new(), |at| format!(" in line {}", at + 1));
+        format!("`{key}` has a value{line}: delete that, and keep this table")
+    });
+    ConfigError {
+        origin,
+        span,
+        fix,
+        ..error
+    }
+}
+
+/// Replaces control characters, so that echoing a key or value cannot inject terminal escape
+/// sequences.
+fn sanitize(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && !c.is_whitespace(), "\u{fffd}")
+}
+
+fn entries(table: &DeTable<'_>, layer: SourceLayer, offset: usize, depth: usize) -> Vec<Entry> {
+    let mut entries: Vec<Entry> = table
+        .iter()
+        .map(|(key, value)| Entry {
+            key: sanitize(key.get_ref()),
+            key_location: locate(key, layer, offset),
+            node: node(value, layer, offset, depth),
+        })
+        .collect();
+    entries.sort_by_key(|entry| entry.key_location.span.start);
+    entries
+}
+
+fn node(value: &Spanned<DeValue<'_>>, layer: SourceLayer, offset: usize, depth: usize) -> TomlNode {
+    let place = locate(value, layer, offset);
+    let child_depth = depth.saturating_sub(1);
+    let value = match value.get_ref() {
+        DeValue::String(string) => Value::Text(sanitize(string)),
+        DeValue::Integer(integer) => {
+            Value::Integer(i128::from_str_radix(integer.as_str(), integer.radix()).ok())
+        }
+        DeValue::Float(float) => Value::Float(float.as_str().parse().unwrap_or(f64::NAN)),
+        DeValue::Boolean(flag) => Value::Bool(*flag),
+        DeValue::Datetime(_) => Value::Other,
+        DeValue::Array(_) | DeValue::Table(_) if depth == 0 => Value::Other,
+        DeValue::Array(list) => Value::List(
+            list.iter()
+                .map(|item| node(item, layer, offset, child_depth))
+                .collect(),
+        ),
+        DeValue::Table(table) => Value::Table(entries(table, layer, offset, child_depth)),
+    };
+    TomlNode { location: place, value }
+}
+
+fn locate<T>(spanned: &Spanned<T>, layer: SourceLayer, offset: usize) -> Location {
+    let span = spanned.span();
+    Location {
+        layer: layer,
+        span: span.start + offset..span.end + offset,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::toml_tree::*;
+
+    #[test]
+    fn every_syntax_error_is_reported() {
+        let errors = parse_file("a = \nb = 1\nc = = 2\n", SourceLayer::File).expect_err("two errors");
+        assert!(errors.len() >= 2, "{errors:?}");
+    }
+
+    #[test]
+    fn control_characters_are_replaced() {
+        let root = parse_file("\"\\u001b]0;a\" = \"b\\u0007\\nc\"", SourceLayer::File).expect("TOML");
+        assert_eq!(
+            root.get("\u{fffd}]0;a").expect("a key").value.to_string(),
+            "\"b\u{fffd}\\u000Ac\""
+        );
+    }
+
+    #[test]
+    fn key_with_both_a_value_and_a_table_gives_one_error() {
+        let text = "a = 1\npolicy = \"nginx\"\n[policy.nginx]\n";
+        let errors = parse_file(text, SourceLayer::File).expect_err("an error");
+        let fixes: Vec<_> = errors
+            .into_iter()
+            .map(|error| error.fix.unwrap_or_default())
+            .collect();
+        assert_eq!(
+            fixes,
+            ["`policy` has a value in line 2: delete that, and keep this table"]
+        );
+    }
+}

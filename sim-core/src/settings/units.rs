@@ -1,0 +1,99 @@
+//! Parses and formats durations, rates and ID ranges.
+
+use std::ops::Range;
+
+use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+
+/// The longest duration that a scenario may contain. The sum of four still fits in a `u64`.
+pub(crate) const MAX_DURATION_NS: Nanos = u64::MAX / 4;
+
+/// Description of the duration syntax, for error messages.
+pub(crate) const DURATION_SYNTAX: &str =
+    "a number with a unit in quotes: \"500us\", \"1.5ms\", \"20s\" (ns, us, ms, s, min, h)";
+
+/// A rate as written in a file, before percentages are resolved.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum RawRate {
+    /// An absolute rate.
+    PerSecond(f64),
+    /// A percentage of the fleet's capacity.
+    Percent(f64),
+}
+
+/// Parses a duration such as `"1.5ms"`. The error is a short reason for the user.
+pub fn parse_duration(text: &str) -> Result<Nanos, String> {
+    let text = text.trim();
+    if text.starts_with('-') {
+        return Err("a duration cannot be negative".into());
+    }
+    if !text.is_empty()
+        && text
+            .chars()
+            .all(|c| c.is_ascii_digit() || matches!(c, '.' | '_'))
+    {
+        return Err("the unit is missing".into());
+    }
+    let duration = humantime::parse_duration(text).map_err(|error| match error {
+        humantime::DurationError::UnknownUnit { unit, .. } if unit.is_empty() => {
+            "the unit is missing".into()
+        }
+        humantime::DurationError::UnknownUnit { unit, .. } => format!("unknown unit `{unit}`"),
+        humantime::DurationError::NumberOverflow => {
+            "too large, or finer than a nanosecond".to_owned()
+        }
+        _ => "not a duration".into(),
+    })?;
+    u64::try_from(duration.as_nanos())
+        .ok()
+        .filter(|ns| *ns <= MAX_DURATION_NS)
+        .ok_or_else(|| "longer than 146 years".into())
+}
+
+/// Formats a duration in the largest unit, up to seconds, that keeps it exact: `1500us`, `20s`.
+pub fn format_duration(ns: Nanos) -> String {
+    [(SECOND, "s"), (MILLISECOND, "ms"), (MICROSECOND, "us")]
+        .into_iter()
+        .find(|(unit, _)| ns > 0 && ns.is_multiple_of(*unit))
+        .map_or_else(
+            || format!("{ns}ns"),
+            |(unit, name)| format!("{}{name}", ns / unit),
+        )
+}
+
+/// Parses a rate such as `"1000/s"` or `"70%"`. The number must be finite and above 0.
+pub fn parse_rate(text: &str) -> Result<RawRate, String> {
+    let text = text.trim();
+    if let Some(number) = text.strip_suffix('%') {
+        return Ok(RawRate::Percent(parse_positive(number)?));
+    }
+    let Some((number, unit)) = text.split_once('/') else {
+        return Err("the unit is missing".into());
+    };
+    let per_second = match unit.trim() {
+        "us" => 1e6,
+        "ms" => 1e3,
+        "s" | "sec" => 1.0,
+        "min" | "m" => 1.0 / 60.0,
+        "h" => 1.0 / 3600.0,
+        unknown => return Err(format!("unknown unit `/{unknown}`")),
+    };
+    Ok(RawRate::PerSecond(parse_positive(number)? * per_second))
+}
+
+fn parse_positive(text: &str) -> Result<f64, String> {
+    let text = text.trim().replace('_', "");
+    let number: f64 = text
+        .parse()
+        .map_err(|_| format!("`{text}` is not a number"))?;
+    if number.is_finite() && number > 0.0 {
+        Ok(number)
+    } else {
+        Err("must be above 0".into())
+    }
+}
+
+/// Parses a half-open ID range such as `"0..5"`.
+pub(crate) fn parse_ids(text: &str) -> Option<Range<u32>> {
+    let (start, end) = text.split_once("..")?;
+    Some(start.trim().parse().ok()?..end.trim().parse().ok()?)
+}

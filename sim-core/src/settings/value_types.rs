@@ -1,0 +1,479 @@
+//! The [`ValueType`] trait and the scalar value types: strings, booleans, durations, numbers and
+//! rates.
+
+use std::ops::{Bound, RangeBounds};
+
+pub use super::combinators::{Summarized, ByName, Like, OrWord, ListOf, Table, Tables, WithRangeText, optional};
+pub use super::one_of::OneOf;
+
+use super::checker::Checker;
+use super::error::ErrorMessage;
+use super::reader::{Item, SettingsReader};
+use super::schema::{KeyDoc, Serialized};
+use super::toml_tree::Value;
+use super::units::{MAX_DURATION_NS, RawRate, format_duration, parse_rate};
+use super::values;
+use crate::util::time::Nanos;
+
+/// Describes how a setting of Rust type `T` is read, written, validated and documented.
+pub trait ValueType<T> {
+    /// Reads the value of `item`. On failure, records an error in `reader` and returns `None`.
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T>;
+
+    /// Serializes `value`. The reference is mutable only because
+    /// [`KeyVisitor`](super::prelude::KeyVisitor) requires it.
+    fn write(&self, value: &mut T) -> Serialized;
+
+    /// Records an error in the checker if the value is out of range.
+    fn check(&self, _value: &mut T, _checker: &mut Checker) {}
+
+    /// Returns the unit and a description of the allowed values, in that order.
+    fn allowed(&self) -> (&'static str, String) {
+        ("", String::new())
+    }
+
+    /// Appends the key's entries for `lbsim list keys`.
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let (unit, range) = self.allowed();
+        keys.push(KeyDoc {
+            unit,
+            range: range.leak(),
+            ..key
+        });
+    }
+}
+
+/// A non-empty string. The field describes the allowed values in the key reference.
+pub struct NonEmptyText(pub &'static str);
+
+impl ValueType<String> for NonEmptyText {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
+        values::text(reader, item)
+    }
+
+    fn write(&self, value: &mut String) -> Serialized {
+        Serialized::text(value)
+    }
+
+    fn check(&self, value: &mut String, checker: &mut Checker) {
+        checker.check(!value.is_empty(), "", &[], ErrorMessage::new("is empty"));
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", self.0.into())
+    }
+}
+
+/// One of a fixed set of words, each paired with the value that it stands for.
+pub struct Words<T: 'static>(pub &'static [(&'static str, T)]);
+
+impl<T: Copy + PartialEq> ValueType<T> for Words<T> {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+        let word = values::word(reader, item, self.0.iter().map(|(word, _)| *word))?;
+        self.0
+            .iter()
+            .find(|(known, _)| *known == word)
+            .map(|(_, value)| *value)
+    }
+
+    fn write(&self, value: &mut T) -> Serialized {
+        let word = self.0.iter().find(|(_, candidate)| candidate == value);
+        word.map_or(Serialized::Omitted, |(word, _)| Serialized::text(word))
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        (
+            "",
+            self.0
+                .iter()
+                .map(|(word, _)| *word)
+                .collect::<Vec<_>>()
+                .join(", "),
+        )
+    }
+}
+
+/// A value type defined by a pair of functions.
+pub struct CustomType<T> {
+    /// Unit shown in the key reference.
+    pub unit: &'static str,
+    /// Description of the allowed values.
+    pub range_text: &'static str,
+    /// Reads a value. On failure, records an error and returns `None`.
+    pub read: fn(&mut SettingsReader<'_>, &Item<'_>) -> Option<T>,
+    /// Serializes a value.
+    pub write: fn(&T) -> Serialized,
+}
+
+impl<T> ValueType<T> for CustomType<T> {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+        (self.read)(reader, item)
+    }
+
+    fn write(&self, value: &mut T) -> Serialized {
+        (self.write)(value)
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        (self.unit, self.range_text.into())
+    }
+}
+
+/// A boolean.
+#[expect(
+    non_upper_case_globals,
+    reason = "used like the value types that are unit structs"
+)]
+pub const Flag: CustomType<bool> = CustomType {
+    unit: "",
+    range_text: "true, false",
+    read: values::flag,
+    write: |flag| Serialized::Value(flag.to_string()),
+};
+
+/// A duration in nanoseconds. The variant sets the lower bound.
+#[derive(PartialEq)]
+pub enum Time {
+    /// Zero or more.
+    Zero,
+    /// More than zero.
+    Positive,
+    /// At least one control quantum.
+    Quantum,
+}
+
+/// A duration that may be zero.
+pub const TIME: Time = Time::Zero;
+/// A duration above zero.
+pub const POSITIVE_TIME: Time = Time::Positive;
+/// The interval between events that happen on quantum boundaries. It is at least one quantum.
+pub const INTERVAL: Time = Time::Quantum;
+
+impl ValueType<Nanos> for Time {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Nanos> {
+        values::duration(reader, item)
+    }
+
+    fn write(&self, ns: &mut Nanos) -> Serialized {
+        Serialized::text(&format_duration(*ns))
+    }
+
+    fn check(&self, ns: &mut Nanos, checker: &mut Checker) {
+        let (ns, quantum_ns) = (*ns, checker.limits.quantum_ns);
+        let is_positive = ns > 0 || *self != Self::Positive;
+        checker.check(is_positive, "", &[], ErrorMessage::new("must be above 0"));
+        checker.check(
+            ns <= MAX_DURATION_NS,
+            "",
+            &[],
+            ErrorMessage::new("is longer than 146 years"),
+        );
+        let is_long_enough = ns >= quantum_ns.max(1) || *self != Self::Quantum;
+        let message =
+            ErrorMessage::new("is too short: it happens on boundaries of the control quantum")
+                .allowed(format!("at least {}", format_duration(quantum_ns)))
+                .help("raise it, or write a shorter engine.quantum");
+        checker.check(is_long_enough, "", &["engine", "network"], message);
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        let range = match self {
+            Self::Zero => "0 or more",
+            Self::Positive => "above 0",
+            Self::Quantum => "at least the quantum",
+        };
+        ("time", range.into())
+    }
+}
+
+/// Distribution parameters are stored as `f64` nanoseconds, but files hold whole nanoseconds.
+impl ValueType<f64> for Time {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
+        values::duration(reader, item).map(|ns| ns as f64)
+    }
+
+    fn write(&self, ns: &mut f64) -> Serialized {
+        Serialized::text(&format_duration(ns.round() as Nanos))
+    }
+
+    fn check(&self, ns: &mut f64, checker: &mut Checker) {
+        ValueType::<Nanos>::check(self, &mut (ns.ceil() as Nanos), checker);
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ValueType::<Nanos>::allowed(self)
+    }
+}
+
+/// An integer within inclusive bounds. Created by [`count`].
+pub struct Count {
+    min: u64,
+    max: u64,
+    unit: &'static str,
+}
+
+/// Returns the value type for integers in `range`, whose bounds must be inclusive or open.
+pub fn count(range: impl RangeBounds<u64>) -> Count {
+    let min = if let Bound::Included(&min) = range.start_bound() {
+        min
+    } else {
+        0
+    };
+    let max = if let Bound::Included(&max) = range.end_bound() {
+        max
+    } else {
+        u64::MAX
+    };
+    Count { min, max, unit: "" }
+}
+
+impl Count {
+    /// Sets the unit shown in the key reference.
+    #[must_use]
+    pub const fn with_unit(self, unit: &'static str) -> Self {
+        Self { unit, ..self }
+    }
+}
+
+impl<T: Copy + Into<u64> + TryFrom<u64>> ValueType<T> for Count {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+        let Value::Integer(integer) = item.node.value else {
+            reader.reject_type(item, "a whole number");
+            return None;
+        };
+        let count = integer.and_then(|integer| T::try_from(u64::try_from(integer).ok()?).ok());
+        if count.is_none() {
+            let max = if T::try_from(u64::MAX).is_ok() {
+                u64::MAX
+            } else {
+                u32::MAX.into()
+            };
+            let allowed = format!("a whole number, 0 to {max}");
+            reader.reject(item, "is out of range").allowed = Some(allowed);
+        }
+        count
+    }
+
+    fn write(&self, value: &mut T) -> Serialized {
+        Serialized::Value((*value).into().to_string())
+    }
+
+    fn check(&self, value: &mut T, checker: &mut Checker) {
+        let is_in_range = (self.min..=self.max).contains(&(*value).into());
+        let (_, range) = ValueType::<T>::allowed(self);
+        let message =
+            ErrorMessage::new("is out of range").allowed(format!("a whole number, {range}"));
+        checker.check(is_in_range, "", &[], message);
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        let Self { min, max, unit } = *self;
+        let max = if max == u64::MAX {
+            "or more".to_owned()
+        } else {
+            format!("to {max}")
+        };
+        (unit, format!("{min} {max}"))
+    }
+}
+
+/// A floating-point number within bounds. Created by [`above`] or [`at_least`].
+pub struct Number {
+    low: f64,
+    excludes_low: bool,
+    high: f64,
+    excludes_high: bool,
+    unit: &'static str,
+}
+
+/// Returns the value type for numbers greater than `low`.
+pub const fn above(low: f64) -> Number {
+    Number {
+        low,
+        excludes_low: true,
+        high: f64::MAX,
+        excludes_high: false,
+        unit: "",
+    }
+}
+
+/// Returns the value type for numbers greater than or equal to `low`.
+pub const fn at_least(low: f64) -> Number {
+    Number {
+        excludes_low: false,
+        ..above(low)
+    }
+}
+
+impl Number {
+    /// Sets an inclusive upper bound.
+    #[must_use]
+    pub const fn to(self, high: f64) -> Self {
+        Self { high, ..self }
+    }
+
+    /// Sets an exclusive upper bound.
+    #[must_use]
+    pub const fn below(self, high: f64) -> Self {
+        Self {
+            high,
+            excludes_high: true,
+            ..self
+        }
+    }
+
+    /// Sets the unit shown in the key reference.
+    #[must_use]
+    pub const fn with_unit(self, unit: &'static str) -> Self {
+        Self { unit, ..self }
+    }
+
+    fn contains(&self, value: f64) -> bool {
+        (value > self.low || (value >= self.low && !self.excludes_low))
+            && (value < self.high || (value <= self.high && !self.excludes_high))
+    }
+}
+
+impl ValueType<f64> for Number {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
+        values::number(reader, item)
+    }
+
+    fn write(&self, value: &mut f64) -> Serialized {
+        // `Debug` prints every digit, so reading the text back gives the same number.
+        Serialized::Value(format!("{value:?}"))
+    }
+
+    fn check(&self, value: &mut f64, checker: &mut Checker) {
+        let message = ErrorMessage::new("is out of range").allowed(ValueType::<f64>::allowed(self).1);
+        checker.check(self.contains(*value), "", &[], message);
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        let Self {
+            low,
+            excludes_low,
+            high,
+            excludes_high,
+            unit,
+        } = *self;
+        let below = if excludes_high { "below " } else { "" };
+        let range = match (excludes_low, high >= f64::MAX) {
+            (true, true) => format!("above {low}"),
+            (false, true) => format!("{low} or more"),
+            (true, false) => format!("above {low}, to {below}{high}"),
+            (false, false) => format!("{low} to {below}{high}"),
+        };
+        (unit, range)
+    }
+}
+
+/// Stores the number as an integer in parts per million.
+impl ValueType<u32> for Number {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
+        let number = values::number(reader, item)?;
+        if !self.contains(number) {
+            reader.reject(item, "is out of range").allowed = Some(ValueType::<f64>::allowed(self).1);
+            return None;
+        }
+        Some((number * 1e6).round() as u32)
+    }
+
+    fn write(&self, millionths: &mut u32) -> Serialized {
+        ValueType::<f64>::write(self, &mut (f64::from(*millionths) / 1e6))
+    }
+
+    fn check(&self, millionths: &mut u32, checker: &mut Checker) {
+        ValueType::<f64>::check(self, &mut (f64::from(*millionths) / 1e6), checker);
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ValueType::<f64>::allowed(self)
+    }
+}
+
+/// A rate such as `"1000/s"`, stored per second.
+pub struct Rate {
+    /// Plural noun for what is counted, used in error messages.
+    pub counts: &'static str,
+    /// Unit shown in the key reference.
+    pub unit: &'static str,
+    /// Description of the allowed values in the key reference.
+    pub range_text: &'static str,
+    /// Allowed values, per second.
+    pub range: Number,
+    /// Whether the rate can also be written as a percentage of the fleet's capacity.
+    pub accepts_percent: bool,
+}
+
+/// A request rate, written per unit of time or as a percentage of the fleet's capacity.
+pub const REQUEST_RATE: Rate = Rate {
+    counts: "requests",
+    unit: "requests/time or %",
+    range_text: "above 0, to 1e9/s a node",
+    range: above(0.0),
+    accepts_percent: true,
+};
+
+impl ValueType<f64> for Rate {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
+        let Self {
+            counts,
+            accepts_percent,
+            ..
+        } = *self;
+        let (problem, fix) = match &item.node.value {
+            Value::Text(text) => match parse_rate(text) {
+                Ok(RawRate::PerSecond(rate)) => return Some(rate),
+                Ok(RawRate::Percent(_)) if accepts_percent && reader.capacity_per_s.is_none() => {
+                    let problem = "is a share of a capacity that depends on what servers remember";
+                    let fix = "write \"10/s\", say: `lbsim check` then says the capacity";
+                    (problem.to_owned(), Some(fix.to_owned()))
+                }
+                Ok(RawRate::Percent(percent)) if accepts_percent => {
+                    return Some(percent / 100.0 * reader.capacity_per_s.unwrap_or_default());
+                }
+                Ok(RawRate::Percent(_)) => (format!("is no rate of {counts}, but a share"), None),
+                Err(reason) => (format!("not a rate: {reason}"), None),
+            },
+            Value::Integer(Some(n)) => (
+                "a rate needs a unit".into(),
+                Some(format!("write \"{n}/s\"")),
+            ),
+            _ => ("must be a rate in quotes".into(), None),
+        };
+        let error = reader.reject(item, problem);
+        let per_time = format!("{counts} in time (\"1000/s\", \"2.5/ms\", \"600/min\")");
+        error.allowed = Some(if accepts_percent {
+            format!("{per_time} or a share of the fleet's capacity (\"70%\")")
+        } else {
+            per_time
+        });
+        error.fix = fix;
+        None
+    }
+
+    fn write(&self, rate: &mut f64) -> Serialized {
+        Serialized::Value(format!("\"{rate:?}/s\""))
+    }
+
+    fn check(&self, rate: &mut f64, checker: &mut Checker) {
+        // A percentage depends on the capacity of the servers.
+        let depends_on = if self.accepts_percent {
+            &["nodes.count", "servers"][..]
+        } else {
+            &[]
+        };
+        let message =
+            ErrorMessage::new("is out of range").allowed(ValueType::<f64>::allowed(&self.range).1);
+        checker.check(self.range.contains(*rate), "", depends_on, message);
+        let max_rate = checker.limits.max_rate;
+        let message = ErrorMessage::new("no node can receive that: its clock ticks in nanoseconds")
+            .allowed(format!("above 0, to {max_rate}/s"));
+        checker.check(*rate <= max_rate, "", depends_on, message);
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        (self.unit, self.range_text.into())
+    }
+}

@@ -1,0 +1,206 @@
+//! A priority queue for items whose keys take few distinct values, such as connection counts.
+//!
+//! Items with the same key form a bucket, ordered by rank. If the rank is a counter, the first item
+//! is the one that has had the smallest key for the longest time.
+//!
+//! An update takes O(1) time if the item moves to a neighboring key and gets the highest rank so
+//! far. Otherwise it searches the keys and then the bucket linearly.
+
+use super::tournament_tree::to_ordered_bits;
+
+/// Items ordered by key, then rank, then index.
+///
+/// Each bucket is a circular linked list with a head, and the heads form another circular list in
+/// key order. Circular lists need no branches for their ends.
+#[derive(Clone, Debug)]
+pub struct BucketQueue {
+    /// List nodes: first the items, then one for each head.
+    members: Vec<Member>,
+    /// Number of items, which is also the index in `members` of the node of head 0.
+    items: u32,
+    /// Bucket heads. Head 0 is a sentinel between the highest key and the lowest. Only the heads of
+    /// non-empty buckets are linked.
+    heads: Vec<Head>,
+    /// Indices of the heads that can be reused.
+    unused: Vec<u32>,
+}
+
+/// A node in the circular list of one bucket.
+#[derive(Clone, Copy, Debug, Default)]
+struct Member {
+    rank: u64,
+    before: u32,
+    after: u32,
+    /// Index of the bucket's head, or 0 if the item has no key.
+    head: u32,
+}
+
+/// A node in the circular list of buckets.
+#[derive(Clone, Copy, Debug, Default)]
+struct Head {
+    /// The bucket's key, encoded by [`to_ordered_bits`].
+    key: u64,
+    lower: u32,
+    higher: u32,
+}
+
+const NO_KEY: u64 = u64::MAX;
+
+impl BucketQueue {
+    /// Creates a queue for the items `0..items`. No item has a key yet.
+    pub fn new(items: usize) -> Self {
+        let (members, heads) = (
+            vec![Member::default(); items + 1],
+            vec![Head {
+                key: NO_KEY,
+                ..Head::default()
+            }],
+        );
+        Self {
+            members,
+            items: items as u32,
+            heads,
+            unused: Vec::new(),
+        }
+    }
+
+    /// Sets the `(key, rank)` of an item, or removes the item from the queue for `None`.
+    ///
+    /// Returns whether anything changed.
+    #[inline]
+    pub fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
+        let (key, rank) = new.map_or((NO_KEY, 0), |(key, rank)| (to_ordered_bits(key), rank));
+        let old = self.members[item as usize];
+        if (self.heads[old.head as usize].key, old.rank) == (key, rank) {
+            return false;
+        }
+        let head = if key == NO_KEY {
+            0
+        } else {
+            self.head(key, old.head)
+        };
+        if old.head != 0 {
+            self.link(old.before, old.after);
+            if old.before == old.after && old.head != head {
+                let Head { lower, higher, .. } = self.heads[old.head as usize];
+                self.link_heads(lower, higher);
+                self.unused.push(old.head);
+            }
+        }
+        let (mut before, mut after) = (0, 0);
+        if head != 0 {
+            after = self.items + head;
+            before = self.members[after as usize].before;
+            // Search backward from the end. The head has rank 0, so the search stops there.
+            while let Member {
+                rank: other,
+                before: next,
+                ..
+            } = self.members[before as usize]
+                && other >= rank
+                && before < self.items
+                && (other, before) > (rank, item)
+            {
+                (before, after) = (next, before);
+            }
+            self.members[before as usize].after = item;
+            self.members[after as usize].before = item;
+        }
+        self.members[item as usize] = Member {
+            rank,
+            before,
+            after,
+            head,
+        };
+        true
+    }
+
+    /// Returns the item with the smallest key, rank and index, or `None` if no item has a key.
+    pub fn first(&self) -> Option<u32> {
+        let least = self.heads[0].higher;
+        (least != 0).then(|| self.members[(self.items + least) as usize].after)
+    }
+
+    /// Returns the head for `key`, and adds one if there is none. The search starts at head `at`.
+    #[inline]
+    fn head(&mut self, key: u64, mut at: u32) -> u32 {
+        let heads = &self.heads[..];
+        let Head {
+            key: start_key,
+            lower,
+            higher,
+        } = heads[at as usize];
+        let next = std::hint::select_unpredictable(key < start_key, lower, higher);
+        if heads[next as usize].key == key {
+            return next;
+        }
+        while heads[at as usize].key < key {
+            at = heads[at as usize].higher;
+        }
+        while let Head { lower, .. } = heads[at as usize]
+            && lower != 0
+            && heads[lower as usize].key >= key
+        {
+            at = lower;
+        }
+        if heads[at as usize].key == key {
+            at
+        } else {
+            self.add_head(key, at)
+        }
+    }
+
+    /// Adds the head of an empty bucket for `key`, just below the head `higher`.
+    fn add_head(&mut self, key: u64, higher: u32) -> u32 {
+        let head = self.unused.pop().unwrap_or_else(|| {
+            self.members.push(Member::default());
+            self.heads.push(Head::default());
+            self.heads.len() as u32 - 1
+        });
+        self.heads[head as usize].key = key;
+        self.link_heads(self.heads[higher as usize].lower, head);
+        self.link_heads(head, higher);
+        self.link(self.items + head, self.items + head);
+        head
+    }
+
+    #[inline]
+    fn link(&mut self, before: u32, after: u32) {
+        self.members[before as usize].after = after;
+        self.members[after as usize].before = before;
+    }
+
+    fn link_heads(&mut self, lower: u32, higher: u32) {
+        self.heads[lower as usize].higher = higher;
+        self.heads[higher as usize].lower = lower;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::util::rng::{Purpose, RngExt, stream};
+
+    #[test]
+    fn the_first_item_matches_a_linear_scan() {
+        let mut rng = stream(1, 0, Purpose::Policy, 0);
+        let (mut queue, mut entries) = (BucketQueue::new(9), [None; 9]);
+        for _ in 0..5_000 {
+            let item = rng.random_range(0..9);
+            let new = rng
+                .random_bool(0.7)
+                .then(|| (rng.random_range(0..3), rng.random_range(0..4)));
+            let changes = std::mem::replace(&mut entries[item as usize], new) != new;
+            assert_eq!(
+                queue.set(item, new.map(|(key, rank)| (f64::from(key), rank))),
+                changes
+            );
+            let first = entries
+                .iter()
+                .zip(0..)
+                .filter_map(|(entry, item)| Some(((*entry)?, item)))
+                .min();
+            assert_eq!(queue.first(), first.map(|(_, item)| item));
+        }
+    }
+}

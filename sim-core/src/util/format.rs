@@ -1,0 +1,65 @@
+//! Formatting of counts, lists, durations and names for messages.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use super::time::{Nanos, format_duration};
+
+/// Returns a `'static` copy of `name`. Each distinct name is allocated once and never freed.
+pub fn intern(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = names.get(name) {
+        return known;
+    }
+    let name = name.to_owned().leak();
+    names.insert(name);
+    name
+}
+
+/// Formats a count with a regular English noun: `1 server`, `2 servers`.
+pub fn pluralize(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Number of items that [`join_truncated`] spells out, so that a list fits on one line.
+pub const MAX_LISTED: usize = 5;
+
+/// Joins the first [`MAX_LISTED`] texts with commas and counts the rest: `a, b, c, d, e and 2
+/// more`.
+pub fn join_truncated(texts: &[String]) -> String {
+    match texts.len().saturating_sub(MAX_LISTED) {
+        0 => texts.join(", "),
+        more => format!("{} and {more} more", texts[..MAX_LISTED].join(", ")),
+    }
+}
+
+/// Formats a duration in nanoseconds, rounded to three significant digits: `12.3 ms`.
+pub fn format_rounded_duration(ns: f64) -> String {
+    let step = 10_f64.powi(ns.max(1.0).log10().floor() as i32 - 2);
+    format_duration(((ns / step).round() * step) as Nanos)
+}
+
+/// Makes names distinct by numbering repetitions: the second `random` becomes `random-2`.
+pub fn disambiguate<'n>(names: impl Iterator<Item = &'n str>) -> Vec<String> {
+    let mut seen: Vec<&str> = Vec::new();
+    let name = |name| {
+        seen.push(name);
+        match seen.iter().filter(|other| **other == name).count() {
+            1 => name.to_owned(),
+            count => format!("{name}-{count}"),
+        }
+    };
+    names.map(name).collect()
+}
+
+/// Collects the distinct items in order of first appearance. Takes O(n^2) time.
+pub fn unique<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut kept = Vec::new();
+    for item in items {
+        if !kept.contains(&item) {
+            kept.push(item);
+        }
+    }
+    kept
+}

@@ -1,0 +1,179 @@
+//! A map that keeps its entries in least-recently-used order.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "the map is never iterated; the order comes from `entries`"
+)]
+
+use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
+
+use super::rng::mix;
+
+/// The link past either end of the list.
+const NO_ENTRY: u32 = u32::MAX;
+
+/// Positions in a pair of links.
+const OLDER: usize = 0;
+const NEWER: usize = 1;
+
+#[derive(Clone, Debug)]
+struct LruEntry<T> {
+    key: u64,
+    value: T,
+    /// Indices of the next older and the next newer entry, at [`OLDER`] and [`NEWER`].
+    neighbors: [u32; 2],
+}
+
+/// A cheap, deterministic hasher for keys.
+///
+/// An LLM chat has dozens of cache keys. With a B-tree, looking them up took a third of the run
+/// time.
+#[derive(Default)]
+struct KeyHasher(u64);
+
+impl Hasher for KeyHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes
+            .iter()
+            .fold(self.0, |hash, byte| mix(hash ^ u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, key: u64) {
+        self.0 = mix(self.0 ^ key);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+/// A map from `u64` keys to values, with O(1) access and a list in order of last use.
+///
+/// It never evicts by itself. The caller removes the oldest entries.
+#[derive(Clone, Debug)]
+pub struct LruMap<T> {
+    indices: HashMap<u64, u32, BuildHasherDefault<KeyHasher>>,
+    entries: Vec<LruEntry<T>>,
+    /// The links of the list's sentinel: the newest entry at [`OLDER`], the oldest at [`NEWER`].
+    ends: [u32; 2],
+}
+
+impl<T> Default for LruMap<T> {
+    fn default() -> Self {
+        Self {
+            indices: HashMap::default(),
+            entries: Vec::new(),
+            ends: [NO_ENTRY; 2],
+        }
+    }
+}
+
+impl<T> LruMap<T> {
+    /// Returns the value for `key` without marking it as used.
+    pub fn get(&self, key: u64) -> Option<&T> {
+        self.indices
+            .get(&key)
+            .map(|&index| &self.entries[index as usize].value)
+    }
+
+    /// Returns the value for `key` mutably, without marking it as used.
+    pub fn get_mut(&mut self, key: u64) -> Option<&mut T> {
+        self.indices
+            .get(&key)
+            .map(|&index| &mut self.entries[index as usize].value)
+    }
+
+    /// Marks `key` as the most recently used, and returns its value.
+    ///
+    /// If the key is missing, inserts the value that `new` returns.
+    pub fn touch(&mut self, key: u64, new: impl FnOnce() -> T) -> &mut T {
+        let index = if let Some(&index) = self.indices.get(&key) {
+            self.unlink(index);
+            index
+        } else {
+            let index = self.entries.len() as u32;
+            self.entries.push(LruEntry {
+                key,
+                value: new(),
+                neighbors: [NO_ENTRY; 2],
+            });
+            self.indices.insert(key, index);
+            index
+        };
+        let neighbors = [self.ends[OLDER], NO_ENTRY];
+        self.entries[index as usize].neighbors = neighbors;
+        self.link(neighbors, index);
+        &mut self.entries[index as usize].value
+    }
+
+    /// Iterates over the keys and values, from the least to the most recently used.
+    pub fn iter_oldest_first(&self) -> impl Iterator<Item = (u64, &T)> {
+        let at = |index: u32| self.entries.get(index as usize);
+        let next = move |entry: &&LruEntry<T>| at(entry.neighbors[NEWER]);
+        std::iter::successors(at(self.ends[NEWER]), next).map(|entry| (entry.key, &entry.value))
+    }
+
+    /// Removes `key` and returns its value, if it was present.
+    pub fn remove(&mut self, key: u64) -> Option<T> {
+        let index = self.indices.remove(&key)?;
+        self.unlink(index);
+        let removed = self.entries.swap_remove(index as usize);
+        // `swap_remove` moved the last entry to this index.
+        if let Some(moved) = self.entries.get(index as usize) {
+            self.indices.insert(moved.key, index);
+            self.link(moved.neighbors, index);
+        }
+        Some(removed.value)
+    }
+
+    /// Takes an entry out of the list by linking its neighbors to each other.
+    fn unlink(&mut self, index: u32) {
+        let [older, newer] = self.entries[index as usize].neighbors;
+        *self.link_mut(older, NEWER) = newer;
+        *self.link_mut(newer, OLDER) = older;
+    }
+
+    /// Points the links of both neighbors at the entry at `index`.
+    fn link(&mut self, [older, newer]: [u32; 2], index: u32) {
+        *self.link_mut(older, NEWER) = index;
+        *self.link_mut(newer, OLDER) = index;
+    }
+
+    /// Returns the [`OLDER`] or [`NEWER`] link of an entry, or of the sentinel for [`NO_ENTRY`].
+    fn link_mut(&mut self, index: u32, side: usize) -> &mut u32 {
+        match self.entries.get_mut(index as usize) {
+            Some(entry) => &mut entry.neighbors[side],
+            None => &mut self.ends[side],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// Compares random operations with a plain list.
+        #[test]
+        fn entries_are_in_the_order_of_their_last_use(operations in proptest::collection::vec((0..3, 0_u64..9), 1..80)) {
+            let (mut lru, mut model) = (LruMap::default(), Vec::new());
+            for (operation, key) in operations {
+                let position = model.iter().position(|&(other, _)| other == key);
+                let value = position.map(|index| model.remove(index).1);
+                if operation == 0 {
+                    prop_assert_eq!(lru.remove(key), value);
+                } else {
+                    let value = value.unwrap_or(model.len());
+                    prop_assert_eq!(*lru.touch(key, || value), value);
+                    model.push((key, value));
+                }
+                let entries: Vec<_> = lru.iter_oldest_first().map(|(key, &value)| (key, value)).collect();
+                prop_assert_eq!(&entries, &model);
+                let expected = |key| model.iter().find(|&&(other, _)| other == key).map(|(_, v)| v);
+                prop_assert!((0..9).all(|key| lru.get(key) == expected(key)));
+            }
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Statistics over replications: confidence intervals, paired differences and imbalance.
+
+pub mod ranking;
+pub mod stopping_rule;
+
+/// Confidence level of every interval that lbsim reports.
+pub const CONFIDENCE: f64 = 0.95;
+
+/// A sample mean with its confidence interval.
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+pub struct Interval {
+    /// The sample mean.
+    pub mean: f64,
+    /// Half the width of the interval. `None` for a single value, whose spread is unknown.
+    pub half_width: Option<f64>,
+    /// Whether the mean is only a lower bound, because some of the values are lower bounds.
+    pub is_lower_bound: bool,
+}
+
+impl Interval {
+    /// Returns the lower end of the interval, or `None` if its width is unknown.
+    pub fn low(&self) -> Option<f64> {
+        self.half_width.map(|half| self.mean - half)
+    }
+
+    /// Returns the upper end of the interval, or `None` if its width is unknown.
+    pub fn high(&self) -> Option<f64> {
+        self.half_width.map(|half| self.mean + half)
+    }
+}
+
+/// Returns the mean of independent values with its Student-t interval, or `None` if there are no
+/// values.
+pub fn mean_interval(values: &[f64], confidence: f64) -> Option<Interval> {
+    let n = values.len() as f64;
+    let degrees = (values.len() as u32).checked_sub(1)?;
+    let mean = values.iter().sum::<f64>() / n;
+    let half_width =
+        variance(values).map(|variance| student_t(degrees, confidence) * (variance / n).sqrt());
+    Some(Interval {
+        mean,
+        half_width,
+        is_lower_bound: false,
+    })
+}
+
+/// The mean difference between paired values, such as two policies on the same seeds.
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+pub struct PairedDifference {
+    /// Mean and confidence interval of `value - baseline`.
+    pub interval: Interval,
+    /// The factor by which pairing reduces the number of replications needed: the sum of both
+    /// variances, divided by the variance of the difference. `None` for fewer than two pairs, or if
+    /// all differences are equal.
+    pub variance_reduction: Option<f64>,
+}
+
+/// Returns the mean of `values[i] - baseline[i]` with its interval, or `None` if there are no
+/// pairs.
+///
+/// With common random numbers, this interval is much narrower than one from independent runs. The
+/// slices must have the same length.
+pub fn paired_difference(
+    values: &[f64],
+    baseline: &[f64],
+    confidence: f64,
+) -> Option<PairedDifference> {
+    assert_eq!(values.len(), baseline.len(), "pairs need two sides");
+    let differences: Vec<f64> = values.iter().zip(baseline).map(|(v, b)| v - b).collect();
+    let interval = mean_interval(&differences, confidence)?;
+    let reduction = || {
+        let paired = variance(&differences)?;
+        (paired > 0.0).then_some((variance(values)? + variance(baseline)?) / paired)
+    };
+    Some(PairedDifference {
+        interval,
+        variance_reduction: reduction(),
+    })
+}
+
+/// Returns the values and baseline values of the replications that both inputs contain.
+///
+/// Each input holds `(replication, value)` in ascending order of replication.
+pub fn pair_by_replication(values: &[(u32, f64)], baseline: &[(u32, f64)]) -> (Vec<f64>, Vec<f64>) {
+    let both = values.iter().filter_map(|(replication, value)| {
+        let at = baseline.binary_search_by_key(replication, |(replication, _)| *replication);
+        Some((*value, baseline[at.ok()?].1))
+    });
+    both.unzip()
+}
+
+/// Returns the sample variance, or `None` for fewer than two values.
+fn variance(values: &[f64]) -> Option<f64> {
+    let n = values.len() as f64;
+    let mean = values.iter().sum::<f64>() / n;
+    let squares = || {
+        values
+            .iter()
+            .map(|value| (value - mean) * (value - mean))
+            .sum::<f64>()
+    };
+    (values.len() > 1).then(|| squares() / (n - 1.0))
+}
+
+/// Returns the two-sided critical value of Student's t-distribution.
+///
+/// `degrees` must be at least 1, and `confidence` in `(0, 1)`. For integer degrees of freedom, the
+/// distribution is a finite sum in the angle `theta`, where `tan(theta) = t / sqrt(degrees)`
+/// (Abramowitz and Stegun 26.7.3 and 26.7.4). Bisection finds that angle in O(degrees) time.
+pub fn student_t(degrees: u32, confidence: f64) -> f64 {
+    assert!(degrees >= 1, "no spread is known from a single value");
+    assert!(
+        0.0 < confidence && confidence < 1.0,
+        "confidence {confidence} is not in (0, 1)"
+    );
+    let (mut low, mut high) = (0.0, std::f64::consts::FRAC_PI_2);
+    loop {
+        let theta = f64::midpoint(low, high);
+        if theta <= low || theta >= high {
+            return libm::tan(theta) * f64::from(degrees).sqrt();
+        }
+        if central_probability(degrees, theta) < confidence {
+            low = theta;
+        } else {
+            high = theta;
+        }
+    }
+}
+
+/// Returns `P(|T| <= sqrt(degrees) tan(theta))` for a Student-t variable `T`.
+fn central_probability(degrees: u32, theta: f64) -> f64 {
+    let (sin, cos) = (libm::sin(theta), libm::cos(theta));
+    // Even degrees: sin (1 + 1/2 cos^2 + 1*3/(2*4) cos^4 + ...), powers up to degrees - 2.
+    // Odd: 2/pi (theta + sin (cos + 2/3 cos^3 + 2*4/(3*5) cos^5 + ...)), likewise.
+    let odd = degrees % 2 == 1;
+    let mut power = u32::from(odd);
+    let mut term = if odd { cos } else { 1.0 };
+    let mut sum = 0.0;
+    while power + 2 <= degrees {
+        sum += term;
+        term *= cos * cos * f64::from(power + 1) / f64::from(power + 2);
+        power += 2;
+    }
+    if odd {
+        std::f64::consts::FRAC_2_PI * (theta + sin * sum)
+    } else {
+        sin * sum
+    }
+}
+
+/// Returns the Gini coefficient of non-negative values, or `None` if their sum is 0.
+///
+/// It is 0 if all values are equal, and approaches 1 if a single value holds the whole sum.
+pub fn gini(values: &[f64]) -> Option<f64> {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let n = sorted.len() as f64;
+    let total: f64 = sorted.iter().sum();
+    // Sen's formula: sum((2i - n - 1) x_i) / (n sum(x_i)), over the ranks i = 1..n.
+    let weighted: f64 = (1u32..)
+        .zip(&sorted)
+        .map(|(rank, x)| (2.0 * f64::from(rank) - n - 1.0) * x)
+        .sum();
+    (total > 0.0).then(|| weighted / (n * total))
+}
+
+/// Returns the maximum of non-negative values divided by their mean, or `None` if their sum is 0.
+pub fn max_over_mean(values: &[f64]) -> Option<f64> {
+    let total: f64 = values.iter().sum();
+    let largest = values.iter().copied().fold(0.0, f64::max);
+    (total > 0.0).then(|| largest * values.len() as f64 / total)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::util::statistics::*;
+
+    #[test]
+    fn student_t_equals_printed_tables() {
+        for (degrees, confidence, t) in [
+            (1, 0.95, 12.706),
+            (2, 0.95, 4.303),
+            (10, 0.99, 3.169),
+            (4, 0.999, 8.610),
+            (1_000_000, 0.95, 1.960),
+        ] {
+            let ours = student_t(degrees, confidence);
+            assert!(
+                (ours - t).abs() < 5.01e-4,
+                "{degrees} degrees, {confidence}: {ours}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_spread_of_one_value_is_unknown() {
+        assert_eq!(mean_interval(&[], 0.95), None);
+        for (values, half_width) in [(&[7.0][..], None), (&[7.0, 7.0], Some(0.0))] {
+            let expected = Interval {
+                mean: 7.0,
+                half_width,
+                is_lower_bound: false,
+            };
+            assert_eq!(mean_interval(values, 0.95), Some(expected));
+        }
+    }
+
+    #[test]
+    fn pairing_removes_the_common_variance() {
+        for (values, baseline, mean, reduction) in [
+            (&[3.0, 52.0, 902.0][..], &[1.0, 50.0, 900.0][..], 2.0, None),
+            (&[1.0, 2.0, 3.0], &[1.0, 3.0, 2.0], 0.0, Some(2.0)),
+            (&[1.0, 2.0, 3.0], &[3.0, 2.0, 1.0], 0.0, Some(0.5)),
+            (&[1.0], &[3.0], -2.0, None),
+        ] {
+            let paired = paired_difference(values, baseline, 0.95).expect("pairs");
+            assert_eq!(
+                (paired.interval.mean, paired.variance_reduction),
+                (mean, reduction)
+            );
+        }
+    }
+
+    #[test]
+    fn imbalance_of_known_shares() {
+        for (shares, expected) in [
+            (&[][..], (None, None)),
+            (&[0.0; 3], (None, None)),
+            (&[2.0; 4], (Some(0.0), Some(1.0))),
+            (&[0.0, 8.0, 0.0, 0.0], (Some(0.75), Some(4.0))),
+            (&[3.0, 1.0], (Some(0.25), Some(1.5))),
+        ] {
+            assert_eq!(
+                (gini(shares), max_over_mean(shares)),
+                expected,
+                "{shares:?}"
+            );
+        }
+    }
+}
