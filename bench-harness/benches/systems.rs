@@ -22,12 +22,12 @@ use bevy_ecs::prelude::*;
 use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 use sim_core::config::{Fanout, GossipConfig, Scenario};
 use sim_core::engine::resources::{Clock, RunParams};
 use sim_core::engine::schedule::{Phase, TickSchedules};
 use sim_core::engine::simulation::Options;
 use sim_core::engine::spawn::{Driver, spawn_fleet};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 
 /// Multiples of 200, so that a whole number of heartbeats is sent per tick on average.
 const SERVERS: [u32; 3] = [1_000, 10_000, 100_000];

@@ -12,7 +12,7 @@ pub type ConfigResult<T> = Result<T, Vec<ConfigError>>;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// A file operation failed.
-    #[error("cannot {what} `{}`: {source}", path.display())]
+    #[error("cannot {operation} `{}`: {source}", path.display())]
     Io {
         /// The operation, as a verb: `read`, `write`.
         operation: &'static str,
@@ -51,5 +51,9 @@ impl StoreError {
 /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
 pub fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
     let path = path.to_owned();
-    move |source| StoreError::Io { operation: what, path, source }
+    move |source| StoreError::Io {
+        operation: what,
+        path,
+        source,
+    }
 }

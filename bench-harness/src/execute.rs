@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::{Arrivals, Scenario, TraceConfig};
 use sim_core::engine::simulation::{Options, RunError, Simulation};
+use sim_core::metrics::memory;
 use sim_core::model::arrivals::TraceSource;
 use sim_core::model::result::{Frame, RunResult};
 use sim_core::policy::SelectionCost;
-use sim_core::metrics::memory;
+use sim_core::util::time::{Nanos, seconds};
 
 use crate::memory::AvailableMemory;
 use crate::memory_guard::MemoryGuard;
@@ -138,7 +138,9 @@ impl Job {
             REQUEST_NS
                 + GENERAL_LOOP_NS * f64::from(scenario.needs_general_loop(policy))
                 + EVENT_NS * f64::from(scenario.needs_event_model(policy))
-                + SERVER_SCAN_NS * servers * f64::from(policy.selection_cost() == SelectionCost::Linear)
+                + SERVER_SCAN_NS
+                    * servers
+                    * f64::from(policy.selection_cost() == SelectionCost::Linear)
         };
         let request_ns = policies.iter().map(request_ns).sum::<f64>() / policies.len() as f64;
         let cost_ns = requests * request_ns
@@ -171,7 +173,8 @@ impl Executor {
                 .filter(|threads| *threads > 0)
                 .unwrap_or_else(cores)
                 .min(MAX_THREADS),
-            memory_bytes: AvailableMemory::now().map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
+            memory_bytes: AvailableMemory::now()
+                .map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
             stop: Arc::default(),
             progress: Progress::default(),
             record_server_series: false,
@@ -265,7 +268,9 @@ impl Executor {
             Arrivals::Trace(config) => Some(traces(config).map_err(RunError::Trace)?),
             _ => None,
         };
-        let series_ns = self.record_server_series.then(|| series_interval_ns(scenario));
+        let series_ns = self
+            .record_server_series
+            .then(|| series_interval_ns(scenario));
         let frame_ns = frames
             .as_ref()
             .map(|frames| frames.interval_ns)

@@ -77,7 +77,8 @@ pub fn samples_by_question() -> Vec<(String, Vec<Sample>)> {
         text: String,
         samples: Vec<String>,
     }
-    let file: BTreeMap<String, Vec<Question>> = toml::from_str(embedded_text("samples.toml")).expect("TOML");
+    let file: BTreeMap<String, Vec<Question>> =
+        toml::from_str(embedded_text("samples.toml")).expect("TOML");
     let named = |name: &String| {
         samples(SCENARIOS)
             .find(|sample| sample.name == name)

@@ -37,8 +37,12 @@ impl Journal {
     /// Creates a new journal file in a results directory.
     pub fn create(directory: &Path) -> Result<Self, StoreError> {
         let journal = directory.join(JOURNAL_DIR);
-        let created = fs::create_dir_all(&journal)
-            .and_then(|()| temp_file_builder().prefix("").suffix(".jsonl").tempfile_in(&journal));
+        let created = fs::create_dir_all(&journal).and_then(|()| {
+            temp_file_builder()
+                .prefix("")
+                .suffix(".jsonl")
+                .tempfile_in(&journal)
+        });
         let (file, path) = created
             .and_then(|file| file.keep().map_err(|error| error.error))
             .map_err(io_error("write", &journal))?;

@@ -14,18 +14,18 @@
 //! with known results. The `bench-harness` binary and the Criterion benchmarks measure the speed of
 //! the engine on the scenario in [`bench_workload`].
 
+pub mod animation;
+pub mod bench_workload;
 pub mod digest;
 pub mod error;
 pub mod execute;
 pub mod files;
-pub mod animation;
-pub mod bench_workload;
-pub mod results_dir;
 pub mod journal;
 pub mod json;
 pub mod memory;
-pub mod runs;
 pub mod memory_guard;
+pub mod results_dir;
+pub mod runs;
 pub mod simulate;
 pub mod sweep;
 pub mod validate;

@@ -15,10 +15,10 @@ use std::time::Instant;
 use bench_harness::execute::with_thread_pool;
 use bench_harness::{bench_workload, memory};
 use serde::{Deserialize, Serialize};
-use sim_core::util::format::pluralize;
-use sim_core::util::time::SECOND;
 use sim_core::config::{OnNoServer, PolicyConfig, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
+use sim_core::util::format::pluralize;
+use sim_core::util::time::SECOND;
 
 use crate::Failure;
 

@@ -13,20 +13,20 @@ use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sim_core::util::statistics::Interval;
-use sim_core::util::format::disambiguate;
-use sim_core::util::time::{MILLISECOND, seconds};
 use sim_core::config::{CustomPolicy, Scenario};
-use sim_core::settings::{RawRate, parse_rate};
-use sim_core::model::result::RunResult;
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS, POINT_SUFFIXES, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
-    KeyColumn, METRICS, Metric, NODE_COLUMNS, DETAIL_KEYS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
-    SERVER_SERIES_COLUMNS,
+    DETAIL_KEYS, KeyColumn, METRICS, Metric, NODE_COLUMNS, PartColumn, SERIES_COLUMNS,
+    SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
 };
 use sim_core::metrics::results::{Inputs, Point, Results, Run};
+use sim_core::model::result::RunResult;
+use sim_core::settings::{RawRate, parse_rate};
+use sim_core::util::format::disambiguate;
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::{MILLISECOND, seconds};
 
 use crate::error::{StoreError, io_error};
 use crate::files::{self, is_temporary, remove_abandoned, write_atomically};

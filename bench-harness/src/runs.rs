@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Serialize};
 use sim_core::config::Scenario;
-use sim_core::metrics::results::{RunMetrics, Point, Results, Run};
+use sim_core::metrics::results::{Point, Results, Run, RunMetrics};
 
 use crate::error::StoreError;
 use crate::files::list;
@@ -141,7 +141,8 @@ impl Runs {
 
     /// Adds the runs of a line from [`Self::to_line`]. A damaged line adds nothing.
     pub(crate) fn merge_line(&mut self, line: &str) {
-        for (id, entry) in serde_json::from_str::<Vec<(RunId, StoredRun)>>(line).unwrap_or_default() {
+        for (id, entry) in serde_json::from_str::<Vec<(RunId, StoredRun)>>(line).unwrap_or_default()
+        {
             self.add(id, entry);
         }
     }

@@ -16,8 +16,8 @@ use bench_harness::execute::Executor;
 use bench_harness::files::{self, check_replaceable, write_atomically};
 use bench_harness::journal::{self, JOURNAL_DIR, Journal};
 use clap::{Args, value_parser};
-use sim_core::util::format::{pluralize, unique};
 use sim_core::metrics::memory;
+use sim_core::util::format::{pluralize, unique};
 
 use crate::Failure;
 use crate::grid::{Defaults, Grid};
@@ -223,7 +223,10 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
     }
     let reused: u64 = trials.iter().map(|trial| trial.runs.len() as u64).sum();
     if reused > 0 {
-        let (runs, journal) = (pluralize(reused, "finished run"), args.out.join(JOURNAL_DIR));
+        let (runs, journal) = (
+            pluralize(reused, "finished run"),
+            args.out.join(JOURNAL_DIR),
+        );
         eprintln!(
             "Resuming with {runs}. To start over, delete {}.",
             journal.display()

@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use sim_core::config::{Scenario, TraceConfig};
-use sim_core::model::result::{Outcome, RunResult};
 use sim_core::metrics::memory;
-use sim_core::metrics::results::{RunMetrics, Inputs, Results, Run};
+use sim_core::metrics::results::{Inputs, Results, Run, RunMetrics};
+use sim_core::model::result::{Outcome, RunResult};
 
 use crate::error::StoreError;
 use crate::execute::{Executor, Job, OpenTrace};
 use crate::journal::Journal;
-use crate::runs::{Effort, StoredRun, RunId, Runs, pilot_key};
+use crate::runs::{Effort, RunId, Runs, StoredRun, pilot_key};
 use crate::sweep::plan::Plan;
 use crate::sweep::replications::Shard;
 use crate::warmup::{self, PILOT_REPLICATION};
@@ -81,7 +81,8 @@ impl<'a> Task<'a> {
         let mut runs = self.run()?;
         // If the cache had every run, so did the caches of the other shards, and none of them
         // exchanges.
-        let has_all = runs.reused == runs.finished.len() as u64 && runs.missing(self.plan).is_empty();
+        let has_all =
+            runs.reused == runs.finished.len() as u64 && runs.missing(self.plan).is_empty();
         if self.shard != Shard::ALL && !has_all {
             let lines = exchange(&runs.to_line(|id| self.is_in_shard(id)));
             let lines = lines.map_err(|error| StoreError::Refused(error.to_string()))?;
@@ -262,7 +263,10 @@ impl<'a> Task<'a> {
         let jobs = jobs.into_iter().map(|job| {
             let scenario = scenarios[&job.spec].as_ref().ok().filter(|_| !is_sweep);
             let kept_bytes = scenario.map_or(0, |scenario| memory::estimate(scenario).result_bytes);
-            Job { retained_bytes: kept_bytes, ..job }
+            Job {
+                retained_bytes: kept_bytes,
+                ..job
+            }
         });
         let execute = |job: Job, threads| {
             let started = Instant::now();

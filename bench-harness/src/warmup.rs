@@ -10,10 +10,10 @@
 //! relaxation times. The bias in mean latency is -4.1% without a warmup and -1.6% with this one.
 
 use serde::{Deserialize, Serialize};
-use sim_core::util::time::Nanos;
 use sim_core::config::Scenario;
-use sim_core::model::result::SeriesBin;
 use sim_core::metrics::warmup::mser5;
+use sim_core::model::result::SeriesBin;
+use sim_core::util::time::Nanos;
 
 /// The replication number of pilot runs. Measured runs have lower numbers.
 pub const PILOT_REPLICATION: u32 = u32::MAX;
@@ -112,13 +112,13 @@ fn latency_ns(series: &[SeriesBin], merged: usize) -> Vec<f64> {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::util::time::{MILLISECOND, SECOND};
     use sim_core::config::{Fault, FaultKind, PolicyConfig, Targets};
     use sim_core::model::result::Counts;
+    use sim_core::util::time::{MILLISECOND, SECOND};
 
     use super::*;
-    use crate::execute::Executor;
     use crate::bench_workload;
+    use crate::execute::Executor;
     use crate::simulate::simulate;
 
     /// Returns a scenario with an automatic warmup. Its 10 servers fill up within about 100 ms.

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use bench_harness::animation::{self, Film};
 use bench_harness::error::ConfigResult;
 use bench_harness::execute::Executor;
 use bench_harness::files::{ReferencedFiles, SCENARIOS, SWEEPS};
-use bench_harness::animation::{self, Film};
 use bench_harness::sweep::plan::Plan;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use lbsim_analysis::scenario::{
-    Overrides, find, is_sweep, with_trace_statistics, display_name, parse, parse_override, read,
+    Overrides, display_name, find, is_sweep, parse, parse_override, read, with_trace_statistics,
 };
 use lbsim_import::trace::Traces;
 use lbsim_render::error::CliError;
 use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
-use sim_core::model::arrivals::TraceSource;
 use sim_core::metrics::Inputs;
+use sim_core::model::arrivals::TraceSource;
 
 #[derive(clap::Args)]
 pub struct ScenarioArgs {
@@ -66,7 +66,10 @@ impl ScenarioInput {
 
     /// Parses the scenario with overrides applied. Also returns the content of the files that it
     /// refers to, by name.
-    pub fn parse(&self, overrides: &Overrides) -> ConfigResult<(Scenario, BTreeMap<String, String>)> {
+    pub fn parse(
+        &self,
+        overrides: &Overrides,
+    ) -> ConfigResult<(Scenario, BTreeMap<String, String>)> {
         let files = ReferencedFiles {
             path: self.file.clone(),
             ..ReferencedFiles::default()

@@ -7,7 +7,7 @@ use std::io::Cursor;
 use std::process::Command;
 
 use lbsim_import::proxy::{self, yaml};
-use lbsim_import::{Inputs, Input, kubernetes_resources, exporter_names, queries_by_exporter};
+use lbsim_import::{Input, Inputs, exporter_names, kubernetes_resources, queries_by_exporter};
 use serde_json::Value;
 use sim_core::util::format::join_truncated;
 

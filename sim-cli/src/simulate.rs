@@ -9,7 +9,7 @@ use bench_harness::runs::Runs;
 use bench_harness::simulate::Task;
 use bench_harness::sweep::plan::{Plan, PlanErrors};
 use lbsim_analysis::custom_policies;
-use lbsim_analysis::scenario::{Overrides, has_any_key, is_sweep, display_name};
+use lbsim_analysis::scenario::{Overrides, display_name, has_any_key, is_sweep};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Origin, Scenario};
@@ -87,7 +87,9 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
     let runs = runs.map_err(store_error)?;
     if runs.is_stopped {
         if out.is_some() {
-            print_status("stopped: what was finished is kept, and the same command goes on from there");
+            print_status(
+                "stopped: what was finished is kept, and the same command goes on from there",
+            );
         }
         return Err(interruption());
     }

@@ -4,13 +4,13 @@
 //! becomes `null` and means that a value is unknown or not set.
 
 use serde::Serialize;
-use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::{
     Arrivals, Balancer, FRONT, Fault, FaultKind, Scenario, Slowdown, all_faults,
 };
+use sim_core::metrics::columns::policy_labels;
 use sim_core::settings::one_of::SettingsEnum as _;
 use sim_core::settings::overrides::SYSTEM;
-use sim_core::metrics::columns::policy_labels;
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 /// The maximum number of faults that are listed per tier. Random faults can be numerous.
 const MAX_EVENTS: usize = 1_000;

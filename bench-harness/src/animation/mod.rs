@@ -32,11 +32,11 @@ use std::thread::{self, ScopedJoinHandle};
 
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::{ConfigError, Scenario};
 use sim_core::engine::simulation::RunError;
+use sim_core::metrics::results::{Point, Run, RunMetrics};
 use sim_core::model::result::{Frame, Outcome};
-use sim_core::metrics::results::{RunMetrics, Point, Run};
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use self::header::{Header, Timeline};
 use crate::execute::{Executor, FrameSink, Job, OpenTrace, with_thread_pool};

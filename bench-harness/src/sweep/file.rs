@@ -5,16 +5,16 @@
 
 use std::sync::LazyLock;
 
-use sim_core::util::format::disambiguate;
 use sim_core::config::keys::KeyDoc;
 use sim_core::config::{ConfigError, ErrorMessage, Origin, is_valid_name};
+use sim_core::metrics::columns::{METRICS, Metric, metric};
 use sim_core::settings::schema::KeyDescription;
 use sim_core::settings::tables::built_in;
 use sim_core::settings::{
-    Entry, Item, TomlNode, Location, Section, SettingsReader, SourceLayer, SourceTexts, Value, path_covers, did_you_mean,
-    join, list, parse_file, split_key, text, resolve_policy_alias,
+    Entry, Item, Location, Section, SettingsReader, SourceLayer, SourceTexts, TomlNode, Value,
+    did_you_mean, join, list, parse_file, path_covers, resolve_policy_alias, split_key, text,
 };
-use sim_core::metrics::columns::{METRICS, Metric, metric};
+use sim_core::util::format::disambiguate;
 
 use crate::error::ConfigResult;
 
@@ -176,7 +176,11 @@ pub fn key_reference() -> Vec<KeyDoc> {
 }
 
 /// Creates an error for `key` that points at `place` in the sweep file.
-pub(super) fn sweep_error(key: &str, place: Option<&Location>, message: ErrorMessage) -> ConfigError {
+pub(super) fn sweep_error(
+    key: &str,
+    place: Option<&Location>,
+    message: ErrorMessage,
+) -> ConfigError {
     let span = place.map(|place| place.span.clone());
     ConfigError {
         origin: Origin::Overlay,
@@ -279,19 +283,25 @@ fn read_dotted_keys(
     };
     let mut keys = Vec::new();
     flatten("", entries, source, &mut keys);
-    keys.retain(|KeyValues { key, key_location: key_place, .. }| {
-        let usable = split_key(key).is_some();
-        if !usable {
-            let message = ErrorMessage::new("not a key")
-                .allowed("names and numbers joined by dots: servers.0.capacity");
-            reader.errors.push(sweep_error(
-                &join(&item.path, key),
-                Some(key_place),
-                message,
-            ));
-        }
-        usable
-    });
+    keys.retain(
+        |KeyValues {
+             key,
+             key_location: key_place,
+             ..
+         }| {
+            let usable = split_key(key).is_some();
+            if !usable {
+                let message = ErrorMessage::new("not a key")
+                    .allowed("names and numbers joined by dots: servers.0.capacity");
+                reader.errors.push(sweep_error(
+                    &join(&item.path, key),
+                    Some(key_place),
+                    message,
+                ));
+            }
+            usable
+        },
+    );
     Some(keys)
 }
 
@@ -322,17 +332,21 @@ fn read_settable_keys(
     source: &str,
 ) -> Vec<KeyValues> {
     let mut entries = read_dotted_keys(reader, item, source).unwrap_or_default();
-    entries.retain(|KeyValues { key, key_location: key_place, .. }| {
-        let forbidden = FORBIDDEN_KEYS
-            .iter()
-            .find(|(forbidden, _)| path_covers(forbidden, key));
-        reader
-            .errors
-            .extend(forbidden.map(|(_, message)| {
+    entries.retain(
+        |KeyValues {
+             key,
+             key_location: key_place,
+             ..
+         }| {
+            let forbidden = FORBIDDEN_KEYS
+                .iter()
+                .find(|(forbidden, _)| path_covers(forbidden, key));
+            reader.errors.extend(forbidden.map(|(_, message)| {
                 sweep_error(key, Some(key_place), ErrorMessage::new(*message))
             }));
-        forbidden.is_none()
-    });
+            forbidden.is_none()
+        },
+    );
     entries
 }
 

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sim_core::util::format::unique;
 use sim_core::config::{ConfigError, ErrorMessage, Origin};
 use sim_core::settings::{TomlNode, did_you_mean, resolve_policy_alias};
+use sim_core::util::format::unique;
 
 use super::file::{KeyValues, POLICY, PointRule, SweepFile, overlap, sweep_error};
 use crate::error::ConfigResult;
@@ -309,7 +309,11 @@ impl<'f> ErrorList<'f> {
             errors.extend(self.check_condition("baseline", condition));
             if condition.values.len() > 1 {
                 let message = ErrorMessage::new("names several points").allowed("one value a key");
-                errors.push(sweep_error("baseline", Some(&condition.key_location), message));
+                errors.push(sweep_error(
+                    "baseline",
+                    Some(&condition.key_location),
+                    message,
+                ));
             }
         }
         if errors.is_empty() && points == 0 {
@@ -341,14 +345,18 @@ impl<'f> ErrorList<'f> {
         let culprit = span.and_then(|span| {
             axes().find_map(|(i, axis)| {
                 let within = |value: &usize| {
-                    let mut places = axis.keys.iter().map(|key| &key.values[*value].location.span);
+                    let mut places = axis
+                        .keys
+                        .iter()
+                        .map(|key| &key.values[*value].location.span);
                     places.any(|place| place.start <= span.start && span.end <= place.end)
                 };
                 Some((i, (0..axis.keys[0].values.len()).find(within)?))
             })
         });
         let has_value = |combination: &&u64| {
-            culprit.is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
+            culprit
+                .is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
         };
         if repeated.count < self.visited.iter().filter(has_value).count() {
             let varied = axes()

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use sim_core::config::{
-    Arrivals, ConfigError, CustomPolicy, ErrorMessage, Fault, FaultKind, Retries, Scenario, ScenarioSource,
-    TraceConfig, sort_by_location,
+    Arrivals, ConfigError, CustomPolicy, ErrorMessage, Fault, FaultKind, Retries, Scenario,
+    ScenarioSource, TraceConfig, sort_by_location,
 };
-use sim_core::settings::{TomlNode, Overlay, SourceLayer, parse_file};
-use sim_core::model::distribution::DelayDistribution;
 use sim_core::metrics::columns::{METRICS, policy_labels};
 use sim_core::metrics::results::{Inputs, MetricIndex};
+use sim_core::model::distribution::DelayDistribution;
+use sim_core::settings::{Overlay, SourceLayer, TomlNode, parse_file};
 
 use super::file::{Axis, POLICY, SweepFile, sweep_error};
 use super::grid::{ErrorList, PlannedPoint, check_overrides};
@@ -333,8 +333,9 @@ impl<'c> PlanBuilder<'c> {
         }
         errors.extend(error_list.errors(self.points.len()));
         let scenario = self.specs.first().map(|spec| &spec.scenario);
-        let is_unknown =
-            |name| scenario.is_some_and(|scenario| MetricIndex::from_name(scenario, name).is_none());
+        let is_unknown = |name| {
+            scenario.is_some_and(|scenario| MetricIndex::from_name(scenario, name).is_none())
+        };
         let unknown = file
             .metrics
             .iter()
@@ -394,7 +395,12 @@ impl<'c> PlanBuilder<'c> {
 
     /// Parses the base scenario with the sweep's settings, the values of a combination and the
     /// command-line overrides applied, in that order.
-    fn scenario(&self, file: &SweepFile, base: &TomlNode, combination: u64) -> ConfigResult<Scenario> {
+    fn scenario(
+        &self,
+        file: &SweepFile,
+        base: &TomlNode,
+        combination: u64,
+    ) -> ConfigResult<Scenario> {
         let settings = file.settings.iter().map(|setting| (setting, 0));
         let axes = file.axes.iter().zip(file.value_indices(combination));
         let varied = axes.flat_map(|(axis, value)| axis.keys.iter().map(move |key| (key, value)));

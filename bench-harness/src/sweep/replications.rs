@@ -1,8 +1,8 @@
 //! Decides how many replications each run spec gets, and which shard executes them.
 
-use sim_core::util::statistics::stopping_rule::{PrecisionTarget, checkpoints};
 use sim_core::config::Scenario;
 use sim_core::metrics::results::{MetricIndex, Run};
+use sim_core::util::statistics::stopping_rule::{PrecisionTarget, checkpoints};
 
 /// The rule for the number of replications: a fixed number, or as many as the precision targets
 /// need. The number depends only on the results, never on the order in which runs finish.
@@ -33,7 +33,12 @@ impl Shard {
 impl Replications {
     /// Returns the rule that a scenario configures.
     pub fn for_scenario(scenario: &Scenario) -> Self {
-        let locate = |target: &PrecisionTarget| Some((MetricIndex::from_name(scenario, &target.metric)?, target.clone()));
+        let locate = |target: &PrecisionTarget| {
+            Some((
+                MetricIndex::from_name(scenario, &target.metric)?,
+                target.clone(),
+            ))
+        };
         let targets: Vec<_> = scenario.target.iter().filter_map(locate).collect();
         let min = scenario.replications;
         let max = if targets.is_empty() {

@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rayon::prelude::*;
-use sim_core::util::rng::mix;
 use sim_core::engine::simulation::{Options, Simulation};
+use sim_core::util::rng::mix;
 
 use super::experiment::RunView;
 use super::invariants;
 use super::record::TargetResult;
-use super::rule::{REPLICATIONS, Agreement};
+use super::rule::{Agreement, REPLICATIONS};
 use super::table::{Case, KnownValue};
 use crate::digest::digest;
 
@@ -59,7 +59,9 @@ impl ValidationSettings<'_> {
             .fold(0.0, f64::max)
             * MIN_REPEAT_FACTOR;
         self.measure_again(case, &mut results, 3, window, |result| {
-            result.round == 2 && result.first != Agreement::Miss && result.verdict == Agreement::Miss
+            result.round == 2
+                && result.first != Agreement::Miss
+                && result.verdict == Agreement::Miss
         })?;
         Some(results)
     }
@@ -89,7 +91,8 @@ impl ValidationSettings<'_> {
     /// Returns the longest window of a first measurement, in mean service times.
     fn max_window(&self, case: &Case) -> f64 {
         let experiment = &case.experiment;
-        (self.max_events / f64::from(REPLICATIONS) / experiment.events_per_service).min(experiment.max_window)
+        (self.max_events / f64::from(REPLICATIONS) / experiment.events_per_service)
+            .min(experiment.max_window)
     }
 
     /// Measures the case again and replaces the chosen results. Returns `None` if it was stopped.
@@ -142,7 +145,8 @@ impl ValidationSettings<'_> {
                 result: &simulation.finish(),
             };
             invariants::check(&run);
-            let measured = |target: &KnownValue| (target.measure)(&run, target.parameter) / target.divisor;
+            let measured =
+                |target: &KnownValue| (target.measure)(&run, target.parameter) / target.divisor;
             Some(case.targets.iter().map(measured).collect())
         };
         let values: Option<Vec<Vec<f64>>> = (0..REPLICATIONS)
@@ -152,9 +156,10 @@ impl ValidationSettings<'_> {
         let values = values?;
         let results = case.targets.iter().enumerate().map(|(index, target)| {
             let values: Vec<f64> = values.iter().map(|run_values| run_values[index]).collect();
-            let judgment = target
-                .rule
-                .judge(target.value, target.standard_error, target.range, &values);
+            let judgment =
+                target
+                    .rule
+                    .judge(target.value, target.standard_error, target.range, &values);
             TargetResult {
                 case: target.case.clone(),
                 table: case.table.to_owned(),

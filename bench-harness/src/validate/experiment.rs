@@ -1,9 +1,9 @@
 //! The scenario template of a case, and a view of one finished run of it.
 
-use sim_core::util::time::Nanos;
 use sim_core::config::Scenario;
-use sim_core::model::result::{SeriesBin, Outcome, RunResult};
 use sim_core::metrics::MetricId;
+use sim_core::model::result::{Outcome, RunResult, SeriesBin};
+use sim_core::util::time::Nanos;
 
 /// The mean service time, which is the unit of time in the tables.
 pub const SERVICE_NS: Nanos = 10_000_000;

@@ -2,10 +2,10 @@
 //!
 //! Times are in mean service times unless the name of the measurement has a unit.
 
+use sim_core::metrics::MetricId;
+use sim_core::model::result::{Outcome, ServerResult};
 use sim_core::util::histogram::{bucket_index, bucket_upper_bound};
 use sim_core::util::time::{SECOND, seconds};
-use sim_core::model::result::{Outcome, ServerResult};
-use sim_core::metrics::MetricId;
 
 use super::experiment::{RunView, SERVICE_NS};
 
@@ -42,14 +42,18 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("unanswered", |run, _| 1.0 - run.fraction(Outcome::Ok)),
     ("answered_within", answered_within_s),
     ("refused", |run, _| refused(run)),
-    ("accounted", |run, _| run.fraction(Outcome::Ok) + refused(run)),
+    ("accounted", |run, _| {
+        run.fraction(Outcome::Ok) + refused(run)
+    }),
     ("throughput", |run, _| throughput(run)),
     // Servers. These are averages of samples, so they are not derived from the sojourn times by
     // Little's law.
     ("in_system", |run, _| {
         run.sample_mean(|bin| (bin.active + bin.waiting) as f64)
     }),
-    ("waiting", |run, _| run.sample_mean(|bin| bin.waiting as f64)),
+    ("waiting", |run, _| {
+        run.sample_mean(|bin| bin.waiting as f64)
+    }),
     // Poisson arrivals see time averages. If requests wait only when all slots are in use, this is
     // therefore the probability of waiting.
     ("all_busy", |run, _| {
@@ -57,7 +61,9 @@ pub const MEASURES: &[(&str, Measure)] = &[
     }),
     ("busy", |run, _| busy(run)),
     // Slots in use as the load balancer counts them: from the selection to the response.
-    ("taken", |run, _| busy(run) + throughput(run) * run.round_trip_time()),
+    ("taken", |run, _| {
+        busy(run) + throughput(run) * run.round_trip_time()
+    }),
     // `taken` for a single server. Servers are numbered from 1.
     ("taken_of", |run, server| {
         let busy_ns = run.result.servers[server as usize - 1].busy_ns as f64;

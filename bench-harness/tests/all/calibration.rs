@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use rayon::prelude::*;
-use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Scenario, TokenCounts};
 use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::columns::metric;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::model::key_parts::{BLOCK_TOKENS, RecordedPrompt};
 use sim_core::model::result::Outcome;
-use sim_core::metrics::columns::metric;
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
 use crate::real::{self, REAL};
 

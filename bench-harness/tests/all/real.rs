@@ -6,13 +6,16 @@ use std::sync::LazyLock;
 use std::sync::atomic::AtomicBool;
 
 use lbsim_import::proxy::Upstream;
-use lbsim_prove::{RewrittenConfig, SourceConfig, RewriteTarget, Proxy, Experiment, TrialResult, ProxyKind, Trial, system, version};
-use sim_core::util::time::{MILLISECOND, Nanos};
+use lbsim_prove::{
+    Experiment, Proxy, ProxyKind, RewriteTarget, RewrittenConfig, SourceConfig, Trial, TrialResult,
+    system, version,
+};
 use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::ServerChange;
 use sim_core::config::setup::RunParams;
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::Outcome;
+use sim_core::util::time::{MILLISECOND, Nanos};
 use toml::{Table, Value};
 
 /// The name of the real proxy that runs in place of lbsim, if any.
@@ -100,7 +103,10 @@ pub fn measure(
     let programs = proxies.iter().map(|(system, text)| Proxy {
         system,
         path,
-        file: SourceConfig { text, upstream: fleet },
+        file: SourceConfig {
+            text,
+            upstream: fleet,
+        },
     });
     let proof = Experiment {
         programs: &programs.collect::<Vec<_>>(),
@@ -210,7 +216,9 @@ fn metric(name: &str, run: &TrialResult, program: &Value, setup: &RunParams) -> 
     let ms = |ns: Nanos| ns as f64 / MILLISECOND as f64;
     let count = |outcome| run.counts.count(outcome) as f64;
     if let Some(percent) = name.strip_prefix("latency_ms_p") {
-        return ms(run.latencies_ns[run.latencies_ns.len() * percent.parse::<usize>().expect(name) / 100]);
+        return ms(
+            run.latencies_ns[run.latencies_ns.len() * percent.parse::<usize>().expect(name) / 100]
+        );
     }
     match name {
         "latency_ms_mean" => ms(run.latencies_ns.iter().sum()) / run.latencies_ns.len() as f64,

@@ -3,14 +3,14 @@
 //! It compares short runs of M/M/1 queues, whose mean latency is known, with and without a warmup
 //! on the same seeds.
 
-use bench_harness::execute::Executor;
 use bench_harness::bench_workload;
+use bench_harness::execute::Executor;
 use bench_harness::simulate::simulate;
-use sim_core::util::statistics::{mean_interval, paired_difference};
-use sim_core::util::time::SECOND;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::model::distribution::ServiceDistribution;
 use sim_core::model::result::Outcome;
+use sim_core::util::statistics::{mean_interval, paired_difference};
+use sim_core::util::time::SECOND;
 
 const SEEDS: u64 = 32;
 const SERVERS: u32 = 100;

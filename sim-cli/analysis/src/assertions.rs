@@ -1,9 +1,9 @@
 //! Checks results against bounds on metrics, such as those in a scenario's `[expect]` table.
 
 use serde::Serialize;
-use sim_core::util::statistics::Interval;
 use sim_core::config::Expectation;
 use sim_core::metrics::{MetricRef, Point, Results};
+use sim_core::util::statistics::Interval;
 
 /// Relative difference up to which two numbers count as equal. It absorbs floating-point error:
 /// the mean of three times 0.99 is slightly less than 0.99.

@@ -1,7 +1,7 @@
 //! Predicts the load on each dependency from the scenario alone, without simulating it.
 
 use serde::Serialize;
-use sim_core::config::{Avoid, Discipline, Dependency, Scenario, ServerGroup};
+use sim_core::config::{Avoid, Dependency, Discipline, Scenario, ServerGroup};
 use sim_core::model::failure::FailureKind;
 
 /// The expected load on a dependency.

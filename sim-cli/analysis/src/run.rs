@@ -5,11 +5,11 @@ use std::ops::{Range, RangeInclusive};
 
 use bench_harness::sweep::replications::Replications;
 use serde::Serialize;
-use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario};
 use sim_core::metrics::stability::SATURATED_UTILIZATION;
 use sim_core::metrics::worst_period::find_worst_period;
 use sim_core::metrics::{MetricId, Point, Results};
+use sim_core::util::time::{Nanos, seconds};
 
 use crate::comparison::LATE_RATIO_LIMIT;
 use crate::diagnosis::{Diagnosis, ScalingLimit, TierDiagnosis};

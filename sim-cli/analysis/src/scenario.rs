@@ -7,10 +7,10 @@ use bench_harness::error::ConfigResult;
 use bench_harness::files::{self, read_error_message};
 use bench_harness::memory::AvailableMemory;
 use lbsim_import::trace::Traces;
-use sim_core::config::{Arrivals, ExtraCheck, ConfigError, Scenario, ScenarioSource, TokenCounts};
-use sim_core::settings::nearest;
+use sim_core::config::{Arrivals, ConfigError, ExtraCheck, Scenario, ScenarioSource, TokenCounts};
 use sim_core::metrics::METRICS;
 use sim_core::metrics::memory;
+use sim_core::settings::nearest;
 
 use crate::custom_policies;
 
@@ -107,7 +107,11 @@ pub fn parse(
 /// load and the memory use are known before the run.
 ///
 /// The trace is looked up next to `file`. The memory check is repeated with the new values.
-pub fn with_trace_statistics(mut scenario: Scenario, file: &Path, traces: &Traces) -> ConfigResult<Scenario> {
+pub fn with_trace_statistics(
+    mut scenario: Scenario,
+    file: &Path,
+    traces: &Traces,
+) -> ConfigResult<Scenario> {
     if let Arrivals::Trace(trace) = &mut scenario.workload.arrivals {
         let path = file.with_file_name(&trace.file);
         let rate = traces.rate(&path, trace, scenario.duration_ns);
@@ -122,6 +126,7 @@ pub fn with_trace_statistics(mut scenario: Scenario, file: &Path, traces: &Trace
         }
         scenario.update_dependency_load();
     }
-    let error = AvailableMemory::now().and_then(|memory| memory::check_fits(&scenario, memory.total_bytes));
+    let error =
+        AvailableMemory::now().and_then(|memory| memory::check_fits(&scenario, memory.total_bytes));
     error.map_or(Ok(scenario), |error| Err(vec![error]))
 }

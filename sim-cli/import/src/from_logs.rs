@@ -3,20 +3,20 @@
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use sim_core::util::histogram::LatencyHistogram;
-use sim_core::util::rng::mix;
-use sim_core::util::format::{pluralize, format_rounded_duration};
-use sim_core::util::time::{MICROSECOND, Nanos, SECOND, seconds};
 use sim_core::settings::tables::set;
 use sim_core::settings::units::format_duration;
+use sim_core::util::format::{format_rounded_duration, pluralize};
+use sim_core::util::histogram::LatencyHistogram;
+use sim_core::util::rng::mix;
+use sim_core::util::time::{MICROSECOND, Nanos, SECOND, seconds};
 use toml::Table;
 
 use super::external_sort::ExternalSorter;
 use super::logs::{Logs, NETWORK_NS};
 use super::service_time::{ConcurrencyEstimate, ServiceTime, Span};
 use super::{
-    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, ImportedScenario, POLICY_HINT, UTILIZATION_HINT,
-    is_default_speed,
+    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, ImportedScenario, POLICY_HINT,
+    UTILIZATION_HINT, is_default_speed,
 };
 
 /// With fewer requests, the p99 rests on so few samples that the import warns about it.
@@ -310,8 +310,8 @@ impl LogSummary {
             start_ns: from_ns,
         } = requests.longest_pause;
         if pause_ns.cast_unsigned() > span_ns / 2 && count > 100 {
-            let [after, pause] =
-                [from_ns - requests.first_ns, pause_ns].map(|ns| format_rounded_duration(ns as f64));
+            let [after, pause] = [from_ns - requests.first_ns, pause_ns]
+                .map(|ns| format_rounded_duration(ns as f64));
             warnings.push(format!(
                 "duration: no request for {pause}, {after} after the first one; import one of the two parts alone"
             ));

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::io::{Cursor, Read};
 
-use sim_core::util::format::join_truncated;
 use sim_core::config::Scenario;
 use sim_core::settings::tables::at;
+use sim_core::util::format::join_truncated;
 
 use crate::diagnostic::Location;
 use crate::load_fit::FittedServer;
@@ -14,7 +14,7 @@ use crate::metrics::{self, Metrics};
 use crate::proxy::{self, Configuration};
 use crate::trace::log::NamedField;
 use crate::trace::reader::{Source, decompress};
-use crate::{Diagnostic, ImportedScenario, Rate, Requests, ConcurrencyHint, server_count};
+use crate::{ConcurrencyHint, Diagnostic, ImportedScenario, Rate, Requests, server_count};
 
 /// Maximum size of a configuration or metrics file. A larger file is treated as a log.
 const MAX_CONFIGURATION_BYTES: u64 = 1 << 24;
@@ -212,7 +212,10 @@ impl Inputs {
             && upstreams.iter().all(|fleet| fleet.name != *name)
         {
             let names: Vec<String> = upstreams.iter().map(|fleet| fleet.name.clone()).collect();
-            return Err(format!("--backend {name}: {file} has {}", join_truncated(&names)));
+            return Err(format!(
+                "--backend {name}: {file} has {}",
+                join_truncated(&names)
+            ));
         }
         let has_logs = !logs.is_empty();
         let has_rate = has_logs
@@ -221,7 +224,9 @@ impl Inputs {
                 .is_some_and(|metrics| metrics.rate().is_some());
         match (has_rate, options.rate, options.slots) {
             (true, Some(_), _) => return Err(RATE_CONFLICT_ERROR.to_owned()),
-            (false, None, Some(ConcurrencyHint::Utilization(_))) => return Err(RATE_MISSING_ERROR.to_owned()),
+            (false, None, Some(ConcurrencyHint::Utilization(_))) => {
+                return Err(RATE_MISSING_ERROR.to_owned());
+            }
             _ => {}
         }
         let logs = has_logs
@@ -273,8 +278,12 @@ impl Inputs {
             imported.fit(rate, options, target);
         }
         if let Some(logs) = logs {
-            let mut summary =
-                logs.summarize(imported.slots().map(ConcurrencyHint::Slots).or(options.slots))?;
+            let mut summary = logs.summarize(
+                imported
+                    .slots()
+                    .map(ConcurrencyHint::Slots)
+                    .or(options.slots),
+            )?;
             let trace = save_trace
                 .map(|save| save(&mut summary.requests))
                 .transpose()?;

@@ -21,7 +21,7 @@ pub mod trace;
 
 pub use diagnostic::Diagnostic;
 pub use from_logs::{REQUESTS_HEADER, Requests};
-pub use inputs::{Inputs, Input, ImportOptions};
+pub use inputs::{ImportOptions, Input, Inputs};
 pub use load_fit::Rate;
 pub use metrics::exporter_names;
 pub use queries::{
@@ -51,7 +51,9 @@ impl FromStr for ConcurrencyHint {
     /// Parses a concurrency such as `12`, or a utilization such as `55%`.
     fn from_str(text: &str) -> Result<Self, String> {
         match (parse_rate(text), text.trim().parse()) {
-            (Ok(RawRate::Percent(share)), _) if share <= 100.0 => Ok(Self::Utilization(share / 100.0)),
+            (Ok(RawRate::Percent(share)), _) if share <= 100.0 => {
+                Ok(Self::Utilization(share / 100.0))
+            }
             (_, Ok(number @ 1..=65_535)) => Ok(Self::Slots(number)),
             _ => Err("write how many, 12, or how busy servers are, 55%".to_owned()),
         }
@@ -171,7 +173,9 @@ fn server_groups(settings: &mut Table) -> impl Iterator<Item = &mut Table> {
 
 impl ImportedScenario {
     fn is_assumed(&self, key: &str) -> bool {
-        self.assumptions.iter().any(|assumption| assumption.key == key)
+        self.assumptions
+            .iter()
+            .any(|assumption| assumption.key == key)
     }
 
     fn remove_assumption(&mut self, key: &str) {
@@ -280,28 +284,31 @@ impl ImportedScenario {
         if self.is_assumed(NODES_KEY) && at(&settings, NODES_KEY).is_none() {
             set(&mut settings, NODES_KEY, "1");
         }
-        let rows = self.assumptions.iter().flat_map(|Assumption { key, hint }| {
-            let key = self.full_key(key);
-            let groups = key
-                .split_once(".N.")
-                .and_then(|(groups, _)| at(&settings, groups));
-            let groups = groups.and_then(Value::as_array).map_or(1, Vec::len);
-            let settings = &settings;
-            (0..groups).filter_map(move |number| {
-                let key = key.replace(".N.", &format!(".{number}."));
-                let value = at(settings, &key)?.clone();
-                let row = [
-                    ("key", key.into()),
-                    ("value", value),
-                    ("ask", hint.as_str().into()),
-                ];
-                Some(
-                    row.map(|(key, value)| (key.to_owned(), value))
-                        .into_iter()
-                        .collect(),
-                )
-            })
-        });
+        let rows = self
+            .assumptions
+            .iter()
+            .flat_map(|Assumption { key, hint }| {
+                let key = self.full_key(key);
+                let groups = key
+                    .split_once(".N.")
+                    .and_then(|(groups, _)| at(&settings, groups));
+                let groups = groups.and_then(Value::as_array).map_or(1, Vec::len);
+                let settings = &settings;
+                (0..groups).filter_map(move |number| {
+                    let key = key.replace(".N.", &format!(".{number}."));
+                    let value = at(settings, &key)?.clone();
+                    let row = [
+                        ("key", key.into()),
+                        ("value", value),
+                        ("ask", hint.as_str().into()),
+                    ];
+                    Some(
+                        row.map(|(key, value)| (key.to_owned(), value))
+                            .into_iter()
+                            .collect(),
+                    )
+                })
+            });
         let rows: Vec<Table> = rows.collect();
         if !rows.is_empty() {
             settings.insert("guessed".to_owned(), rows.into());

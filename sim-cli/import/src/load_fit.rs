@@ -3,14 +3,14 @@
 
 use std::str::FromStr;
 
-use sim_core::util::format::{pluralize, format_rounded_duration};
 use sim_core::settings::tables::{at, set};
 use sim_core::settings::units::{RawRate, parse_rate};
+use sim_core::util::format::{format_rounded_duration, pluralize};
 use toml::{Table, Value};
 
 use crate::{
-    CAPACITY_KEY, DEFAULT_UTILIZATION, ImportedScenario, ImportOptions, RATE_KEY, SERVICE_KEY, ConcurrencyHint, group_size,
-    server_groups,
+    CAPACITY_KEY, ConcurrencyHint, DEFAULT_UTILIZATION, ImportOptions, ImportedScenario, RATE_KEY,
+    SERVICE_KEY, group_size, server_groups,
 };
 
 /// The service time that is assumed, in seconds.
@@ -50,7 +50,12 @@ impl ImportedScenario {
 
     /// Adjusts the assumed concurrency and service time to `rate` and the utilization. `target` is
     /// the target utilization of an autoscaler, if there is one.
-    pub(crate) fn fit(&mut self, Rate(rate): Rate, options: &ImportOptions, target: Option<ConcurrencyHint>) {
+    pub(crate) fn fit(
+        &mut self,
+        Rate(rate): Rate,
+        options: &ImportOptions,
+        target: Option<ConcurrencyHint>,
+    ) {
         // Backup servers receive no requests.
         let in_use =
             server_groups(&mut self.settings).filter(|group| !group.contains_key("priority"));
@@ -70,7 +75,9 @@ impl ImportedScenario {
             .unwrap_or(1.0);
         let (utilization, is_stated) = match (options.slots, target) {
             (Some(ConcurrencyHint::Utilization(utilization)), _) => (utilization, true),
-            (_, Some(ConcurrencyHint::Utilization(utilization))) => (utilization.min(DEFAULT_UTILIZATION), false),
+            (_, Some(ConcurrencyHint::Utilization(utilization))) => {
+                (utilization.min(DEFAULT_UTILIZATION), false)
+            }
             _ => (DEFAULT_UTILIZATION, false),
         };
         let slots = match options.slots {

@@ -6,15 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use sim_core::util::format::{pluralize, join_truncated};
-use sim_core::util::time::{MICROSECOND, Nanos, format_duration};
 use sim_core::model::trace::Stamp;
+use sim_core::util::format::{join_truncated, pluralize};
+use sim_core::util::time::{MICROSECOND, Nanos, format_duration};
 
 use super::external_sort::ExternalSorter;
 use super::from_logs::{LogSummary, Requests};
 use super::service_time::{self, ServiceTimeSolver, Span};
 use super::{
-    BACKGROUND_LOAD_HINT, CAPACITY_KEY, Input, ImportOptions, MIN_SLOTS, ConcurrencyHint, round_slots, sanitize_name,
+    BACKGROUND_LOAD_HINT, CAPACITY_KEY, ConcurrencyHint, ImportOptions, Input, MIN_SLOTS,
+    round_slots, sanitize_name,
 };
 use crate::proxy;
 use crate::trace::log::{Entry, LogFormat, Part};
@@ -392,7 +393,9 @@ impl Logs {
             ));
         }
         let mut speed = 1.0;
-        if let (Some(ConcurrencyHint::Utilization(busy)), Some(in_service)) = (hint, requests.mean_in_service()) {
+        if let (Some(ConcurrencyHint::Utilization(busy)), Some(in_service)) =
+            (hint, requests.mean_in_service())
+        {
             let slots = in_service / servers as f64 / busy;
             if slots < MIN_SLOTS {
                 return Err(format!(

@@ -6,16 +6,17 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value;
-use sim_core::util::format::format_rounded_duration;
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::settings::tables::{built_in, set};
 use sim_core::settings::units::parse_duration;
+use sim_core::util::format::format_rounded_duration;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use toml::Table;
 
 use crate::trace::log::{field_text, split, unit};
 use crate::{
-    Assumption, BACKGROUND_LOAD_HINT, CAPACITY_KEY, DEFAULT_UTILIZATION, Diagnostic, ImportedScenario,
-    ImportOptions, MIN_SLOTS, Rate, ConcurrencyHint, UTILIZATION_HINT, is_default_speed, round_slots,
+    Assumption, BACKGROUND_LOAD_HINT, CAPACITY_KEY, ConcurrencyHint, DEFAULT_UTILIZATION,
+    Diagnostic, ImportOptions, ImportedScenario, MIN_SLOTS, Rate, UTILIZATION_HINT,
+    is_default_speed, round_slots,
 };
 
 pub(crate) static EXPORTERS: LazyLock<Vec<Exporter>> =
@@ -418,7 +419,12 @@ impl Metrics {
 
     /// Builds the measured part of a scenario with `servers` servers. `target` is the target
     /// utilization of an autoscaler, if there is one.
-    pub fn to_scenario(&self, servers: i64, options: &ImportOptions, target: Option<ConcurrencyHint>) -> ImportedScenario {
+    pub fn to_scenario(
+        &self,
+        servers: i64,
+        options: &ImportOptions,
+        target: Option<ConcurrencyHint>,
+    ) -> ImportedScenario {
         let (mut settings, mut notes) = (Table::new(), Vec::new());
         let (mut warnings, mut assumptions) = (self.warnings.clone(), Vec::new());
         let mut server = Table::from_iter([("count".to_owned(), servers.into())]);
@@ -479,7 +485,9 @@ impl Metrics {
         if let (Some(Rate(rate)), Some((_, mean_ns))) = (rate, times) {
             let in_flight = rate * mean_ns / 1e9 / servers as f64;
             let busy = self.busy.iter().sum::<f64>() / self.busy.len() as f64;
-            let stated = options.slots.or((busy > 0.0).then_some(ConcurrencyHint::Utilization(busy)));
+            let stated = options
+                .slots
+                .or((busy > 0.0).then_some(ConcurrencyHint::Utilization(busy)));
             let (slots, speed) = match stated
                 .or(target)
                 .unwrap_or(ConcurrencyHint::Utilization(DEFAULT_UTILIZATION))

@@ -112,7 +112,8 @@ fn prometheus_queries(
 /// The exporter is unknown. The message lists the known ones.
 pub fn queries(exporter: &str) -> Result<String, String> {
     let exporter = EXPORTERS.iter().find(|known| known.name == exporter);
-    let exporter = exporter.ok_or_else(|| format!("write one of {}", exporter_names().join(", ")))?;
+    let exporter =
+        exporter.ok_or_else(|| format!("write one of {}", exporter_names().join(", ")))?;
     // `queries.sh` holds the instructions for the user and defines the shell function `ask`.
     let mut script = include_str!("queries.sh").to_owned();
     let mut files = vec![OBJECTS_FILE.to_owned()];

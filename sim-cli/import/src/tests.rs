@@ -1,9 +1,9 @@
 //! Tests of service time inference and of whole imports. Most cases are in `tests.toml`.
 
 use proptest::prelude::*;
-use sim_core::util::time::{MILLISECOND, Nanos};
 use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, Simulation};
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::logs::Logs;
 use super::service_time::{ServerModel, ServiceTime, Span, estimate_concurrency, service_times};

@@ -35,20 +35,22 @@ mod proxy_process {
 #[cfg(target_os = "linux")]
 mod testbed;
 
-pub use config_rewrite::{RewrittenConfig, SourceConfig, AddedDirective, RewriteTarget, ProxyKind, system};
+pub use config_rewrite::{
+    AddedDirective, ProxyKind, RewriteTarget, RewrittenConfig, SourceConfig, system,
+};
 pub use proxy_process::{run, version};
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
-use sim_core::util::ids::NodeId;
-use sim_core::util::time::{MILLISECOND, Nanos};
-use sim_core::config::fault_schedule::{ServerChange, Planned};
+use sim_core::config::fault_schedule::{Planned, ServerChange};
 use sim_core::config::setup::RunParams;
 use sim_core::config::{Arrivals, Scenario, ZoneRule};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::{Counts, Outcome};
 use sim_core::node::traffic::{Arrival, Traffic};
+use sim_core::util::ids::NodeId;
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 /// A proxy to start, with its configuration.
 #[derive(Clone, Copy)]
@@ -148,7 +150,10 @@ fn p99_ms(sorted: &[Nanos]) -> f64 {
 pub fn check_supported(scenario: &Scenario) -> Result<(), &'static str> {
     let setup = RunParams::new(&scenario.resolved_for(0), 0, 0);
     let changes_membership = |planned: &Planned<ServerChange>| {
-        matches!(planned.change, ServerChange::Close | ServerChange::Join | ServerChange::Leave)
+        matches!(
+            planned.change,
+            ServerChange::Close | ServerChange::Join | ServerChange::Leave
+        )
     };
     let reasons = [
         (

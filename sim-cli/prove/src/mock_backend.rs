@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
+use sim_core::config::Slowdown;
+use sim_core::config::fault_schedule::{CrashMode, ServerChange};
+use sim_core::config::setup::{GroupParams, RunParams};
 use sim_core::util::ids::ServerId;
 use sim_core::util::rng::{Purpose, SimRng, uniform_below};
 use sim_core::util::time::Nanos;
-use sim_core::config::Slowdown;
-use sim_core::config::fault_schedule::{ServerChange, CrashMode};
-use sim_core::config::setup::{GroupParams, RunParams};
 
 use crate::poller::Token;
 
@@ -79,7 +79,10 @@ impl<'a> MockBackend<'a> {
             ServerChange::RestoreCapacity => self.slots = self.group.capacity,
             ServerChange::Stop => self.is_stopping = true,
             // These changes would have to be signaled to the proxy, which is not emulated.
-            ServerChange::Drain | ServerChange::Resume | ServerChange::Leave | ServerChange::Close => {}
+            ServerChange::Drain
+            | ServerChange::Resume
+            | ServerChange::Leave
+            | ServerChange::Close => {}
         }
     }
 
@@ -102,7 +105,8 @@ impl<'a> MockBackend<'a> {
         }
         if let Some((share, spares_checks)) = self.failing
             && !(spares_checks && matches!(job, Job::Check))
-            && f64::from(uniform_below(&mut self.rng, RANDOM_RANGE)) < share * f64::from(RANDOM_RANGE)
+            && f64::from(uniform_below(&mut self.rng, RANDOM_RANGE))
+                < share * f64::from(RANDOM_RANGE)
         {
             return Some(500);
         }

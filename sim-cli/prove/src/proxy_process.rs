@@ -16,9 +16,9 @@ use std::{env, fs};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use sim_core::util::time::{Nanos, seconds};
 
-use crate::config_rewrite::{RewrittenConfig, RewriteTarget, ProxyKind};
+use crate::config_rewrite::{ProxyKind, RewriteTarget, RewrittenConfig};
 use crate::testbed::{Testbed, free_proxy_address, timer_phase};
-use crate::{Proxy, Experiment, ExperimentResult};
+use crate::{Experiment, ExperimentResult, Proxy};
 
 /// How long a proxy may take to forward its first request.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use rustix::fd::OwnedFd;
 use rustix::net::getsockname;
+use sim_core::config::fault_schedule::{CrashMode, ServerChange};
+use sim_core::config::setup::RunParams;
+use sim_core::model::result::Outcome;
 use sim_core::util::ids::{NodeId, ServerId};
 use sim_core::util::rng::{Purpose, RngExt};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::config::fault_schedule::{ServerChange, CrashMode};
-use sim_core::config::setup::RunParams;
-use sim_core::model::result::Outcome;
 
 use crate::mock_backend::{Job, MockBackend};
 use crate::poller::{Poller, Token, black_hole, connect_to, listen_on};
@@ -230,7 +230,11 @@ impl<'a> Testbed<'a> {
 
     /// Runs the trial until all measured requests have ended. Returns the result and the start
     /// time.
-    pub fn run(mut self, ready: &AtomicBool, stop: &AtomicBool) -> io::Result<(TrialResult, Instant)> {
+    pub fn run(
+        mut self,
+        ready: &AtomicBool,
+        stop: &AtomicBool,
+    ) -> io::Result<(TrialResult, Instant)> {
         let begin = self.wait(ready, stop)?;
         let now = || begin.elapsed().as_nanos() as Nanos;
         let window = self.setup.window();

@@ -13,11 +13,11 @@ use lbsim_render::format::number;
 use lbsim_render::format::{errors, join_truncated};
 use lbsim_render::{json, text};
 use serde::Serialize;
-use sim_core::util::time::seconds;
 use sim_core::config::{ConfigError, PolicyConfig, Scenario};
 use sim_core::metrics::memory;
+use sim_core::util::time::seconds;
 
-use crate::input::{ScenarioInput, ScenarioArgs};
+use crate::input::{ScenarioArgs, ScenarioInput};
 use crate::simulate::parse_sweep;
 use crate::terminal::print;
 

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 
 use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
-use bench_harness::results_dir;
 use bench_harness::json::to_line;
+use bench_harness::results_dir;
 use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::plan::Plan;
 use clap::builder::{PathBufValueParser, TypedValueParser};
@@ -23,12 +23,12 @@ use lbsim_render::json::comparison::ComparisonsJson;
 use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
 use lbsim_render::text::run;
 use sim_core::config::{Scenario, TraceConfig};
-use sim_core::settings::resolve_policy_alias;
 use sim_core::metrics::Results;
+use sim_core::settings::resolve_policy_alias;
 
 use super::drill::DrillContext;
 use crate::input::ScenarioInput;
-use crate::simulate::{store_error, plan_sweep, simulate};
+use crate::simulate::{plan_sweep, simulate, store_error};
 use crate::terminal::print;
 
 #[derive(clap::Args)]
@@ -176,7 +176,8 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         planned.filter(|_| !args.json || args.html.is_some())
     {
         let executor = Executor::new(args.threads);
-        let open = |config: &TraceConfig| given.traces.open(&plan.resolve_path(&config.file), config);
+        let open =
+            |config: &TraceConfig| given.traces.open(&plan.resolve_path(&config.file), config);
         let task = Task::new(&plan, &executor, &open);
         overload_note = headroom::overload_note(&task, &results, by)?;
         if !is_sweep(&given.text) {
@@ -191,8 +192,15 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
             }
         }
     }
-    let has_no_faults = results.points.iter().all(|point| point.scenario.is_fault_free());
-    let no_faults_note = if has_no_faults { run::NO_FAULTS_NOTE } else { "" };
+    let has_no_faults = results
+        .points
+        .iter()
+        .all(|point| point.scenario.is_fault_free());
+    let no_faults_note = if has_no_faults {
+        run::NO_FAULTS_NOTE
+    } else {
+        ""
+    };
     if let Some(html) = &args.html {
         let notes = results
             .scenario()

@@ -21,7 +21,7 @@ use bench_harness::sweep::plan::Plan;
 use lbsim_analysis::drill::{self, ChangedLine, DrillTarget, FleetVersion, Progress, Simulate};
 use lbsim_analysis::scenario::{self, Overrides, has_any_key, parse_override};
 use lbsim_import::proxy::patch::ConfigFile;
-use lbsim_import::{Inputs, ImportedScenario, ImportOptions};
+use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::number;
 use lbsim_render::html::{self, DrillPage};
@@ -31,7 +31,7 @@ use lbsim_render::text::drill::cli::{DeploymentReport, SkippedDeployment};
 use lbsim_render::text::drill::regression::RegressionText;
 use serde::Serialize;
 use sim_core::config::{Scenario, TraceConfig};
-use sim_core::metrics::{Inputs, Results};
+use sim_core::metrics::{self, Results};
 use tempfile::TempDir;
 
 use super::import::{self, ImportFlags};
@@ -146,7 +146,9 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
                 scenario_toml: &context.given.text,
                 config_file: fleet.config_file(),
             };
-            page.write(path, &|scenario| context.given.record_animation(scenario, args.threads))?;
+            page.write(path, &|scenario| {
+                context.given.record_animation(scenario, args.threads)
+            })?;
         }
         let output = if args.json {
             json_line(&DrillJson::new(&report, fleet.config_file(), fleet.notes()))
@@ -233,7 +235,10 @@ fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliEr
     }
 
     let (old_given, old_import) = Import::new(old_files, &args.reading.to_options())?;
-    let known = args.reading.to_options().for_changed_config(&old_import.imported);
+    let known = args
+        .reading
+        .to_options()
+        .for_changed_config(&old_import.imported);
     let (new_given, new_import) = Import::new(new_files, &known)?;
     let unsimulated_lines = match old_import.version().zip(new_import.version()) {
         Some((old, new)) => drill::unsimulated_lines(old, new),
@@ -490,15 +495,16 @@ impl DrillContext {
         simulate: &Simulate<'_>,
         work: impl FnOnce(&DrillTarget<'_>) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
-        let read = |overrides: &Overrides| self.given.parse(overrides).map(|(scenario, _)| scenario);
+        let read =
+            |overrides: &Overrides| self.given.parse(overrides).map(|(scenario, _)| scenario);
         let target = DrillTarget::new(&self.given.text, overrides, &read, simulate);
         work(&target.map_err(|errors| self.given.error(&errors))?)
     }
 
     fn simulate(&self, scenarios: Vec<(String, Scenario)>) -> Result<Results, CliError> {
-        let inputs = Inputs {
+        let inputs = metrics::Inputs {
             scenario: self.given.text.clone(),
-            ..Inputs::default()
+            ..metrics::Inputs::default()
         };
         let plan = Plan::for_scenarios("accident", scenarios, inputs, &self.given.file)
             .map_err(|errors| self.given.error(&errors))?;

@@ -10,7 +10,8 @@ use bench_harness::files::{check_replaceable, write_atomically};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_import::trace::Source;
 use lbsim_import::{
-    Assumption, Inputs, Input, ImportOptions, NamedField, REQUESTS_HEADER, Rate, Requests, ConcurrencyHint,
+    Assumption, ConcurrencyHint, ImportOptions, Input, Inputs, NamedField, REQUESTS_HEADER, Rate,
+    Requests,
 };
 use lbsim_render::error::CliError;
 

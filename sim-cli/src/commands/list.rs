@@ -10,7 +10,7 @@ use comfy_table::ContentArrangement;
 use lbsim_render::error::CliError;
 use lbsim_render::format::table;
 use sim_core::config::keys::{KEYS, KeyDoc};
-use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, SYSTEMS, PresetSetting, System};
+use sim_core::config::{FaultKind, PRESETS, PolicyConfig, Preset, PresetSetting, SYSTEMS, System};
 use sim_core::metrics::{METRICS, Metric};
 
 use crate::terminal::print;
@@ -143,11 +143,12 @@ fn listing(topic: Topic) -> Listing {
     let mut intro = String::new();
     let entries = match topic {
         Topic::Samples => {
-            let scenarios = files::samples_by_question()
-                .into_iter()
-                .flat_map(|(question, samples)| {
-                    sample_section(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
-                });
+            let scenarios =
+                files::samples_by_question()
+                    .into_iter()
+                    .flat_map(|(question, samples)| {
+                        sample_section(format!("\n{question}\n"), SCENARIOS, samples.into_iter())
+                    });
             let sweeps = sample_section(
                 "\nlbsim sweep NAME\n".to_owned(),
                 SWEEPS,
@@ -216,7 +217,11 @@ fn sample_section(
         .max()
         .unwrap_or(0);
     let samples = samples.map(|sample| {
-        let text = format!("  {:width$}  {}\n", sample.name, files::description(sample.text));
+        let text = format!(
+            "  {:width$}  {}\n",
+            sample.name,
+            files::description(sample.text)
+        );
         Entry::new(sample.name, text)
     });
     std::iter::once(Entry::heading(heading))

@@ -18,14 +18,17 @@ use lbsim_analysis::drill::{
 };
 use lbsim_analysis::scenario::{Overrides, display_name, parse_override};
 use lbsim_import::proxy::{self, select_upstream};
-use lbsim_prove::{SourceConfig, AddedDirective, Proxy, Experiment, TrialResult, ProxyKind, Trial, check_supported, system, version};
+use lbsim_prove::{
+    AddedDirective, Experiment, Proxy, ProxyKind, SourceConfig, Trial, TrialResult,
+    check_supported, system, version,
+};
 use lbsim_render::error::CliError;
 use lbsim_render::text::drill::changes::short_name;
 use lbsim_render::text::drill::format::{millis, percent};
 use lbsim_render::text::drill::steps::labeled_steps;
 use sim_core::config::{FailureTest, Scenario};
-use sim_core::settings::nearest;
 use sim_core::metrics::Point;
+use sim_core::settings::nearest;
 
 use super::drill::DrillContext;
 use crate::input::ScenarioInput;
@@ -147,7 +150,8 @@ impl Configuration {
         let fleets = proxy::read(&text);
         let fleets = fleets.ok_or_else(|| format!("{name} configures no load balancer"))?;
         let fleets = fleets.map_err(|error| format!("{name}, {error}"))?;
-        let selected = select_upstream(&fleets, Some(fleet)).filter(|selected| !selected.servers.is_empty());
+        let selected =
+            select_upstream(&fleets, Some(fleet)).filter(|selected| !selected.servers.is_empty());
         let selected = selected.ok_or_else(|| format!("{name} lists no servers"))?;
         let system = system(selected.system);
         let system =
@@ -327,7 +331,10 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
     );
     let remaining = smaller.slots() as f64 / scenario.slots() as f64;
     smaller.scale_load(remaining);
-    change("workload.arrivals".to_owned(), smaller.scaled_arrivals_toml(1.0, 0, 0));
+    change(
+        "workload.arrivals".to_owned(),
+        smaller.scaled_arrivals_toml(1.0, 0, 0),
+    );
     let text = format!(
         "\nThe fleet is too large for this computer. Both real and simulated are {nodes} of {} load balancers and {} of {servers} servers, with {} of the slots and of the {rate:.0} requests/s.\n",
         scenario.nodes.count,
@@ -457,7 +464,8 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
             p99
         };
         let simulated = drill::error_rate(&case.simulated);
-        let real = case.real.iter().map(TrialResult::error_rate).sum::<f64>() / case.real.len() as f64;
+        let real =
+            case.real.iter().map(TrialResult::error_rate).sum::<f64>() / case.real.len() as f64;
         let differs =
             (real - simulated).abs() > ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * simulated;
         disagreements += usize::from(differs);

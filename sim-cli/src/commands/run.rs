@@ -21,7 +21,7 @@ use sim_core::config::{Scenario, TraceConfig};
 
 use super::sweep;
 use crate::input::ScenarioArgs;
-use crate::simulate::{store_error, simulate, simulate_variant};
+use crate::simulate::{simulate, simulate_variant, store_error};
 use crate::terminal;
 
 /// Alternative versions of a scenario are simulated only if the scenario itself takes at most this

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bench_harness::digest::digest;
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::record::{TargetResult, read, write};
-use bench_harness::validate::rule::{CONFIDENCE, OVERALL_CONFIDENCE, Agreement, misses_allowed};
+use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE, misses_allowed};
 use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_render::error::CliError;
@@ -184,7 +184,10 @@ fn show(args: &ValidateArgs, results: &[TargetResult]) -> Result<ExitCode, CliEr
         results.len(),
         count(|result| result.verdict == Agreement::Pass),
     );
-    let (missed, repeated) = (count(|r| r.first == Agreement::Miss), count(|r| r.round > 1));
+    let (missed, repeated) = (
+        count(|r| r.first == Agreement::Miss),
+        count(|r| r.round > 1),
+    );
     let is_valid = passed == targets && missed <= misses_allowed(targets);
     let text = format!(
         "{table}\n\n{}: {passed} of {targets} targets agree, {} do not; {missed} missed \

@@ -45,7 +45,9 @@ pub fn install_handlers(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> 
 
 /// Installs handlers that set `stop` on Ctrl-C or SIGTERM but never terminate the process. Use it
 /// while child processes run, which would otherwise be left behind.
-pub fn install_handlers_without_force_exit(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> CliError> {
+pub fn install_handlers_without_force_exit(
+    stop: &Arc<AtomicBool>,
+) -> std::io::Result<impl Fn() -> CliError> {
     let interruption = install_handlers(stop)?;
     for id in FORCE_EXIT_HANDLERS.get().into_iter().flatten() {
         low_level::unregister(*id);

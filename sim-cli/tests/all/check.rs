@@ -5,7 +5,7 @@ use std::process::Stdio;
 use bench_harness::execute::Job;
 use sim_core::config::Scenario;
 
-use crate::sandbox::{ROOT, Sandbox, SWEEP, command, files, lbsim, run};
+use crate::sandbox::{ROOT, SWEEP, Sandbox, command, files, lbsim, run};
 
 #[test]
 fn every_error_in_a_file_is_shown_with_its_line() {

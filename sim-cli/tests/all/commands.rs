@@ -2,7 +2,7 @@
 
 use toml::{Table, Value};
 
-use crate::sandbox::{Sandbox, SMALL, SWEEP};
+use crate::sandbox::{SMALL, SWEEP, Sandbox};
 
 #[test]
 fn commands_print_the_expected_output() {

@@ -1,6 +1,6 @@
 //! Tests `lbsim compare` on scenario files, sweep files and result directories.
 
-use crate::sandbox::{Sandbox, SMALL, assert_contains};
+use crate::sandbox::{SMALL, Sandbox, assert_contains};
 
 #[test]
 fn invalid_input_exits_with_code_2() {

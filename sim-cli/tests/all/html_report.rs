@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
-use crate::sandbox::{Sandbox, SMALL};
+use crate::sandbox::{SMALL, Sandbox};
 
 /// Returns every part of `text` that lies between `start` and the next `end`.
 fn between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {

@@ -4,7 +4,7 @@ use bench_harness::memory::AvailableMemory;
 use sim_core::config::Scenario;
 use sim_core::metrics::memory::{self, MemoryEstimate};
 
-use crate::sandbox::{Sandbox, SILENT, assert_contains, run};
+use crate::sandbox::{SILENT, Sandbox, assert_contains, run};
 
 /// Returns the TOML of a scenario of the given size, with `lines` appended.
 fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {

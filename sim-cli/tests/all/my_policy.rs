@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::sandbox::{ROOT, Sandbox, command_for, assert_contains, run};
+use crate::sandbox::{ROOT, Sandbox, assert_contains, command_for, run};
 
 const EXAMPLE: &str = include_str!("../../examples/my_policy.rs");
 
@@ -51,7 +51,8 @@ fn every_command_knows_the_policy() {
 #[cfg(target_os = "linux")]
 #[test]
 fn results_of_another_build_are_not_reused() {
-    let sandbox = Sandbox::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
+    let sandbox =
+        Sandbox::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
     let changed = sandbox.path("changed");
     std::fs::copy(program(), &changed).expect("copied");
     let mut file = std::fs::OpenOptions::new()

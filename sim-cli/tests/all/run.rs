@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use serde_json::Value;
 
-use crate::sandbox::{Sandbox, SMALL, files};
+use crate::sandbox::{SMALL, Sandbox, files};
 
 /// Returns the contents of every file under `folder`, keyed by path.
 fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {

@@ -93,7 +93,8 @@ fn each_choice_of_the_tour_can_be_shown() {
     assert_eq!(steps.len(), 12);
     for step in steps {
         let name = step["sample"].as_str().expect("a name");
-        let path = files::sample_path(SCENARIOS, name).unwrap_or_else(|| panic!("no sample {name}"));
+        let path =
+            files::sample_path(SCENARIOS, name).unwrap_or_else(|| panic!("no sample {name}"));
         let text = files::read(&path).expect("a text");
         for choice in step["choices"].as_array().expect("choices") {
             let choice_value = |key| choice.get(key);

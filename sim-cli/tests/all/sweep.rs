@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 )]
 use std::time::Instant;
 
-use crate::sandbox::{Sandbox, SWEEP, files, assert_contains};
+use crate::sandbox::{SWEEP, Sandbox, assert_contains, files};
 
 /// Compares a single-threaded sweep with parallel and sharded ones, in shared and separate
 /// directories.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
-use crate::sandbox::{Sandbox, SWEEP, files, assert_contains, run};
+use crate::sandbox::{SWEEP, Sandbox, assert_contains, files, run};
 
 /// Asserts that the sweep file `text` is rejected with the error in the snapshot `name`.
 fn assert_rejected(sandbox: &Sandbox, name: &str, text: &str) {

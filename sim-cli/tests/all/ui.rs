@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::sandbox::{Sandbox, SMALL, assert_contains, run};
+use crate::sandbox::{SMALL, Sandbox, assert_contains, run};
 
 /// A running `lbsim ui` in its own temporary directory. Dropping it kills the process.
 struct Ui {

@@ -4,10 +4,10 @@
 //! are metric names. `[workload.goals]` sets latency targets for individual LLM responses.
 
 use super::PolicyConfig;
-use crate::util::statistics::stopping_rule::{HalfWidth, PrecisionTarget};
-use crate::util::time::Nanos;
 use crate::settings::prelude::*;
 use crate::settings::reader::enter;
+use crate::util::statistics::stopping_rule::{HalfWidth, PrecisionTarget};
+use crate::util::time::Nanos;
 
 settings! {
     /// Latency targets for an LLM response. Only responses that meet both count toward
@@ -87,7 +87,12 @@ fn split_metric_name<'n>(
     {
         return Some((None, name));
     }
-    let other_prefixes: Vec<String> = reader.call_costs.keys().chain(&reader.request_kinds).cloned().collect();
+    let other_prefixes: Vec<String> = reader
+        .call_costs
+        .keys()
+        .chain(&reader.request_kinds)
+        .cloned()
+        .collect();
     let names = policies.iter().map(|policy| -> &str { policy.name() });
     let names: Vec<&str> = names
         .chain(other_prefixes.iter().map(String::as_str))
@@ -146,7 +151,11 @@ fn write<T>(values: &[T], pair: impl Fn(&T) -> (String, String)) -> Serialized {
 pub(super) struct HalfWidths;
 
 impl ValueType<Vec<PrecisionTarget>> for HalfWidths {
-    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<PrecisionTarget>> {
+    fn read(
+        &self,
+        reader: &mut SettingsReader<'_>,
+        item: &Item<'_>,
+    ) -> Option<Vec<PrecisionTarget>> {
         let mut targets = Vec::new();
         for (metric, item) in entries(reader, item) {
             if split_metric_name(reader, &item, &metric, &[]).is_none() {

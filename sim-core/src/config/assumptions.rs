@@ -67,7 +67,8 @@ impl Scenario {
                 .iter()
                 .any(|part| assumption.key.contains(part))
         };
-        let mut assumptions: Vec<&Assumption> = self.assumptions.iter().filter(affects_load).collect();
+        let mut assumptions: Vec<&Assumption> =
+            self.assumptions.iter().filter(affects_load).collect();
         assumptions.dedup_by(|a, b| a.hint == b.hint);
         assumptions
     }

@@ -1,8 +1,8 @@
 //! The `[servers.N.autoscale]` table: adjusts the number of servers in a group to its load.
 
 use super::{Scenario, ServerGroup};
-use crate::util::time::{Nanos, SECOND};
 use crate::settings::prelude::*;
+use crate::util::time::{Nanos, SECOND};
 
 settings! {
     /// An autoscaler with the algorithm, limits and defaults of the Kubernetes HPA. Utilization of

@@ -2,9 +2,9 @@
 //! ratio.
 
 use super::{CallsConfig, RequestKind, Scenario, ServerGroup, WorkloadConfig, requests};
-use crate::util::time::{Nanos, seconds};
-use crate::settings::prelude::*;
 use crate::model::distribution::ServiceDistribution;
+use crate::settings::prelude::*;
+use crate::util::time::{Nanos, seconds};
 
 settings! {
     /// A cache in each server. A hit takes the normal service time and a miss takes longer.
@@ -136,8 +136,9 @@ impl Scenario {
     /// Estimates the hit ratio if every request went to the server that caches its input. Returns
     /// `None` without caches, or if a trace or request kinds make it unpredictable.
     pub fn best_hit_ratio(&self) -> Option<f64> {
-        let is_known =
-            self.has_cache() && !self.workload.has_traced_keys_or_tokens() && self.requests.is_empty();
+        let is_known = self.has_cache()
+            && !self.workload.has_traced_keys_or_tokens()
+            && self.requests.is_empty();
         let input = self.workload.input_size();
         let cached =
             self.hit_ratio_with_keys(self.cache_capacity_keys()) * input.shared + input.history;

@@ -13,12 +13,12 @@ use super::faults::{Fault, FaultKind};
 use super::proxy_profiles::{self, is_in_tables, merge_into};
 use super::scenario::{Scenario, ScenarioSource, rename_system_to_policy};
 use super::topology::ServerGroup;
-use crate::util::rng::mix;
-use crate::util::time::Nanos;
 use crate::settings::error::ConfigError;
 use crate::settings::overrides::expand_shorthand;
 use crate::settings::prelude::*;
 use crate::settings::toml_tree::{self, quoted};
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
 
 /// Top-level keys that every dependency inherits.
 const INHERITED_KEYS: [&str; 8] = [
@@ -133,7 +133,9 @@ impl DependencyTable {
     /// Adds the settings that are derived from other fleets: the engine's time steps, the arrival
     /// rate and the default load balancers.
     fn complete(&mut self, front: &Scenario, calling: &Scenario) {
-        let engine = Serialized::Table(KeyVisitor::serialize(|keys| front.engine.clone().keys(keys)));
+        let engine = Serialized::Table(KeyVisitor::serialize(|keys| {
+            front.engine.clone().keys(keys)
+        }));
         let rate = calling.calls_per_s(&self.name);
         let derived = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");
         merge_into(&mut self.tree, &TomlNode::built_in(&derived), &|_| true);
@@ -199,14 +201,20 @@ fn remove_forbidden_keys(
     let Value::Table(entries) = &mut table.value else {
         return;
     };
-    entries.retain(|Entry { key, key_location: key_place, .. }| {
-        let is_forbidden = keys.contains(&&**key);
-        if is_forbidden {
-            let error = reader.reject_at(&join(path, key), Some(key_place), problem);
-            error.fix = Some(fix.clone());
-        }
-        !is_forbidden
-    });
+    entries.retain(
+        |Entry {
+             key,
+             key_location: key_place,
+             ..
+         }| {
+            let is_forbidden = keys.contains(&&**key);
+            if is_forbidden {
+                let error = reader.reject_at(&join(path, key), Some(key_place), problem);
+                error.fix = Some(fix.clone());
+            }
+            !is_forbidden
+        },
+    );
 }
 
 /// Returns the entries of the `[fleet]` table without the keys that a dependency may not set.
@@ -432,8 +440,9 @@ pub fn read(
             Some(reader.locate(error.fix("move it to the fleet in front")))
         }));
         // Errors in inherited or derived keys are already reported for the front tier.
-        let is_local =
-            |key: &str| !is_in_tables(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals");
+        let is_local = |key: &str| {
+            !is_in_tables(key, &INHERITED_KEYS) && !key.starts_with("workload.arrivals")
+        };
         fleet_errors.retain(|error| is_local(&error.key));
         let path = table.path();
         for error in &mut fleet_errors {
@@ -494,7 +503,10 @@ impl Scenario {
             seed: mix(seed ^ (index as u64 + 1)),
             network: network.clone(),
             engine: engine.clone(),
-            ..self.dependencies[index].scenario.resolved_for(0).into_owned()
+            ..self.dependencies[index]
+                .scenario
+                .resolved_for(0)
+                .into_owned()
         }
     }
 
@@ -508,7 +520,8 @@ impl Scenario {
     /// Returns, for each fleet and each of its server groups, the fleet that the group calls.
     /// Fleets are numbered as in [`Dependency::caller`], and 0 means that the group calls none.
     pub fn callees_by_group(&self) -> Vec<Vec<usize>> {
-        let fleets = std::iter::once(self).chain(self.dependencies.iter().map(|fleet| &fleet.scenario));
+        let fleets =
+            std::iter::once(self).chain(self.dependencies.iter().map(|fleet| &fleet.scenario));
         let number = |(_, group): (_, &ServerGroup)| {
             Some(self.dependency_index(&group.behavior.calls.as_ref()?.fleet)? + 1)
         };

@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use toml::Table;
 
 use super::FaultKind;
-use crate::util::time::{Nanos, SECOND};
 use crate::settings::prelude::*;
+use crate::util::time::{Nanos, SECOND};
 
 settings! {
     /// Custom and required failure tests.

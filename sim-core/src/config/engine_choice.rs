@@ -3,7 +3,7 @@
 //! The simple implementations use less time and memory. The general ones support every feature and
 //! give the same results where both apply.
 
-use super::{ServerBehavior, FaultKind, OnNoServer, PolicyConfig, Scenario};
+use super::{FaultKind, OnNoServer, PolicyConfig, Scenario, ServerBehavior};
 
 impl Scenario {
     /// Returns whether load balancers need the general request loop for `policy`.

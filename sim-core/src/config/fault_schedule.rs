@@ -271,7 +271,12 @@ impl Shutdown {
     }
 
     /// Adds the shutdown's changes to `drafts`. `begin` is the change that announces it.
-    fn add_changes(&self, drafts: &mut Vec<Draft<ServerChange>>, span: &Span<'_>, begin: ServerChange) {
+    fn add_changes(
+        &self,
+        drafts: &mut Vec<Draft<ServerChange>>,
+        span: &Span<'_>,
+        begin: ServerChange,
+    ) {
         Span {
             end_ns: Some(self.ends_ns),
             ..*span
@@ -310,7 +315,11 @@ impl FaultSchedule {
                     );
                 }
                 &FaultKind::Slow { slowdown, .. } => {
-                    span.add_changes(&mut servers, ServerChange::Slow(slowdown), ServerChange::EndSlow);
+                    span.add_changes(
+                        &mut servers,
+                        ServerChange::Slow(slowdown),
+                        ServerChange::EndSlow,
+                    );
                 }
                 &FaultKind::FailFast {
                     share,
@@ -330,7 +339,11 @@ impl FaultSchedule {
                     span.apply_at(&mut bad_requests, fault.at_ns, requests);
                 }
                 &FaultKind::Capacity { slots, .. } => {
-                    span.add_changes(&mut servers, ServerChange::SetCapacity(slots), ServerChange::RestoreCapacity);
+                    span.add_changes(
+                        &mut servers,
+                        ServerChange::SetCapacity(slots),
+                        ServerChange::RestoreCapacity,
+                    );
                 }
                 FaultKind::Drain { .. } => {
                     span.add_changes(&mut servers, ServerChange::Drain, ServerChange::Resume)
@@ -395,7 +408,9 @@ impl FaultSchedule {
                         at_ns = at_ns.saturating_add(*every_ns);
                     }
                 }
-                FaultKind::Add { .. } => span.apply_at(&mut servers, fault.at_ns, ServerChange::Join),
+                FaultKind::Add { .. } => {
+                    span.apply_at(&mut servers, fault.at_ns, ServerChange::Join)
+                }
                 FaultKind::NodeCrash { .. } => {
                     span.add_changes(&mut nodes, NodeChange::Crash, NodeChange::Recover);
                 }

@@ -1,7 +1,7 @@
 //! The `[gossip]` table: how load balancers share load reports with each other.
 
-use crate::util::time::{MILLISECOND, Nanos};
 use crate::settings::prelude::*;
+use crate::util::time::{MILLISECOND, Nanos};
 
 settings! {
     /// Timing and content of the gossip between load balancers.

@@ -3,10 +3,10 @@
 //! `on_no_server`.
 
 use super::Backoff;
+use crate::policy::view::plausibility::TrustConfig;
+use crate::settings::prelude::*;
 use crate::util::rng::SimRng;
 use crate::util::time::{Nanos, SECOND};
-use crate::settings::prelude::*;
-use crate::policy::view::plausibility::TrustConfig;
 
 settings! {
     /// Service discovery, health checking and circuit breaking in a load balancer.

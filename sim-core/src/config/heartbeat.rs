@@ -6,8 +6,8 @@
 //! (`discovery.delay`).
 
 use super::workload::no_keys;
-use crate::util::time::{MILLISECOND, Nanos, SECOND};
 use crate::settings::prelude::*;
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
 
 settings! {
     /// How often servers send heartbeats and which load balancers receive them.

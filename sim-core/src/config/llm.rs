@@ -1,12 +1,14 @@
 //! The `[servers.N.tokens]` and `workload.tokens` tables: LLM servers, whose service time depends
 //! on token counts.
 
-use super::{Avoid, ServerBehavior, OnNoServer, RequestKind, Scenario, ServerGroup, WorkloadConfig};
-use crate::settings::prelude::*;
+use super::{
+    Avoid, OnNoServer, RequestKind, Scenario, ServerBehavior, ServerGroup, WorkloadConfig,
+};
 use crate::model::distribution::{ServiceDistribution, ServiceSampler};
 use crate::model::distribution_settings::Moments;
 use crate::model::key_parts::{KeyParts, KeysConfig, PromptKind, RecordedPrompt};
 use crate::policy::view::sets::ZoneRule;
+use crate::settings::prelude::*;
 
 const TOKEN_RATE: Rate = Rate {
     counts: "tokens",
@@ -340,7 +342,11 @@ impl Scenario {
             );
             let key = format!("servers.{index}.memory");
             checker.check(group.behavior.cache.is_some(), &key, &[], message);
-            let ServerBehavior { cache: memory, tokens, .. } = group.behavior.clone();
+            let ServerBehavior {
+                cache: memory,
+                tokens,
+                ..
+            } = group.behavior.clone();
             let supported = ServerBehavior {
                 cache: memory,
                 tokens,

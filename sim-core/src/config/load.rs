@@ -4,11 +4,11 @@ use super::setup::work;
 use super::{
     Arrivals, Fanout, HeartbeatConfig, NetworkConfig, Scenario, ServerGroup, downstream_calls,
 };
+use crate::model::distribution::DelayDistribution;
+use crate::settings::schema::{KeyVisitor, Settings};
 use crate::util::histogram::LatencyHistogram;
 use crate::util::rng::{Purpose, stream};
 use crate::util::time::{Nanos, seconds};
-use crate::settings::schema::{KeyVisitor, Settings};
-use crate::model::distribution::DelayDistribution;
 
 /// Number of samples that [`Scenario::unqueued_latencies`] draws. It gives the p99 to within 0.5%.
 const UNQUEUED_SAMPLES: u64 = 1 << 17;
@@ -256,7 +256,8 @@ impl Scenario {
     /// `fraction` of the servers. It includes the time to drain the backlog.
     pub fn run_length_s(&self, rate: f64, fraction: f64) -> f64 {
         let (duration_s, capacity) = (seconds(self.duration_ns), fraction * self.capacity_per_s());
-        let piled_up = ((rate - capacity).max(0.0) * duration_s).min(fraction * self.total_backlog());
+        let piled_up =
+            ((rate - capacity).max(0.0) * duration_s).min(fraction * self.total_backlog());
         duration_s + (piled_up / capacity).min(seconds(self.drain_ns))
     }
 
@@ -357,7 +358,9 @@ mod tests {
             service,
             ..ServerGroup::default()
         };
-        let latencies = Scenario::default().unqueued_latencies(&group).expect("no trace");
+        let latencies = Scenario::default()
+            .unqueued_latencies(&group)
+            .expect("no trace");
         // Two network delays of 0.5 ms, and a mean service time of 5 ms.
         for q in [0.5, 0.99] {
             let expected_ms = 1.0 - 5.0 * libm::log(1.0 - q);

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::util::time::{Nanos, SECOND};
 use crate::settings::prelude::*;
+use crate::util::time::{Nanos, SECOND};
 
 settings! {
     /// Settings of the SWIM membership protocol. [`super::membership_rules`] has the fixed

@@ -200,8 +200,9 @@ fn read(
         let has =
             |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
         // Istio's locality failover works only with outlier detection.
-        let has_zones =
-            has("outlier_ejection") && !scenario.zone_names().is_empty() && !scenario.has_priorities();
+        let has_zones = has("outlier_ejection")
+            && !scenario.zone_names().is_empty()
+            && !scenario.has_priorities();
         merge_into(&mut tree, &system.tree(variant), &|key| {
             key != "zones" || has_zones
         });
@@ -230,7 +231,8 @@ fn read(
         let entries = policy_table
             .and_then(|policy_table| policy_table.get("workload"))
             .map_or(&[][..], TomlNode::entries);
-        let is_client_key = |entry: &&Entry| SHARED_KEYS.contains(&format!("workload.{}", entry.key));
+        let is_client_key =
+            |entry: &&Entry| SHARED_KEYS.contains(&format!("workload.{}", entry.key));
         for Entry { key, node, .. } in entries.iter().filter(is_client_key) {
             let path = join(&format!("policy.{name}.workload"), key);
             let problem = "is the same for all policies";
@@ -245,7 +247,9 @@ fn read(
 
 /// Returns the base settings of every real proxy: the scenario's time steps and no heartbeats.
 fn base_settings(scenario: &Scenario) -> TomlNode {
-    let engine = Serialized::Table(KeyVisitor::serialize(|keys| scenario.engine.clone().keys(keys)));
+    let engine = Serialized::Table(KeyVisitor::serialize(|keys| {
+        scenario.engine.clone().keys(keys)
+    }));
     TomlNode::built_in(&format!("heartbeat = \"off\"\nengine = {engine}\n"))
 }
 

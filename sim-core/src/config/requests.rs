@@ -2,8 +2,8 @@
 
 use super::topology::is_valid_name;
 use super::{ClosedLoop, FRONT, Scenario, TokenCounts};
-use crate::settings::prelude::*;
 use crate::model::distribution::ServiceDistribution;
+use crate::settings::prelude::*;
 
 /// The name of the default request kind, which uses the servers' own `service` distribution.
 pub const DEFAULT_KIND: &str = "usual";

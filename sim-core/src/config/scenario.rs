@@ -9,15 +9,15 @@ use super::keys::explain_misplaced;
 use super::load::lookahead_ns;
 use super::requests::request_kinds;
 use super::*;
-use crate::util::statistics::stopping_rule::PrecisionTarget;
-use crate::util::time::{Nanos, SECOND};
+use crate::messages::load_signal::SignalTrigger;
+use crate::policy::settings::policies;
 use crate::settings::checker::Limits;
-use crate::settings::overrides::{Overlay, SYSTEM, apply, set, format_override};
+use crate::settings::overrides::{Overlay, SYSTEM, apply, format_override, set};
 use crate::settings::prelude::*;
 use crate::settings::reader::{ReadFile, SourceTexts};
 use crate::settings::toml_tree::{self, parse_file};
-use crate::messages::load_signal::SignalTrigger;
-use crate::policy::settings::policies;
+use crate::util::statistics::stopping_rule::PrecisionTarget;
+use crate::util::time::{Nanos, SECOND};
 
 /// Maximum number of `[[servers]]` groups. Some metrics search the groups once per server.
 const MAX_GROUPS: usize = 65_536;
@@ -202,7 +202,11 @@ impl ScenarioSource<'_> {
     /// Returns all errors in source order. If the text is not valid TOML, returns only the syntax
     /// errors.
     pub fn parse(&self) -> Result<Scenario, Vec<ConfigError>> {
-        self.parse_with_overlays(parse_file(self.text, toml_tree::SourceLayer::File)?, "", &[])
+        self.parse_with_overlays(
+            parse_file(self.text, toml_tree::SourceLayer::File)?,
+            "",
+            &[],
+        )
     }
 
     /// Parses and validates the scenario with values from a sweep file applied. Overrides take
@@ -291,7 +295,8 @@ pub(super) fn rename_system_to_policy(root: &mut TomlNode) -> Option<ConfigError
 
 /// Returns the tree of a valid scenario file with its overrides applied and no defaults filled in.
 pub fn raw_tree(text: &str, overrides: &[(String, String)]) -> TomlNode {
-    let mut root = parse_file(text, toml_tree::SourceLayer::File).expect("the scenario was parsed before");
+    let mut root =
+        parse_file(text, toml_tree::SourceLayer::File).expect("the scenario was parsed before");
     let _ = rename_system_to_policy(&mut root);
     for (index, (key, value)) in overrides.iter().enumerate() {
         let _ = apply(&mut root, index, key, value);
@@ -525,7 +530,7 @@ impl Scenario {
         );
         let (servers, nodes) = (checker.limits.max_servers, self.nodes.count);
         let message = ErrorMessage::new("are too many").allowed(format!(
-            "{SERVERS_MAX} in all groups and add faults together"
+            "{MAX_SERVERS} in all groups and add faults together"
         ));
         checker.check(servers <= MAX_SERVERS, "servers", &[], message);
         // A billion server states take about 30 GB.
@@ -568,8 +573,8 @@ impl Scenario {
                     ErrorMessage::new("uses what servers report with heartbeats, and they are off")
                         .help("leave out heartbeat = \"off\"");
                 let gets_reports = self.heartbeat.is_on || needs.poll_interval_ns.is_some();
-                let has_needed_reports =
-                    gets_reports || !(needs.heartbeats || needs.push_signals == Some(SignalTrigger::Heartbeats));
+                let has_needed_reports = gets_reports
+                    || !(needs.heartbeats || needs.push_signals == Some(SignalTrigger::Heartbeats));
                 checker.check(has_needed_reports, "", &["heartbeat"], message);
                 policy.clone().keys(&mut KeyVisitor::Check(checker));
                 policy.check(checker);

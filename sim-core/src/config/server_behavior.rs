@@ -1,10 +1,10 @@
 //! Server behavior beyond a FIFO queue at constant speed: queue disciplines, load shedding,
 //! slowdowns and overload crashes. Load balancers cannot see these settings.
 
-use super::{CallsConfig, CacheConfig, LlmConfig};
-use crate::util::time::{MILLISECOND, Nanos, SECOND};
-use crate::settings::prelude::*;
+use super::{CacheConfig, CallsConfig, LlmConfig};
 use crate::model::distribution::ServiceDistribution;
+use crate::settings::prelude::*;
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
 
 settings! {
     /// Optional behaviors of the servers in a group. The default is FIFO at constant speed.

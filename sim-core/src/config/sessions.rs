@@ -3,8 +3,8 @@
 
 use super::workload::has_traced_tokens;
 use super::{Arrivals, Scenario, WorkloadConfig};
-use crate::util::time::Nanos;
 use crate::settings::prelude::*;
+use crate::util::time::Nanos;
 
 settings! {
     /// Client sessions. Each arriving request belongs to a randomly chosen open session.

@@ -3,12 +3,12 @@
 
 use std::ops::Range;
 
-use super::zones::{ZoneCounts, TotalCount, Weights};
+use super::zones::{TotalCount, Weights, ZoneCounts};
 use super::*;
-use crate::util::time::{MICROSECOND, Nanos, SECOND};
+use crate::model::distribution::{DelayDistribution, ServiceDistribution};
 use crate::settings::prelude::*;
 use crate::settings::reader::list;
-use crate::model::distribution::{DelayDistribution, ServiceDistribution};
+use crate::util::time::{MICROSECOND, Nanos, SECOND};
 
 /// The longest tick. The engine stores offsets within a tick in 29 bits.
 pub const MAX_TICK_NS: Nanos = 1 << 29;
@@ -159,7 +159,8 @@ impl ServerGroup {
         let message =
             ErrorMessage::new("cannot name a group: faults would take it for ids or a share")
                 .allowed("1 to 100 letters, digits, `-`, `_` and `.`, a letter first");
-        let is_valid_name = is_valid_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
+        let is_valid_name =
+            is_valid_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
         checker.check(is_valid_name, "name", &[], message);
     }
 }

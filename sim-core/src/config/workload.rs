@@ -1,14 +1,14 @@
 //! The `[workload]` table: arrivals, keys, timeouts, retries, hedging and closed-loop clients.
 
 use super::{HashOn, SessionsConfig, TokenCounts, TokenGoals};
-use crate::util::time::{MILLISECOND, Nanos};
-use crate::settings::prelude::*;
-use crate::settings::units::DURATION_SYNTAX;
 use crate::model::arrivals::Arrivals;
 use crate::model::distribution::ServiceDistribution;
 use crate::model::failure::FailureKind;
 use crate::model::key_parts::KeysConfig;
 use crate::model::trace::TraceConfig;
+use crate::settings::prelude::*;
+use crate::settings::units::DURATION_SYNTAX;
+use crate::util::time::{MILLISECOND, Nanos};
 
 settings! {
     /// The requests that arrive, and how clients and load balancers handle them.
@@ -246,7 +246,7 @@ impl HedgeAfter {
             _ => "is out of range".into(),
         };
         reader.reject(item, problem).allowed = Some(format!(
-            "above 0, {DURATION_FORM}; or a percentile such as \"p95\", above p0, below p100"
+            "above 0, {DURATION_SYNTAX}; or a percentile such as \"p95\", above p0, below p100"
         ));
         None
     }

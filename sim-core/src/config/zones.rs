@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::{FaultKind, NodesConfig, Scenario, ServerGroup};
+use crate::policy::view::sets::{ZoneRule, ZoneWeights};
+use crate::settings::prelude::*;
 use crate::util::format::unique;
 use crate::util::time::{Nanos, SECOND};
-use crate::settings::prelude::*;
-use crate::policy::view::sets::{ZoneRule, ZoneWeights};
 
 /// Maximum number of zones.
 const MAX_ZONES: usize = 100;

@@ -10,11 +10,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::util::time::Nanos;
-use crate::util::time_grid::TimeGrid;
-use crate::config::fault_schedule::{ServerChange, Planned};
+use crate::config::fault_schedule::{Planned, ServerChange};
 use crate::config::setup::RunParams;
 use crate::config::{Autoscale, ScaledGroup};
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
 
 /// Without a scale-up policy, one decision can grow a group to twice its size or to this many
 /// servers, whichever is more. This is the HPA's default limit.
@@ -230,7 +230,8 @@ impl Autoscaler {
             } else {
                 self.scheduled.insert((quantum, id), ServerChange::Leave);
                 let grace = self.ticks.quantum_from(self.group.grace_ns).max(1);
-                self.scheduled.insert((quantum + grace, id), ServerChange::Close);
+                self.scheduled
+                    .insert((quantum + grace, id), ServerChange::Close);
             }
         }
         while self.ready_at.len() < size as usize {

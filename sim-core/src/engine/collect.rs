@@ -7,7 +7,6 @@ use bevy_ecs::prelude::*;
 
 use super::event_loop::EventLoop;
 use super::resources::{ActualState, Clock, Links, Recorders, Workers};
-use crate::util::time::Nanos;
 use crate::config::fault_schedule::NodeChange;
 use crate::config::setup::RunParams;
 use crate::messages::{Dispatch, Responses, addressed_to};
@@ -18,7 +17,8 @@ use crate::node::health::detection::ControlStep;
 use crate::node::requests::InFlight;
 use crate::node::requests::waiting::ClientRequest;
 use crate::policy::view::View;
-use crate::server::{ServiceTotals, Servers, available_slots};
+use crate::server::{Servers, ServiceTotals, available_slots};
+use crate::util::time::Nanos;
 
 /// Adds the metrics of one node to `result`. `in_flight_since_ns` lists the arrival times of the
 /// requests that are still in flight. They are recorded with their latency so far, which is a lower
@@ -110,7 +110,9 @@ pub fn assemble(
         membership: recorders.agreement.finish(),
         ..recorders.result
     };
-    let offered_ns = available_slots::available_slot_ns(setup).into_iter().zip(&*setup.capacities);
+    let offered_ns = available_slots::available_slot_ns(setup)
+        .into_iter()
+        .zip(&*setup.capacities);
     for (server, (offered_ns, &slots)) in result.servers.iter_mut().zip(offered_ns) {
         let broken_ns = u128::from(server.overload_downtime_ns) * u128::from(slots);
         // Busy time can exceed the offered time, because servers that leave, drain or lose slots

@@ -9,15 +9,12 @@
 
 use bevy_ecs::prelude::*;
 
-use crate::util::ids::NodeId;
-use crate::util::rng::{Purpose, SimRng};
-use crate::util::time::Nanos;
 use crate::config::setup::RunParams;
 pub use crate::messages::Responses;
+pub use crate::node::cluster::ClusterView;
 pub use crate::node::counters::NodeCounters;
 pub use crate::node::gossip::GossipState;
 pub use crate::node::health::HealthMonitor;
-pub use crate::node::cluster::ClusterView;
 pub use crate::node::peer_messages::{PeerInbox, PeerOutbox};
 pub use crate::node::requests::InFlight;
 pub use crate::node::traffic::Traffic;
@@ -25,6 +22,9 @@ pub use crate::policy::PolicyState;
 pub use crate::policy::view::View;
 pub use crate::server::Servers;
 pub use crate::server::heartbeats::Heartbeats;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, SimRng};
+use crate::util::time::Nanos;
 
 /// The components of a shard of servers. A single-threaded run has one shard.
 #[derive(Bundle)]

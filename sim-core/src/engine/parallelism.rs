@@ -13,9 +13,9 @@
 
 use bevy_ecs::prelude::*;
 
-use crate::util::time::seconds;
 use crate::config::Scenario;
 use crate::config::setup::RunParams;
+use crate::util::time::seconds;
 
 /// The work per tick, in requests, that each thread must get before a run uses that many threads.
 ///

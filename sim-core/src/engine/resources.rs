@@ -22,16 +22,16 @@ use super::autoscale::Autoscaler;
 use super::components::NodeCounters;
 pub use super::parallelism::Parallelism;
 pub use super::recorders::Recorders;
-use crate::util::time::Nanos;
 pub use crate::config::setup::RunParams;
+pub use crate::node::actual_state::ActualState;
 use crate::node::counters::WorkerBuffers;
 pub use crate::node::partitions::Links;
-pub use crate::node::actual_state::ActualState;
-pub use crate::node::statuses::NodeStatuses;
 pub use crate::node::sessions::LastServers;
+pub use crate::node::statuses::NodeStatuses;
 pub use crate::node::trace_feed::TraceFeed;
 use crate::policy::view::Freshness;
 use crate::server::ServerSnapshot;
+use crate::util::time::Nanos;
 
 /// The tick or quantum that is reported when nothing is pending.
 pub const NEVER: u64 = u64::MAX;
@@ -106,7 +106,12 @@ impl Clock {
     /// Clears the entries of `next_due` that fall due, because the systems report them again.
     /// After the measurement window, a run ends on the first boundary on which every measured
     /// request has an outcome, or at its time limit.
-    pub fn advance(&mut self, setup: &RunParams, next_due: &mut NextDue, counters: &[NodeCounters]) {
+    pub fn advance(
+        &mut self,
+        setup: &RunParams,
+        next_due: &mut NextDue,
+        counters: &[NodeCounters],
+    ) {
         self.tick = self.next_tick(next_due);
         self.quantum = self.tick / self.ticks_per_quantum;
         self.is_boundary = self.quantum * self.ticks_per_quantum == self.tick;

@@ -8,14 +8,14 @@ use super::event_loop::EventLoop;
 use super::recorders::FrameRecorder;
 use super::resources::*;
 use super::simulation::{Options, RunError};
-use crate::util::ids::NodeId;
-use crate::util::time::Nanos;
-use crate::util::timing_wheel::TimingWheel;
 use crate::config::Scenario;
-use crate::messages::{DispatchOutbox, SortedInbox, ServiceTimes};
+use crate::messages::{DispatchOutbox, ServiceTimes, SortedInbox};
 use crate::node::clients::Clients;
 use crate::node::counters::WorkerBuffers;
 use crate::server::heartbeats;
+use crate::util::ids::NodeId;
+use crate::util::time::Nanos;
+use crate::util::timing_wheel::TimingWheel;
 
 /// What runs a fleet. Both choices give the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +141,12 @@ fn node(scenario: &Scenario, setup: &RunParams, statuses: &NodeStatuses, id: Nod
 }
 
 /// Builds the buffers of one task, with one outbox for each shard.
-fn worker(scenario: &Scenario, setup: &RunParams, shard_size: u32, keeps_log: bool) -> WorkerBuffers {
+fn worker(
+    scenario: &Scenario,
+    setup: &RunParams,
+    shard_size: u32,
+    keeps_log: bool,
+) -> WorkerBuffers {
     // Nearly every attempt arrives within twice the mean delay.
     let horizon = setup
         .ticks

@@ -16,13 +16,13 @@ use super::components::{InFlight, NextWakeup, Servers, Traffic};
 use super::event_loop::{EventLoop, EventLoopFleet};
 use super::resources::{Clock, NextDue, RunParams, Workers};
 use super::schedule::TickSchedules;
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::config::Scenario;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::node::traffic::Arrival;
 use crate::server::event::calls::Call;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// Runs the tiers in step and carries calls and responses between them. All lists are by tier.
 pub struct Tiers {
@@ -127,7 +127,11 @@ impl Tiers {
         let [tier, callees @ ..] = rest else { return };
         let source = tier.port();
 
-        for calls in source.servers.iter_mut().filter_map(Servers::outgoing_calls) {
+        for calls in source
+            .servers
+            .iter_mut()
+            .filter_map(Servers::outgoing_calls)
+        {
             if self.calls.is_empty() {
                 std::mem::swap(&mut self.calls, calls);
             } else {

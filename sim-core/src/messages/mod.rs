@@ -77,7 +77,13 @@ pub struct Dispatch {
 impl Dispatch {
     /// Encodes `message` for delivery from `node` to `server`.
     #[inline(always)]
-    pub fn new(offset_ns: u32, node: u32, server: u32, attempt: u32, message: ServerMessage) -> Self {
+    pub fn new(
+        offset_ns: u32,
+        node: u32,
+        server: u32,
+        attempt: u32,
+        message: ServerMessage,
+    ) -> Self {
         let (request, demand) = match message {
             ServerMessage::Attempt { request, demand } => (request, demand),
             ServerMessage::Cancel => (CANCEL, 0),
@@ -594,7 +600,10 @@ impl Responses {
     /// neither in the response nor in this shard's table.
     pub fn service_time(&self, response: &Response) -> Option<ServiceTime> {
         match response.request >> 32 {
-            0 => self.service_times.as_ref()?.get(response.node, response.attempt),
+            0 => self
+                .service_times
+                .as_ref()?
+                .get(response.node, response.attempt),
             service_ns => Some(ServiceTime {
                 service_ns,
                 decode_ns: 0,

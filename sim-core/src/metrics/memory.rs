@@ -4,9 +4,9 @@
 //! queues that grow while servers are down or because a policy overloads one server.
 //! `bench_harness` monitors the actual memory use for those cases.
 
-use crate::util::time::seconds;
 use crate::config::{ConfigError, PolicyConfig, Scenario, SubsetConfig};
-use crate::model::result::{SeriesBin, NodeResult, ServerResult};
+use crate::model::result::{NodeResult, SeriesBin, ServerResult};
+use crate::util::time::seconds;
 
 /// The engine's tables and buffers, which do not depend on the size of the fleet.
 const ENGINE_BYTES: f64 = 1.5e6;
@@ -108,11 +108,14 @@ fn estimate_tier(scenario: &Scenario) -> MemoryEstimate {
     let caches = copies * scenario.max_cached_keys() * KEY_BYTES;
     let views = sessions + caches + nodes * (servers * view_bytes(scenario) + peers + connections);
     let queues = queues_bytes(scenario);
-    let tables = scenario.policies.iter().map(|policy| match policy.underlying() {
-        PolicyConfig::Maglev(maglev) => MAGLEV_ENTRY_BYTES * f64::from(maglev.table_size),
-        PolicyConfig::RingHash(ring) => RING_POINT_BYTES * f64::from(ring.size(servers)),
-        _ => 0.0,
-    });
+    let tables = scenario
+        .policies
+        .iter()
+        .map(|policy| match policy.underlying() {
+            PolicyConfig::Maglev(maglev) => MAGLEV_ENTRY_BYTES * f64::from(maglev.table_size),
+            PolicyConfig::RingHash(ring) => RING_POINT_BYTES * f64::from(ring.size(servers)),
+            _ => 0.0,
+        });
     let has_events = scenario
         .policies
         .iter()
@@ -131,9 +134,13 @@ fn estimate_tier(scenario: &Scenario) -> MemoryEstimate {
 fn view_bytes(scenario: &Scenario) -> f64 {
     let is_plain = |policy: &PolicyConfig| {
         use PolicyConfig::{Random, RoundRobin, TwoChoices};
-        matches!(policy.underlying(), Random(_) | RoundRobin(_) | TwoChoices(_))
+        matches!(
+            policy.underlying(),
+            Random(_) | RoundRobin(_) | TwoChoices(_)
+        )
     };
-    let has_values = |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Expression(_));
+    let has_values =
+        |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Expression(_));
     let health = &scenario.health;
     let trackers = [
         scenario.gossip.is_some(),

@@ -5,9 +5,9 @@
 
 pub mod columns;
 pub mod memory;
+pub mod recovery_time;
 pub mod results;
 pub mod stability;
-pub mod recovery_time;
 pub mod warmup;
 pub mod worst_period;
 

@@ -2,9 +2,9 @@
 
 use super::columns::window_bins;
 use super::worst_period::Period;
-use crate::util::time::{Nanos, SECOND};
 use crate::config::Scenario;
-use crate::model::result::{SeriesBin, RunResult};
+use crate::model::result::{RunResult, SeriesBin};
+use crate::util::time::{Nanos, SECOND};
 
 /// Each period needs this many requests, so that its p99 is not dominated by noise.
 const MIN_REQUESTS: u64 = 1000;
@@ -22,7 +22,11 @@ pub struct RecoveryThresholds {
 /// exceeds `limits`, or 0 if none does.
 ///
 /// All replications are pooled. A period is one second long, or longer if there are few requests.
-pub fn recovery_time_ns(scenario: &Scenario, replications: &[&RunResult], limits: RecoveryThresholds) -> Nanos {
+pub fn recovery_time_ns(
+    scenario: &Scenario,
+    replications: &[&RunResult],
+    limits: RecoveryThresholds,
+) -> Nanos {
     let runs: Vec<&[SeriesBin]> = replications
         .iter()
         .map(|run| window_bins(scenario, run))
@@ -48,8 +52,8 @@ pub fn recovery_time_ns(scenario: &Scenario, replications: &[&RunResult], limits
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::time::MILLISECOND;
     use crate::metrics::columns::fixture;
+    use crate::util::time::MILLISECOND;
 
     /// Each run has 100 intervals of 100 ms with 1,000 requests each.
     #[test]

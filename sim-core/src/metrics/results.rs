@@ -10,14 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use super::columns::{METRICS, Metric, MetricId, MetricRef};
 use super::stability::{QueueGrowth, Verdict, classify};
+use crate::config::{DEFAULT_KIND, Dependency, PolicyConfig, Scenario};
+use crate::model::result::{KindResult, Outcome, RunResult};
+use crate::util::format::unique;
 use crate::util::histogram::LatencyHistogram;
 use crate::util::statistics::{
-    CONFIDENCE, Interval, PairedDifference, mean_interval, paired_difference, pair_by_replication,
+    CONFIDENCE, Interval, PairedDifference, mean_interval, pair_by_replication, paired_difference,
 };
-use crate::util::format::unique;
 use crate::util::time::seconds;
-use crate::config::{Dependency, PolicyConfig, Scenario, DEFAULT_KIND};
-use crate::model::result::{KindResult, Outcome, RunResult};
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
 /// outcomes, latencies and time to first token.
@@ -109,7 +109,8 @@ impl RunMetrics {
         };
         let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
         let behind = result.dependencies.iter().enumerate();
-        let behind = behind.map(|(index, result)| Self::from_result(&scenario.dependency_scenario(index), result));
+        let behind = behind
+            .map(|(index, result)| Self::from_result(&scenario.dependency_scenario(index), result));
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
             let KindResult {
                 measured,
@@ -170,7 +171,13 @@ impl RunMetrics {
     }
 
     /// Returns the value at a resolved position, or `None` if it is unknown.
-    pub fn value_at(&self, MetricIndex { scope: fleet, metric }: MetricIndex) -> Option<f64> {
+    pub fn value_at(
+        &self,
+        MetricIndex {
+            scope: fleet,
+            metric,
+        }: MetricIndex,
+    ) -> Option<f64> {
         self.scope(fleet).value(metric)
     }
 
@@ -312,7 +319,10 @@ impl Point {
     /// Returns the mean of a metric with its 95% confidence interval, or `None` if no run has a
     /// value.
     pub fn estimate<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Interval> {
-        let MetricIndex { scope: fleet, metric } = MetricIndex::resolve(&self.scenario, metric.into())?;
+        let MetricIndex {
+            scope: fleet,
+            metric,
+        } = MetricIndex::resolve(&self.scenario, metric.into())?;
         let figures = || self.run_metrics().map(|figures| figures.scope(fleet));
         let is_lower_bound = figures().any(|figures| {
             figures
@@ -339,7 +349,10 @@ impl Point {
     /// Returns this point's metric minus that of `other`. The values are paired by replication,
     /// because equal replications share their random draws.
     pub fn difference(&self, other: &Self, metric: &Metric) -> Option<PairedDifference> {
-        let (values, other_values) = pair_by_replication(&self.values_by_replication(metric), &other.values_by_replication(metric));
+        let (values, other_values) = pair_by_replication(
+            &self.values_by_replication(metric),
+            &other.values_by_replication(metric),
+        );
         paired_difference(&values, &other_values, CONFIDENCE)
     }
 
@@ -366,7 +379,10 @@ impl Point {
     pub fn late_share(&self) -> Option<f64> {
         self.scenario.workload.goals?;
         let window = self.scenario.window();
-        let mean = |id: MetricId| self.mean(id.in_scope(DEFAULT_KIND)).or_else(|| self.mean(id));
+        let mean = |id: MetricId| {
+            self.mean(id.in_scope(DEFAULT_KIND))
+                .or_else(|| self.mean(id))
+        };
         let on_time = mean(MetricId::GoodputPerS)? * seconds(window.end - window.start);
         Some((1.0 - on_time / mean(MetricId::Arrived)?).max(0.0))
     }
@@ -496,7 +512,11 @@ mod tests {
                 outcome: Ok(RunMetrics::from_values(values.iter().copied())),
                 details: None,
             };
-            let point = Point::new(Arc::new(crate::tests::base_scenario_with("")), 0, String::new());
+            let point = Point::new(
+                Arc::new(crate::tests::base_scenario_with("")),
+                0,
+                String::new(),
+            );
             let estimate = Point {
                 runs: vec![run(&first), run(&second)],
                 ..point

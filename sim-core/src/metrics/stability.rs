@@ -34,7 +34,7 @@ use serde::{Deserialize, Serialize};
 use super::columns::{self, MetricId};
 use super::results::RunMetrics;
 use crate::config::Scenario;
-use crate::model::result::{SeriesBin, RunResult};
+use crate::model::result::{RunResult, SeriesBin};
 
 /// Below this success rate, a saturated fleet is overloaded. Its complement is the share of refused
 /// requests above which a fleet is refusing.

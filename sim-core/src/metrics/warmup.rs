@@ -76,9 +76,9 @@ fn truncation(values: &[f64]) -> usize {
 mod tests {
     use rand::RngExt;
 
+    use crate::metrics::warmup::*;
     use crate::util::rng::{Purpose, stream};
     use crate::util::ziggurat::Normal;
-    use crate::metrics::warmup::*;
 
     /// Computes `z(d)` directly from its definition.
     fn z(values: &[f64], d: usize) -> f64 {

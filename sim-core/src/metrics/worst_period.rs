@@ -13,9 +13,9 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use super::columns::window_bins;
-use crate::util::time::Nanos;
 use crate::config::{Arrivals, Scenario};
-use crate::model::result::{SeriesBin, Counts, Outcome, RunResult};
+use crate::model::result::{Counts, Outcome, RunResult, SeriesBin};
+use crate::util::time::Nanos;
 
 /// Maximum number of periods in the measurement window.
 const MAX_PERIODS: u64 = 100;
@@ -247,9 +247,9 @@ pub fn find_worst_period(scenario: &Scenario, replications: &[&RunResult]) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::time::{MILLISECOND, SECOND};
     use crate::config::ChaosConfig;
     use crate::metrics::columns::fixture;
+    use crate::util::time::{MILLISECOND, SECOND};
 
     /// Each run has 100 intervals of 100 ms with 1,000 requests each.
     #[test]
@@ -285,7 +285,11 @@ mod tests {
                 bin.counts.by_outcome = [1_000 - failed, 0, 0, 0, failed, 0, 0, 0];
             }
             let at = |expected: (u64, u64)| expected.0 * SECOND / 10..expected.1 * SECOND / 10;
-            assert_eq!(find_worst_period(&scenario, &[&run]), None, "nothing happens");
+            assert_eq!(
+                find_worst_period(&scenario, &[&run]),
+                None,
+                "nothing happens"
+            );
             let faulty = Scenario {
                 chaos: Some(ChaosConfig::default()),
                 ..scenario.clone()

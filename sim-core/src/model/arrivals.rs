@@ -13,14 +13,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::key_parts::RecordedPrompt;
-use super::traffic_split::TrafficSplit;
 use super::trace::TraceConfig;
+use super::traffic_split::TrafficSplit;
+use crate::settings::schema::settings;
+use crate::settings::value_types::{POSITIVE_TIME, REQUEST_RATE, TIME, Table, at_least};
 use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, Rng, SimRng, stream};
-use crate::util::time::{Nanos, SECOND, round_to_u64, seconds, format_duration};
+use crate::util::time::{Nanos, SECOND, format_duration, round_to_u64, seconds};
 use crate::util::ziggurat::{Exponential, unit_interval};
-use crate::settings::value_types::{POSITIVE_TIME, REQUEST_RATE, TIME, Table, at_least};
-use crate::settings::schema::settings;
 
 settings! {
     /// The arrival process of the whole fleet. Rates are positive and in requests per second.
@@ -305,7 +305,8 @@ impl ArrivalProcess {
                 let Some(part) = split.fraction_of_peak(*node, at_ns) else {
                     return Nanos::MAX;
                 };
-                let is_kept = part >= 1.0 || at_ns == Nanos::MAX || unit_interval(stream.next_u64()) < part;
+                let is_kept =
+                    part >= 1.0 || at_ns == Nanos::MAX || unit_interval(stream.next_u64()) < part;
                 if rate.accepts(*clock, stream) && is_kept {
                     return at_ns;
                 }
@@ -549,8 +550,8 @@ pub trait TraceSource: Send + Sync {
 
 #[cfg(test)]
 mod tests {
-    use crate::util::goodness_of_fit::{Z, assert_moments, assert_uniform};
     use crate::model::arrivals::*;
+    use crate::util::goodness_of_fit::{Z, assert_moments, assert_uniform};
 
     const SEED: u64 = 41;
     const MINUTE: Nanos = 60 * SECOND;

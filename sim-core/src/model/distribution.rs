@@ -1,11 +1,13 @@
 //! Probability distributions of service times and network delays.
 
 use super::distribution_settings::{Moments, Percentiles, Quantiles, mean_and_cv};
+use crate::settings::schema::settings;
+use crate::settings::value_types::{
+    POSITIVE_TIME, Summarized, TIME, Table, WithRangeText, above, at_least, count,
+};
 use crate::util::rng::{Rng, SimRng, mix};
 use crate::util::time::{MICROSECOND, Nanos};
 use crate::util::ziggurat::{Exponential, Normal, unit_interval};
-use crate::settings::value_types::{Summarized, POSITIVE_TIME, TIME, Table, WithRangeText, above, at_least, count};
-use crate::settings::schema::settings;
 
 settings! {
     /// A distribution of service times on a server of speed 1. Times are in nanoseconds, as `f64`
@@ -491,9 +493,9 @@ fn nanos_after(min_ns: Nanos, above_ns: f64) -> Nanos {
 
 #[cfg(test)]
 mod tests {
+    use crate::model::distribution::*;
     use crate::util::goodness_of_fit::{assert_moments, assert_uniform};
     use crate::util::rng::{Purpose, stream};
-    use crate::model::distribution::*;
 
     impl ServiceDistribution {
         /// Returns the coefficient of variation: the standard deviation divided by the mean.

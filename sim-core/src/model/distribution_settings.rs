@@ -82,7 +82,8 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '
                 .reject(extra, "over-determines the distribution")
                 .allowed = Some("mean and cv, or median and sd".into());
         }
-        let stated = ["median", "sd"].map(|key| section.require(reader, key, "\"5ms\"", positive_ns));
+        let stated =
+            ["median", "sd"].map(|key| section.require(reader, key, "\"5ms\"", positive_ns));
         if let [Some(median_ns), Some(sd_ns)] = stated {
             *moments = from_median(median_ns, sd_ns);
         }

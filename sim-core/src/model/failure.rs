@@ -1,8 +1,8 @@
 //! The kinds of failed attempts, which retries, outlier detection and metrics distinguish.
 
 use super::result::Outcome;
-use crate::settings::schema::settings;
 use crate::messages::Status;
+use crate::settings::schema::settings;
 
 settings! {
     /// The way in which an attempt failed.

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use super::distribution::ServiceSampler;
 use super::key_popularity::Popularity;
-use crate::util::rng::mix;
 use crate::settings::prelude::*;
+use crate::util::rng::mix;
 
 settings! {
     /// The distribution and structure of request keys.
@@ -320,7 +320,7 @@ impl Conversation {
 mod tests {
     use super::*;
     use crate::model::distribution::ServiceDistribution;
-    use crate::model::part_cache::{PartCache, CacheLimits};
+    use crate::model::part_cache::{CacheLimits, PartCache};
 
     /// Five questions of 200 tokens, with responses of 300, about a cached document of 1,000.
     #[test]
@@ -346,7 +346,10 @@ mod tests {
             let mut conversation = Conversation::new(u64::from(u32::MAX) << 32, 0);
             let mut sums = [0, 0];
             for turn in 0..5 {
-                let (memory, question) = (&mut memories[turn % servers], conversation.next_demand() >> 32);
+                let (memory, question) = (
+                    &mut memories[turn % servers],
+                    conversation.next_demand() >> 32,
+                );
                 sums[0] += memory.cached_prefix(&limits, &parts, question, 0);
                 sums[1] += parts.size(question) + parts.token_counts(question)[0] as u64;
                 memory.insert(

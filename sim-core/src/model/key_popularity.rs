@@ -5,9 +5,9 @@
 //! rejection-inversion (Hörmann and Derflinger, "Rejection-inversion to generate variates from
 //! monotone discrete distributions", 1996).
 
+use crate::settings::prelude::*;
 use crate::util::rng::{Rng, SimRng};
 use crate::util::ziggurat::unit_interval;
-use crate::settings::prelude::*;
 
 settings! {
     /// The probability distribution of request keys.
@@ -165,9 +165,9 @@ impl Zipf {
 
 #[cfg(test)]
 mod tests {
+    use crate::model::key_popularity::*;
     use crate::util::goodness_of_fit::Z;
     use crate::util::rng::{Purpose, stream};
-    use crate::model::key_popularity::*;
 
     /// Runs a chi-square test over all keys, for exponents on both sides of 1. Keys that are
     /// expected fewer than 10 times are pooled.

@@ -11,5 +11,5 @@ pub mod key_popularity;
 pub mod part_cache;
 pub mod result;
 pub mod session;
-pub mod traffic_split;
 pub mod trace;
+pub mod traffic_split;

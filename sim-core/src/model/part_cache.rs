@@ -58,7 +58,13 @@ impl PartCache {
 
     /// Returns the size of the request's cached prefix. A part counts only if all parts before it
     /// are cached and fresh.
-    pub fn cached_prefix(&self, limits: &CacheLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) -> u64 {
+    pub fn cached_prefix(
+        &self,
+        limits: &CacheLimits,
+        parts: &KeyParts,
+        demand: u64,
+        at_ns: Nanos,
+    ) -> u64 {
         let is_cached = |id| {
             self.parts
                 .get(id)
@@ -93,7 +99,10 @@ impl PartCache {
     /// `false` if pinned parts prevent that.
     pub fn shrink(&mut self, size: u64) -> bool {
         while self.used > size {
-            let mut unused = self.parts.iter_oldest_first().filter(|(_, part)| part.pins == 0);
+            let mut unused = self
+                .parts
+                .iter_oldest_first()
+                .filter(|(_, part)| part.pins == 0);
             let Some(oldest) = unused.next().map(|(id, _)| id) else {
                 return false;
             };

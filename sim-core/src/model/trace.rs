@@ -1,7 +1,7 @@
 //! Settings for replaying recorded arrivals: the file, its format and its scaling.
 
-use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 use crate::settings::prelude::*;
+use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
 settings! {
     /// A recorded workload in a file, plain or compressed with gzip or zstd.
@@ -43,7 +43,10 @@ settings! {
 
 /// Reads, writes or lists the `format` key and the CSV column keys, which are siblings of `file`.
 fn format_keys(format: &mut TraceFormat, keys: &mut KeyVisitor<'_, '_, '_>) {
-    if !matches!((&*format, &*keys), (TraceFormat::Csv(_), KeyVisitor::Write(_))) {
+    if !matches!(
+        (&*format, &*keys),
+        (TraceFormat::Csv(_), KeyVisitor::Write(_))
+    ) {
         let format = &mut *format;
         rows! { keys;
             /// Format of the file. Write a name, or `format.NAME` with parameters.

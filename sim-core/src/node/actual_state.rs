@@ -2,9 +2,9 @@
 
 use bevy_ecs::prelude::Resource;
 
-use crate::util::ids::ServerId;
-use crate::config::fault_schedule::{ServerChange, CrashMode};
+use crate::config::fault_schedule::{CrashMode, ServerChange};
 use crate::config::setup::RunParams;
+use crate::util::ids::ServerId;
 
 /// Which servers are actually up, according to the fault schedule and to overload crashes.
 #[derive(Resource, Clone, Debug)]
@@ -74,10 +74,15 @@ impl ActualState {
                 };
                 state.up = match planned.change {
                     ServerChange::Crash(_) | ServerChange::Leave | ServerChange::Close => false,
-                    ServerChange::Recover | ServerChange::Join | ServerChange::Open => !state.leaving,
+                    ServerChange::Recover | ServerChange::Join | ServerChange::Open => {
+                        !state.leaving
+                    }
                     _ => continue,
                 };
-                state.hangs = matches!(planned.change, ServerChange::Crash(CrashMode::Hanging | CrashMode::Unreachable));
+                state.hangs = matches!(
+                    planned.change,
+                    ServerChange::Crash(CrashMode::Hanging | CrashMode::Unreachable)
+                );
                 self.publish_change(ServerId(server), planned.quantum);
             }
         }

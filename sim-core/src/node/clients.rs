@@ -15,13 +15,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use crate::util::ids::NodeId;
-use crate::util::rng::{Purpose, Rng, SimRng, stream};
-use crate::util::time::{Nanos, round_to_u64};
 use crate::config::SessionsConfig;
 use crate::config::setup::RunParams;
 use crate::config::setup::work::KindParams;
 use crate::model::key_popularity::KeySampler;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng, stream};
+use crate::util::time::{Nanos, round_to_u64};
 
 use super::sessions::OpenSession;
 use super::traffic::Arrival;
@@ -90,7 +90,9 @@ impl Clients {
             .and_then(|kind| kind.think.as_ref())
             .expect("each client is of a kind");
         let sampled_ns = think.sample_ns(stream.next_u64());
-        let think_ns = round_to_u64(sampled_ns).unwrap_or(sampled_ns as Nanos).max(1);
+        let think_ns = round_to_u64(sampled_ns)
+            .unwrap_or(sampled_ns as Nanos)
+            .max(1);
         let mut next_ns = at_ns.saturating_add(think_ns);
         if !self.is_up {
             next_ns = next_ns.max((at_ns / self.quantum_ns + 1) * self.quantum_ns);

@@ -5,12 +5,12 @@ use bevy_ecs::prelude::Component;
 
 use super::counters::NodeCounters;
 use super::membership::message::MembershipMessage;
-use super::membership::{Membership, MembershipEvent, MembershipOutput, MembershipContext};
+use super::membership::{Membership, MembershipContext, MembershipEvent, MembershipOutput};
 use super::peer_messages::{Payload, PeerOutbox, Transmission};
 use super::statuses::NodeStatuses;
+use crate::config::setup::RunParams;
 use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, SimRng};
-use crate::config::setup::RunParams;
 
 /// The maximum payload of a packet, as in HashiCorp's memberlist. A full member list can take
 /// several packets.
@@ -118,7 +118,12 @@ impl ClusterView {
     }
 
     /// Handles a membership message from the node `from`.
-    pub fn handle(&mut self, from: u32, message: &MembershipMessage, context: &mut PeerContext<'_>) {
+    pub fn handle(
+        &mut self,
+        from: u32,
+        message: &MembershipMessage,
+        context: &mut PeerContext<'_>,
+    ) {
         self.drive(context, |membership, turn| {
             membership.handle(from, message, turn)
         });
@@ -172,7 +177,8 @@ impl ClusterView {
         );
         *due = membership.next_due(rules);
         for (to, message) in out.messages.drain(..) {
-            let transmission = Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
+            let transmission =
+                Transmission::new(message.bytes(), MAX_PAYLOAD_BYTES, rules.config.loss);
             counters.members.messages += transmission.packets;
             counters.members.bytes += transmission.bytes;
             outbox.send(
@@ -197,7 +203,9 @@ impl ClusterView {
                 MembershipEvent::Died(node) => {
                     counters.members.false_deaths += u64::from(statuses.is_up(node));
                 }
-                MembershipEvent::Joined(node) if std::mem::take(is_new) => *first_contact = Some(node),
+                MembershipEvent::Joined(node) if std::mem::take(is_new) => {
+                    *first_contact = Some(node)
+                }
                 MembershipEvent::Joined(_) => {}
             }
         }

@@ -13,11 +13,11 @@
 use std::ops::Range;
 
 use super::health::detection::ControlStep;
+use crate::config::ConnectionsConfig;
+use crate::config::setup::RunParams;
 use crate::util::ids::{NodeId, ServerId};
 use crate::util::rng::{Purpose, SimRng, uniform_below};
 use crate::util::time::Nanos;
-use crate::config::ConnectionsConfig;
-use crate::config::setup::RunParams;
 
 /// The persistent connections or the connection pools of one node.
 #[derive(Clone, Debug)]

@@ -6,15 +6,15 @@ use std::ops::{Deref, DerefMut, Range};
 use bevy_ecs::prelude::Component;
 
 use super::traffic::Arrival;
-use crate::util::event_order::EventSorter;
-use crate::util::ids::ServerId;
-use crate::util::histogram::{LatencyHistogram, bucket_index, bucket_upper_bound};
-use crate::util::time::Nanos;
 use crate::config::TokenGoals;
 use crate::config::setup::RunParams;
 use crate::messages::{DispatchOutbox, Response};
 use crate::model::result::{Counts, KindResult, LoggedRequest, NodeResult, Outcome, RunResult};
 use crate::model::session::Session;
+use crate::util::event_order::EventSorter;
+use crate::util::histogram::{LatencyHistogram, bucket_index, bucket_upper_bound};
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// The index of the measured requests in the arrays of [`NodeCounters`] and [`WorkerBuffers`].
 pub const MEASURED: usize = 1;

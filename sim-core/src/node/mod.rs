@@ -10,20 +10,20 @@
 //!   [`peer_messages`].
 //! * **The true state of the fleet:** [`actual_state`], [`statuses`] and [`partitions`].
 
+pub mod actual_state;
 pub mod clients;
+pub mod cluster;
 pub mod connections;
 pub mod counters;
 pub mod gossip;
 pub mod health;
-pub mod cluster;
 pub mod membership;
-pub mod service_discovery;
 pub mod partitions;
 pub mod peer_messages;
-pub mod actual_state;
 pub mod requests;
-pub mod statuses;
+pub mod service_discovery;
 pub mod sessions;
+pub mod statuses;
 pub mod subset;
 pub mod trace_feed;
 pub mod traffic;

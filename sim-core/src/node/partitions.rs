@@ -8,7 +8,7 @@
 
 use bevy_ecs::prelude::Resource;
 
-use crate::config::fault_schedule::{PartitionSide, Partition};
+use crate::config::fault_schedule::{Partition, PartitionSide};
 use crate::config::setup::RunParams;
 
 /// The network partitions that are currently active.
@@ -46,7 +46,11 @@ impl Links {
         self.active.is_empty()
     }
 
-    fn is_blocked(&self, from: impl Fn(&PartitionSide) -> bool, to: impl Fn(&PartitionSide) -> bool) -> bool {
+    fn is_blocked(
+        &self,
+        from: impl Fn(&PartitionSide) -> bool,
+        to: impl Fn(&PartitionSide) -> bool,
+    ) -> bool {
         let crosses = |partition: &Partition| {
             (from(&partition.a) && to(&partition.b))
                 || (!partition.one_way && from(&partition.b) && to(&partition.a))

@@ -9,9 +9,9 @@ use bevy_ecs::prelude::Component;
 
 use super::counters::NodeCounters;
 use super::{gossip, membership};
+use crate::config::setup::RunParams;
 use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, RngExt, SimRng};
-use crate::config::setup::RunParams;
 
 /// The size of the IPv4 and UDP headers of one packet.
 const PACKET_HEADER_BYTES: u64 = 28;

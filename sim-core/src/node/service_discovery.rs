@@ -5,10 +5,10 @@
 //! have the form of heartbeats but carry no load. If the server list is a static file, there are no
 //! announcements.
 
-use crate::util::ids::ServerId;
-use crate::config::fault_schedule::{ServerChange, CrashMode, Planned};
+use crate::config::fault_schedule::{CrashMode, Planned, ServerChange};
 use crate::config::setup::RunParams;
 use crate::messages::{Heartbeat, Lifecycle};
+use crate::util::ids::ServerId;
 
 /// Returns the changes that service discovery observes, and its delay in quanta.
 fn observed_changes(setup: &RunParams) -> (&[Planned<ServerChange>], u64) {
@@ -59,7 +59,8 @@ pub fn announcements(setup: &RunParams, quantum: u64) -> Vec<Heartbeat> {
     }
     let until = |quantum| changes.partition_point(|planned| planned.quantum + delay < quantum);
     let due = changes[until(quantum)..until(quantum + 1)].iter().rev();
-    due.flat_map(|planned| announcements_for(setup, planned)).collect()
+    due.flat_map(|planned| announcements_for(setup, planned))
+        .collect()
 }
 
 /// Returns the first quantum after `quantum` in which a change reaches the nodes.

@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 
 use bevy_ecs::prelude::Resource;
 
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::rng::{Purpose, Rng, SimRng, uniform_below, mix};
-use crate::util::time::Nanos;
-use crate::util::ziggurat::unit_interval;
 use crate::config::setup::RunParams;
 use crate::config::{SessionsConfig, StickyBy, StickyConfig, WhenDraining, WhenFull};
 use crate::model::key_parts::Conversation;
@@ -16,6 +12,10 @@ use crate::model::session::Session;
 use crate::node::counters::NodeCounters;
 use crate::node::traffic::Arrival;
 use crate::policy::view::Candidates;
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, Rng, SimRng, mix, uniform_below};
+use crate::util::time::Nanos;
+use crate::util::ziggurat::unit_interval;
 
 /// The client's state of a session in progress.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,10 @@ impl OpenSession {
     /// Starts the first session with the given number.
     pub const fn new(number: u32) -> Self {
         Self {
-            session: Session { number, generation: 0 },
+            session: Session {
+                number,
+                generation: 0,
+            },
             key: None,
             conversation: None,
         }
@@ -65,7 +68,10 @@ impl OpenSession {
             .requests
             .is_some_and(|requests| unit_interval(stream.next_u64()) * requests < 1.0)
         {
-            let Session { number, generation: earlier } = self.session;
+            let Session {
+                number,
+                generation: earlier,
+            } = self.session;
             self.session = Session {
                 number,
                 generation: earlier + 1,

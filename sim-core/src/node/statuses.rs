@@ -11,10 +11,10 @@
 
 use bevy_ecs::prelude::Resource;
 
-use crate::util::time::Nanos;
 use crate::config::fault_schedule::NodeChange;
 use crate::config::setup::RunParams;
 use crate::config::setup::zones::joins_later;
+use crate::util::time::Nanos;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeStatus {

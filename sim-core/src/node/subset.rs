@@ -13,13 +13,13 @@
 //!   that fraction, but policies that scan all servers use such a server fully.
 
 use super::sample;
-use crate::util::ids::NodeId;
-use crate::util::rng::{Purpose, Rng, SimRng};
 use crate::config::SubsetConfig;
 use crate::config::fault_schedule::ServerChange;
 use crate::config::setup::RunParams;
 use crate::model::hashing::Hasher;
 use crate::policy::view::subset::ServerSubset;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng};
 
 /// Computes the subset of one node.
 #[derive(Clone, Debug)]
@@ -99,8 +99,8 @@ pub fn list_changes_in(setup: &RunParams, quantum: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::view::subset::RingSlice;
     use crate::metrics::columns::fixture;
+    use crate::policy::view::subset::RingSlice;
 
     /// Returns the subset of each node.
     fn pools(config: SubsetConfig, nodes: u32, seed: u64, servers: u32) -> Vec<ServerSubset> {

@@ -3,10 +3,10 @@
 use bevy_ecs::prelude::Resource;
 
 use super::traffic::Traffic;
-use crate::util::time::Nanos;
 use crate::config::{Arrivals, Scenario};
 use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::model::traffic_split::TrafficSplit;
+use crate::util::time::Nanos;
 
 /// The reason why a run could not start or finish.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

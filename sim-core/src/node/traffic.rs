@@ -6,14 +6,14 @@ use bevy_ecs::prelude::Component;
 
 use super::clients::Clients;
 use super::sessions::OpenSessions;
-use crate::util::ids::NodeId;
-use crate::util::rng::{Purpose, Rng, SimRng};
-use crate::util::time::Nanos;
 use crate::config::Arrivals;
 use crate::config::setup::RunParams;
 use crate::model::arrivals::{ArrivalProcess, TraceRecord};
 use crate::model::key_popularity::KeySampler;
 use crate::model::session::Session;
+use crate::util::ids::NodeId;
+use crate::util::rng::{Purpose, Rng, SimRng};
+use crate::util::time::Nanos;
 
 /// The source of the requests of one node.
 #[derive(Component, Debug)]

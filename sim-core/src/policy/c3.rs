@@ -103,8 +103,9 @@ impl Policy for C3 {
             compared,
             ..
         } = self;
-        let score =
-            |server: &ServerId| means[server.index()].score(candidates.state(server.0).local_in_flight, *nodes);
+        let score = |server: &ServerId| {
+            means[server.index()].score(candidates.state(server.0).local_in_flight, *nodes)
+        };
         let scored = compared.iter().map(|server| (score(server), *server));
         let (lowest, best) = scored.min_by(|a, b| a.0.total_cmp(&b.0))?;
         if config.replicas.is_some() {

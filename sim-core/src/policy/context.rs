@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::registry::PolicyConfig;
 use super::view::plausibility::TrustConfig;
 use super::view::sets::{ServerSets, Zones};
-use crate::util::server_columns::ServerLayout;
-use crate::util::time::Nanos;
-use crate::util::time_grid::TimeGrid;
 use crate::model::failure::FailureKind;
 use crate::model::hashing::{Hasher, SharedTable};
 use crate::model::key_parts::KeyParts;
+use crate::util::server_columns::ServerLayout;
+use crate::util::time::Nanos;
+use crate::util::time_grid::TimeGrid;
 
 /// What every load balancer knows about the fleet and the scenario before the first heartbeat.
 ///

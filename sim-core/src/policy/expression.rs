@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use nanoexpr::{Context, Error, ErrorKind, Instruction, Number, Program, Variables};
 
 use super::prelude::*;
-use super::ranking::{Ranking, ChangeTracker, TieBreak};
+use super::ranking::{ChangeTracker, Ranking, TieBreak};
 use super::two_choices::MinTracker;
 use super::view::sets::Zones;
+use crate::settings::prelude::{CustomType, Item, Serialized, SettingsReader, nearest, text};
 use crate::util::format::intern;
-use crate::settings::prelude::{Item, SettingsReader, CustomType, Serialized, nearest, text};
 
 const VARIABLES: [&str; 7] = [
     "active",
@@ -74,7 +74,12 @@ impl Parameters for ExpressionConfig {
 
     fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState {
         let is_ranked = self.choices.is_none() && !self.lowest.uses_age;
-        let zones = |zones: &Zones| (zones.server_zones.clone(), zones.node_zones[node.0 as usize]);
+        let zones = |zones: &Zones| {
+            (
+                zones.server_zones.clone(),
+                zones.node_zones[node.0 as usize],
+            )
+        };
         let (weights, quantum_ns) = (Arc::clone(&context.weights), context.ticks.quantum_ns);
         boxed(ExpressionPolicy {
             config: self.clone(),

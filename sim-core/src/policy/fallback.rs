@@ -36,7 +36,8 @@ fn select_best(
         let is_available = candidates.is_available(server);
         if is_available || !view.reasons(ServerId(server)).has(BlockReasons::UNUSABLE) {
             let state = candidates.state(server);
-            let load = f64::from(candidates.load_from_state(state)) / f64::from(state.capacity.max(1));
+            let load =
+                f64::from(candidates.load_from_state(state)) / f64::from(state.capacity.max(1));
             best.offer((!is_available, load), server, Some(stream));
         }
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::prelude::*;
 use super::ranking::ChangeTracker;
 use crate::model::hashing::bound::{LoadBound, Overflow};
-use crate::model::hashing::{Hasher, HashTable};
+use crate::model::hashing::{HashTable, Hasher};
 
 settings! {
     /// The settings that the consistent hashing policies share.
@@ -88,8 +88,9 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync> Policy for HashPolicy<T> {
         if bound.has_room(first, in_flight(first)) {
             return Some(ServerId(first));
         }
-        self.tracker
-            .update(candidates, |server| bound.set_usable(server, is_eligible(&server)));
+        self.tracker.update(candidates, |server| {
+            bound.set_usable(server, is_eligible(&server))
+        });
         Some(ServerId(bound.select(
             hash,
             first,

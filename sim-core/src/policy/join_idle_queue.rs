@@ -53,7 +53,10 @@ struct JoinIdleQueue {
 impl Policy for JoinIdleQueue {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let gate = self.config.capacity_gate;
-        let mut idle = self.idle.iter_oldest_first().map(|(server, ())| server as u32);
+        let mut idle = self
+            .idle
+            .iter_oldest_first()
+            .map(|(server, ())| server as u32);
         let first = idle.find(|&server| candidates.is_eligible(server, gate));
         first
             .or_else(|| candidates.draw_eligible(gate, stream))
@@ -84,8 +87,8 @@ impl Policy for JoinIdleQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::rng::{Purpose, stream};
     use crate::policy::tests::{candidates, view};
+    use crate::util::rng::{Purpose, stream};
     use proptest::prelude::*;
 
     proptest! {

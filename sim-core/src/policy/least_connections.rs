@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use super::prelude::*;
-use super::ranking::{Ranking, ChangeTracker, TieBreak};
+use super::ranking::{ChangeTracker, Ranking, TieBreak};
 
 settings! {
     /// Settings of the `least_connections` policy.

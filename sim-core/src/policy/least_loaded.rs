@@ -7,7 +7,7 @@
 //! Cost: O(log servers). Source: Winston 1977; `FULL_SCAN` in Envoy's least request policy.
 
 use super::prelude::*;
-use super::ranking::{Ranking, ChangeTracker};
+use super::ranking::{ChangeTracker, Ranking};
 use super::two_choices::TwoChoicesConfig;
 
 /// The `two_choices` policy with `choices = "all"` at one load balancer.

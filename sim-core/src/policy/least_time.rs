@@ -148,7 +148,8 @@ impl Policy for LeastTime {
             }
         }
         peers.select_lowest(candidates, false, |peers, server| {
-            let halvings = peers.since_checked_ns(server, candidates.at_ns()) / config.half_life_ns();
+            let halvings =
+                peers.since_checked_ns(server, candidates.at_ns()) / config.half_life_ns();
             let time_ms = times[server as usize].effective_ms(halvings);
             (time_ms * (1 + u64::from(candidates.state(server).local_in_flight))) as f64
         })

@@ -9,8 +9,8 @@
 
 use super::lazy_min_heap::LazyMinHeap;
 use super::prelude::*;
-use crate::util::ziggurat::Exponential;
 use crate::messages::Heartbeat;
+use crate::util::ziggurat::Exponential;
 
 settings! {
     /// Settings of the `lowest_latency` policy.

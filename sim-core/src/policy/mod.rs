@@ -10,20 +10,20 @@
 //! `docs/custom-policy.md`.
 
 // Configuration, and the load balancer's knowledge of the servers.
-mod custom;
 pub mod context;
+mod custom;
 mod presets;
 pub mod registry;
 pub mod settings;
 pub mod view;
 
 // Building blocks that several policies share.
-mod per_set;
 pub mod fallback;
 mod hash_policy;
 mod lazy_min_heap;
 mod members;
 mod nginx;
+mod per_set;
 mod prompts;
 pub mod ranking;
 mod weights;
@@ -59,15 +59,15 @@ mod weighted_two_choices;
 
 #[cfg(test)]
 pub use lowest_latency::tie_step;
-pub use registry::{SelectionCost, Requirements, Parameters};
+pub use registry::{Parameters, Requirements, SelectionCost};
 
 use std::ops::{Deref, DerefMut};
 
 use bevy_ecs::prelude::Component;
 
 use crate::messages::Heartbeat;
-use per_set::PerSetPolicy;
 use lowest_latency::LowestLatency;
+use per_set::PerSetPolicy;
 use prelude::*;
 use random::RandomConfig;
 use ranking::ChangeTracker;
@@ -86,21 +86,23 @@ use view::View;
 /// * Outside this crate, register the policy with [`CustomPolicy::new`].
 pub mod prelude {
     pub use super::context::PolicyContext;
-    pub use super::registry::{CustomPolicy, SelectionCost, Requirements, Parameters};
+    pub use super::registry::{CustomPolicy, Parameters, Requirements, SelectionCost};
     pub use super::settings::CapacityGate;
-    pub use super::view::{MAX_RANDOM_DRAWS, Candidates, ServerState};
+    pub use super::view::{Candidates, MAX_RANDOM_DRAWS, ServerState};
     pub use super::{Policy, PolicyState, boxed};
-    pub use crate::util::ids::{NodeId, ServerId};
-    pub use crate::util::rng::{Rng, RngExt, SimRng, uniform_below};
-    pub use crate::util::time::{MILLISECOND, Nanos, SECOND};
+    pub use crate::messages::attempt_result::{AttemptResult, Status};
+    pub use crate::messages::load_signal::{
+        CacheEventScope, SignalKind, SignalMessage, SignalTrigger,
+    };
     pub use crate::settings::checker::{Checker, SERVER_COUNT_KEYS};
     pub use crate::settings::error::ErrorMessage;
+    pub use crate::settings::schema::settings;
     pub use crate::settings::value_types::{
         Flag, OneOf, OrWord, POSITIVE_TIME, TIME, WithRangeText, Words, above, at_least, count,
     };
-    pub use crate::settings::schema::settings;
-    pub use crate::messages::attempt_result::{AttemptResult, Status};
-    pub use crate::messages::load_signal::{CacheEventScope, SignalKind, SignalTrigger, SignalMessage};
+    pub use crate::util::ids::{NodeId, ServerId};
+    pub use crate::util::rng::{Rng, RngExt, SimRng, uniform_below};
+    pub use crate::util::time::{MILLISECOND, Nanos, SECOND};
 }
 
 /// A load-balancing policy, with its state at one load balancer.
@@ -231,11 +233,11 @@ pub enum PolicyState {
 macro_rules! with_policy {
     ($state:expr, $policy:ident => $body:expr) => {
         match $state {
-            $crate::policy::SelectionIndex::LowestLatency($policy) => $body,
-            $crate::policy::SelectionIndex::Random($policy) => $body,
-            $crate::policy::SelectionIndex::RoundRobin($policy) => $body,
-            $crate::policy::SelectionIndex::TwoChoices($policy) => $body,
-            $crate::policy::SelectionIndex::Boxed($policy) => {
+            $crate::policy::PolicyState::LowestLatency($policy) => $body,
+            $crate::policy::PolicyState::Random($policy) => $body,
+            $crate::policy::PolicyState::RoundRobin($policy) => $body,
+            $crate::policy::PolicyState::TwoChoices($policy) => $body,
+            $crate::policy::PolicyState::Boxed($policy) => {
                 let $policy = &mut **$policy;
                 $body
             }

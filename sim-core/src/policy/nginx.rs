@@ -33,8 +33,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::prelude::*;
 use super::ranking::ChangeTracker;
-use crate::util::tournament_tree::{from_ordered_bits, to_ordered_bits};
 use crate::model::failure::FailureKind;
+use crate::util::tournament_tree::{from_ordered_bits, to_ordered_bits};
 
 settings! {
     /// The settings that all NGINX policies share.
@@ -316,7 +316,8 @@ impl Peers {
             // The first server of a queue has its highest current weight.
             if let Some(server) = queue.first(queue_index, peers) {
                 let weight = classes[queue.key.1 as usize];
-                let current_weight = weight * queue.turns - from_ordered_bits(peers[server as usize].rank);
+                let current_weight =
+                    weight * queue.turns - from_ordered_bits(peers[server as usize].rank);
                 join(queue.servers, server, current_weight, weight);
                 queue.turns += 1.0;
             }
@@ -429,7 +430,8 @@ impl Peers {
             );
             peer.queue = Some(queue_index);
             let current_weight = std::mem::take(&mut peer.current_weight);
-            peer.rank = to_ordered_bits(self.classes[class as usize] * queue.turns - current_weight);
+            peer.rank =
+                to_ordered_bits(self.classes[class as usize] * queue.turns - current_weight);
             queue.servers += 1;
             if queue.servers == 1 {
                 set_sorted(&mut self.active_queues, key, Some(queue_index));

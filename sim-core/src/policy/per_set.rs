@@ -12,10 +12,10 @@ use std::ops::RangeInclusive;
 
 use super::prelude::*;
 use super::ranking::ChangeTracker;
-use super::view::subset::ServerSubset;
 use super::view::sets::{
-    SetScope, ServerSets, SetRule, SetHealth, SetShare, ZoneState, ZoneRule, split_by_priority,
+    ServerSets, SetHealth, SetRule, SetScope, SetShare, ZoneRule, ZoneState, split_by_priority,
 };
+use super::view::subset::ServerSubset;
 use crate::util::ziggurat::unit_interval;
 
 /// Interval at which the `load_band` rule adds or removes a server of another zone. Linkerd does
@@ -82,10 +82,17 @@ impl LoadBand {
 
 impl PerSetPolicy {
     /// Builds one instance of the run's policy per set.
-    pub fn new(context: &PolicyContext, sets: &ServerSets, node: NodeId, stream: &mut SimRng) -> Self {
+    pub fn new(
+        context: &PolicyContext,
+        sets: &ServerSets,
+        node: NodeId,
+        stream: &mut SimRng,
+    ) -> Self {
         // Sets without servers get a policy too, so that set numbers can be used as indices.
         let (count, home) = match &sets.rule {
-            SetRule::Zones(_, zones) => (zones.names.len(), zones.node_zones[node.0 as usize].into()),
+            SetRule::Zones(_, zones) => {
+                (zones.names.len(), zones.node_zones[node.0 as usize].into())
+            }
             SetRule::Priorities { .. } | SetRule::PrefillDecode => (
                 sets.set_by_server
                     .iter()
@@ -168,7 +175,11 @@ impl PerSetPolicy {
         }
     }
 
-    fn compute_shares(&mut self, states: &[SetHealth], candidates: &Candidates<'_>) -> Vec<SetShare> {
+    fn compute_shares(
+        &mut self,
+        states: &[SetHealth],
+        candidates: &Candidates<'_>,
+    ) -> Vec<SetShare> {
         let (rule, zones) = match &self.sets.rule {
             SetRule::Priorities {
                 overprovisioning,

@@ -268,8 +268,8 @@ impl Policy for Prequal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::rng::{Purpose, stream};
     use crate::policy::tests::{candidates, view};
+    use crate::util::rng::{Purpose, stream};
     use proptest::prelude::*;
 
     /// Returns a policy for 100 servers that has received these (server, RIF, latency, time)

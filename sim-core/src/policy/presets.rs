@@ -136,7 +136,10 @@ fn take(settings: &mut Vec<PresetSetting>, key: &str) -> &'static str {
 }
 
 /// Returns the settings that apply to `version`. If several have the same key, the last one wins.
-fn for_version<'s>(settings: impl Iterator<Item = &'s PresetSetting>, version: &str) -> Vec<PresetSetting> {
+fn for_version<'s>(
+    settings: impl Iterator<Item = &'s PresetSetting>,
+    version: &str,
+) -> Vec<PresetSetting> {
     let numbers = |version: &str| -> Vec<u32> {
         version
             .split('.')
@@ -209,7 +212,10 @@ impl Preset {
         }
         let mut reader = SettingsReader::default();
         let mut policy = PolicyConfig::named(self.policy).expect("a preset has a policy");
-        policy.keys(&mut KeyVisitor::Read(&mut reader, &mut Section::root(&node)));
+        policy.keys(&mut KeyVisitor::Read(
+            &mut reader,
+            &mut Section::root(&node),
+        ));
         policy
     }
 }
@@ -339,10 +345,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::util::time::SECOND;
     use crate::config::{POLICIES, Scenario};
     use crate::settings::schema::Serialized;
     use crate::tests::base_scenario_with;
+    use crate::util::time::SECOND;
 
     /// A preset must not depend on one of lbsim's defaults, which may change.
     #[test]
@@ -438,7 +444,11 @@ mod tests {
     /// Such a policy would be mistaken for a preset of that system.
     #[test]
     fn no_policy_name_starts_with_a_system_name() {
-        assert!(POLICIES.iter().all(|(name, _)| System::for_policy(name).is_none()));
+        assert!(
+            POLICIES
+                .iter()
+                .all(|(name, _)| System::for_policy(name).is_none())
+        );
         assert!(
             SYSTEMS
                 .iter()

@@ -6,7 +6,7 @@
 
 use super::prelude::*;
 use crate::model::key_parts::KeyParts;
-use crate::model::part_cache::{PartCache, CacheLimits};
+use crate::model::part_cache::{CacheLimits, PartCache};
 
 /// Tracks the prompts that one load balancer has sent to each server.
 #[derive(Debug)]
@@ -41,10 +41,7 @@ impl PromptTracker {
     /// [`Self::on_load_signal`].
     pub fn new(context: &PolicyContext, uses_events: bool) -> Self {
         let sent = |&size: &u64| {
-            let limits = CacheLimits {
-                size,
-                ttl_ns: None,
-            };
+            let limits = CacheLimits { size, ttl_ns: None };
             let [memory, shared] = Default::default();
             ServerPrompts {
                 limits,
@@ -157,9 +154,10 @@ impl PromptTracker {
         let sent = &mut self.servers[signal.server as usize];
         match signal.kind {
             SignalKind::FirstToken => sent.finish_prefill(signal.cache_entry),
-            SignalKind::CacheInsert => sent
-                .memory
-                .insert(&sent.limits, &self.parts, signal.cache_entry, 0),
+            SignalKind::CacheInsert => {
+                sent.memory
+                    .insert(&sent.limits, &self.parts, signal.cache_entry, 0)
+            }
             SignalKind::CacheEvict => sent.memory.remove(signal.cache_entry),
             _ => {}
         }

@@ -10,7 +10,9 @@ use crate::settings::schema::Settings;
 
 pub use super::custom::CustomPolicy;
 pub use super::lowest_latency::LatencyTies;
-pub use super::presets::{PRESETS, Preset, PresetPolicy, SYSTEMS, PresetSetting, System, SystemVariant};
+pub use super::presets::{
+    PRESETS, Preset, PresetPolicy, PresetSetting, SYSTEMS, System, SystemVariant,
+};
 
 /// The inputs that a policy needs besides the view and its in-flight counts.
 ///
@@ -50,7 +52,10 @@ pub struct Requirements {
 impl Requirements {
     /// Returns whether servers must send load signals of any kind.
     pub const fn uses_load_signals(self) -> bool {
-        self.push_signals.is_some() || self.response_signals || self.probes || self.cache_events.is_some()
+        self.push_signals.is_some()
+            || self.response_signals
+            || self.probes
+            || self.cache_events.is_some()
     }
 }
 
@@ -149,7 +154,7 @@ macro_rules! registry {
                 match self {
                     $(Self::$kind(_) => $about,)*
                     Self::Preset(preset) => preset.policy.mechanism(),
-                    Self::Custom(policy) => policy.about,
+                    Self::Custom(policy) => policy.description,
                 }
             }
         }
@@ -223,7 +228,11 @@ impl PolicyConfig {
     pub fn description(&self) -> &'static str {
         match self {
             Self::Custom(policy) => policy.description,
-            Self::Preset(PresetPolicy { base_name: of, policy, .. }) => Preset::named(of)
+            Self::Preset(PresetPolicy {
+                base_name: of,
+                policy,
+                ..
+            }) => Preset::named(of)
                 .map(|preset| preset.system)
                 .or_else(|| System::for_policy(of).map(|system| system.title))
                 .unwrap_or_else(|| policy.description()),

@@ -59,7 +59,11 @@ impl Parameters for RingHashConfig {
                 &context.hasher,
             )
         };
-        boxed(HashPolicy::new(context, context.hash_table.get_or_build(make), &self.keyed))
+        boxed(HashPolicy::new(
+            context,
+            context.hash_table.get_or_build(make),
+            &self.keyed,
+        ))
     }
 }
 

@@ -42,7 +42,9 @@ impl Parameters for RingRandomConfig {
 
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
         boxed(RingRandom {
-            ring: context.hash_table.get_or_build(|| Ring::new(&context.weights)),
+            ring: context
+                .hash_table
+                .get_or_build(|| Ring::new(&context.weights)),
             weights: Arc::clone(&context.weights),
             rates: vec![RateCounter::default(); context.servers as usize],
             config: self.clone(),

@@ -177,7 +177,9 @@ impl Score {
             let servers = scores
                 .iter()
                 .filter(|(server, _)| is_match(*server) == matches);
-            servers.map(|(server, _)| prompts.in_flight_tokens(*server)).min()
+            servers
+                .map(|(server, _)| prompts.in_flight_tokens(*server))
+                .min()
         };
         let Some(matching) = min_in_flight(true) else {
             return;

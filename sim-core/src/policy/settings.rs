@@ -8,9 +8,9 @@
 
 use super::presets::{self, PRESETS, SYSTEMS, System, SystemVariant};
 use super::registry::{POLICIES, PolicyConfig, PresetPolicy};
-use crate::util::format::intern;
 use crate::settings::prelude::*;
 use crate::settings::reader::enter;
+use crate::util::format::intern;
 
 /// The key in `[policy]` that lists presets by name.
 const PRESET: &str = "preset";
@@ -130,7 +130,8 @@ fn read_tables(
         let of = of.or_else(|| is_expression(entry, custom).then_some("expression"));
         let name = of.unwrap_or(&entry.key);
         if let Some(mut policy) = resolve(name, custom) {
-            let variant = System::for_policy(name).map(|system| read_variant(system, reader, &mut section));
+            let variant =
+                System::for_policy(name).map(|system| read_variant(system, reader, &mut section));
             if variant.is_some() {
                 policy = presets::resolve(name, variant.clone(), &[])
                     .expect("the name was resolved above");
@@ -198,7 +199,10 @@ impl PolicyConfig {
     pub(crate) fn to_key_values(&self) -> Vec<(String, Serialized)> {
         let mut pairs = KeyVisitor::serialize(|keys| self.clone().keys(keys));
         let Self::Preset(PresetPolicy {
-            name, base_name: of, variant, ..
+            name,
+            base_name: of,
+            variant,
+            ..
         }) = self
         else {
             return pairs;

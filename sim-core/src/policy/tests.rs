@@ -13,13 +13,13 @@ use super::registry::{
 use super::two_choices::{DrawTies, LoadMetric};
 use super::view::blocklist::BlockReasons;
 use super::view::{Freshness, View};
-use crate::util::rng::{Purpose, stream};
-use crate::util::time_grid::TimeGrid;
 use crate::config::Scenario;
 use crate::config::setup::RunParams;
 use crate::messages::Heartbeat;
 use crate::model::failure::FailureKind;
 use crate::model::hashing::bound::Overflow;
+use crate::util::rng::{Purpose, stream};
+use crate::util::time_grid::TimeGrid;
 
 /// Returns the context of a scenario with `servers` identical servers.
 pub fn fleet(servers: u32, capacity: u16) -> PolicyContext {

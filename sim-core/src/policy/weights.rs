@@ -53,7 +53,8 @@ settings! {
 impl WeightsConfig {
     /// Returns the load signals that these settings require.
     pub(super) fn requirements(&self) -> Requirements {
-        let notes = (self.are_reported && self.with_heartbeats).then_some(SignalTrigger::Heartbeats);
+        let notes =
+            (self.are_reported && self.with_heartbeats).then_some(SignalTrigger::Heartbeats);
         let feedback = self.are_reported && !self.with_heartbeats;
         Requirements {
             counters: self.are_reported,
@@ -271,11 +272,7 @@ mod tests {
             ([0.0, 8.0, 2.0, 3.0, 0.0], [3.0, 8.0, 2.0, 3.0, 3.0]),
         ] {
             let mut weights = weights(known.to_vec());
-            assert!(
-                weights
-                    .members
-                    .refresh(&candidates(&view(5, 1), 0, None))
-            );
+            assert!(weights.members.refresh(&candidates(&view(5, 1), 0, None)));
             weights.fill_with_median();
             assert_eq!(weights.by_id, expected);
         }

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 
 use super::Events;
 use super::server::{Attempt, Server};
-use crate::util::rng::mix;
-use crate::util::time::Nanos;
 use crate::config::{CallsConfig, WhenBusy};
 use crate::messages::Status;
 use crate::model::session::Session;
-use crate::server::event::calls::{Call, status_after_call, call_demand, number_of_calls};
+use crate::server::event::calls::{Call, call_demand, number_of_calls, status_after_call};
 use crate::server::{ServiceTotals, window_overlap_ns};
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
 
 /// A server's calls to its dependency.
 #[derive(Default)]
@@ -97,7 +97,12 @@ impl<'a> Server<'a> {
             match calls.when_full {
                 WhenBusy::Wait => self.dependency_calls.queue.push_back(admission),
                 WhenBusy::Fail => {
-                    self.end_calls(admission, status_after_call(calls, Status::Full), events, totals);
+                    self.end_calls(
+                        admission,
+                        status_after_call(calls, Status::Full),
+                        events,
+                        totals,
+                    );
                 }
             }
             return;

@@ -2,12 +2,12 @@
 //! multi-tier system. Each fleet has its own event queue.
 
 use super::{Event, NewChanges, Reference};
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::config::Scenario;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::traffic::Arrival;
 use crate::server::event::calls::{Call, call_status};
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// Describes which fleet calls which. Each vector is indexed by fleet.
 struct CallGraph {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::server::{Attempt, Check};
-use crate::util::time::Nanos;
 use crate::messages::Status;
 use crate::model::arrivals::TraceRecord;
 use crate::model::session::Session;
 use crate::node::traffic::Arrival;
 use crate::server::event::calls::Call;
+use crate::util::time::Nanos;
 
 /// An event between two control steps.
 ///

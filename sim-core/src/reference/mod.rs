@@ -26,11 +26,8 @@ use self::events::{Event, Events};
 use self::node::Node;
 use self::requests::Request;
 use self::server::Server;
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::histogram::{LatencyHistogram, bucket_index};
-use crate::util::time::Nanos;
 use crate::config::Scenario;
-use crate::config::fault_schedule::{ServerChange, NodeChange, Planned};
+use crate::config::fault_schedule::{NodeChange, Planned, ServerChange};
 use crate::config::setup::RunParams;
 use crate::engine::autoscale::Autoscaler;
 use crate::engine::collect;
@@ -40,17 +37,20 @@ use crate::messages::Heartbeat;
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{Outcome, RunResult};
 use crate::model::session::Session;
+use crate::node::actual_state::ActualState;
 use crate::node::counters::CoarseHistogram;
 use crate::node::gossip::GossipMessage;
 use crate::node::health::detection::ControlStep;
-use crate::node::service_discovery;
 use crate::node::partitions::Links;
 use crate::node::peer_messages::{Envelope, Payload, Transmission};
-use crate::node::actual_state::ActualState;
-use crate::node::statuses::{Destination, NodeStatuses};
+use crate::node::service_discovery;
 use crate::node::sessions::deliver_cookies;
+use crate::node::statuses::{Destination, NodeStatuses};
 use crate::node::traffic::Arrival;
-use crate::server::{ServiceTotals, ServerSnapshot};
+use crate::server::{ServerSnapshot, ServiceTotals};
+use crate::util::histogram::{LatencyHistogram, bucket_index};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::time::Nanos;
 
 /// The simulation state of one fleet.
 struct Reference<'a> {
@@ -86,7 +86,8 @@ struct NewChanges {
 fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
     let mut setups = vec![RunParams::new(scenario, 0, 0)];
     for (index, fleet) in scenario.dependencies.iter().enumerate() {
-        let setup = RunParams::new(&scenario.dependency_scenario(index), 0, 0).called_by(&setups[fleet.caller]);
+        let setup = RunParams::new(&scenario.dependency_scenario(index), 0, 0)
+            .called_by(&setups[fleet.caller]);
         setups.push(setup);
     }
     // Whenever an autoscaler makes a new decision, the run restarts with that decision scheduled.
@@ -119,7 +120,11 @@ fn try_run(
 }
 
 /// Creates a fleet and schedules its first arrivals.
-fn new_fleet<'a>(setup: &'a RunParams, scenario: &Scenario, trace: &[TraceRecord]) -> Reference<'a> {
+fn new_fleet<'a>(
+    setup: &'a RunParams,
+    scenario: &Scenario,
+    trace: &[TraceRecord],
+) -> Reference<'a> {
     let statuses = NodeStatuses::new(setup);
     let node = |id| Node::new(setup, &scenario.workload.arrivals, NodeId(id), &statuses);
     let mut reference = Reference {
@@ -162,7 +167,11 @@ impl Reference<'_> {
     }
 
     /// Runs everything that happens at the start of a quantum.
-    fn control_step(&mut self, quantum: u64, at_ns: Nanos) -> Result<(), Vec<Planned<ServerChange>>> {
+    fn control_step(
+        &mut self,
+        quantum: u64,
+        at_ns: Nanos,
+    ) -> Result<(), Vec<Planned<ServerChange>>> {
         let setup = self.setup;
         self.events.now_ns = at_ns;
         self.autoscale(quantum, at_ns)?;
@@ -458,7 +467,9 @@ impl Reference<'_> {
             Event::Completion { server, admission } => {
                 servers[server as usize].complete(admission, events, &mut self.totals);
             }
-            Event::Attempt { server, attempt } if links.is_blocked_to_server(attempt.node, server) => {
+            Event::Attempt { server, attempt }
+                if links.is_blocked_to_server(attempt.node, server) =>
+            {
                 self.cut_off += 1;
             }
             Event::Attempt { server, attempt } => servers[server as usize].arrive(attempt, events),
@@ -519,7 +530,11 @@ impl Reference<'_> {
             Event::Arrival { node, record } => self.arrive(node, record),
             Event::Call { node, arrival } => self.route(node, &arrival),
             Event::CallEnded {
-                caller: Session { number, generation: earlier },
+                caller:
+                    Session {
+                        number,
+                        generation: earlier,
+                    },
                 status,
             } => {
                 let totals = &mut self.totals;

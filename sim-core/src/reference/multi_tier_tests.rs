@@ -6,10 +6,10 @@
 use rayon::prelude::*;
 
 use super::tests::{assert_engines_agree, random_scenario};
-use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 use crate::config::Scenario;
 use crate::model::result::{Outcome, RunResult};
 use crate::tests::{is_campaign, is_chosen};
+use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
 const CALLS: &[&str] = &[
     "calls = 'FLEET'",

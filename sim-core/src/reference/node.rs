@@ -5,9 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use super::requests::Request;
 use super::server::Check;
 use super::{Event, Events};
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::rng::SimRng;
-use crate::util::time::Nanos;
 use crate::config::setup::RunParams;
 use crate::config::{Arrivals, LatencyTies, LowestLatencyConfig, OnNoServer, PolicyConfig};
 use crate::engine::collect;
@@ -15,21 +12,24 @@ use crate::engine::components::NodeStreams;
 use crate::messages::{Dispatch, Heartbeat};
 use crate::model::result::{Outcome, RunResult};
 use crate::model::session::Session;
+use crate::node::cluster::ClusterView;
 use crate::node::counters::{KindCounters, NodeCounters};
 use crate::node::gossip::GossipState;
 use crate::node::health::HealthMonitor;
-use crate::node::health::pacing::MAX_FULL_SELECTIONS;
 use crate::node::health::detection::ControlStep;
-use crate::node::cluster::ClusterView;
-use crate::node::service_discovery;
+use crate::node::health::pacing::MAX_FULL_SELECTIONS;
 use crate::node::peer_messages::PeerOutbox;
 use crate::node::requests::budget::Budget;
 use crate::node::requests::hedge_delay::HedgeDelay;
-use crate::node::statuses::NodeStatuses;
+use crate::node::service_discovery;
 use crate::node::sessions::{LastServers, NodeSessions};
+use crate::node::statuses::NodeStatuses;
 use crate::node::traffic::Traffic;
 use crate::policy::view::{Candidates, Freshness, View};
 use crate::policy::{PolicyState, fallback, tie_step};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::SimRng;
+use crate::util::time::Nanos;
 
 /// The state of one load balancer.
 pub struct Node<'a> {
@@ -67,7 +67,12 @@ pub struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn new(setup: &'a RunParams, arrivals: &Arrivals, id: NodeId, statuses: &NodeStatuses) -> Self {
+    pub fn new(
+        setup: &'a RunParams,
+        arrivals: &Arrivals,
+        id: NodeId,
+        statuses: &NodeStatuses,
+    ) -> Self {
         let mut streams = NodeStreams::new(setup, id);
         let (index, scan) = new_policy_state(setup, id, &mut streams.policy);
         let mut rules = HealthMonitor::new(setup, id);
@@ -205,7 +210,8 @@ impl<'a> Node<'a> {
         }
         if rules.is_running {
             for server in rules.readmitted.drain(..) {
-                self.index.on_heartbeat(server, &self.view.count_notification(server));
+                self.index
+                    .on_heartbeat(server, &self.view.count_notification(server));
             }
             rules
                 .dropped

@@ -3,8 +3,6 @@
 use super::node::Node;
 use super::server::Attempt;
 use super::{Event, Events};
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::config::setup::RunParams;
 use crate::config::{Avoid, RetryConcurrency};
 use crate::messages::Status;
@@ -16,6 +14,8 @@ use crate::node::health::Blame;
 use crate::node::sessions::SessionVisit;
 use crate::node::traffic::Arrival;
 use crate::policy::view::blocklist::BlockReasons;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// A client request, from its arrival at a node until it ends.
 #[derive(Clone, Default)]
@@ -120,7 +120,8 @@ impl Node<'_> {
             );
         }
         let request = self.request(request_id);
-        let demand = setup.demand_to_send((request.demand, None), request.sent.len(), server, opens);
+        let demand =
+            setup.demand_to_send((request.demand, None), request.sent.len(), server, opens);
         request.sent.push(SentAttempt {
             number,
             server,
@@ -293,8 +294,10 @@ impl Node<'_> {
             );
             if retry_config.avoid == Avoid::Others {
                 self.request(request_id).held_by = Some(sent.server);
-                self.index
-                    .on_heartbeat(sent.server, &self.view.update_retry_reservation(sent.server, true));
+                self.index.on_heartbeat(
+                    sent.server,
+                    &self.view.update_retry_reservation(sent.server, true),
+                );
             }
         }
     }
@@ -306,7 +309,8 @@ impl Node<'_> {
             .get_mut(&request_id)
             .and_then(|r| r.held_by.take())
         {
-            self.index.on_heartbeat(server, &self.view.update_retry_reservation(server, false));
+            self.index
+                .on_heartbeat(server, &self.view.update_retry_reservation(server, false));
         }
     }
 

@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::calls::DependencyCalls;
 use super::events::{Event, Events};
-use crate::util::ids::ServerId;
-use crate::util::rng::{Purpose, RngExt, SimRng};
-use crate::util::time::Nanos;
-use crate::config::fault_schedule::{ServerChange, CrashMode};
+use crate::config::fault_schedule::{CrashMode, ServerChange};
 use crate::config::setup::{GroupParams, RunParams};
 use crate::config::{HealthChecks, Slowdown};
 use crate::messages::{Heartbeat, Lifecycle, Status};
 use crate::model::result::ServerResult;
 use crate::server::connect_timeouts::PendingConnections;
 use crate::server::heartbeat_faults::{self, HeartbeatFaults};
-use crate::server::{LatencyEwma, ServiceTotals, ServerSnapshot, fails_check, heartbeats, window_overlap_ns};
+use crate::server::{
+    LatencyEwma, ServerSnapshot, ServiceTotals, fails_check, heartbeats, window_overlap_ns,
+};
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
 
 /// An attempt on its way from a node to a server and back.
 #[derive(Clone, Copy, Default)]
@@ -120,7 +122,9 @@ impl<'a> Server<'a> {
                 },
             ),
             reported: 0,
-            misreport: HeartbeatFaults::new(setup.server_stream(heartbeat_faults::STREAM_PURPOSE, id)),
+            misreport: HeartbeatFaults::new(
+                setup.server_stream(heartbeat_faults::STREAM_PURPOSE, id),
+            ),
         }
     }
 

@@ -10,7 +10,6 @@
 use rayon::prelude::*;
 
 use super::simulate as simulate_reference;
-use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 use crate::config::POLICIES;
 use crate::config::setup::RunParams;
 use crate::config::{Arrivals, PolicyConfig, Scenario};
@@ -19,6 +18,7 @@ use crate::model::arrivals::TraceRecord;
 use crate::model::result::{NodeResult, RunResult};
 use crate::tests::keys::check_keys;
 use crate::tests::{InMemoryTrace, assert_round_trips, is_campaign};
+use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
 /// Optional settings. A scenario takes at most one fragment from each row, and skips a fragment
 /// that conflicts with earlier ones.

@@ -4,9 +4,9 @@
 //! available slots.
 
 use super::window_overlap_ns;
-use crate::util::time::Nanos;
 use crate::config::fault_schedule::ServerChange;
 use crate::config::setup::RunParams;
+use crate::util::time::Nanos;
 
 /// One server's state while the fault schedule is replayed.
 #[derive(Clone, Copy, Debug, Default)]

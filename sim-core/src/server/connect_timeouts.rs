@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::util::time::Nanos;
 use crate::config::Retries;
 use crate::config::fault_schedule::CrashMode;
 use crate::config::setup::RunParams;
+use crate::util::time::Nanos;
 
 /// The pending connections to one server, by node.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,13 @@ impl PendingConnections {
     /// With connection pooling (as in Envoy), the first connection that times out fails all waiting
     /// attempts. The other connections stay pending. An attempt opens a new one only if more
     /// attempts than connections are waiting.
-    pub fn wait_ns(&mut self, setup: &RunParams, end: CrashMode, node: u32, at_ns: Nanos) -> Option<Nanos> {
+    pub fn wait_ns(
+        &mut self,
+        setup: &RunParams,
+        end: CrashMode,
+        node: u32,
+        at_ns: Nanos,
+    ) -> Option<Nanos> {
         let Retries {
             connect_timeout_ns,
             connects_in_pools,
@@ -65,7 +71,11 @@ mod tests {
             let retries = format!(
                 "{{ max = 1, connect_timeout = '100ns', connects_in_pools = {connects_in_pools} }}"
             );
-            let setup = RunParams::new(&base_scenario_with(&format!("workload.retries = {retries}")), 0, 0);
+            let setup = RunParams::new(
+                &base_scenario_with(&format!("workload.retries = {retries}")),
+                0,
+                0,
+            );
             let mut connecting = PendingConnections::default();
             assert_eq!(connecting.wait_ns(&setup, CrashMode::Hanging, 7, 0), None);
             let waits = [0, 30, 60, 110, 120, 170]

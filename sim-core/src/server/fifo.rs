@@ -5,14 +5,14 @@
 //! 1955, applied to finish times instead of slots). The response can therefore be scheduled
 //! immediately, without a completion event.
 
+use crate::config::setup::RunParams;
+use crate::messages::{Dispatch, Lifecycle, ServerMessage, ServiceTime, Status};
+use crate::model::result::ServerResult;
 use crate::util::event_order::EventSorter;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
-use crate::config::setup::RunParams;
-use crate::messages::{Dispatch, ServerMessage, ServiceTime, Lifecycle, Status};
-use crate::model::result::ServerResult;
 
-use super::{LatencyEwma, ServiceTotals, ServeContext, ServerSnapshot, window_overlap_ns};
+use super::{LatencyEwma, ServeContext, ServerSnapshot, ServiceTotals, window_overlap_ns};
 
 /// Up to this many servers fit in the L2 cache, so prefetching would only add instructions.
 const MAX_SERVERS_WITHOUT_PREFETCH: usize = 2_048;

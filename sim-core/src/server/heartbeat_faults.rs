@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::util::ids::ServerId;
-use crate::util::rng::{Purpose, RngExt, SimRng};
-use crate::util::time::Nanos;
 use crate::config::Inconsistency;
 use crate::config::fault_schedule::HeartbeatChange;
 use crate::config::setup::RunParams;
 use crate::messages::Heartbeat;
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
 
 /// The heartbeat faults of the servers in one shard.
 #[derive(Debug, Default)]
@@ -28,7 +28,8 @@ impl ShardHeartbeatFaults {
             && planned.quantum <= quantum
         {
             for server in planned.first.max(first)..planned.end.min(end) {
-                let new = || HeartbeatFaults::new(setup.server_stream(STREAM_PURPOSE, ServerId(server)));
+                let new =
+                    || HeartbeatFaults::new(setup.server_stream(STREAM_PURPOSE, ServerId(server)));
                 self.by_server
                     .entry(server)
                     .or_insert_with(new)
@@ -89,7 +90,9 @@ impl HeartbeatFaults {
             HeartbeatChange::Loss(probability) => faults.loss = probability,
             HeartbeatChange::Delay(by_ns) => faults.delay_ns = by_ns,
             HeartbeatChange::Lie(lie) => faults.lie = lie,
-            HeartbeatChange::Inconsistent(kind) => (faults.inconsistent, self.version) = (kind, None),
+            HeartbeatChange::Inconsistent(kind) => {
+                (faults.inconsistent, self.version) = (kind, None)
+            }
         }
     }
 

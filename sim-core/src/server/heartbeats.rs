@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use bevy_ecs::prelude::Component;
 
 use super::heartbeat_faults::{HeartbeatFaults, ShardHeartbeatFaults};
+use crate::config::Fanout;
+use crate::config::setup::RunParams;
+use crate::messages::{Heartbeat, Mailbox};
 use crate::util::ids::ServerId;
 use crate::util::rng::{Purpose, RngExt, SimRng};
 use crate::util::server_columns::ServerLayout;
 use crate::util::time::Nanos;
 use crate::util::timing_wheel::TimingWheel;
-use crate::config::Fanout;
-use crate::config::setup::RunParams;
-use crate::messages::{Mailbox, Heartbeat};
 
 /// The heartbeat schedule and the heartbeats in transit for one shard of servers.
 #[derive(Component, Debug)]

@@ -3,10 +3,10 @@
 
 use super::checker::Checker;
 use super::error::{ConfigError, ErrorKind};
-use super::value_types::ValueType;
 use super::reader::{Item, Section, SettingsReader, enter, join, list};
-use super::schema::{KeyDoc, KeyVisitor, Settings, Serialized};
+use super::schema::{KeyDoc, KeyVisitor, Serialized, Settings};
 use super::toml_tree::{Value, format_key};
+use super::value_types::ValueType;
 
 /// An `Option`. The first field is the word that stands for `None`, such as `"never"`. If it is
 /// empty, only a missing key means `None`.
@@ -95,7 +95,7 @@ macro_rules! forward_to_inner {
             self.$inner.read(reader, item)
         }
 
-        fn write(&self, value: &mut T) -> Written {
+        fn write(&self, value: &mut T) -> Serialized {
             self.$inner.write(value)
         }
 

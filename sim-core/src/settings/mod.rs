@@ -11,7 +11,6 @@
 pub mod checker;
 pub mod combinators;
 pub mod error;
-pub mod value_types;
 pub mod one_of;
 pub mod overrides;
 pub mod prelude;
@@ -21,12 +20,13 @@ pub mod suggest;
 pub mod tables;
 pub mod toml_tree;
 pub mod units;
+pub mod value_types;
 pub mod values;
 
-pub use overrides::{Overlay, split_key, resolve_policy_alias};
-pub use reader::{Item, Section, SettingsReader, SourceTexts, path_covers, join, list};
+pub use overrides::{Overlay, resolve_policy_alias, split_key};
+pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_covers};
 pub use schema::KeyDeclaration;
 pub use suggest::{did_you_mean, nearest};
-pub use toml_tree::{Entry, TomlNode, Location, SourceLayer, Value, parse_file};
+pub use toml_tree::{Entry, Location, SourceLayer, TomlNode, Value, parse_file};
 pub use units::{RawRate, parse_rate};
 pub use values::text;

@@ -4,10 +4,10 @@
 //! the binary.
 
 use super::checker::Checker;
-use super::value_types::ValueType;
 use super::reader::{Item, Section, SettingsReader};
 use super::schema::{KeyDoc, KeyVisitor, Serialized};
 use super::toml_tree::Value;
+use super::value_types::ValueType;
 use super::values;
 
 /// An enum of which a settings file selects one variant by name.
@@ -157,7 +157,9 @@ impl KeyVisitor<'_, '_, '_> {
                     }
                     // An unknown key may be a misspelled variant name, and is reported separately.
                     [] if section.unknown().next().is_some() => {}
-                    [] => self.reject_table("nothing is chosen: it is not clear what holds", &allowed),
+                    [] => {
+                        self.reject_table("nothing is chosen: it is not clear what holds", &allowed)
+                    }
                     _ => self.reject_table(
                         "says two things: with a second choice it is not clear what holds",
                         &allowed,

@@ -2,8 +2,8 @@
 //! scenario file before it is read.
 
 use super::error::{ConfigError, Origin};
-use super::reader::{path_covers, join};
-use super::toml_tree::{Entry, TomlNode, Location, SourceLayer, Value, parse_override};
+use super::reader::{join, path_covers};
+use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value, parse_override};
 
 /// Maximum number of segments in an override's key.
 const MAX_SEGMENTS: usize = 12;
@@ -50,7 +50,12 @@ pub(crate) fn format_override(key: &str, value: &str) -> String {
 
 /// Applies the override with the given `index` to the tree, replacing any earlier value. Returns an
 /// error if it cannot be applied.
-pub(crate) fn apply(root: &mut TomlNode, index: usize, key: &str, value: &str) -> Option<ConfigError> {
+pub(crate) fn apply(
+    root: &mut TomlNode,
+    index: usize,
+    key: &str,
+    value: &str,
+) -> Option<ConfigError> {
     let text = SourceLayer::Override(index);
     let key_place = &Location {
         layer: text,
@@ -124,7 +129,10 @@ fn policy_tables(names: &TomlNode) -> Option<Vec<Entry>> {
         Value::Text(_) => std::slice::from_ref(names),
         _ => return None,
     };
-    let table = |TomlNode { location: place, value }: &TomlNode| {
+    let table = |TomlNode {
+                     location: place,
+                     value,
+                 }: &TomlNode| {
         let Value::Text(name) = value else {
             return None;
         };
@@ -168,7 +176,11 @@ fn override_policies(old: &TomlNode, new: TomlNode) -> TomlNode {
 ///
 /// Missing parent tables are created. A scalar in the way is replaced by a table, and the type
 /// error that results later points at the override.
-pub(crate) fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<ConfigError> {
+pub(crate) fn set(
+    root: &mut TomlNode,
+    overlay: Overlay<'_>,
+    origin: Origin,
+) -> Option<ConfigError> {
     let Overlay {
         key,
         key_location: key_place,

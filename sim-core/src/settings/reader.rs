@@ -8,7 +8,7 @@ use std::iter::successors;
 
 use super::error::{ConfigError, ErrorKind, Origin};
 use super::suggest::nearest;
-use super::toml_tree::{Entry, TomlNode, Location, SourceLayer, Value};
+use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value};
 
 /// Maximum number of source characters quoted in an error.
 const MAX_QUOTED_CHARS: usize = 60;

@@ -9,9 +9,9 @@ use std::fmt;
 use serde::Deserialize;
 
 use super::checker::Checker;
-use super::value_types::ValueType;
 use super::reader::{Item, Section, SettingsReader, join};
 use super::toml_tree::quoted;
+use super::value_types::ValueType;
 use crate::util::format::unique;
 
 /// The reference entry for one key, as printed by `lbsim list keys`.
@@ -140,7 +140,7 @@ macro_rules! declaration {
         }
 
         impl $crate::settings::prelude::Settings for $name {
-            fn keys(&mut self, keys: &mut $crate::settings::prelude::Keys<'_, '_, '_>) {
+            fn keys(&mut self, keys: &mut $crate::settings::prelude::KeyVisitor<'_, '_, '_>) {
                 let Self { $($field,)* } = self;
                 $crate::rows! {
                     keys;
@@ -208,7 +208,7 @@ macro_rules! declaration {
             }
         }
 
-        impl $crate::settings::prelude::Alternatives for $name {
+        impl $crate::settings::prelude::SettingsEnum for $name {
             fn first() -> Self {
                 Self::named(Self::WORDS[0]).expect("every entry of WORDS names a variant")
             }
@@ -233,9 +233,9 @@ macro_rules! declaration {
                 }
             }
 
-            fn chosen(&mut self, keys: &mut $crate::settings::prelude::Keys<'_, '_, '_>) {
+            fn chosen(&mut self, keys: &mut $crate::settings::prelude::KeyVisitor<'_, '_, '_>) {
                 // Both are unused if every variant is a plain word.
-                let meaning = $crate::settings::prelude::Alternatives::about(self);
+                let meaning = $crate::settings::prelude::SettingsEnum::about(self);
                 let _ = (&keys, meaning);
                 match self {
                     $(Self::$variant $(($value))? $({ $($field,)* })? => {
@@ -261,7 +261,7 @@ macro_rules! declaration {
         }
 
         impl $crate::settings::prelude::Settings for $name {
-            fn keys(&mut self, keys: &mut $crate::settings::prelude::Keys<'_, '_, '_>) {
+            fn keys(&mut self, keys: &mut $crate::settings::prelude::KeyVisitor<'_, '_, '_>) {
                 keys.one_of(self);
             }
         }
@@ -501,9 +501,14 @@ impl KeyVisitor<'_, '_, '_> {
                 inner.close(reader);
             }
             Self::Write(pairs) => {
-                pairs.push((key.to_owned(), Serialized::Table(KeyVisitor::serialize(visit))));
+                pairs.push((
+                    key.to_owned(),
+                    Serialized::Table(KeyVisitor::serialize(visit)),
+                ));
             }
-            Self::Check(checker) => checker.within(key, |checker| visit(&mut KeyVisitor::Check(checker))),
+            Self::Check(checker) => {
+                checker.within(key, |checker| visit(&mut KeyVisitor::Check(checker)))
+            }
             Self::List(keys, path) => visit(&mut KeyVisitor::List(keys, &join(path, key))),
         }
     }

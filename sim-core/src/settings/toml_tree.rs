@@ -91,8 +91,9 @@ impl fmt::Display for Value {
                 )
             }
             Self::Table(entries) => {
-                let entry =
-                    |Entry { key, node, .. }: &Entry| format!("{} = {}", format_key(key), node.value);
+                let entry = |Entry { key, node, .. }: &Entry| {
+                    format!("{} = {}", format_key(key), node.value)
+                };
                 write!(f, "{{ {} }}", joined(entries.iter().map(entry).collect()))
             }
         }
@@ -288,7 +289,10 @@ fn node(value: &Spanned<DeValue<'_>>, layer: SourceLayer, offset: usize, depth: 
         ),
         DeValue::Table(table) => Value::Table(entries(table, layer, offset, child_depth)),
     };
-    TomlNode { location: place, value }
+    TomlNode {
+        location: place,
+        value,
+    }
 }
 
 fn locate<T>(spanned: &Spanned<T>, layer: SourceLayer, offset: usize) -> Location {
@@ -305,13 +309,15 @@ mod tests {
 
     #[test]
     fn every_syntax_error_is_reported() {
-        let errors = parse_file("a = \nb = 1\nc = = 2\n", SourceLayer::File).expect_err("two errors");
+        let errors =
+            parse_file("a = \nb = 1\nc = = 2\n", SourceLayer::File).expect_err("two errors");
         assert!(errors.len() >= 2, "{errors:?}");
     }
 
     #[test]
     fn control_characters_are_replaced() {
-        let root = parse_file("\"\\u001b]0;a\" = \"b\\u0007\\nc\"", SourceLayer::File).expect("TOML");
+        let root =
+            parse_file("\"\\u001b]0;a\" = \"b\\u0007\\nc\"", SourceLayer::File).expect("TOML");
         assert_eq!(
             root.get("\u{fffd}]0;a").expect("a key").value.to_string(),
             "\"b\u{fffd}\\u000Ac\""

@@ -3,7 +3,9 @@
 
 use std::ops::{Bound, RangeBounds};
 
-pub use super::combinators::{Summarized, ByName, Like, OrWord, ListOf, Table, Tables, WithRangeText, optional};
+pub use super::combinators::{
+    ByName, Like, ListOf, OrWord, Summarized, Table, Tables, WithRangeText, optional,
+};
 pub use super::one_of::OneOf;
 
 use super::checker::Checker;
@@ -345,7 +347,8 @@ impl ValueType<f64> for Number {
     }
 
     fn check(&self, value: &mut f64, checker: &mut Checker) {
-        let message = ErrorMessage::new("is out of range").allowed(ValueType::<f64>::allowed(self).1);
+        let message =
+            ErrorMessage::new("is out of range").allowed(ValueType::<f64>::allowed(self).1);
         checker.check(self.contains(*value), "", &[], message);
     }
 
@@ -373,7 +376,8 @@ impl ValueType<u32> for Number {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
         let number = values::number(reader, item)?;
         if !self.contains(number) {
-            reader.reject(item, "is out of range").allowed = Some(ValueType::<f64>::allowed(self).1);
+            reader.reject(item, "is out of range").allowed =
+                Some(ValueType::<f64>::allowed(self).1);
             return None;
         }
         Some((number * 1e6).round() as u32)

@@ -3,13 +3,13 @@
 use rayon::prelude::*;
 use toml::{Table, Value};
 
-use crate::util::time::Nanos;
 use crate::config::POLICIES;
 use crate::config::{PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
-use crate::model::result::RunResult;
 use crate::metrics::columns::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric};
-use crate::metrics::results::{RunMetrics, MetricIndex};
+use crate::metrics::results::{MetricIndex, RunMetrics};
+use crate::model::result::RunResult;
+use crate::util::time::Nanos;
 
 #[test]
 fn fleets_behave_as_described() {

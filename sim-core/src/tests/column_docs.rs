@@ -5,14 +5,14 @@
 
 use std::fs;
 
-use crate::util::statistics::ranking::Direction;
 use crate::metrics::columns::tables::{
     BASELINE_KEY, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS, POINT_SUFFIXES, RUN_KEYS,
 };
 use crate::metrics::columns::{
-    KeyColumn, METRICS, NODE_COLUMNS, DETAIL_KEYS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
+    DETAIL_KEYS, KeyColumn, METRICS, NODE_COLUMNS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
     SERVER_SERIES_COLUMNS,
 };
+use crate::util::statistics::ranking::Direction;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/README.md");
 const START: &str = "<!-- columns of runs: written by `cargo xtask docs` -->\n";

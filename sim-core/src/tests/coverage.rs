@@ -4,9 +4,9 @@
 //! discards the warmup, and applies Student's t to the replication means.
 
 use super::{base_scenario_with, is_campaign};
+use crate::engine::simulation::{Options, simulate};
 use crate::util::statistics::stopping_rule::{HalfWidth, PrecisionTarget, checkpoints};
 use crate::util::statistics::{CONFIDENCE, Interval, mean_interval};
-use crate::engine::simulation::{Options, simulate};
 
 /// Returns the mean latency in milliseconds of each replication: about 2,500 requests at 50% load.
 fn means(experiment: u32, replications: std::ops::Range<u32>) -> impl Iterator<Item = f64> {

@@ -2,11 +2,11 @@
 //! compared with each other see identical requests.
 
 use super::{InMemoryTrace, base_scenario_with, run};
-use crate::util::time::{MILLISECOND, Nanos, SECOND};
 use crate::config::{Scenario, ServerGroup};
 use crate::engine::simulation::{Options, RunError, simulate};
 use crate::model::arrivals::{TraceRecord, TraceSource};
-use crate::model::result::{ServerCondition, RunResult, ServerFrame};
+use crate::model::result::{RunResult, ServerCondition, ServerFrame};
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
 
 /// Overrides that use many random streams: random delays and heartbeats, full and crashing servers,
 /// timeouts and retries.
@@ -70,7 +70,11 @@ fn only_the_ratios_of_times_matter() {
         drain = '10000ms'
         servers.0.service.exponential.mean = '10ms'";
     for policy in ["random", "round_robin", "two_choices"] {
-        let run_with = |times: &str| run(&base_scenario_with(&format!("policy = '{policy}'\n{times}")));
+        let run_with = |times: &str| {
+            run(&base_scenario_with(&format!(
+                "policy = '{policy}'\n{times}"
+            )))
+        };
         let (fast, slow) = (run_with(times), run_with(&times.replace("ms'", "s'")));
         let picks = |r: &RunResult| r.servers.iter().map(|s| s.picks).collect::<Vec<_>>();
         assert_eq!(

@@ -25,7 +25,10 @@ fn the_key_that_needs_too_much_memory_is_named() {
             Some("replications_max"),
         ),
     ] {
-        let error = memory::check_fits(&base_scenario_with(&format!("{LARGE}{change}")), memory_bytes);
+        let error = memory::check_fits(
+            &base_scenario_with(&format!("{LARGE}{change}")),
+            memory_bytes,
+        );
         assert_eq!(error.map(|error| error.key).as_deref(), key, "{change}");
     }
 }

@@ -43,7 +43,8 @@ fn fraction(result: &RunResult, outcome: Outcome) -> f64 {
 }
 
 /// Number of client requests that did not succeed.
-const FAILED: Metric = |result| (result.measured.arrived - result.measured.count(Outcome::Ok)) as f64;
+const FAILED: Metric =
+    |result| (result.measured.arrived - result.measured.count(Outcome::Ok)) as f64;
 /// Number of servers in the front fleet at the end of the run.
 const SERVERS: Metric = |result| result.series.last().expect("a bin").servers as f64;
 

@@ -10,27 +10,20 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "sim-core/src/",
         &[
-            &["base"],
-            &["document", "messages"],
+            &["util"],
+            &["settings", "messages"],
             &["model"],
             &["policy"],
             &["config"],
             &["server", "node"],
             &["engine"],
-            &["report"],
+            &["metrics"],
             &["reference", "tests"],
         ],
     ),
     (
         "sim-cli/render/src/",
-        &[
-            &["format"],
-            &["wizard"],
-            &["text"],
-            &["json"],
-            &["drill"],
-            &["html"],
-        ],
+        &[&["format"], &["wizard"], &["text"], &["json"], &["html"]],
     ),
     ("sim-cli/src/", &[&["terminal"], &["server"], &["commands"]]),
 ];
@@ -154,7 +147,7 @@ fn modules_use_only_lower_layers() {
             continue;
         };
         let layer = |folder: &str| layers.iter().position(|layer| layer.contains(&folder));
-        let is_test = ["tests.rs", "fixture.rs", "goodness.rs"]
+        let is_test = ["tests.rs", "fixture.rs", "goodness_of_fit.rs"]
             .iter()
             .any(|end| file.ends_with(end));
         if folder == "tests" || is_test {

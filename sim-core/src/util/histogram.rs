@@ -114,7 +114,8 @@ impl LatencyHistogram {
 
     /// Returns the fraction of durations in buckets above that of `ns`, or 0 if there are none.
     pub fn fraction_above(&self, ns: Nanos) -> f64 {
-        self.counts.iter().skip(bucket_index(ns) + 1).sum::<u64>() as f64 / self.count().max(1) as f64
+        self.counts.iter().skip(bucket_index(ns) + 1).sum::<u64>() as f64
+            / self.count().max(1) as f64
     }
 
     /// Returns whether no duration was recorded.

@@ -2,20 +2,20 @@
 //!
 //! Nothing in this module depends on the load balancing model.
 
+pub mod bucket_queue;
 pub mod event_order;
+pub mod format;
 #[cfg(test)]
 pub mod goodness_of_fit;
-pub mod ids;
 pub mod histogram;
-pub mod sequence_map;
-pub mod bucket_queue;
+pub mod ids;
 pub mod lru;
+pub mod min_set;
 pub mod rng;
+pub mod sequence_map;
 pub mod server_columns;
 pub mod sorted_window;
 pub mod statistics;
-pub mod format;
-pub mod min_set;
 pub mod time;
 pub mod time_grid;
 pub mod timing_wheel;

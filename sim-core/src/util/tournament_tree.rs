@@ -93,7 +93,10 @@ impl TournamentTree {
             .orders
             .get(item as usize)
             .filter(|&&order| order != NO_KEY)?;
-        Some((from_ordered_bits((order >> 64) as u64), from_ordered_bits(order as u64)))
+        Some((
+            from_ordered_bits((order >> 64) as u64),
+            from_ordered_bits(order as u64),
+        ))
     }
 
     /// Returns the smallest item with its `(key, rank)`, or `None` if no item has a key.

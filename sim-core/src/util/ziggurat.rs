@@ -126,7 +126,10 @@ impl Exponential {
                 // The distribution is memoryless, so the excess over the tail's start is a new
                 // sample.
                 beyond += EXPONENTIAL_TAIL;
-            } else if self.0.covers(layer, unit_interval(more_bits()), libm::exp(-x)) {
+            } else if self
+                .0
+                .covers(layer, unit_interval(more_bits()), libm::exp(-x))
+            {
                 return beyond + x;
             }
             let bits = more_bits();

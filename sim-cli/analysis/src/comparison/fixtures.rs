@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sim_core::config::Scenario;
-use sim_core::metrics::results::{RunMetrics, Run};
+use sim_core::metrics::results::{Run, RunMetrics};
 use sim_core::metrics::{MetricId, Point, Results};
 
 /// One server at half load for one second, without faults.

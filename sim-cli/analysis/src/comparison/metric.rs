@@ -1,9 +1,9 @@
 //! Chooses the metric on which alternatives are ranked.
 
 use serde::{Serialize, Serializer};
-use sim_core::util::statistics::ranking::Direction;
-use sim_core::config::{Scenario, DEFAULT_KIND};
+use sim_core::config::{DEFAULT_KIND, Scenario};
 use sim_core::metrics::{Metric, MetricId, MetricRef, Results};
+use sim_core::util::statistics::ranking::Direction;
 
 /// Returns the latency metric that matters most to the users of the scenario's service.
 ///

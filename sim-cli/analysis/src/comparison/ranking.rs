@@ -2,10 +2,10 @@
 
 use bench_harness::sweep::plan;
 use serde::Serialize;
+use sim_core::metrics::{Inputs, Point, Results};
+use sim_core::settings::{RawRate, parse_rate};
 use sim_core::util::statistics::ranking::{Finding, Ranking};
 use sim_core::util::statistics::{Interval, PairedDifference};
-use sim_core::settings::{RawRate, parse_rate};
-use sim_core::metrics::{Inputs, Point, Results};
 
 use super::winner::{FAR_BETTER_FACTOR, GuardrailViolation, Outcome, pick_winner};
 use super::{CapacityAxis, POLICY_KEY, RankingMetric, TRAFFIC_KEY};

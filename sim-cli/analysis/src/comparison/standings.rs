@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 
 use serde::Serialize;
-use sim_core::util::format::unique;
 use sim_core::metrics::MetricId;
+use sim_core::util::format::unique;
 
 use super::{Alternative, Comparison, Setting, Standing};
 

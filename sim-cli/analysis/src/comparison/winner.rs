@@ -9,9 +9,9 @@
 //! alternative without a violation.
 
 use serde::Serialize;
+use sim_core::metrics::{Metric, MetricId, Point};
 use sim_core::util::histogram::RESOLUTION;
 use sim_core::util::statistics::ranking::{Candidate, Direction, Finding, Ranking, rank};
-use sim_core::metrics::{Metric, MetricId, Point};
 
 use super::RankingMetric;
 

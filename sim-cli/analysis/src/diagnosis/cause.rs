@@ -1,11 +1,11 @@
 //! Classifies why a policy performs badly, from its verdict and the means of its metrics.
 
 use serde::Serialize;
-use sim_core::util::time::seconds;
 use sim_core::config::{FaultKind, PolicyConfig, Scenario};
-use sim_core::model::result::{Counts, Outcome};
 use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
 use sim_core::metrics::{MetricId, Point};
+use sim_core::model::result::{Counts, Outcome};
+use sim_core::util::time::seconds;
 
 /// Highest server utilization, relative to the mean, at which the load still counts as even.
 const MAX_EVEN_IMBALANCE: f64 = 1.25;
@@ -156,8 +156,8 @@ impl Context {
         let policy = point.config();
         let has_heartbeats = scenario.balancer(point.policy_index).has_heartbeats;
         // A custom policy can read the heartbeats without declaring it.
-        let selects_by_heartbeats =
-            policy.requirements().reported_load || matches!(policy.underlying(), PolicyConfig::Custom(_));
+        let selects_by_heartbeats = policy.requirements().reported_load
+            || matches!(policy.underlying(), PolicyConfig::Custom(_));
         // A slow server does not add cache misses under a policy that ignores prompts, so the slow
         // server is the better explanation there.
         let mut faults = scenario.faults.iter();
@@ -193,11 +193,16 @@ fn classify(verdict: Verdict, context: Context, mean: Mean<'_>) -> Option<Cause>
         Verdict::Backlogged => cache_misses.unwrap_or(Cause::Backlog),
         // Rejected clients that retry immediately inflate the offered load, but not the
         // utilization.
-        Verdict::Overloaded if hit_balancer_limit(mean) && mean(MetricId::Utilization) < SATURATED_UTILIZATION => {
+        Verdict::Overloaded
+            if hit_balancer_limit(mean) && mean(MetricId::Utilization) < SATURATED_UTILIZATION =>
+        {
             Cause::BalancerLimit
         }
         // The requests would fit without their additional attempts.
-        Verdict::Overloaded if load < SATURATED_UTILIZATION && load * mean(MetricId::Amplification) > SATURATED_UTILIZATION => {
+        Verdict::Overloaded
+            if load < SATURATED_UTILIZATION
+                && load * mean(MetricId::Amplification) > SATURATED_UTILIZATION =>
+        {
             if mean(MetricId::RetriedTotal) > mean(MetricId::HedgedTotal) {
                 Cause::RetryStorm
             } else {
@@ -284,7 +289,8 @@ pub(super) fn costly_miss_share(point: &Point) -> Option<f64> {
     let latency_ms = point
         .mean(MetricId::FirstTokenMsP50)
         .or_else(|| point.mean(MetricId::LatencyMsMean))?;
-    let added_utilization = penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.miss_concurrency();
+    let added_utilization =
+        penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.miss_concurrency();
     let is_costly =
         penalty_ns / 1e6 > SIGNIFICANT_SHARE * latency_ms || added_utilization > SIGNIFICANT_SHARE;
     (miss_share > MIN_AVOIDABLE_MISS_SHARE && is_costly).then_some(miss_share)

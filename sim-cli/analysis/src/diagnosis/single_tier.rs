@@ -1,13 +1,13 @@
 //! Refines a general [`Cause`] with what is known about the configuration and the faults.
 
 use serde::Serialize;
-use sim_core::util::time::seconds;
 use sim_core::config::{Avoid, Fault, FaultKind, HealthConfig, PolicyConfig, Scenario};
 use sim_core::messages::load_signal::CacheEventScope;
-use sim_core::model::result::Counts;
 use sim_core::metrics::stability::SATURATED_UTILIZATION;
 use sim_core::metrics::worst_period::find_worst_period;
 use sim_core::metrics::{MetricId, Point};
+use sim_core::model::result::Counts;
+use sim_core::util::time::seconds;
 
 use super::cause::{Cause, SIGNIFICANT_SHARE, costly_miss_share};
 
@@ -131,8 +131,7 @@ impl Diagnosis {
     /// Diagnoses the tier of `point`, given the outcomes of the requests in its worst period.
     pub(crate) fn with_worst_period(point: &Point, worst_period: Option<&Counts>) -> Option<Self> {
         let cause = choose_cause(Cause::for_point(point)?, worst_period);
-        let is_outage =
-            worst_period.is_some_and(|counts| counts.error_rate() > OUTAGE_ERROR_RATE);
+        let is_outage = worst_period.is_some_and(|counts| counts.error_rate() > OUTAGE_ERROR_RATE);
         let diagnosis = check_autoscaler(point)
             .or_else(|| check_connections(point).filter(|_| cause.is_capacity_problem()))
             .unwrap_or_else(|| {

@@ -6,9 +6,9 @@
 use std::iter::{once, successors};
 
 use serde::Serialize;
-use sim_core::util::time::{MILLISECOND, Nanos};
 use sim_core::config::{FRONT, FaultKind, Scenario, WhenBusy};
 use sim_core::metrics::{MetricId, Point};
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::single_tier::Diagnosis;
 use crate::dependencies::PoolOversubscription;
@@ -72,7 +72,11 @@ impl Tier {
 
     /// Returns how long the tier's load balancers wait for a server's response.
     fn timeout_ns(&self) -> Option<Nanos> {
-        let attempts = self.point.scenario.balancer(self.point.policy_index).attempts;
+        let attempts = self
+            .point
+            .scenario
+            .balancer(self.point.policy_index)
+            .attempts;
         attempts.retries.attempt_timeout_ns.or(attempts.timeout_ns)
     }
 }
@@ -203,8 +207,9 @@ fn check_lost_sidecar(tiers: &[Tier], index: usize) -> Option<TierProblem> {
     let caller = &tiers[tiers[index].caller?];
     let has_sidecars = scenario.nodes.count == caller.point.scenario.server_count();
     let only_some_balancers_fail = !scenario.is_fault_free()
-        && (scenario.faults.iter().enumerate())
-            .all(|(number, fault)| fault.kind.targets_nodes() && !fault.affects_all(scenario, number));
+        && (scenario.faults.iter().enumerate()).all(|(number, fault)| {
+            fault.kind.targets_nodes() && !fault.affects_all(scenario, number)
+        });
     (has_sidecars && only_some_balancers_fail).then(|| TierProblem::LostSidecar {
         caller: caller.name.clone(),
     })

@@ -1,7 +1,7 @@
 //! A change to a load balancer's configuration: the directives that the user writes, and the
 //! scenario settings that simulate them.
 
-use lbsim_import::proxy::patch::{RecommendedDirective, ConfigFile, Edit};
+use lbsim_import::proxy::patch::{ConfigFile, Edit, RecommendedDirective};
 use serde::Serialize;
 use sim_core::settings::reader::path_covers;
 use sim_core::settings::tables::merge_into;
@@ -168,11 +168,14 @@ impl Change {
         if self.has_placeholders() {
             return None;
         }
-        let directives = self.directives.iter().map(|directive| RecommendedDirective {
-            text: &directive.text,
-            spot: &directive.section,
-            path: &directive.yaml_path,
-        });
+        let directives = self
+            .directives
+            .iter()
+            .map(|directive| RecommendedDirective {
+                text: &directive.text,
+                spot: &directive.section,
+                path: &directive.yaml_path,
+            });
         file.edits(&directives.collect::<Vec<_>>())
             .filter(|edits| !edits.is_empty())
     }

@@ -5,11 +5,13 @@
 //! custom tests follow the built-in ones.
 
 use bench_harness::error::ConfigResult;
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
-use sim_core::config::{BUILT_IN_TESTS, FailureTest, Arrivals, ConfigError, FaultKind, Origin, Scenario};
+use sim_core::config::{
+    Arrivals, BUILT_IN_TESTS, ConfigError, FailureTest, FaultKind, Origin, Scenario,
+};
+use sim_core::model::key_parts::KeysConfig;
 use sim_core::settings;
 use sim_core::settings::units::format_duration;
-use sim_core::model::key_parts::KeysConfig;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use toml::Value;
 
 use super::remediations::are_pods;
@@ -101,7 +103,10 @@ fn template_named_like(custom_name: &str) -> Option<&'static FailureTest> {
 
 /// Returns the custom test that replaces `template` by having the same name. The baseline, which is
 /// the first template, cannot be replaced.
-fn custom_replacement<'s>(scenario: &'s Scenario, template: &FailureTest) -> Option<&'s FailureTest> {
+fn custom_replacement<'s>(
+    scenario: &'s Scenario,
+    template: &FailureTest,
+) -> Option<&'s FailureTest> {
     if BUILT_IN_TESTS.first() == Some(template) {
         return None;
     }
@@ -238,7 +243,11 @@ fn front_variables(builder: &ScenarioBuilder<'_>) -> Vec<Variable> {
     let prefill_servers = base.prefill_servers;
     let first_decoder =
         (prefill_servers > 0).then(|| format!("{prefill_servers}..{}", prefill_servers + 1));
-    let hot_keys = base.workload.keys.as_ref().and_then(KeysConfig::hot_key_toml);
+    let hot_keys = base
+        .workload
+        .keys
+        .as_ref()
+        .and_then(KeysConfig::hot_key_toml);
     vec![
         Variable::optional("{clients}", client_connections),
         Variable::optional("{scaled}", scaled_at),

@@ -3,11 +3,11 @@
 use std::sync::{Arc, LazyLock};
 
 use lbsim_import::proxy;
-use sim_core::util::time::{MILLISECOND, SECOND};
 use sim_core::config::{FailureTest, Scenario};
-use sim_core::model::result::{SeriesBin, Outcome, RunResult};
-use sim_core::metrics::results::{RunMetrics, Run};
+use sim_core::metrics::results::{Run, RunMetrics};
 use sim_core::metrics::{MetricId, Point, Results};
+use sim_core::model::result::{Outcome, RunResult, SeriesBin};
+use sim_core::util::time::{MILLISECOND, SECOND};
 
 use super::change::Change;
 use super::measurement::{Measurement, TestResult};

@@ -62,7 +62,8 @@ impl StressAxis {
             return Vec::new();
         }
         // With an autoscaler or closed-loop clients, the utilization adapts and sets no limit.
-        let is_load_fixed = !scenario.is_autoscaled() && scenario.closed_loops().flatten().count() == 0;
+        let is_load_fixed =
+            !scenario.is_autoscaled() && scenario.closed_loops().flatten().count() == 0;
         let max_load_factor = match scenario.offered_per_s() {
             Some(offered) if is_load_fixed && offered > 0.0 => {
                 (MAX_UTILIZATION * scenario.capacity_per_s() / offered).max(1.0)

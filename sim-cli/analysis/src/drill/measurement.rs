@@ -2,9 +2,9 @@
 //! results.
 
 use serde::{Serialize, Serializer};
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::FailureTest;
 use sim_core::metrics::Point;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 /// An error rate that rises by no more than this is attributed to chance.
 const ERROR_RATE_TOLERANCE: f64 = 2e-3;

@@ -7,7 +7,7 @@
 //! survive. It ends when the count has survived two rounds in a row, each with a new seed.
 
 use serde::Serialize;
-use sim_core::config::{FailureTest, Expectation, Scenario};
+use sim_core::config::{Expectation, FailureTest, Scenario};
 use sim_core::metrics::MetricId;
 
 use super::change::Change;

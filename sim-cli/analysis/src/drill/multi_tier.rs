@@ -1,6 +1,6 @@
 //! Changes for scenarios with dependencies, in which each tier has its own load balancers.
 
-use sim_core::config::{FRONT, Dependency, Scenario};
+use sim_core::config::{Dependency, FRONT, Scenario};
 use toml::Table;
 
 use super::change::Change;

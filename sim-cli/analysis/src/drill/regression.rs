@@ -116,8 +116,10 @@ pub fn check_regressions(
     new: &DrillTarget<'_>,
 ) -> Result<RegressionReport, DrillError> {
     let pairs = pair_tests(old, new);
-    let old_tests: Suite<&FailureTest> = pairs.iter().filter_map(|pair| pair.old.as_ref()).collect();
-    let new_tests: Suite<&FailureTest> = pairs.iter().filter_map(|pair| pair.new.as_ref()).collect();
+    let old_tests: Suite<&FailureTest> =
+        pairs.iter().filter_map(|pair| pair.old.as_ref()).collect();
+    let new_tests: Suite<&FailureTest> =
+        pairs.iter().filter_map(|pair| pair.new.as_ref()).collect();
 
     let (Runner { mut slo, .. }, mut old_results) =
         Runner::evaluate_current(old, &old_tests, None)?;

@@ -6,11 +6,11 @@
 //! measurements on real proxies that they rest on.
 
 use serde::Serialize;
-use sim_core::util::time::{Nanos, SECOND};
 use sim_core::config::{KeptSetting, Scenario};
+use sim_core::model::failure::FailureKind;
 use sim_core::settings::tables::at;
 use sim_core::settings::units::parse_duration;
-use sim_core::model::failure::FailureKind;
+use sim_core::util::time::{Nanos, SECOND};
 use toml::{Table, Value};
 
 /// Outlier detection that may eject more than this fraction of the servers can cause an outage.

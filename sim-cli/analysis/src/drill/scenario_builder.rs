@@ -7,15 +7,15 @@
 //! covers the last two, or only the recovery period if the test says `counts = "after"`.
 
 use bench_harness::error::ConfigResult;
-use sim_core::util::time::{Nanos, SECOND};
 use sim_core::config::{
-    FailureTest, DrillConfig, SHARED_KEYS, FaultKind, BALANCER_KEYS, PolicyConfig, Scenario, is_in_tables,
-    raw_tree, has_traced_tokens,
+    BALANCER_KEYS, DrillConfig, FailureTest, FaultKind, PolicyConfig, SHARED_KEYS, Scenario,
+    has_traced_tokens, is_in_tables, raw_tree,
 };
 use sim_core::settings::TomlNode;
 use sim_core::settings::tables::merge_into;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::units::{format_duration, parse_duration};
+use sim_core::util::time::{Nanos, SECOND};
 use toml::{Table, Value};
 
 use super::change::{Change, flatten};
@@ -166,7 +166,11 @@ impl<'a> ScenarioBuilder<'a> {
     }
 
     /// Builds the scenario for `test` with one policy for each of `changes`.
-    pub fn build_side_by_side(&self, test: &FailureTest, changes: &[Change]) -> ConfigResult<Scenario> {
+    pub fn build_side_by_side(
+        &self,
+        test: &FailureTest,
+        changes: &[Change],
+    ) -> ConfigResult<Scenario> {
         let mut scenario = (self.read)(&self.overrides(test, changes))?;
         scenario.chaos = None;
         // Clear what does not affect the runs, so that equivalent scenarios compare as equal.
@@ -231,9 +235,9 @@ impl<'a> ScenarioBuilder<'a> {
         };
         let end_ns = fault_end_ns.saturating_add(recovery_ns * self.time_scale);
         let duration = |ns| Value::from(format_duration(ns)).to_string();
-        let arrivals = self
-            .base
-            .scaled_arrivals_toml(test.traffic, fault_start_ns, test.duration_ns);
+        let arrivals =
+            self.base
+                .scaled_arrivals_toml(test.traffic, fault_start_ns, test.duration_ns);
         [
             ("workload.arrivals", arrivals),
             ("duration", duration(end_ns)),

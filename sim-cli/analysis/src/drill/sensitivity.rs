@@ -6,10 +6,10 @@
 
 use bench_harness::simulate::is_without_failures;
 use serde::Serialize;
-use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos};
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario};
-use sim_core::settings::units::format_duration;
 use sim_core::policy::view::sets::ZoneRule;
+use sim_core::settings::units::format_duration;
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos};
 
 use super::measurement::{Measurement, TestResult};
 use super::runner::{AdaptiveSearch, Case};
@@ -160,8 +160,13 @@ fn may_black_hole_more(current: &Measurement) -> bool {
 pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
     let (scenario, stated) = (&builder.base, &builder.stated);
     let nodes = &scenario.nodes;
-    let is_from_user =
-        |key: &str| stated.has(key) && scenario.assumptions.iter().all(|assumed| assumed.key != key);
+    let is_from_user = |key: &str| {
+        stated.has(key)
+            && scenario
+                .assumptions
+                .iter()
+                .all(|assumed| assumed.key != key)
+    };
 
     let mut assumptions: Vec<Assumption> = scenario
         .load_assumptions()

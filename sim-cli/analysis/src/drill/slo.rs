@@ -2,11 +2,11 @@
 
 use bench_harness::simulate::is_without_failures;
 use serde::Serialize;
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{Expectation, Fault, FaultKind, Scenario};
-use sim_core::model::result::RunResult;
 use sim_core::metrics::recovery_time::{RecoveryThresholds, recovery_time_ns};
 use sim_core::metrics::{MetricId, MetricRef, Point};
+use sim_core::model::result::RunResult;
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::measurement::{Measurement, SloStatus};
 use super::scenario_builder::measurement_lead_ns;

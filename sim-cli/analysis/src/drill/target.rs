@@ -3,9 +3,9 @@
 use std::error::Error;
 
 use bench_harness::error::ConfigResult;
-use sim_core::config::{FailureTest, ConfigError, Scenario};
-use sim_core::settings::did_you_mean;
+use sim_core::config::{ConfigError, FailureTest, Scenario};
 use sim_core::metrics::{Point, Results};
+use sim_core::settings::did_you_mean;
 
 use super::candidates::candidates;
 use super::change::Change;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use sim_core::model::result::{RunResult, SeriesBin};
 use sim_core::util::time::SECOND;
-use sim_core::model::result::{SeriesBin, RunResult};
 
 use super::*;
 use crate::test_points::{point, results, scenario};

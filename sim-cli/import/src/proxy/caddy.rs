@@ -4,7 +4,7 @@
 //! rewritten to NGINX syntax and passed to that parser.
 
 use super::nginx::{Block, directives, has_statement, parse_blocks};
-use super::{Directive, Upstream, NotHttp, ServerEntry};
+use super::{Directive, NotHttp, ServerEntry, Upstream};
 use crate::Diagnostic;
 
 /// Returns the upstreams of a Caddyfile, or `None` if `text` is not one.

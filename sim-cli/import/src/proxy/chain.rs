@@ -1,13 +1,13 @@
 //! Two tiers of proxies: detects which configuration forwards to the other, and merges their
 //! scenarios.
 
-use sim_core::util::time::SECOND;
 use sim_core::settings::tables::{at, set, take};
+use sim_core::util::time::SECOND;
 use toml::{Table, Value};
 
 use super::directives::time_ns;
 use super::yaml::{self, Node};
-use super::{Upstream, ServerEntry, host, strip_directive};
+use super::{ServerEntry, Upstream, host, strip_directive};
 use crate::{Diagnostic, ImportedScenario, NODES_KEY, server_groups};
 
 /// A parsed configuration.

@@ -1,9 +1,9 @@
 //! Maps directives to scenario settings, using the table in `directives.txt`.
 
-use sim_core::util::time::Nanos;
+use sim_core::model::failure::FailureKind;
 use sim_core::settings::tables::{at, set, take};
 use sim_core::settings::units::{format_duration, parse_duration};
-use sim_core::model::failure::FailureKind;
+use sim_core::util::time::Nanos;
 use toml::Table;
 
 use super::report::DirectiveReport;
@@ -153,7 +153,9 @@ pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Opti
     // A name such as `log*` also matches the first letters of a secret that is alone on its line.
     let has_arguments = words.iter().skip(1).any(|word| !word.is_empty());
     let known = |word: &str| -> Option<String> {
-        let mut matching = names.iter().filter(|name| strip_directive(word, name) == Some(""));
+        let mut matching = names
+            .iter()
+            .filter(|name| strip_directive(word, name) == Some(""));
         if matching
             .clone()
             .any(|name| name.strip_suffix('*').is_none_or(|start| start == word))
@@ -440,7 +442,7 @@ pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
 mod tests {
     use sim_core::config::Scenario;
 
-    use super::super::{Upstream, ServerEntry, import_upstream};
+    use super::super::{ServerEntry, Upstream, import_upstream};
     use super::*;
 
     /// For each system, the directives that others need in order to have an effect.

@@ -2,7 +2,7 @@
 //! control plane response or a config dump.
 
 use super::yaml::{self, Node};
-use super::{Directive, Upstream, NotHttp, ServerEntry, strip_directive};
+use super::{Directive, NotHttp, ServerEntry, Upstream, strip_directive};
 use crate::Diagnostic;
 
 const THRESHOLDS: &str = "cluster.circuit_breakers.thresholds";
@@ -55,7 +55,9 @@ fn upstreams(documents: &[Node<'_>]) -> Vec<Upstream> {
                 text: filter.text_at("name").to_owned(),
             };
             match key {
-                _ if strip_directive(key, "http_filters").is_some() => node.items("").map(filter).collect(),
+                _ if strip_directive(key, "http_filters").is_some() => {
+                    node.items("").map(filter).collect()
+                }
                 _ if strip_directive(key, "route_config").is_some() => Vec::new(),
                 _ => node.to_directives(&format!("listener.{key:.100}")),
             }
@@ -124,9 +126,12 @@ fn build_upstream(
     let high: Vec<Directive> = high
         .flat_map(|thresholds| thresholds.to_directives(THRESHOLDS))
         .collect();
-    let is_http_2 = !cluster.find_with_keys(&["http2_protocol_options"]).is_empty();
+    let is_http_2 = !cluster
+        .find_with_keys(&["http2_protocol_options"])
+        .is_empty();
     unapplied.extend(directives.extract_if(.., |directive| {
-        let is_limit = |key| strip_directive(&directive.text, &format!("{THRESHOLDS}.{key}")).is_some();
+        let is_limit =
+            |key| strip_directive(&directive.text, &format!("{THRESHOLDS}.{key}")).is_some();
         high.contains(directive)
             || is_http_2
                 && ["max_connections", "max_pending_requests"]

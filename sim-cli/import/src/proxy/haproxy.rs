@@ -4,7 +4,7 @@
 //! returned.
 
 use super::lexer::{Statement, statements};
-use super::{Directive, Upstream, NotHttp, ServerEntry, strip_directive};
+use super::{Directive, NotHttp, ServerEntry, Upstream, strip_directive};
 use crate::Diagnostic;
 
 /// The keywords that start a section. Source: HAProxy src/cfgparse.c.
@@ -80,8 +80,8 @@ fn with_frontends(mut upstream: Upstream, sections: &[Upstream]) -> Upstream {
             }));
     }
     let sends = |directive: &Directive| {
-        let named =
-            strip_directive(&directive.text, "default_backend").or(strip_directive(&directive.text, "use_backend"));
+        let named = strip_directive(&directive.text, "default_backend")
+            .or(strip_directive(&directive.text, "use_backend"));
         named.and_then(|named| named.split(' ').next()) == Some(&upstream.name)
     };
     for frontend in sections
@@ -118,7 +118,11 @@ fn mark_consistent_hashing(mut upstream: Upstream) -> Upstream {
             .rev()
             .find_map(|directive| strip_directive(&directive.text, words))
     };
-    let hashes = |algorithm: &str| HASHES.iter().any(|hash| strip_directive(algorithm, hash).is_some());
+    let hashes = |algorithm: &str| {
+        HASHES
+            .iter()
+            .any(|hash| strip_directive(algorithm, hash).is_some())
+    };
     let is_consistent = last("hash-type").is_some_and(|kind| kind.starts_with("consistent"));
     if is_consistent && last("balance").is_some_and(hashes) {
         for Directive { text, .. } in &mut upstream.directives {
@@ -261,7 +265,10 @@ fn options(line: usize, keyword: &str, words: &[String]) -> impl Iterator<Item =
     let mut is_next_value = false;
     words.iter().enumerate().map(move |(number, word)| {
         let is_value = is_next_value && keyword.ends_with("server");
-        is_next_value = !is_value && FLAGS.split(' ').all(|flag| strip_directive(word, flag).is_none());
+        is_next_value = !is_value
+            && FLAGS
+                .split(' ')
+                .all(|flag| strip_directive(word, flag).is_none());
         let mark = if is_value { ".value" } else { "" };
         let next = words
             .get(number + 1)

@@ -95,7 +95,8 @@ fn passive_checks(upstream: &Upstream) -> Option<Reliance> {
 /// In HAProxy, `check` on a server switches on whatever check the backend or its `defaults` define.
 fn dormant_checks(upstream: &Upstream) -> Option<Reliance> {
     let is_check_option = |directive: &&Directive| {
-        let option = strip_directive(&directive.text, "option").and_then(|words| words.split(' ').next());
+        let option =
+            strip_directive(&directive.text, "option").and_then(|words| words.split(' ').next());
         option.is_some_and(|name| name.ends_with("chk") || name.ends_with("-check"))
     };
     let mut servers = upstream.servers.iter();

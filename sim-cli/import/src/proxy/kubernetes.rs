@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::yaml::{self, Node};
-use super::{Directive, Upstream, NotHttp, ServerEntry, ingress, strip_directive};
+use super::{Directive, NotHttp, ServerEntry, Upstream, ingress, strip_directive};
 use crate::{Diagnostic, sanitize_name};
 
 /// Strings that reveal a service mesh, each with its system name. A mesh balances in place of the
@@ -479,8 +479,9 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
             .iter()
             .any(|way| directive.text.contains(way))
     };
-    let is_port =
-        |directive: &&Directive| strip_directive(&directive.text, &format!("{LIVENESS}.tcp_socket")).is_some();
+    let is_port = |directive: &&Directive| {
+        strip_directive(&directive.text, &format!("{LIVENESS}.tcp_socket")).is_some()
+    };
     let probe: Vec<&Directive> = directives
         .iter()
         .filter(|directive| is_probe(directive))

@@ -7,7 +7,6 @@
 mod caddy;
 mod chain;
 mod directives;
-pub mod patch;
 mod envoy;
 mod haproxy;
 mod ingress;
@@ -15,14 +14,15 @@ mod keep;
 mod kubernetes;
 mod lexer;
 mod nginx;
+pub mod patch;
 mod report;
 mod to_scenario;
 pub mod traefik;
 pub mod yaml;
 
 pub(crate) use chain::Configuration;
-pub use to_scenario::{select_upstream, import_upstream};
 pub(crate) use to_scenario::{default_scenario, import_front_tier};
+pub use to_scenario::{import_upstream, select_upstream};
 
 use crate::Diagnostic;
 

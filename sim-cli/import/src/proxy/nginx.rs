@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::lexer::{Statement, statements};
-use super::{Directive, Upstream, NotHttp, ServerEntry, host};
+use super::{Directive, NotHttp, ServerEntry, Upstream, host};
 use crate::Diagnostic;
 
 /// Maximum nesting depth of blocks. Real files have about 5 levels.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::directives::known_name;
 use super::yaml::{self, Node};
-use super::{Upstream, select_upstream, read, strip_directive};
+use super::{Upstream, read, select_upstream, strip_directive};
 use crate::sanitize_name;
 
 /// The NGINX directives that select an algorithm. An `upstream` has at most one.
@@ -110,8 +110,9 @@ impl ConfigFile {
     /// Returns `None` if the file has no place for a directive, if that place shares a line with
     /// other statements, or if the edited file would not parse.
     pub fn edits(&self, advice: &[RecommendedDirective<'_>]) -> Option<Vec<Edit>> {
-        let edits =
-            advice.iter().map(
+        let edits = advice
+            .iter()
+            .map(
                 |RecommendedDirective { text, spot, path }| match (self.upstream.system, *spot) {
                     _ if !path.is_empty() => Some(vec![self.edit_yaml_entry(path, text)?]),
                     ("haproxy", "backend") => Some(vec![self.edit_haproxy_backend(text)]),
@@ -376,7 +377,8 @@ impl ConfigFile {
 
     /// Merges the entry `text` into the YAML mapping at `path`, creating missing parent mappings.
     fn edit_yaml_entry(&self, path: &str, text: &str) -> Option<Edit> {
-        let is_table = |text: &str| strip_directive(text, path) == Some("") && !is_below(text, path);
+        let is_table =
+            |text: &str| strip_directive(text, path) == Some("") && !is_below(text, path);
         let tables = self
             .upstream
             .directives

@@ -3,18 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sim_core::util::format::{MAX_LISTED, pluralize};
-use sim_core::config::{SHARED_KEYS, KeptSetting, BALANCER_KEYS, Preset, PresetSetting, System, SystemVariant};
+use sim_core::config::{
+    BALANCER_KEYS, KeptSetting, Preset, PresetSetting, SHARED_KEYS, System, SystemVariant,
+};
 use sim_core::settings::tables::{at, merge_into, set, take};
+use sim_core::util::format::{MAX_LISTED, pluralize};
 use toml::{Table, Value};
 
 use super::directives::{DirectiveTable, Effect, Scope, apply};
 use super::keep::{Reliance, reliances};
 use super::report::DirectiveReport;
-use super::{Upstream, ServerEntry};
+use super::{ServerEntry, Upstream};
 use crate::{
-    Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, ImportedScenario, NODES_KEY, POLICY_HINT, RATE_KEY,
-    SERVICE_KEY, UTILIZATION_HINT, is_name_char, sanitize_name,
+    Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, ImportedScenario, NODES_KEY, POLICY_HINT,
+    RATE_KEY, SERVICE_KEY, UTILIZATION_HINT, is_name_char, sanitize_name,
 };
 
 /// Keys that can differ between servers, or that are derived from such keys.
@@ -103,9 +105,12 @@ pub fn import_front_tier(
 /// # Errors
 ///
 /// Fails if the upstream has no enabled servers.
-pub fn import_upstream(upstreams: &[Upstream], name: Option<&str>) -> Result<ImportedScenario, Diagnostic> {
-    let upstream =
-        select_upstream(upstreams, name).ok_or("the file lists no servers: add the part that does")?;
+pub fn import_upstream(
+    upstreams: &[Upstream],
+    name: Option<&str>,
+) -> Result<ImportedScenario, Diagnostic> {
+    let upstream = select_upstream(upstreams, name)
+        .ok_or("the file lists no servers: add the part that does")?;
     let mut imported = upstream.to_scenario()?;
     let others = upstreams
         .iter()
@@ -409,7 +414,10 @@ fn remove_defaults(defaults: &Table, balancer: &mut Table) {
 }
 
 /// Returns a table with the `servers.*` keys of each server. `shared_effects` apply to all servers.
-fn server_settings(servers: &[(&ServerEntry, Vec<Effect>)], shared_effects: &[Effect]) -> Vec<Table> {
+fn server_settings(
+    servers: &[(&ServerEntry, Vec<Effect>)],
+    shared_effects: &[Effect],
+) -> Vec<Table> {
     let settings_of = |(_, effects): &(_, Vec<Effect>)| {
         let mut settings = Table::new();
         let effects = shared_effects

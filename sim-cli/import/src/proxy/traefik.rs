@@ -1,7 +1,7 @@
 //! Parses Traefik's dynamic configuration in YAML or TOML. Each HTTP service is an upstream.
 
 use super::yaml::{self, Node};
-use super::{Upstream, ServerEntry, host};
+use super::{ServerEntry, Upstream, host};
 use crate::Diagnostic;
 
 /// Returns the upstreams of a Traefik configuration, or `None` if `text` is not one.

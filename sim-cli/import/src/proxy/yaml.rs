@@ -149,7 +149,11 @@ impl<'t> Node<'t> {
     /// Formats the node on one line in YAML flow style, omitting the keys in `without` at any
     /// depth.
     pub fn to_flow_style(self, without: &[&str]) -> String {
-        let is_kept = |key: &str| without.iter().all(|omitted| strip_directive(key, omitted) != Some(""));
+        let is_kept = |key: &str| {
+            without
+                .iter()
+                .all(|omitted| strip_directive(key, omitted) != Some(""))
+        };
         match self.data() {
             YamlData::Mapping(_) => {
                 let entries = self.entries("").filter(|(key, _)| is_kept(key));

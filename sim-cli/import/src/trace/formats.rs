@@ -1,11 +1,11 @@
 //! Connects a scenario's trace format to the log parser, and converts log entries into trace
 //! records.
 
-use sim_core::util::rng;
-use sim_core::util::time::{Nanos, SECOND};
 use sim_core::config::{CsvColumns, TraceFormat};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::trace::{AUTO_UNIT, LogKey};
+use sim_core::util::rng;
+use sim_core::util::time::{Nanos, SECOND};
 
 use super::log::{Entry, LogFormat, NamedField, Part};
 use crate::REQUESTS_HEADER;

@@ -13,9 +13,9 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::TraceConfig;
 use sim_core::model::arrivals::TraceSource;
+use sim_core::util::time::{Nanos, seconds};
 
 pub use formats::hash;
 use order::Sorted;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use encoding_rs_io::DecodeReaderBytes;
 use serde::Serialize;
-use sim_core::util::format::pluralize;
 use sim_core::config::TraceConfig;
+use sim_core::util::format::pluralize;
 
 use super::log::{BadLine, Entry, LogFormat};
 use super::{Open, envelopes, formats};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::TraceConfig;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::model::key_parts::RecordedPrompt;
 use sim_core::model::trace::TimeOrigin;
+use sim_core::util::time::{Nanos, seconds};
 
 use super::order::{RequestStream, Sorted, requests};
 use super::reader::TraceFile;

@@ -4,8 +4,8 @@
 use std::io::Write;
 
 use proptest::prelude::*;
-use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use sim_core::config::{CsvColumns, TraceFormat};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::order::stream_requests;
 use super::*;

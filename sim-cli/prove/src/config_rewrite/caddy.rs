@@ -2,7 +2,7 @@
 
 use lbsim_import::proxy::Directive;
 
-use super::{RewrittenConfig, SourceConfig, RewriteTarget, list_contains, name_of};
+use super::{RewriteTarget, RewrittenConfig, SourceConfig, list_contains, name_of};
 
 /// The directives that are copied.
 const KEPT: &str = "lb_policy lb_retries lb_try_duration lb_try_interval health_uri health_interval health_timeout health_status \
@@ -12,7 +12,10 @@ const KEPT: &str = "lb_policy lb_retries lb_try_duration lb_try_interval health_
 const HASHES: &str = "ip_hash client_ip_hash query header cookie";
 
 /// Returns a Caddyfile for the emulated servers.
-pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+pub fn rewrite(
+    file: SourceConfig<'_>,
+    places: &RewriteTarget<'_>,
+) -> Result<RewrittenConfig, String> {
     let mut copied = RewrittenConfig::default();
     let servers: Vec<String> = places.servers.iter().map(ToString::to_string).collect();
     let (host, port) = (places.balancer.ip(), places.balancer.port());

@@ -2,7 +2,7 @@
 
 use lbsim_import::proxy::yaml::{Node, read};
 
-use super::{RewrittenConfig, SourceConfig, RewriteTarget, entries, server_setting};
+use super::{RewriteTarget, RewrittenConfig, SourceConfig, entries, server_setting};
 
 /// The cluster settings that are copied.
 const CLUSTER_KEYS: &str = "lb_policy load_balancing_policy round_robin_lb_config least_request_lb_config ring_hash_lb_config \
@@ -43,7 +43,10 @@ const HEAD: &str = r#"static_resources:
                   hash_policy: [{header: {header_name: ":path"}}]"#;
 
 /// Returns an Envoy bootstrap file for the emulated servers.
-pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+pub fn rewrite(
+    file: SourceConfig<'_>,
+    places: &RewriteTarget<'_>,
+) -> Result<RewrittenConfig, String> {
     let mut copied = RewrittenConfig::default();
     let head = HEAD.replace("HOST", &places.balancer.ip().to_string());
     copied.add(

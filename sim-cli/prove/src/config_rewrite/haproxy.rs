@@ -5,7 +5,7 @@ use std::iter::repeat_n;
 
 use lbsim_import::proxy::ServerEntry;
 
-use super::{RewrittenConfig, SourceConfig, RewriteTarget, list_contains};
+use super::{RewriteTarget, RewrittenConfig, SourceConfig, list_contains};
 
 /// The keywords that are copied.
 const KEPT: &str = "mode balance hash-type hash-balance-factor option retries retry-on timeout fullconn http-check http-reuse \
@@ -28,7 +28,10 @@ const DROPPED_SERVER_OPTIONS: &str = "verify verifyhost ca-file crl-file crt sni
                     namespace agent-port agent-addr agent-inter agent-send proto check-proto ws cookie id track tcp-ut redir";
 
 /// Returns an HAProxy configuration for the emulated servers.
-pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+pub fn rewrite(
+    file: SourceConfig<'_>,
+    places: &RewriteTarget<'_>,
+) -> Result<RewrittenConfig, String> {
     let mut copied = RewrittenConfig::default();
     copied.add(0, &format!("listen fleet\n  bind {}", places.balancer));
     let raw: Vec<&str> = file.text.lines().collect();

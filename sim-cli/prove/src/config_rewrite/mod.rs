@@ -12,7 +12,7 @@ mod traefik;
 use std::net::SocketAddrV4;
 
 use lbsim_import::proxy::yaml::Node;
-use lbsim_import::proxy::{Upstream, ServerEntry, strip_directive};
+use lbsim_import::proxy::{ServerEntry, Upstream, strip_directive};
 
 /// The user's configuration, which is never modified.
 #[derive(Clone, Copy)]

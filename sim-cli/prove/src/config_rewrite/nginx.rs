@@ -3,7 +3,7 @@
 
 use lbsim_import::proxy::Directive;
 
-use super::{RewrittenConfig, SourceConfig, RewriteTarget, list_contains, name_of};
+use super::{RewriteTarget, RewrittenConfig, SourceConfig, list_contains, name_of};
 
 /// The directives that select an algorithm. An `upstream` has at most one.
 const METHODS: &str = "least_conn random hash ip_hash least_time";
@@ -17,7 +17,10 @@ const LOCATION_DIRECTIVES: &str = "proxy_next_upstream proxy_next_upstream_tries
 const SERVER_PARAMETERS: &str = "weight max_fails fail_timeout max_conns slow_start backup";
 
 /// Returns an NGINX configuration for the emulated servers.
-pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+pub fn rewrite(
+    file: SourceConfig<'_>,
+    places: &RewriteTarget<'_>,
+) -> Result<RewrittenConfig, String> {
     let (mut method, mut upstream, mut location) = (Vec::new(), Vec::new(), Vec::new());
     let mut copied = RewrittenConfig::default();
     for Directive { line, text } in &file.upstream.directives {

@@ -3,11 +3,11 @@
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-use lbsim_import::proxy::{select_upstream, read};
+use lbsim_import::proxy::{read, select_upstream};
 use sim_core::config::Scenario;
 
 use super::*;
-use crate::{Proxy, Experiment, Trial, run};
+use crate::{Experiment, Proxy, Trial, run};
 
 /// For each proxy: its name, a configuration, and the section and the directives that enable
 /// retries.
@@ -52,7 +52,9 @@ fn sample((text, place, lines): (&str, &str, &str)) -> (Upstream, Vec<AddedDirec
         text: text.to_owned(),
     };
     (
-        select_upstream(&fleets, Some("app")).expect("a fleet").clone(),
+        select_upstream(&fleets, Some("app"))
+            .expect("a fleet")
+            .clone(),
         lines.lines().map(line).collect(),
     )
 }

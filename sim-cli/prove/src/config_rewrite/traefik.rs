@@ -4,7 +4,7 @@
 use lbsim_import::proxy::traefik::read;
 use lbsim_import::proxy::yaml::Node;
 
-use super::{RewrittenConfig, SourceConfig, RewriteTarget, entries, server_setting};
+use super::{RewriteTarget, RewrittenConfig, SourceConfig, entries, server_setting};
 
 /// The service settings that are copied.
 const SERVICE_KEYS: &str = "strategy healthCheck passiveHealthCheck";
@@ -20,7 +20,10 @@ log: {level: WARN, noColor: true}
 providers: {file: {filename: dynamic.yaml, watch: false}}";
 
 /// Returns a Traefik configuration for the emulated servers.
-pub fn rewrite(file: SourceConfig<'_>, places: &RewriteTarget<'_>) -> Result<RewrittenConfig, String> {
+pub fn rewrite(
+    file: SourceConfig<'_>,
+    places: &RewriteTarget<'_>,
+) -> Result<RewrittenConfig, String> {
     let mut copied = RewrittenConfig::default();
     copied.add(
         0,

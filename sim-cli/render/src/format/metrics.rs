@@ -155,7 +155,10 @@ pub fn resolve(name: &str, scenario: &Scenario) -> Result<&'static Metric, Strin
         return Ok(metric);
     }
     let similar: Vec<String> = if let Some((_, unscoped)) = name.rsplit_once('.') {
-        let dependencies = scenario.dependencies.iter().map(|dependency| &*dependency.name);
+        let dependencies = scenario
+            .dependencies
+            .iter()
+            .map(|dependency| &*dependency.name);
         dependencies
             .chain(scenario.kind_names())
             .map(|scope| format!("{scope}.{unscoped}"))

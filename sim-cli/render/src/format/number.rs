@@ -1,8 +1,8 @@
 //! Formats numbers and durations.
 
 use lbsim_analysis::assertions::is_rounding_error;
+pub use sim_core::util::format::{format_rounded_duration, pluralize};
 use sim_core::util::statistics::Interval;
-pub use sim_core::util::format::{pluralize, format_rounded_duration};
 pub use sim_core::util::time::format_duration as duration;
 
 /// Formats a mean. If the half-width of its confidence interval is known, it follows with two

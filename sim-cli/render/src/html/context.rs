@@ -1,9 +1,9 @@
 //! The inputs that all sections of an HTML report share.
 
 use lbsim_analysis::comparison::RankingMetric;
-use sim_core::util::time::MILLISECOND;
 use sim_core::config::Scenario;
 use sim_core::metrics::{Metric, MetricId, Point, Results};
+use sim_core::util::time::MILLISECOND;
 
 /// The metrics that every report shows, in addition to the ranking metric.
 const BASIC_METRICS: [MetricId; 3] = [

@@ -14,7 +14,9 @@ use lbsim_analysis::drill::{
 use lbsim_import::proxy::patch::ConfigFile;
 use sim_core::util::time::seconds;
 
-use super::{MakeAnimation, MAX_PAGE_BYTES, PLAYER_BYTES, STAGE_START_TAG, wrap_in_document, escape};
+use super::{
+    MAX_PAGE_BYTES, MakeAnimation, PLAYER_BYTES, STAGE_START_TAG, escape, wrap_in_document,
+};
 use crate::format::number::{count, pluralize};
 use crate::text::drill::format::{capitalize, letter, status_word};
 use crate::text::drill::sections::{self, ScenarioKeys, Section};
@@ -55,7 +57,8 @@ impl DrillPage<'_> {
             escape(self.scenario_toml.trim_end()),
             env!("CARGO_PKG_VERSION")
         );
-        let spare_bytes = MAX_PAGE_BYTES.saturating_sub(results.len() + appendix.len() + PLAYER_BYTES);
+        let spare_bytes =
+            MAX_PAGE_BYTES.saturating_sub(results.len() + appendix.len() + PLAYER_BYTES);
         let body = results + &self.animations(animate, spare_bytes) + &appendix;
         let page = wrap_in_document(&self.builder.base.name, &body);
         write_atomically(path, |file| file.write_all(page.as_bytes()))
@@ -130,7 +133,7 @@ impl DrillPage<'_> {
             let start_s = seconds(scenario.warmup_ns) + ANIMATION_OFFSET_S;
             let _ = write!(
                 html,
-                "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE} data-from=\"{start_s}\"></div>\
+                "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE_START_TAG} data-from=\"{start_s}\"></div>\
                  <script type=\"text/plain\">{animation}</script></section>\n",
                 escape(&result.test.name),
                 escape(&caption),

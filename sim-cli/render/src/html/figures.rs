@@ -2,11 +2,11 @@
 
 use lbsim_analysis::comparison::{Alternative, Comparison, POLICY_KEY};
 use serde::Serialize;
-use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::Scenario;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::worst_period::Period;
 use sim_core::metrics::{Metric, MetricId, Point};
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use super::context::ReportContext;
 use crate::format::{chart, number};

@@ -15,16 +15,16 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::{StoreError, io_error};
-use bench_harness::files::{create_temporary, check_replaceable, write_atomically};
+use bench_harness::files::{check_replaceable, create_temporary, write_atomically};
 use bench_harness::results_dir::{write_points_csv, write_runs_csv};
 use lbsim_analysis::comparison::{
     Alternative, Comparison, Grade, POLICY_KEY, RankingMetric, Standing, compare, comparison_key,
     rank_all_settings,
 };
-use sim_core::util::time::format_duration;
 use sim_core::config::Scenario;
 use sim_core::metrics::stability::MAX_STABLE_ERROR_RATE;
 use sim_core::metrics::{MetricId, Results};
+use sim_core::util::time::format_duration;
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
@@ -183,7 +183,7 @@ fn animation_section(
     match base64.filter(|base64| base64.len() + PLAYER_BYTES < free_bytes) {
         Some(base64) => format!(
             "<section hidden><h2>The run as a film</h2>\n<p>Replication 0. Each square is a request at a server.</p>\n\
-             {STAGE}></div><script type=\"text/plain\">{base64}</script></section>\n"
+             {STAGE_START_TAG}></div><script type=\"text/plain\">{base64}</script></section>\n"
         ),
         None => "<p class=\"note\">The film of this run is too long for a page: <code>lbsim ui</code> plays it.</p>\n"
             .to_owned(),

@@ -2,10 +2,10 @@
 
 use lbsim_analysis::assertions::is_rounding_error;
 use lbsim_analysis::comparison::{Alternative, Grade};
-use sim_core::util::statistics::Interval;
-use sim_core::util::time::{MILLISECOND, Nanos};
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{Metric, MetricId};
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::context::ReportContext;
 use super::{escape, grade_class};

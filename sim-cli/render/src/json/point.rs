@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bench_harness::json::to_value;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::util::statistics::Interval;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{METRICS, Metric, Point};
+use sim_core::util::statistics::Interval;
 
 use crate::text::diagnosis;
 

@@ -9,8 +9,8 @@ use lbsim_analysis::run::unsettled_policies;
 use lbsim_import::trace::SkippedLines;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::util::time::seconds;
 use sim_core::metrics::Results;
+use sim_core::util::time::seconds;
 
 use super::point::PointJson;
 use crate::text;

@@ -10,10 +10,10 @@ use lbsim_analysis::comparison::{
     Alternative, ArrivalRate, CapacityAxis, CapacityCurve, CompareError, Comparison, Guardrail,
     GuardrailViolation, POLICY_KEY, RankingMetric, Setting, Standing, Wins,
 };
-use sim_core::util::format::{MAX_LISTED, unique};
 use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::stability::Verdict;
+use sim_core::util::format::{MAX_LISTED, unique};
 
 use crate::error::CliError;
 use crate::format::{self, join_truncated, metrics, number};

@@ -11,17 +11,18 @@ use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare};
 use lbsim_analysis::diagnosis::ScalingLimit;
 use lbsim_analysis::run::{self, BadPeriod, GoalResult, Problem, Scaling, ScalingOutcome, Warning};
 use lbsim_import::trace::SkippedLines;
-use sim_core::util::statistics::Interval;
 use sim_core::config::{Arrivals, TraceConfig};
-use sim_core::model::result::RunResult;
 use sim_core::metrics::columns::{self, ZoneMetrics};
 use sim_core::metrics::{METRICS, Metric, MetricId, Point, Results};
+use sim_core::model::result::RunResult;
+use sim_core::util::statistics::Interval;
 
 use super::{assertions, comparison, diagnosis, limits, scenario, tiers};
 use crate::format::{self, chart, metrics, number};
 
 /// Follows a comparison without faults, because the ranking may be different in an outage.
-pub const NO_FAULTS_NOTE: &str = "all this holds while nothing breaks: `lbsim drill` tries what may\n";
+pub const NO_FAULTS_NOTE: &str =
+    "all this holds while nothing breaks: `lbsim drill` tries what may\n";
 /// Maximum number of zones that get their own rows in the table.
 const MAX_ZONES: usize = 6;
 
@@ -187,7 +188,8 @@ fn describe_period(period: &BadPeriod) -> String {
         error_rate,
         p99_ns,
     } = period;
-    let [from, to] = [time_ns.start, time_ns.end].map(|ns| number::format_rounded_duration(ns as f64));
+    let [from, to] =
+        [time_ns.start, time_ns.end].map(|ns| number::format_rounded_duration(ns as f64));
     let symptom = if *error_rate > 0.0 {
         format!(
             "{} of the requests fail",

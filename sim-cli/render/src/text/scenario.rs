@@ -2,16 +2,16 @@
 
 use std::fmt::Write;
 
-use sim_core::util::time::{Nanos, seconds};
 use sim_core::config::{
     Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup, StickyBy,
 };
-use sim_core::settings::one_of::SettingsEnum;
-use sim_core::model::distribution::ServiceDistribution;
 use sim_core::metrics::memory;
+use sim_core::model::distribution::ServiceDistribution;
+use sim_core::settings::one_of::SettingsEnum;
+use sim_core::util::time::{Nanos, seconds};
 
 use super::tiers;
-use crate::format::number::{pluralize, duration, format_rounded_duration};
+use crate::format::number::{duration, format_rounded_duration, pluralize};
 
 /// A peak is mentioned if it exceeds the mean load by more than this share of the capacity.
 const MIN_NOTABLE_PEAK: f64 = 0.01;
@@ -183,8 +183,12 @@ fn describe_heartbeats(scenario: &Scenario) -> String {
 
 fn describe_memory_use(scenario: &Scenario) -> String {
     let estimate = memory::estimate(scenario);
-    let [total, views, queues] =
-        [estimate.total_bytes, estimate.views_bytes, estimate.queues_bytes].map(memory::format_bytes);
+    let [total, views, queues] = [
+        estimate.total_bytes,
+        estimate.views_bytes,
+        estimate.queues_bytes,
+    ]
+    .map(memory::format_bytes);
     format!("about {total} per run ({views} for views, {queues} for queues)")
 }
 

@@ -3,10 +3,10 @@
 use lbsim_analysis::dependencies::{DependencyLoad, PoolOversubscription};
 use lbsim_analysis::diagnosis::tiers::{Tier, TierProblem};
 use lbsim_analysis::diagnosis::{Diagnosis, TierDiagnosis};
-use sim_core::util::statistics::Interval;
 use sim_core::config::Scenario;
-use sim_core::settings::toml_tree::format_key as quote_key;
 use sim_core::metrics::{MetricId, Point, Results};
+use sim_core::settings::toml_tree::format_key as quote_key;
+use sim_core::util::statistics::Interval;
 
 use super::diagnosis;
 use crate::format::{self, join_truncated, number};

@@ -1,9 +1,9 @@
 //! The form of `lbsim new --llm`: a fleet of LLM servers behind a router.
 
 use lbsim_analysis::wizard::run_length::LlmRunLength;
-use sim_core::util::time::seconds;
 use sim_core::config::{PolicyConfig, Scenario};
 use sim_core::settings::units::parse_duration;
+use sim_core::util::time::seconds;
 
 use super::{Form, NOTHING, fill_template, policy_name, toml_value};
 

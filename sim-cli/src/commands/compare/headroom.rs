@@ -88,7 +88,10 @@ fn size_if_quick(
 pub fn overload_note(task: &Task<'_>, results: &Results, by: &str) -> Result<String, CliError> {
     let adds_load = by.starts_with("workload.retries") || by.starts_with("workload.hedge");
     let has_rate = |point: &Point| point.scenario.arrivals_per_s() > 0.0;
-    if !adds_load || task.plan.estimated_time_s() > MAX_VARIANT_TIME_S || !results.points.iter().all(has_rate) {
+    if !adds_load
+        || task.plan.estimated_time_s() > MAX_VARIANT_TIME_S
+        || !results.points.iter().all(has_rate)
+    {
         return Ok(String::new());
     }
     let simulate_overloaded = |point: &Point| {

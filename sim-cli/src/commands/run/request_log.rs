@@ -5,10 +5,10 @@ use std::path::Path;
 
 use bench_harness::error::StoreError;
 use bench_harness::files::write_atomically;
-use sim_core::util::time::Nanos;
 use sim_core::config::{Arrivals, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::model::result::{LoggedRequest, Outcome};
+use sim_core::util::time::Nanos;
 
 use crate::input::ScenarioInput;
 

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use bench_harness::execute::Executor;
 use bench_harness::simulate::Task;
 use bench_harness::sweep::replications::Shard;
-use bench_harness::{results_dir, memory};
+use bench_harness::{memory, results_dir};
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::scenario::read;
 use lbsim_render::error::CliError;
@@ -18,7 +18,7 @@ use serde::Serialize;
 use sim_core::config::TraceConfig;
 
 use self::args::SweepArgs;
-use crate::simulate::{store_error, plan_sweep, simulate};
+use crate::simulate::{plan_sweep, simulate, store_error};
 use crate::terminal::{self, print_status};
 
 /// The output of `lbsim sweep --shard I/N --json`.
@@ -54,7 +54,11 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
         ..Task::new(&plan, &executor, &open)
     };
     let runs = simulate(&task, *quiet || *json)?;
-    for trace in traces.skipped().iter().filter(|trace| trace.skipped_count() > 0) {
+    for trace in traces
+        .skipped()
+        .iter()
+        .filter(|trace| trace.skipped_count() > 0)
+    {
         print_status(format_args!("warning: trace {trace}"));
     }
     summary::print_failures(&plan, &runs);

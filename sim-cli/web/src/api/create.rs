@@ -6,7 +6,7 @@ use std::io::Cursor;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lbsim_analysis::scenario::has_any_key;
-use lbsim_import::{Inputs, Input, ImportOptions};
+use lbsim_import::{ImportOptions, Input, Inputs};
 use lbsim_render::wizard::fleet::file_from_web_form;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

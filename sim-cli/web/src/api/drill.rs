@@ -9,9 +9,9 @@ use lbsim_render::text::drill::format::slo_bounds;
 use lbsim_render::text::drill::table::Cell;
 use lbsim_render::text::drill::{page, steps, summary};
 use serde::Serialize;
-use sim_core::util::time::seconds;
 use sim_core::config::FailureTest;
 use sim_core::settings::overrides::SYSTEM;
+use sim_core::util::time::seconds;
 
 /// The scenario keys that conflict with the overrides of a test: an alias of `policy`, random
 /// faults, and assertions that may name policies which the animation does not show.

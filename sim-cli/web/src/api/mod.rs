@@ -21,8 +21,8 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 
 use anstream::adapter::strip_str;
-use bench_harness::execute::Executor;
 use bench_harness::animation::{self, Film};
+use bench_harness::execute::Executor;
 use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::replications::Shard;
 use lbsim_analysis::drill::{DrillTarget, Simulate};
@@ -179,7 +179,10 @@ impl Session {
         let results = Task::new(&plan, executor, &traces)
             .run_to_results()?
             .ok_or_else(superseded)?;
-        Ok(to_json(&json::run::document_with_headline(&results, &self.traces.skipped())))
+        Ok(to_json(&json::run::document_with_headline(
+            &results,
+            &self.traces.skipped(),
+        )))
     }
 
     /// Streams a drill as JSON lines. An error is the last line.

@@ -7,16 +7,16 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
+use bench_harness::animation;
 use bench_harness::error::ConfigResult;
 use bench_harness::files::{self, SCENARIOS};
-use bench_harness::animation;
 use bench_harness::sweep::plan::Plan;
-use lbsim_analysis::scenario::{self, Overrides, with_trace_statistics, parse};
+use lbsim_analysis::scenario::{self, Overrides, parse, with_trace_statistics};
 use lbsim_import::trace::Traces;
 use serde::Serialize;
 use sim_core::config::{Arrivals, ConfigError, PolicyConfig, Scenario, TraceConfig};
-use sim_core::model::arrivals::TraceSource;
 use sim_core::metrics::Inputs;
+use sim_core::model::arrivals::TraceSource;
 
 use super::to_json;
 

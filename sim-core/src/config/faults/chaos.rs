@@ -5,11 +5,11 @@
 //! random numbers are drawn, so that later faults are unaffected.
 
 use super::{Fault, FaultKind, Inconsistency, Side, Slowdown};
-use crate::util::rng::{Purpose, uniform_below, stream};
-use crate::util::time::{Nanos, SECOND};
-use crate::util::ziggurat::Exponential;
 use crate::config::{Scenario, Targets};
 use crate::settings::prelude::*;
+use crate::util::rng::{Purpose, stream, uniform_below};
+use crate::util::time::{Nanos, SECOND};
+use crate::util::ziggurat::Exponential;
 
 settings! {
     /// A campaign of random faults. Each replication gets different ones.
@@ -96,9 +96,9 @@ pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
         };
         let target_ids = fault.target_ids(scenario, faults.len());
         let mut earlier = faults.iter().zip(&all_target_ids);
-        if !earlier
-            .any(|(other, other_target_ids)| fault.conflicts_with(&target_ids, other, other_target_ids))
-        {
+        if !earlier.any(|(other, other_target_ids)| {
+            fault.conflicts_with(&target_ids, other, other_target_ids)
+        }) {
             faults.push(fault);
             all_target_ids.push(target_ids);
         }

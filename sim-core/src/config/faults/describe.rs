@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::util::format::pluralize;
-use crate::util::time::{Nanos, format_duration};
-use crate::config::fault_schedule::{PartitionSide, OTHER_SIDE};
+use crate::config::fault_schedule::{OTHER_SIDE, PartitionSide};
 use crate::config::{Fault, FaultKind, Scenario, Side};
 use crate::settings::prelude::*;
+use crate::util::format::pluralize;
+use crate::util::time::{Nanos, format_duration};
 
 /// Maximum number of ID ranges listed in a description.
 const MAX_LISTED_RANGES: usize = 4;
@@ -80,7 +80,10 @@ impl Fault {
             return format!("messages {from} {a} {to} {b} are lost{lasts}");
         }
         if let FaultKind::Reconnect { clients, within_ns } = self.kind {
-            let (clients, within) = (pluralize(clients.into(), "client"), format_duration(within_ns));
+            let (clients, within) = (
+                pluralize(clients.into(), "client"),
+                format_duration(within_ns),
+            );
             return format!("all connections are closed ({clients} back within {within})");
         }
         let (machine, target_ids) = self.affected(scenario, index);
@@ -105,7 +108,11 @@ impl Fault {
     /// `"servers"`, or `"fleet"` for added servers.
     ///
     /// For a partition these are the load balancers on side `a`, or its servers if it has none.
-    pub fn labeled_targets(&self, scenario: &Scenario, index: usize) -> (&'static str, Vec<Range<u32>>) {
+    pub fn labeled_targets(
+        &self,
+        scenario: &Scenario,
+        index: usize,
+    ) -> (&'static str, Vec<Range<u32>>) {
         let (machine, ids) = self.affected(scenario, index);
         let label = match (&self.kind, machine) {
             (FaultKind::Add { .. }, _) => "fleet",

@@ -15,11 +15,11 @@ pub use selector::Targets;
 use std::ops::Range;
 
 use self::selector::{NODES, SERVERS};
-use crate::util::time::{MILLISECOND, Nanos, SECOND};
 use crate::config::topology::MAX_SERVERS;
-use crate::config::zones::{ZoneCounts, TotalCount};
+use crate::config::zones::{TotalCount, ZoneCounts};
 use crate::config::{ByZone, Scenario, ServerGroup};
 use crate::settings::prelude::*;
+use crate::util::time::{MILLISECOND, Nanos, SECOND};
 
 settings! {
     /// A failure or change that starts at a fixed time.
@@ -404,7 +404,8 @@ impl FaultKind {
 
     /// Returns whether the fault changes how servers serve or which servers exist.
     pub(super) fn changes_service(&self) -> bool {
-        matches!(self, Self::Add { .. }) || self.targets_servers() && !self.affects_only_heartbeats()
+        matches!(self, Self::Add { .. })
+            || self.targets_servers() && !self.affects_only_heartbeats()
     }
 
     /// Returns whether the fault changes nothing but heartbeats.

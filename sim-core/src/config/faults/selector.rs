@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
-use crate::util::rng::{Purpose, uniform_below, stream};
 use crate::config::Scenario;
 use crate::config::zones::ranges;
 use crate::settings::prelude::*;
+use crate::util::rng::{Purpose, stream, uniform_below};
 
 /// The servers or load balancers that a fault affects.
 #[derive(Clone, Debug, PartialEq)]

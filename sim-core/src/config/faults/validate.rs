@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::overlap;
-use crate::util::time::seconds;
 use crate::config::topology::MAX_SERVERS;
 use crate::config::{Arrivals, Fault, FaultKind, Scenario, Side, Slowdown};
 use crate::settings::prelude::*;
+use crate::util::time::seconds;
 
 /// Maximum number of crashes from one `flap` fault, and of random faults in a run.
 const MAX_REPEATS: u64 = 100_000;
@@ -271,7 +271,8 @@ fn check_chaos(scenario: &Scenario, checker: &mut Checker) {
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
     let message = ErrorMessage::new("drain servers that an autoscaler adds and removes")
         .help("take drain out, or `autoscale` out of the servers");
-    let is_valid = !(scenario.is_autoscaled() && chaos.kinds.iter().any(FaultKind::changes_lifecycle));
+    let is_valid =
+        !(scenario.is_autoscaled() && chaos.kinds.iter().any(FaultKind::changes_lifecycle));
     checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);
     if chaos
         .kinds

@@ -1,8 +1,8 @@
 //! Sensitivity checks: variants of a scenario in which a fault behaves differently, which may
 //! change the ranking of the policies.
 
-use crate::util::time::SECOND;
 use crate::config::{FaultKind, Scenario};
+use crate::util::time::SECOND;
 
 impl Scenario {
     /// Returns the variants that differ from this scenario, each with a description for the user.

@@ -201,7 +201,10 @@ fn real_systems_choose_their_rule_for_zones() {
         (&[("policy.kubernetes.zones", "own")], ZoneRule::Own),
     ] {
         assert_eq!(
-            parse_with(ZONES, changes).expect("possible").resolved_for(0).zones,
+            parse_with(ZONES, changes)
+                .expect("possible")
+                .resolved_for(0)
+                .zones,
             expected,
             "{changes:?}"
         );

@@ -14,21 +14,21 @@ use bevy_ecs::prelude::Resource;
 use super::fault_schedule::FaultSchedule;
 use super::membership_rules::MembershipTiming;
 use super::{
-    Fanout, GossipConfig, HealthConfig, HeartbeatConfig, ReportHandling, ScaledGroup, Scenario, Slowdown,
-    StickyConfig, SubsetConfig, WorkloadConfig,
+    Fanout, GossipConfig, HealthConfig, HeartbeatConfig, ReportHandling, ScaledGroup, Scenario,
+    Slowdown, StickyConfig, SubsetConfig, WorkloadConfig,
 };
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::rng::{Purpose, Rng, SimRng, mix, stream};
-use crate::util::server_columns::ServerLayout;
-use crate::util::time::{Nanos, round_to_u64};
-use crate::util::time_grid::TimeGrid;
 use crate::model::distribution::{DelaySampler, ServiceSampler};
 use crate::model::hashing::{Hasher, SharedTable};
 use crate::model::key_popularity::KeySampler;
 use crate::model::session::Session;
 use crate::model::traffic_split::TrafficSplit;
 use crate::policy::context::PolicyContext;
-use crate::policy::{SelectionCost, Requirements};
+use crate::policy::{Requirements, SelectionCost};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, Rng, SimRng, mix, stream};
+use crate::util::server_columns::ServerLayout;
+use crate::util::time::{Nanos, round_to_u64};
+use crate::util::time_grid::TimeGrid;
 
 use server_behavior::BehaviorParams;
 use work::KindParams;
@@ -232,7 +232,8 @@ impl RunParams {
     /// load balancers receive more heartbeats than requests and the policy does not scan all
     /// servers.
     pub fn orders_servers_by_phase(&self) -> bool {
-        self.heartbeats_per_request > 1.0 && self.policy.selection_cost() == SelectionCost::Sublinear
+        self.heartbeats_per_request > 1.0
+            && self.policy.selection_cost() == SelectionCost::Sublinear
     }
 
     /// Derives the parameters for one replication of the policy at index `policy`. The scenario
@@ -338,7 +339,8 @@ impl RunParams {
                 .as_ref()
                 .map(|keys| keys.popularity.sampler()),
             has_cache: scenario.has_cache(),
-            demand_is_service: scenario.workload.has_traced_service_times() || scenario.nodes_compute_service_time(),
+            demand_is_service: scenario.workload.has_traced_service_times()
+                || scenario.nodes_compute_service_time(),
             nodes_compute_service_time: scenario.nodes_compute_service_time(),
             kinds: work::kinds(scenario),
             membership: scenario
@@ -362,7 +364,8 @@ impl RunParams {
                 || scenario.workload.tokens.is_some()
                 || scenario.policies[policy].requirements().prompts,
             needs_general_loop: scenario.needs_general_loop(&scenario.policies[policy]),
-            all_servers_need_event_model: scenario.all_servers_need_event_model(&scenario.policies[policy]),
+            all_servers_need_event_model: scenario
+                .all_servers_need_event_model(&scenario.policies[policy]),
             plan,
             heartbeats_per_request: heartbeats_per_request(scenario),
             callers: None,
@@ -419,9 +422,9 @@ impl RunParams {
     /// Returns whether a load balancer and a server are in different zones.
     #[inline]
     pub fn crosses_zones(&self, node: u32, server: u32) -> bool {
-        self.zones
-            .as_ref()
-            .is_some_and(|zones| zones.node_zones[node as usize] != zones.server_zones[server as usize])
+        self.zones.as_ref().is_some_and(|zones| {
+            zones.node_zones[node as usize] != zones.server_zones[server as usize]
+        })
     }
 
     /// Draws the one-way delay of a message from a load balancer to a server.
@@ -465,7 +468,13 @@ impl RunParams {
     }
 
     /// Returns a request's demand bits with its key embedded, if servers have caches.
-    pub fn demand_with_key(&self, demand: u64, key: u64, session: Session, client: Option<u32>) -> u64 {
+    pub fn demand_with_key(
+        &self,
+        demand: u64,
+        key: u64,
+        session: Session,
+        client: Option<u32>,
+    ) -> u64 {
         if !self.has_cache {
             return demand;
         }

@@ -2,10 +2,10 @@
 
 use std::ops::Deref;
 
-use crate::util::time::{Nanos, SECOND, round_to_u64};
 use crate::config::*;
 use crate::model::distribution::{ServiceDistribution, ServiceSampler};
 use crate::model::part_cache::CacheLimits;
+use crate::util::time::{Nanos, SECOND, round_to_u64};
 
 /// Work done per nanosecond at full speed. Speeds are integers so that sums of work are exact. 48
 /// bits give a precision of 4e-15.

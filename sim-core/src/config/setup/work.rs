@@ -2,12 +2,12 @@
 //! kind and the connection.
 
 use super::RunParams;
-use crate::util::ids::ServerId;
-use crate::util::rng::mix;
-use crate::util::time::Nanos;
 use crate::config::Scenario;
 use crate::config::requests::ALL_PPM;
 use crate::model::distribution::ServiceSampler;
+use crate::util::ids::ServerId;
+use crate::util::rng::mix;
+use crate::util::time::Nanos;
 
 /// The run parameters of one request kind. In a list of them, the default kind comes last.
 #[derive(Clone, Debug)]

@@ -1,7 +1,6 @@
 //! Derives the run parameters for zones, priority levels and the split of traffic among load
 //! balancers.
 
-use crate::util::time::Nanos;
 use crate::config::fault_schedule::{NodeChange, Planned};
 use crate::config::subset::PrioritiesConfig;
 use crate::config::{NetworkConfig, Scenario};
@@ -9,6 +8,7 @@ use crate::model::distribution::{DelayDistribution, DelaySampler};
 use crate::model::traffic_split::TrafficSplit;
 use crate::policy::context::PolicyContext;
 use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
+use crate::util::time::Nanos;
 
 /// Returns whether a load balancer is absent at the start of the run.
 pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {

@@ -24,12 +24,12 @@ use super::systems::selection::single_event::NodeEvent;
 use super::systems::{
     gossip, health, heartbeat, merge, node_faults, oracle, sampling, server_faults, sessions, trace,
 };
-use crate::util::time::{Nanos, seconds};
-use crate::util::time_grid::TimeGrid;
-use crate::config::{Scenario, MAX_TICK_NS};
+use crate::config::{MAX_TICK_NS, Scenario};
 use crate::messages::Dispatch;
 use crate::node::traffic::Arrival;
 use crate::policy::view::Freshness;
+use crate::util::time::{Nanos, seconds};
+use crate::util::time_grid::TimeGrid;
 
 /// A fleet with at least this many arrivals per tick on average uses the schedules. They process a
 /// tick in batches, which then outweighs their fixed cost.

@@ -4,11 +4,11 @@
 //! the shortest network delay, so most attempts are served right after they are sent.
 
 use super::EventLoopFleet;
-use crate::util::time::Nanos;
 use crate::engine::systems::selection::single_event::{self, NodeEvent};
 use crate::engine::systems::selection::{NodeColumns, TickContext};
 use crate::messages::{Dispatch, Responses};
 use crate::node::traffic::Traffic;
+use crate::util::time::Nanos;
 
 impl EventLoopFleet<'_> {
     /// Processes the request events before the next control step.
@@ -89,7 +89,10 @@ impl EventLoopFleet<'_> {
                     if servers.has_overload_crashes() {
                         until_ns = until_ns.min(request_control(server_ns));
                     }
-                    if servers.outgoing_calls().is_some_and(|calls| !calls.is_empty()) {
+                    if servers
+                        .outgoing_calls()
+                        .is_some_and(|calls| !calls.is_empty())
+                    {
                         until_ns = until_ns.min(server_ns + state.min_delay_ns);
                     }
                 } else if node_ns < limit_ns {

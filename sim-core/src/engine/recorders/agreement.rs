@@ -36,8 +36,9 @@ impl Agreement {
         nodes: &[ClusterView],
     ) {
         let Self { pending, result } = self;
-        let is_forming =
-            |pending: &[(MembershipChange, u32)]| pending.iter().any(|(change, _)| change.is_initial);
+        let is_forming = |pending: &[(MembershipChange, u32)]| {
+            pending.iter().any(|(change, _)| change.is_initial)
+        };
         let was_forming = is_forming(pending);
         pending.retain_mut(|(change, observer)| {
             let MembershipChange {

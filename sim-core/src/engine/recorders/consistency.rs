@@ -11,7 +11,7 @@
 
 use super::SamplePlan;
 use crate::config::setup::RunParams;
-use crate::model::result::{SeriesBin, ConsistencyResult};
+use crate::model::result::{ConsistencyResult, SeriesBin};
 use crate::policy::view::View;
 
 /// The maximum number of nodes whose views are compared. The cost grows with its square.
@@ -86,7 +86,12 @@ impl Consistency {
 
     /// Starts to watch a few servers. `held(node, server)` returns the version that a node holds,
     /// or `None` if the node is down or does not know the server.
-    pub fn watch(&mut self, setup: &RunParams, quantum: u64, held: impl Fn(usize, u32) -> Option<u32>) {
+    pub fn watch(
+        &mut self,
+        setup: &RunParams,
+        quantum: u64,
+        held: impl Fn(usize, u32) -> Option<u32>,
+    ) {
         if setup.nodes < 2 || !setup.has_heartbeats {
             return;
         }

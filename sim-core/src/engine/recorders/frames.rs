@@ -3,16 +3,16 @@
 
 use std::collections::VecDeque;
 
-use crate::util::ids::ServerId;
-use crate::util::histogram::bucket_index;
-use crate::util::time::{Nanos, SECOND};
 use crate::config::setup::RunParams;
 use crate::messages::addressed_to;
-use crate::model::result::{ServerCondition, Counts, Frame, ServerFrame};
-use crate::node::counters::{NodeCounters, CoarseHistogram};
+use crate::model::result::{Counts, Frame, ServerCondition, ServerFrame};
+use crate::node::counters::{CoarseHistogram, NodeCounters};
 use crate::node::requests::InFlight;
 use crate::policy::view::View;
-use crate::server::{Servers, ServerSnapshot};
+use crate::server::{ServerSnapshot, Servers};
+use crate::util::histogram::bucket_index;
+use crate::util::ids::ServerId;
+use crate::util::time::{Nanos, SECOND};
 
 /// Produces one [`Frame`] per interval.
 #[derive(Clone, Debug)]
@@ -65,7 +65,12 @@ impl FrameRecorder {
                 } = shard.snapshot(setup, index, now_ns);
                 let condition = shard.condition(index as usize);
                 let server = ServerId(shard.first + index);
-                let awaited = || views.iter().map(|view| view.states[server].local_in_flight).sum();
+                let awaited = || {
+                    views
+                        .iter()
+                        .map(|view| view.states[server].local_in_flight)
+                        .sum()
+                };
                 let arrivals = shard.arrivals(index as usize);
                 let before = std::mem::replace(&mut self.arrivals[server.index()], arrivals);
                 servers.push(ServerFrame {

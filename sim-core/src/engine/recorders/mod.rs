@@ -8,16 +8,16 @@ mod spread;
 
 use bevy_ecs::prelude::Resource;
 
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::config::setup::RunParams;
-use crate::model::result::{SeriesBin, RunResult};
-use crate::node::counters::{NodeCounters, CoarseHistogram};
+use crate::model::result::{RunResult, SeriesBin};
 use crate::node::cluster::ClusterView;
+use crate::node::counters::{CoarseHistogram, NodeCounters};
 use crate::node::statuses::NodeStatuses;
 use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::view::{Freshness, View};
 use crate::server::ServerSnapshot;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 use agreement::Agreement;
 use consistency::Consistency;
@@ -109,7 +109,8 @@ impl Recorders {
             } = servers[server.index()];
             let state = &view.states[server];
             // The timestamp is in the future if the server's clock is fast.
-            let sent_ns = u64::from(view.sent_quantum(server)).saturating_mul(setup.ticks.quantum_ns);
+            let sent_ns =
+                u64::from(view.sent_quantum(server)).saturating_mul(setup.ticks.quantum_ns);
             let age_ns = now_ns.saturating_sub(sent_ns);
             bin.view_age_sum_ns += u128::from(age_ns);
             bin.view_error_sum += u64::from(view.load(state).abs_diff(active + waiting));
@@ -170,7 +171,11 @@ fn sample_servers(servers: &[ServerSnapshot], bin: &mut SeriesBin) {
 }
 
 /// Records how many members are known to the nodes that are `up`.
-fn sample_members<'a>(setup: &RunParams, up: impl Iterator<Item = &'a ClusterView> + Clone, bin: &mut SeriesBin) {
+fn sample_members<'a>(
+    setup: &RunParams,
+    up: impl Iterator<Item = &'a ClusterView> + Clone,
+    bin: &mut SeriesBin,
+) {
     let all = u64::from(setup.nodes);
     let known = up.map(|cluster| cluster.peers().map_or(all, |peers| peers.len() as u64 + 1));
     bin.nodes_up = known.clone().count() as u64;

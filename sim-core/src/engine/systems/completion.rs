@@ -48,7 +48,11 @@ fn fill_inbox(
     workers: &[WorkerBuffers],
     links: &Links,
 ) {
-    let Servers { inbox, lost_to_partition: cut_off, .. } = servers;
+    let Servers {
+        inbox,
+        lost_to_partition: cut_off,
+        ..
+    } = servers;
     inbox.clear();
     for block in workers
         .iter()

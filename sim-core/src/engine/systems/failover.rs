@@ -4,11 +4,11 @@
 //! closed-loop clients come first, by client number.
 
 use super::prelude::*;
-use crate::util::time::Nanos;
 use crate::model::result::Outcome;
 use crate::node::counters::KindCounters;
 use crate::node::statuses::Destination;
 use crate::node::traffic::Arrival;
+use crate::util::time::Nanos;
 
 /// Returns whether a node can be down at some time.
 pub fn is_needed(setup: &RunParams) -> bool {

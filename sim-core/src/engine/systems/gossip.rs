@@ -6,8 +6,8 @@
 
 use super::prelude::*;
 use crate::config::GossipConfig;
-use crate::node::gossip::GossipMessage;
 use crate::node::cluster::PeerContext;
+use crate::node::gossip::GossipMessage;
 use crate::node::peer_messages::{Envelope, Payload, Transmission};
 
 /// Returns whether the nodes send each other messages, for gossip or for membership.

@@ -4,10 +4,10 @@
 //! boundary after it arrives. Rounding therefore delays it by less than two quanta.
 
 use super::prelude::*;
-use crate::util::ids::ServerId;
 use crate::messages::load_signal::SignalTrigger;
 use crate::model::result::ServerCondition;
 use crate::server::heartbeats::{arrival_quantum, next_due_ns, quantum_after, send};
+use crate::util::ids::ServerId;
 
 /// Sends the heartbeats that are due, and hands those that arrive now to [`super::merge`].
 /// Parallel over shards.
@@ -69,7 +69,9 @@ fn send_from_shard(
         to_all,
         to_one,
     } = heartbeats;
-    to_all.open(quantum, |report| setup.column_layout.position(report.server));
+    to_all.open(quantum, |report| {
+        setup.column_layout.position(report.server)
+    });
     to_one.open(quantum, |&(node, _)| node);
     misreports.advance(setup, quantum, servers.first, servers.first + servers.len);
 
@@ -105,7 +107,8 @@ fn send_from_shard(
                         to_one.pending.push(arrival, (node, report));
                     }
                     if sends_signals {
-                        let (server, mut cx) = servers.event_server_mut(setup, index, now_ns, responses);
+                        let (server, mut cx) =
+                            servers.event_server_mut(setup, index, now_ns, responses);
                         server.send_with_heartbeat(&mut cx, node, arrival * setup.ticks.quantum_ns);
                     }
                 });

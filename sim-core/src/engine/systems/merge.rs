@@ -7,10 +7,10 @@
 use std::iter;
 
 use super::prelude::*;
-use crate::util::ids::ServerId;
 use crate::messages::{Heartbeat, addressed_to};
 use crate::node::service_discovery;
 use crate::policy::{Policy, with_policy};
+use crate::util::ids::ServerId;
 
 /// Merges the heartbeats of this quantum into every [`View`], and passes each change on to the
 /// node's policy and to its gossip log. Parallel over nodes.
@@ -63,8 +63,9 @@ pub fn merge_heartbeats(
         .iter()
         .any(|shard| !shard.to_all.due.is_empty() || !shard.to_one.due.is_empty());
     // Nodes normally read the broadcasts in place. They need a copy to filter or sort them.
-    let copies_broadcasts =
-        !setup.plan.heartbeats.is_empty() || setup.reports.trust.is_some() || !links.all_connected();
+    let copies_broadcasts = !setup.plan.heartbeats.is_empty()
+        || setup.reports.trust.is_some()
+        || !links.all_connected();
 
     let tasks = if has_heartbeats {
         parallelism.node_tasks()

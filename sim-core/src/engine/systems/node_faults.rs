@@ -6,13 +6,13 @@
 
 use super::merge::merge_into_view;
 use super::prelude::*;
-use crate::util::ids::NodeId;
 use crate::config::fault_schedule::NodeChange;
 use crate::model::result::Outcome;
 use crate::node::counters::WorkerBuffers;
 use crate::node::health::detection::ControlStep;
 use crate::node::requests::waiting::ClientRequest;
 use crate::node::{service_discovery, subset};
+use crate::util::ids::NodeId;
 
 /// Returns whether nodes, network links or subsets can change during the run.
 pub fn is_needed(setup: &RunParams) -> bool {

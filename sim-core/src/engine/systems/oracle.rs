@@ -5,10 +5,10 @@
 //! not seen yet.
 
 use super::prelude::*;
-use crate::util::ids::ServerId;
 use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::{Policy, with_policy};
 use crate::server::ServerSnapshot;
+use crate::util::ids::ServerId;
 
 /// The version of the oracle's reports. It is newer than that of any heartbeat.
 const ORACLE_VERSION: u64 = u32::MAX as u64 - 1;
@@ -67,7 +67,8 @@ pub fn reveal_servers(
         let mut unknown = Vec::new();
         // A node that has just started, or whose subset has grown, also needs unchanged servers.
         if view.take_subset_grew() || is_new {
-            let all = servers().filter(|(server, _)| view.reasons(*server).has(BlockReasons::UNKNOWN));
+            let all =
+                servers().filter(|(server, _)| view.reasons(*server).has(BlockReasons::UNKNOWN));
             unknown.extend(all.map(report));
         }
         let changed = if is_new { &[] } else { &changed[..] };

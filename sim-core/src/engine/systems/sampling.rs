@@ -1,12 +1,12 @@
 //! The sampling system: records metrics over time.
 
 use super::prelude::*;
-use crate::util::ids::ServerId;
 use crate::engine::collect::requests_in_transit;
 use crate::engine::event_loop::EventLoop;
 use crate::engine::recorders::NodeSample;
 use crate::node::counters::merge_recent_latencies;
 use crate::server::ServerSnapshot;
+use crate::util::ids::ServerId;
 
 /// Records what is due: the busiest server's share of a heartbeat interval, the convergence of
 /// views and of membership, the time series, and frames if the caller asked for them.

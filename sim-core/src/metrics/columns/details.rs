@@ -4,9 +4,9 @@ use super::{
     HEARTBEAT_BYTES, MetricValue, PartColumn, columns, group, mean_ms, milliseconds, ratio,
     utilization, window_ns,
 };
-use crate::util::time::seconds;
 use crate::messages::load_signal::SIGNAL_BYTES;
 use crate::model::result::Outcome;
+use crate::util::time::seconds;
 
 columns! {
     /// The columns of `servers.csv`, which has one row per server.

@@ -1,12 +1,12 @@
 //! A small scenario and a run of it with numbers that are easy to check by hand.
 
-use crate::util::histogram::LatencyHistogram;
-use crate::util::time::{MILLISECOND, SECOND};
 use crate::config::{PolicyConfig, Scenario, ServerGroup};
 use crate::model::result::{
-    SeriesBin, ConsistencyResult, Counts, Frame, NodeResult, RunResult, ServerFrame, ServerResult,
+    ConsistencyResult, Counts, Frame, NodeResult, RunResult, SeriesBin, ServerFrame, ServerResult,
     SpreadResult,
 };
+use crate::util::histogram::LatencyHistogram;
+use crate::util::time::{MILLISECOND, SECOND};
 
 /// Returns a 10 s scenario without warm-up. Two servers have 2 slots each, and one has 4.
 pub fn scenario() -> Scenario {

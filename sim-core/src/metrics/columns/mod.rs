@@ -4,9 +4,9 @@
 //! `data/README.md` are all generated from these declarations. An unknown value, such as the mean
 //! of no samples, is `None` and becomes an empty cell rather than 0.
 
+mod details;
 #[cfg(test)]
 pub(crate) mod fixture;
-mod details;
 mod runs;
 pub mod tables;
 #[cfg(test)]
@@ -16,11 +16,11 @@ mod zones;
 use std::fmt;
 use std::iter::Sum;
 
-use crate::util::statistics::ranking::Direction;
-use crate::util::format::disambiguate;
-use crate::util::time::{MILLISECOND, Nanos};
 use crate::config::{PolicyConfig, Scenario, ServerGroup};
-use crate::model::result::{SeriesBin, RunResult, ServerResult};
+use crate::model::result::{RunResult, SeriesBin, ServerResult};
+use crate::util::format::disambiguate;
+use crate::util::statistics::ranking::Direction;
+use crate::util::time::{MILLISECOND, Nanos};
 
 pub use details::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};
 pub use runs::{METRICS, MetricId};

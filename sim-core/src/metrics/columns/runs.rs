@@ -6,16 +6,16 @@ use super::{
     Direction, HEARTBEAT_BYTES, Metric, MetricValue, mean_ms, metrics, milliseconds, ratio,
     servers, utilization, window_bins, window_ns, zones,
 };
-use crate::util::histogram::LatencyHistogram;
-use crate::util::statistics;
-use crate::util::time::{Nanos, seconds};
 use crate::config::Scenario;
 use crate::messages::load_signal::SIGNAL_BYTES;
 use crate::model::failure::FailureKind;
 use crate::model::result::{
-    SeriesBin, DetectionTimes, MembershipResult, NodeResult, Outcome, RunResult, ServerResult,
+    DetectionTimes, MembershipResult, NodeResult, Outcome, RunResult, SeriesBin, ServerResult,
 };
 use crate::node::health::checks::CHECK_BYTES;
+use crate::util::histogram::LatencyHistogram;
+use crate::util::statistics;
+use crate::util::time::{Nanos, seconds};
 
 metrics! {
     (s, r)
@@ -383,7 +383,9 @@ fn nodes<Number: Sum>(result: &RunResult, get: impl Fn(&NodeResult) -> Number) -
 }
 
 fn retried_for(result: &RunResult, kind: FailureKind) -> u64 {
-    nodes(result, |node| node.extra_attempts.retried_for[kind as usize])
+    nodes(result, |node| {
+        node.extra_attempts.retried_for[kind as usize]
+    })
 }
 
 fn per_s(result: &RunResult, get: impl Fn(&NodeResult) -> u64) -> Option<f64> {
@@ -398,7 +400,10 @@ fn notes_per_s(result: &RunResult) -> Option<f64> {
 /// if they do.
 fn tracks_waste(scenario: &Scenario, result: &RunResult) -> bool {
     scenario.workload.closed_loop.is_some()
-        || scenario.balancer(result.policy).attempts.has_advanced_features()
+        || scenario
+            .balancer(result.policy)
+            .attempts
+            .has_advanced_features()
 }
 
 /// Returns the membership results, or `None` without `[membership]`.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::config::MembershipConfig;
+use crate::metrics::columns::*;
+use crate::model::result::{Counts, MemberCounts};
+use crate::tests::behavior::value;
 use crate::util::histogram::LatencyHistogram;
 use crate::util::time::SECOND;
-use crate::config::MembershipConfig;
-use crate::model::result::{Counts, MemberCounts};
-use crate::metrics::columns::*;
-use crate::tests::behavior::value;
 
 /// The expected value of a metric that must be unknown.
 const UNKNOWN: f64 = f64::NAN;
@@ -226,7 +226,10 @@ fn columns_have_no_value_beyond_the_last_row() {
     }
 }
 
-fn assert_well_named(keys: &[KeyColumn], columns: impl Iterator<Item = (&'static str, &'static str)>) {
+fn assert_well_named(
+    keys: &[KeyColumn],
+    columns: impl Iterator<Item = (&'static str, &'static str)>,
+) {
     let mut seen: BTreeSet<&str> = keys.iter().map(|key| key.name).collect();
     assert_eq!(seen.len(), keys.len());
     for (name, unit) in columns {

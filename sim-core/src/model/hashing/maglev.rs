@@ -9,7 +9,7 @@
 //! A lookup is O(1). Building takes O(n log n) on average for n entries of 4 bytes each. Source:
 //! Eisenbud et al., "Maglev", 2016, listing 1.
 
-use super::{Hasher, HashTable};
+use super::{HashTable, Hasher};
 use crate::util::rng::mix;
 
 /// A Maglev lookup table.

@@ -8,7 +8,7 @@
 //!
 //! A lookup is O(log points), and a point takes 12 bytes. Source: Karger et al. 1997.
 
-use super::{Hasher, HashTable};
+use super::{HashTable, Hasher};
 
 /// A consistent hashing ring.
 #[derive(Clone, Debug)]
@@ -82,7 +82,9 @@ mod tests {
         for key in 0..2_000 {
             let hash = hasher.key(key);
             for excluded in [&[][..], &[1], &[0, 2, 4]] {
-                let chosen = ring.sequence(hash).find(|server| !excluded.contains(server));
+                let chosen = ring
+                    .sequence(hash)
+                    .find(|server| !excluded.contains(server));
                 assert_eq!(
                     chosen,
                     by_scan(&points, hash, excluded),

@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
+use crate::messages::Heartbeat;
 use crate::util::ids::ServerId;
 use crate::util::server_columns::ByServer;
-use crate::messages::Heartbeat;
 
 /// The log is not compacted until it has at least this many entries.
 const MIN_ENTRIES_TO_COMPACT: usize = 64;

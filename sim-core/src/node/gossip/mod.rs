@@ -39,12 +39,12 @@ use std::sync::Arc;
 
 use bevy_ecs::prelude::Component;
 
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::server_columns::ByServer;
 use crate::config::setup::RunParams;
 use crate::config::{GossipConfig, GossipMode, GossipPayload};
 use crate::messages::Heartbeat;
 use crate::policy::view::{ServerState, View};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::server_columns::ByServer;
 
 use log::ChangeLog;
 use rounds::GossipTimer;
@@ -143,7 +143,10 @@ impl GossipMessage {
     /// Returns the heartbeats that the message carries.
     pub fn heartbeats(&self) -> &[Heartbeat] {
         match self {
-            Self::Full { heartbeats: reports, .. } => reports,
+            Self::Full {
+                heartbeats: reports,
+                ..
+            } => reports,
             _ => self.delta().map_or(&[], |delta| &delta.heartbeats),
         }
     }
@@ -218,7 +221,12 @@ impl GossipState {
     }
 
     /// Returns the first message of an exchange with `peer`.
-    pub fn start_exchange(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> GossipMessage {
+    pub fn start_exchange(
+        &mut self,
+        config: &GossipConfig,
+        peer: u32,
+        versions: &ByServer<u32>,
+    ) -> GossipMessage {
         match (config.payload, config.mode) {
             (_, GossipMode::Pull) => self.pull_request(config, peer, versions),
             (GossipPayload::Delta, GossipMode::Push) => GossipMessage::Offer {
@@ -240,9 +248,16 @@ impl GossipState {
 
     /// Returns a message that asks `peer` for the heartbeats that this node lacks, regardless of
     /// the gossip mode.
-    pub fn pull_request(&mut self, config: &GossipConfig, peer: u32, versions: &ByServer<u32>) -> GossipMessage {
+    pub fn pull_request(
+        &mut self,
+        config: &GossipConfig,
+        peer: u32,
+        versions: &ByServer<u32>,
+    ) -> GossipMessage {
         match config.payload {
-            GossipPayload::Delta => GossipMessage::Ask(Box::new(self.digest(config, peer, versions))),
+            GossipPayload::Delta => {
+                GossipMessage::Ask(Box::new(self.digest(config, peer, versions)))
+            }
             GossipPayload::Full => GossipMessage::AskAll,
         }
     }
@@ -296,7 +311,8 @@ impl GossipState {
         match message {
             GossipMessage::Offer { incarnation, lsn } => {
                 let has_changes = self.peer_state(from, *incarnation)?.seen < *lsn;
-                has_changes.then(|| GossipMessage::Ask(Box::new(self.digest(config, from, versions))))
+                has_changes
+                    .then(|| GossipMessage::Ask(Box::new(self.digest(config, from, versions))))
             }
             GossipMessage::Ask(digest) | GossipMessage::Ack(_, digest) => {
                 let delta = self.delta(config, from, digest, versions)?;
@@ -307,11 +323,17 @@ impl GossipState {
                 let digest = self.digest(config, from, versions);
                 Some(GossipMessage::Ack(Box::new(delta), Box::new(digest)))
             }
-            GossipMessage::AskAll | GossipMessage::Full { wants_reply: true, .. } => Some(GossipMessage::Full {
+            GossipMessage::AskAll
+            | GossipMessage::Full {
+                wants_reply: true, ..
+            } => Some(GossipMessage::Full {
                 heartbeats: self.log.snapshot(versions),
                 wants_reply: false,
             }),
-            GossipMessage::Delta(_) | GossipMessage::Full { wants_reply: false, .. } => None,
+            GossipMessage::Delta(_)
+            | GossipMessage::Full {
+                wants_reply: false, ..
+            } => None,
         }
     }
 

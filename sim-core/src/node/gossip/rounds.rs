@@ -1,11 +1,11 @@
 //! Schedules the gossip rounds of a node and draws their peers.
 
+use crate::config::setup::RunParams;
+use crate::config::{GossipConfig, GossipRounds};
 use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, RngExt, SimRng};
 use crate::util::time::Nanos;
 use crate::util::ziggurat::Exponential;
-use crate::config::setup::RunParams;
-use crate::config::{GossipConfig, GossipRounds};
 
 /// The gossip timer of one node.
 #[derive(Clone, Debug)]

@@ -4,8 +4,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 use crate::metrics::columns::fixture;
+use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
 /// Nodes connected by an in-memory network.
 struct Network {

@@ -7,13 +7,13 @@
 //! It takes several consecutive results to mark a server as down or up. The exception is a newly
 //! added server, whose first check decides alone.
 
+use crate::config::setup::RunParams;
+use crate::config::{HealthChecks, NextCheck};
+use crate::messages::{Dispatch, ServerMessage, Status};
 use crate::util::ids::{NodeId, ServerId};
 use crate::util::rng::{Purpose, RngExt, SimRng};
 use crate::util::time::Nanos;
 use crate::util::timing_wheel::TimingWheel;
-use crate::config::setup::RunParams;
-use crate::config::{HealthChecks, NextCheck};
-use crate::messages::{Dispatch, ServerMessage, Status};
 
 /// The traffic of one check. Each direction has 40 bytes of TCP/IP headers and one line of text.
 pub const CHECK_BYTES: u64 = 160;
@@ -461,7 +461,13 @@ impl HealthChecker {
         );
         let arrival_ns = sent_ns + setup.to_server_ns(self.node, server.0, &mut self.stream);
         let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
-        let check = Dispatch::new(0, self.node, server.0, number, ServerMessage::HealthCheck(delay_ns));
+        let check = Dispatch::new(
+            0,
+            self.node,
+            server.0,
+            number,
+            ServerMessage::HealthCheck(delay_ns),
+        );
         self.outgoing.push((arrival_ns, check));
     }
 
@@ -470,7 +476,8 @@ impl HealthChecker {
     pub fn on_server_added(&mut self, setup: &RunParams, server: ServerId, quantum: u64) -> bool {
         let state = &mut self.servers[server.index()];
         (state.is_new, state.streak) = (true, 0);
-        if state.in_flight == 0 && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::FixedRate)
+        if state.in_flight == 0
+            && matches!(self.config.next, NextCheck::AfterEnd | NextCheck::FixedRate)
         {
             self.schedule_check(setup, server, quantum * setup.ticks.quantum_ns, quantum);
         }
@@ -516,7 +523,11 @@ mod tests {
                 "iii",
             ),
         ] {
-            let setup = RunParams::new(&base_scenario_with(&format!("health_checks = {settings}")), 0, 0);
+            let setup = RunParams::new(
+                &base_scenario_with(&format!("health_checks = {settings}")),
+                0,
+                0,
+            );
             let config = setup.health.health_checks.expect("given");
             let mut checks = HealthChecker::new(&setup, &config, NodeId(0));
             let server = ServerId(0);
@@ -533,7 +544,9 @@ mod tests {
                     at_ns: 0,
                     status,
                 };
-                is_down = checks.apply_result(&setup, 0, &ended, is_down).unwrap_or(is_down);
+                is_down = checks
+                    .apply_result(&setup, 0, &ended, is_down)
+                    .unwrap_or(is_down);
                 if is_down { 'o' } else { 'i' }
             };
             assert_eq!(

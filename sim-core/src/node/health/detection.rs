@@ -14,15 +14,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::config::setup::RunParams;
 use crate::model::result::DetectionTimes;
-use crate::node::partitions::Links;
 use crate::node::actual_state::ActualState;
+use crate::node::partitions::Links;
 use crate::policy::view::blocklist::{BLOCKED, BlockReasons};
 use crate::policy::view::merge_log::MergeRecord;
 use crate::policy::view::{Freshness, View};
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// Collects the failure detection statistics of one node.
 #[derive(Clone, Debug, Default)]
@@ -80,7 +80,8 @@ impl ControlStep<'_> {
 
     /// Returns when a server times out if its last heartbeat was sent in the quantum `stamp`.
     pub fn heartbeat_timeout_ns(&self, stamp: u32) -> Nanos {
-        u64::from(stamp).saturating_mul(self.setup.ticks.quantum_ns) + self.setup.heartbeat_timeout_ns
+        u64::from(stamp).saturating_mul(self.setup.ticks.quantum_ns)
+            + self.setup.heartbeat_timeout_ns
     }
 
     /// Returns whether overdue heartbeats or health checks mark a server as failed.
@@ -135,7 +136,12 @@ impl DetectionTracker {
 
     /// Begins or ends a false failure after the state of a server in `view` has changed. `before`
     /// is its previous state.
-    pub fn update_false_failure(&mut self, now: &ControlStep<'_>, before: &MergeRecord, view: &View) {
+    pub fn update_false_failure(
+        &mut self,
+        now: &ControlStep<'_>,
+        before: &MergeRecord,
+        view: &View,
+    ) {
         let server = before.server;
         if now.actual.is_up_since(server, before.version) {
             self.record_overdue_heartbeat(now, before);
@@ -180,9 +186,7 @@ impl DetectionTracker {
         down_quantum: u64,
     ) {
         let down_ns = down_quantum * now.setup.ticks.quantum_ns;
-        self.stats
-            .detection_ns
-            .push(at_ns.saturating_sub(down_ns));
+        self.stats.detection_ns.push(at_ns.saturating_sub(down_ns));
         self.pending.remove(&server.0);
     }
 

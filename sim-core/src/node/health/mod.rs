@@ -5,11 +5,11 @@
 //! server from selection, which it stores in the node's view.
 
 pub mod checks;
-pub mod outlier_detection;
-pub mod update_batching;
-pub mod pacing;
-pub mod monitor;
-pub mod slow_start;
 pub mod detection;
+pub mod monitor;
+pub mod outlier_detection;
+pub mod pacing;
+pub mod slow_start;
+pub mod update_batching;
 
 pub use monitor::{Blame, HealthMonitor};

@@ -8,15 +8,12 @@ use std::collections::BTreeSet;
 
 use bevy_ecs::prelude::Component;
 
-use super::checks::{HealthChecker, CheckResult};
+use super::checks::{CheckResult, HealthChecker};
+use super::detection::{ControlStep, DetectionTracker};
 use super::outlier_detection::OutlierDetector;
-use super::update_batching::UpdateBatcher;
 use super::pacing::Pacing;
 use super::slow_start::SlowStarts;
-use super::detection::{DetectionTracker, ControlStep};
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::rng::Purpose;
-use crate::util::time::Nanos;
+use super::update_batching::UpdateBatcher;
 use crate::config::OnNoServer;
 use crate::config::fault_schedule::Planned;
 use crate::config::setup::RunParams;
@@ -28,6 +25,9 @@ use crate::node::subset::{self, Subset};
 use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::view::merge_log::MergeRecord;
 use crate::policy::view::{self, View};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::Purpose;
+use crate::util::time::Nanos;
 
 /// The exclusion reasons that the node derives itself. Panic mode ignores them.
 const HEALTH_REASONS: BlockReasons = BlockReasons::CHECKS_FAILED.with(BlockReasons::EJECTED);
@@ -146,13 +146,20 @@ impl HealthMonitor {
 
     /// Recomputes the node's subset and restricts `view` to it. Returns the servers that were
     /// removed from the subset.
-    pub fn select_subset(&mut self, setup: &RunParams, quantum: u64, view: &mut View) -> Vec<ServerId> {
+    pub fn select_subset(
+        &mut self,
+        setup: &RunParams,
+        quantum: u64,
+        view: &mut View,
+    ) -> Vec<ServerId> {
         let Some(subset) = &mut self.subset else {
             return Vec::new();
         };
-        let (removed, entered) = view.set_subset(subset.pick(setup, subset::listed_servers(setup, quantum)));
+        let (removed, entered) =
+            view.set_subset(subset.pick(setup, subset::listed_servers(setup, quantum)));
         for &server in &removed {
-            self.tracker.forget(quantum * setup.ticks.quantum_ns, server);
+            self.tracker
+                .forget(quantum * setup.ticks.quantum_ns, server);
         }
         self.tracker
             .entered
@@ -192,7 +199,9 @@ impl HealthMonitor {
                 self.tombstones.first().map(|&(quantum, _)| quantum),
             ))
             .min(or_never(
-                self.detector.as_ref().map(|detector| detector.next_due(setup)),
+                self.detector
+                    .as_ref()
+                    .map(|detector| detector.next_due(setup)),
             ))
             .min(or_never(self.batcher.as_ref().and_then(|batcher| {
                 batcher
@@ -268,8 +277,10 @@ impl HealthMonitor {
         }
         if reasons.has(BlockReasons::GONE) && !before.has(BlockReasons::GONE) {
             let ttl_ns = now.setup.health.discovery.tombstone_ttl_ns;
-            self.tombstones
-                .insert((now.setup.ticks.quantum_from(now.now_ns() + ttl_ns), server.0));
+            self.tombstones.insert((
+                now.setup.ticks.quantum_from(now.now_ns() + ttl_ns),
+                server.0,
+            ));
         }
     }
 
@@ -433,7 +444,13 @@ impl HealthMonitor {
         } else {
             ServerHealth::Healthy
         };
-        self.update_exclusion(view, server, BlockReasons::CHECKS_FAILED, health, now.now_ns());
+        self.update_exclusion(
+            view,
+            server,
+            BlockReasons::CHECKS_FAILED,
+            health,
+            now.now_ns(),
+        );
         self.tracker.update_false_failure(now, &before, view);
     }
 
@@ -498,7 +515,13 @@ impl HealthMonitor {
     }
 
     /// Records the response to a health check.
-    pub fn on_check_response(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
+    pub fn on_check_response(
+        &mut self,
+        server: ServerId,
+        number: u32,
+        at_ns: Nanos,
+        status: Status,
+    ) {
         if let Some(checks) = &mut self.checks {
             checks.on_response(server, number, at_ns, status);
         }
@@ -626,9 +649,13 @@ impl HealthMonitor {
         };
         match detector.record_outcome(server, is_ok, sent_ns, at_ns, view.known_count()) {
             Some(true) => self.eject(server, at_ns, view),
-            Some(false) => {
-                self.update_exclusion(view, server, BlockReasons::EJECTED, ServerHealth::Healthy, at_ns)
-            }
+            Some(false) => self.update_exclusion(
+                view,
+                server,
+                BlockReasons::EJECTED,
+                ServerHealth::Healthy,
+                at_ns,
+            ),
             None => return,
         }
         self.has_outlier_changes = true;

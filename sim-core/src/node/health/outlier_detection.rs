@@ -10,11 +10,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::config::setup::RunParams;
+use crate::config::{EjectionCap, EjectionEnd, OutlierDetection};
 use crate::util::ids::ServerId;
 use crate::util::rng::{RngExt, SimRng};
 use crate::util::time::Nanos;
-use crate::config::setup::RunParams;
-use crate::config::{EjectionCap, EjectionEnd, OutlierDetection};
 
 /// The outlier detection state of one node.
 #[derive(Clone, Debug)]
@@ -436,7 +436,10 @@ mod tests {
         );
         // An attempt from before the trial does not decide it.
         assert_eq!(detector.record_outcome(server, true, 0, 170, 10), None);
-        assert_eq!(detector.record_outcome(server, false, 160, 170, 10), Some(true));
+        assert_eq!(
+            detector.record_outcome(server, false, 160, 170, 10),
+            Some(true)
+        );
         // The second ejection lasts twice as long.
         assert_eq!(
             [469, 470].map(|ns| detector.sweep(ns, 10).readmitted.len()),
@@ -445,7 +448,10 @@ mod tests {
         assert!(detector.on_send(server, 480) && detector.abandon(server, 480));
         assert_eq!(detector.sweep(490, 10).readmitted, [server]);
         assert!(detector.on_send(server, 500));
-        assert_eq!(detector.record_outcome(server, true, 500, 510, 10), Some(false));
+        assert_eq!(
+            detector.record_outcome(server, true, 500, 510, 10),
+            Some(false)
+        );
         assert!(!detector.release(server));
     }
 

@@ -10,9 +10,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::util::ids::ServerId;
 use crate::config::setup::RunParams;
 use crate::policy::view::View;
+use crate::util::ids::ServerId;
 
 /// The number of times that a node may select a full server in one pass over its queue before it
 /// leaves the remaining requests waiting.

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::util::ids::{NodeId, ServerId};
-use crate::util::rng::{Purpose, RngExt, SimRng};
-use crate::util::time::Nanos;
 use crate::config::SlowStart;
 use crate::config::setup::RunParams;
 use crate::policy::view::{self, SlowStart as _};
+use crate::util::ids::{NodeId, ServerId};
+use crate::util::rng::{Purpose, RngExt, SimRng};
+use crate::util::time::Nanos;
 
 /// The slow starts that one node applies.
 #[derive(Clone, Debug)]

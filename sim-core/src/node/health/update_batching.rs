@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::policy::view::blocklist::BlockReasons;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
-use crate::policy::view::blocklist::BlockReasons;
 
 /// The health changes that a node has decided but not yet applied to its view.
 #[derive(Clone, Debug)]

@@ -21,19 +21,19 @@
 //! A node starts with the incarnation `generation << 32`, as in Cassandra. This is higher than all
 //! claims from before its restart, so it does not have to refute them.
 
+mod broadcast_queue;
 pub mod message;
 mod probe;
-mod broadcast_queue;
 mod suspicion;
 #[cfg(test)]
 mod tests;
 
-use crate::util::rng::{SimRng, uniform_below};
-use crate::config::membership_rules::{MAX_UPDATES_PER_MESSAGE, GOSSIP_NODES, MembershipTiming};
+use crate::config::membership_rules::{GOSSIP_NODES, MAX_UPDATES_PER_MESSAGE, MembershipTiming};
 use crate::node::sample;
-use message::{Claim, MessageKind, MemberEntry, MembershipMessage, MemberState};
-use probe::Prober;
+use crate::util::rng::{SimRng, uniform_below};
 use broadcast_queue::BroadcastQueue;
+use message::{Claim, MemberEntry, MemberState, MembershipMessage, MessageKind};
+use probe::Prober;
 use suspicion::Suspicion;
 
 /// The worst local health score in Lifeguard. At this score, the probe interval is eight times as
@@ -115,7 +115,11 @@ impl Membership {
         self.set_incarnation(u64::from(generation) << 32, quantum);
         // Random phases keep nodes that start together from acting in lockstep.
         let mut phase = |interval: u64| {
-            quantum + u64::from(uniform_below(cx.stream, interval.min(u64::from(u32::MAX)) as u32))
+            quantum
+                + u64::from(uniform_below(
+                    cx.stream,
+                    interval.min(u64::from(u32::MAX)) as u32,
+                ))
         };
         self.prober.next_probe = phase(rules.probe_interval);
         self.next_gossip = phase(rules.gossip_interval);
@@ -145,7 +149,12 @@ impl Membership {
     }
 
     /// Handles a message from the node `from`: merges its claims and replies if necessary.
-    pub fn handle(&mut self, from: u32, message: &MembershipMessage, cx: &mut MembershipContext<'_>) {
+    pub fn handle(
+        &mut self,
+        from: u32,
+        message: &MembershipMessage,
+        cx: &mut MembershipContext<'_>,
+    ) {
         if !self.is_running || from == self.me {
             return;
         }
@@ -186,7 +195,8 @@ impl Membership {
             MessageKind::State | MessageKind::Gossip => {
                 // Reply if this node has just refuted a claim, or if the sender should refute its
                 // own death.
-                if self.incarnation > incarnation || self.state_of(from) == Some(MemberState::Dead) {
+                if self.incarnation > incarnation || self.state_of(from) == Some(MemberState::Dead)
+                {
                     self.send(from, MessageKind::Gossip, cx);
                 }
             }
@@ -252,7 +262,9 @@ impl Membership {
         }
         let known = self.members[claim.node as usize].map(|member| member.claim.rank());
         // An unknown node only matters if it is alive.
-        if known.map_or(claim.state == MemberState::Alive, |known| claim.rank() > known) {
+        if known.map_or(claim.state == MemberState::Alive, |known| {
+            claim.rank() > known
+        }) {
             return self.accept(claim, cx);
         }
         let is_confirmed = |suspicion: &mut Suspicion| {
@@ -266,7 +278,10 @@ impl Membership {
     /// Stores a claim that overrides the known one, and queues it for dissemination.
     fn accept(&mut self, claim: Claim, cx: &mut MembershipContext<'_>) {
         let Claim {
-            node, state, author: by, ..
+            node,
+            state,
+            author: by,
+            ..
         } = claim;
         let was_live = self.considers_alive(node);
         self.members[node as usize] = Some(MemberEntry {
@@ -351,7 +366,8 @@ impl Membership {
         }
         let died_recently = |&node: &u32| {
             self.members[node as usize].is_some_and(|member| {
-                member.claim.state == MemberState::Dead && member.since + rules.sync_interval > quantum
+                member.claim.state == MemberState::Dead
+                    && member.since + rules.sync_interval > quantum
             })
         };
         let dead = self.gone.iter().copied().filter(died_recently);
@@ -421,10 +437,12 @@ impl Membership {
         } else {
             // An accusation against the receiver comes first, so that the receiver can refute it.
             let state = self.state_of(to);
-            let accused = state.filter(|state| matches!(state, MemberState::Suspect | MemberState::Dead));
+            let accused =
+                state.filter(|state| matches!(state, MemberState::Suspect | MemberState::Dead));
             claims.extend(accused.map(|state| self.claim(to, state)));
             let limit = cx.rules.retransmits(self.others.len() as u64 + 1);
-            self.broadcasts.take(MAX_UPDATES_PER_MESSAGE, limit, &mut claims);
+            self.broadcasts
+                .take(MAX_UPDATES_PER_MESSAGE, limit, &mut claims);
         }
         // A stopped node sends messages only to announce its departure.
         let leaving = !self.is_running;

@@ -10,10 +10,10 @@
 
 use super::message::MessageKind;
 use super::{Membership, MembershipContext, advance_timer, pick};
-use crate::util::rng::{SimRng, uniform_below};
 use crate::config::ProbeOrder;
 use crate::config::membership_rules::INDIRECT_PROBES;
 use crate::node::sample;
+use crate::util::rng::{SimRng, uniform_below};
 
 /// The probing state of one node.
 #[derive(Clone, Debug, Default)]
@@ -194,7 +194,13 @@ impl Membership {
     }
 
     /// Pings `target` on behalf of `requester`.
-    pub(super) fn relay(&mut self, requester: u32, target: u32, sequence: u32, cx: &mut MembershipContext<'_>) {
+    pub(super) fn relay(
+        &mut self,
+        requester: u32,
+        target: u32,
+        sequence: u32,
+        cx: &mut MembershipContext<'_>,
+    ) {
         let relay_sequence = self.prober.next_sequence();
         let expires = cx.quantum + cx.rules.probe_timeout;
         self.prober.relays.push(Relay {

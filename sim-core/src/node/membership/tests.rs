@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::config::MembershipConfig;
 use crate::util::rng::{Purpose, RngExt, stream};
 use crate::util::time::MILLISECOND;
 use crate::util::time_grid::TimeGrid;
-use crate::config::MembershipConfig;
 
 /// Returns the default rules with quanta of 10 ms, so a probe interval of 1 s is 100 quanta.
 fn rules(nodes: u32, lifeguard: bool) -> MembershipTiming {
@@ -192,7 +192,12 @@ fn lists_keep_the_highest_claim_regardless_of_order() {
         let mut cluster = TestCluster::new(4, 0, true);
         let mut largest = [(0, 0); 4];
         for _ in 0..12 {
-            let states = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
+            let states = [
+                MemberState::Alive,
+                MemberState::Suspect,
+                MemberState::Dead,
+                MemberState::Left,
+            ];
             let claim = Claim {
                 node: rng.random_range(1..4),
                 incarnation: rng.random_range(0..3),

@@ -2,9 +2,9 @@
 //! in flight.
 
 use super::waiting::ClientRequest;
+use crate::model::failure::FailureKind;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
-use crate::model::failure::FailureKind;
 
 /// One try of a request at one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Exponential backoff with jitter, for retries and reconnects.
 
+use crate::config::Backoff;
 use crate::util::rng::{Rng, SimRng};
 use crate::util::time::Nanos;
 use crate::util::ziggurat::unit_interval;
-use crate::config::Backoff;
 
 /// The delay stops growing after this many steps, which bounds the cost of computing it.
 const MAX_GROWTH_STEPS: u32 = 1_000;

@@ -6,10 +6,10 @@
 //! before the first computation. Finagle's `BackupRequestFilter` works similarly, with a window of
 //! 30 s.
 
-use crate::util::histogram::bucket_index;
-use crate::util::time::{Nanos, SECOND};
 use crate::config::{Hedge, HedgeAfter};
 use crate::node::counters::CoarseHistogram;
+use crate::util::histogram::bucket_index;
+use crate::util::time::{Nanos, SECOND};
 
 /// The minimum number of latencies from which a percentile is computed.
 const MIN_SAMPLES: u32 = 20;

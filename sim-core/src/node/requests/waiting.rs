@@ -3,11 +3,11 @@
 
 use std::collections::VecDeque;
 
-use crate::util::time::Nanos;
 use crate::config::OnNoServer;
 use crate::config::setup::RunParams;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
+use crate::util::time::Nanos;
 
 /// A request as a node stores it.
 #[derive(Clone, Copy, Debug)]

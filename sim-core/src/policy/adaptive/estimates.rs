@@ -3,8 +3,8 @@
 //! Times are measured in service times and loads in requests per slot, so no constant depends on
 //! the speed or the size of a fleet. Only operations that IEEE 754 defines exactly are used.
 
-use crate::util::time::{Nanos, SECOND};
 use crate::policy::view::ServerState;
+use crate::util::time::{Nanos, SECOND};
 
 /// A reported excess load drains at the service rate: this many requests per slot and service time.
 const DRAIN_RATE: f32 = 1.0;

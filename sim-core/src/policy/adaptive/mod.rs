@@ -202,7 +202,8 @@ impl Adaptive {
         if config.noise {
             cost += stream.random::<f32>() * NOISE_WIDTH * fleet.remote_share / load.slots.sqrt();
         }
-        let is_stalled = config.count_failures && estimate.is_stalled(state.local_in_flight, at_ns, fleet);
+        let is_stalled =
+            config.count_failures && estimate.is_stalled(state.local_in_flight, at_ns, fleet);
         Score {
             is_full: utilization >= 1.0 || is_stalled,
             cost,

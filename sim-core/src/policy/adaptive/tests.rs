@@ -1,11 +1,11 @@
 //! One test for each rule of `adaptive`, on a view that is filled by hand.
 
 use super::*;
-use crate::util::rng::{Purpose, stream};
 use crate::messages::Heartbeat;
 use crate::policy::tests::{candidates, fleet};
 use crate::policy::view::View;
 use crate::policy::view::blocklist::BlockReasons;
+use crate::util::rng::{Purpose, stream};
 
 const SERVERS: u32 = 10;
 const SLOTS: u16 = 4;
@@ -109,8 +109,11 @@ impl Node {
     fn send(&mut self, server: u32) {
         let server = ServerId(server);
         self.policy.selected = Some(server);
-        self.policy
-            .on_send(server, &self.view.update_in_flight(server, true), self.now_ns);
+        self.policy.on_send(
+            server,
+            &self.view.update_in_flight(server, true),
+            self.now_ns,
+        );
     }
 
     fn respond(&mut self, server: u32, status: Option<Status>) {

@@ -14,8 +14,8 @@
 use std::collections::BTreeMap;
 
 use super::{ServerState, View};
-use crate::util::ids::ServerId;
 use crate::messages::{Heartbeat, Lifecycle};
+use crate::util::ids::ServerId;
 
 /// The `sent_quantum` of a blocked server. No real heartbeat has this value.
 pub const BLOCKED: u32 = 0;
@@ -110,7 +110,10 @@ impl View {
     /// Returns when the server's newest heartbeat was sent, in quanta by its clock, or 0 before the
     /// first. Unlike [`ServerState::sent_quantum`], this is also valid for a blocked server.
     pub fn sent_quantum(&self, server: ServerId) -> u32 {
-        let BlockEntry { sent_quantum: stamp, .. } = self.block_entry(server, self.states[server].sent_quantum);
+        let BlockEntry {
+            sent_quantum: stamp,
+            ..
+        } = self.block_entry(server, self.states[server].sent_quantum);
         if self.versions[server] == 0 { 0 } else { stamp }
     }
 
@@ -142,7 +145,8 @@ impl View {
     /// heartbeats have timed out are included. O(blocked servers).
     pub fn healthy_count(&self) -> u32 {
         let lasting = BlockReasons(u8::MAX).without(BlockReasons::TRIED);
-        self.known_count().saturating_sub(self.count_blocked(lasting))
+        self.known_count()
+            .saturating_sub(self.count_blocked(lasting))
     }
 
     /// Returns whether any reasons are currently waived.
@@ -213,7 +217,11 @@ impl View {
     }
 
     /// Updates a server's reasons after merging `heartbeat`. `before` holds its previous reasons.
-    pub(super) fn update_reasons_after_merge(&mut self, heartbeat: &Heartbeat, before: BlockReasons) {
+    pub(super) fn update_reasons_after_merge(
+        &mut self,
+        heartbeat: &Heartbeat,
+        before: BlockReasons,
+    ) {
         if before.has(BlockReasons::UNKNOWN) {
             self.blocklist.unknown -= 1;
             if heartbeat.server >= self.id_limit {
@@ -232,7 +240,13 @@ impl View {
         if reasons.is_empty() || reasons == BlockReasons::UNKNOWN {
             self.blocklist.table.remove(&server.0);
         } else {
-            self.blocklist.table.insert(server.0, BlockEntry { sent_quantum: stamp, reasons });
+            self.blocklist.table.insert(
+                server.0,
+                BlockEntry {
+                    sent_quantum: stamp,
+                    reasons,
+                },
+            );
         }
         self.changes += 1;
         let in_effect = !reasons.without(self.blocklist.waived).is_empty();

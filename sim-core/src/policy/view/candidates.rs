@@ -1,8 +1,8 @@
 //! The interface through which a policy reads the view and draws random servers.
 
 use super::blocklist::{BLOCKED, BlockReasons};
-use super::subset::ServerSubset;
 use super::sets::SetScope;
+use super::subset::ServerSubset;
 use super::{Freshness, ServerState, View};
 use crate::util::ids::ServerId;
 use crate::util::rng::{RngExt, SimRng, uniform_below};
@@ -204,7 +204,10 @@ impl<'a> Candidates<'a> {
     /// Returns whether `server` is known and is not draining or leaving. A priority level in panic
     /// mode uses such servers regardless of their health.
     pub fn is_in_service(&self, server: u32) -> bool {
-        !self.view.reasons(ServerId(server)).has(BlockReasons::UNUSABLE)
+        !self
+            .view
+            .reasons(ServerId(server))
+            .has(BlockReasons::UNUSABLE)
     }
 
     /// Returns whether `server` would be eligible if it had not announced that it is draining or

@@ -6,12 +6,12 @@
 //! record of each server is kept, so that the result does not depend on the order in which
 //! simultaneous heartbeats are merged.
 
-use super::blocklist::{BlockEntry, KNOWN_AT_START, BlockReasons};
+use super::blocklist::{BlockEntry, BlockReasons, KNOWN_AT_START};
 use super::plausibility::PlausibilityChecker;
 use super::{ServerState, View};
-use crate::util::ids::ServerId;
 use crate::messages::{Heartbeat, Lifecycle};
 use crate::policy::context::PolicyContext;
+use crate::util::ids::ServerId;
 
 /// What the view knew about a server, usually just before a heartbeat was merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,10 @@ impl View {
 
     /// Returns what the view currently knows about `server`, in the form of a log record.
     pub fn current_record(&self, server: ServerId) -> MergeRecord {
-        let BlockEntry { sent_quantum: stamp, reasons } = self.block_entry(server, self.states[server].sent_quantum);
+        let BlockEntry {
+            sent_quantum: stamp,
+            reasons,
+        } = self.block_entry(server, self.states[server].sent_quantum);
         MergeRecord {
             server,
             reasons,
@@ -122,7 +125,10 @@ impl View {
         before: &ServerState,
     ) -> bool {
         let server = ServerId(heartbeat.server);
-        let BlockEntry { sent_quantum: stamp, reasons } = self.block_entry(server, before.sent_quantum);
+        let BlockEntry {
+            sent_quantum: stamp,
+            reasons,
+        } = self.block_entry(server, before.sent_quantum);
         let mut heartbeat = *heartbeat;
         if let Some(checker) = &mut self.merge_log.checker {
             let Some(amended) = checker.check(&heartbeat, before) else {
@@ -140,7 +146,8 @@ impl View {
         });
         let mut state = ServerState::new(&heartbeat, before.local_in_flight, self.corrects_load);
         if let Some(checker) = &self.merge_log.checker
-            && let Some(measured_ns) = checker.quarantine_latency_ns(heartbeat.server, heartbeat.version)
+            && let Some(measured_ns) =
+                checker.quarantine_latency_ns(heartbeat.server, heartbeat.version)
         {
             // The server is quarantined: use local measurements instead of its reports.
             let in_flight = before.local_in_flight.min(u32::from(u16::MAX)) as u16;

@@ -9,23 +9,23 @@
 
 pub mod blocklist;
 mod candidates;
-pub mod plausibility;
 pub mod merge_log;
-pub mod subset;
+pub mod plausibility;
 pub mod sets;
+pub mod subset;
 
-pub use candidates::{MAX_RANDOM_DRAWS, Candidates, ScanValidity, SlowStart, draw_weighted};
+pub use candidates::{Candidates, MAX_RANDOM_DRAWS, ScanValidity, SlowStart, draw_weighted};
 
 use std::sync::OnceLock;
 
 use bevy_ecs::prelude::Component;
 
 use super::context::PolicyContext;
+use crate::messages::{Heartbeat, Lifecycle};
 use crate::util::ids::ServerId;
 use crate::util::server_columns::ByServer;
 use crate::util::time::Nanos;
 use crate::util::time_grid::TimeGrid;
-use crate::messages::{Heartbeat, Lifecycle};
 
 use blocklist::{BLOCKED, Blocklist, KNOWN_AT_START};
 use merge_log::MergeLog;
@@ -68,7 +68,12 @@ impl ServerState {
     /// Returns the estimated number of requests at the server. `corrects_load` must equal
     /// [`View::corrects_load`]; policies can call [`Candidates::load`] instead.
     pub const fn load(&self, corrects_load: bool) -> u32 {
-        self.remote_load as u32 + if corrects_load { self.local_in_flight } else { 0 }
+        self.remote_load as u32
+            + if corrects_load {
+                self.local_in_flight
+            } else {
+                0
+            }
     }
 
     /// Returns whether the estimated [`load`](Self::load) is below the server's capacity.
@@ -187,7 +192,11 @@ impl View {
     /// Creates a view that knows no server.
     pub fn empty(context: &PolicyContext, corrects_load: bool) -> Self {
         Self {
-            states: ByServer::new(&context.column_layout, context.servers, ServerState::default()),
+            states: ByServer::new(
+                &context.column_layout,
+                context.servers,
+                ServerState::default(),
+            ),
             versions: ByServer::new(&context.column_layout, context.servers, 0),
             blocklist: Blocklist {
                 unknown: context.servers,
@@ -238,7 +247,9 @@ impl View {
         let before = *state;
         *state = ServerState::new(heartbeat, before.local_in_flight, self.corrects_load);
         // `BLOCKED` is below every threshold, so blocked servers also take the slow path.
-        if before.sent_quantum < self.merge_log.slow_path_below || heartbeat.lifecycle != Lifecycle::Serving {
+        if before.sent_quantum < self.merge_log.slow_path_below
+            || heartbeat.lifecycle != Lifecycle::Serving
+        {
             return self.merge_slow(heartbeat, version_before, &before);
         }
         true
@@ -295,7 +306,11 @@ impl View {
     #[inline]
     pub fn update_in_flight(&mut self, server: ServerId, begins: bool) -> ServerState {
         let state = &mut self.states[server];
-        state.local_in_flight = if begins { state.local_in_flight + 1 } else { state.local_in_flight - 1 };
+        state.local_in_flight = if begins {
+            state.local_in_flight + 1
+        } else {
+            state.local_in_flight - 1
+        };
         *state
     }
 

@@ -14,11 +14,11 @@
 //! again and can be released.
 
 use super::ServerState;
-use crate::util::rng::mix;
-use crate::util::time::{Nanos, SECOND};
-use crate::settings::prelude::*;
 use crate::messages::Heartbeat;
 use crate::policy::context::PolicyContext;
+use crate::settings::prelude::*;
+use crate::util::rng::mix;
+use crate::util::time::{Nanos, SECOND};
 
 settings! {
     /// Settings of the plausibility checks for heartbeats.
@@ -144,7 +144,11 @@ impl PlausibilityChecker {
 
     /// Checks a heartbeat that is newer than the state `before`. Returns it with invalid values
     /// corrected, or `None` if it is rejected.
-    pub(super) fn check(&mut self, heartbeat: &Heartbeat, before: &ServerState) -> Option<Heartbeat> {
+    pub(super) fn check(
+        &mut self,
+        heartbeat: &Heartbeat,
+        before: &ServerState,
+    ) -> Option<Heartbeat> {
         if heartbeat.capacity == 0 {
             self.count(Flaw::ZeroCapacity);
             return None;

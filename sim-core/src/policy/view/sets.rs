@@ -111,7 +111,9 @@ pub struct Zones {
 impl Zones {
     /// Returns the number of running load balancers in each zone during `quantum`.
     pub fn nodes_up(&self, quantum: u64) -> &[u32] {
-        let next = self.nodes_up_history.partition_point(|&(from, _)| from <= quantum);
+        let next = self
+            .nodes_up_history
+            .partition_point(|&(from, _)| from <= quantum);
         &self.nodes_up_history[next - 1].1
     }
 }
@@ -148,7 +150,11 @@ pub struct SetShare {
 }
 
 /// Splits the requests among priority levels. The shares sum to 1 unless there are no servers.
-pub fn split_by_priority(levels: &[SetHealth], overprovisioning: f64, panic_threshold: f64) -> Vec<SetShare> {
+pub fn split_by_priority(
+    levels: &[SetHealth],
+    overprovisioning: f64,
+    panic_threshold: f64,
+) -> Vec<SetShare> {
     let healthy = |level: &SetHealth| {
         if level.total == 0 {
             0.0
@@ -222,7 +228,11 @@ impl ZoneRule {
 
     /// Returns the relative weight of each zone, or `None` if zones should be ignored.
     fn weights(&self, state: &ZoneState<'_>) -> Option<Vec<f64>> {
-        let ZoneState { servers, local_zone: home, .. } = *state;
+        let ZoneState {
+            servers,
+            local_zone: home,
+            ..
+        } = *state;
         let all = servers
             .iter()
             .fold(SetHealth::default(), |all, zone| SetHealth {
@@ -362,7 +372,10 @@ mod tests {
         for (healthy, percents, panicking) in rows {
             let tiers: Vec<SetHealth> = healthy
                 .iter()
-                .map(|&healthy| SetHealth { healthy, total: 100 })
+                .map(|&healthy| SetHealth {
+                    healthy,
+                    total: 100,
+                })
                 .collect();
             let shares = split_by_priority(&tiers, 1.4, 0.5);
             let actual: Vec<_> = shares
@@ -391,7 +404,10 @@ mod tests {
                 SetHealth { healthy, total: 30 },
             ];
             let share = |share| SetShare { share, panics };
-            assert_eq!(split_by_priority(&tiers, 1.4, panic), [share(0.25), share(0.75)]);
+            assert_eq!(
+                split_by_priority(&tiers, 1.4, panic),
+                [share(0.25), share(0.75)]
+            );
         }
     }
 
@@ -399,7 +415,10 @@ mod tests {
         healthy
             .into_iter()
             .zip(all)
-            .map(|(healthy, all)| SetHealth { healthy, total: all })
+            .map(|(healthy, all)| SetHealth {
+                healthy,
+                total: all,
+            })
             .collect()
     }
 

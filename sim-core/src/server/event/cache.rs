@@ -1,9 +1,9 @@
 //! A server's cache: the cost of misses, and updates when a request completes.
 
-use super::{Context, Job, EventServer};
+use super::{Context, EventServer, Job};
+use crate::messages::load_signal::SignalKind;
 use crate::util::rng::mix;
 use crate::util::time::{Nanos, round_to_u64};
-use crate::messages::load_signal::SignalKind;
 
 impl EventServer {
     /// Returns the extra service time for the part of a request's data that is not cached.
@@ -13,7 +13,9 @@ impl EventServer {
         };
         let demand = job.dispatch.demand;
         let needed = parts.size(demand);
-        let cached = self.cache.cached_prefix(&memory.limits, parts, demand, cx.at_ns);
+        let cached = self
+            .cache
+            .cached_prefix(&memory.limits, parts, demand, cx.at_ns);
         if cx.setup.window().contains(&cx.at_ns) {
             self.result.cache_requested += needed;
             self.result.cache_hits += cached;

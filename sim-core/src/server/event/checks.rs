@@ -3,12 +3,12 @@
 //! A check that is a request queues like one. It has no service time, unless it asks an LLM server
 //! for a token. No metric counts it.
 
-use super::{Context, Job, EventServer};
-use crate::util::time::Nanos;
+use super::{Context, EventServer, Job};
 use crate::config::fault_schedule::CrashMode;
 use crate::config::{CheckKind, HealthChecks};
 use crate::messages::{Dispatch, Status};
 use crate::server::fails_check;
+use crate::util::time::Nanos;
 
 impl EventServer {
     /// Handles a health check. `delay_ns` is the network delay of the response.

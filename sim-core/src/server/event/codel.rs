@@ -2,9 +2,9 @@
 
 use super::server::EventServer;
 use super::{Context, Job};
-use crate::util::time::Nanos;
 use crate::config::CoDel;
 use crate::messages::Status;
+use crate::util::time::Nanos;
 
 /// The state of the CoDel algorithm, as Facebook's `folly::Codel` implements it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,7 +43,9 @@ impl EventServer {
         let Some(codel) = cx.shedding().codel else {
             return false;
         };
-        let sheds = self.codel.should_shed(codel, cx.at_ns, cx.at_ns - job.arrived_ns);
+        let sheds = self
+            .codel
+            .should_shed(codel, cx.at_ns, cx.at_ns - job.arrived_ns);
         if sheds {
             self.result.shed += 1;
             cx.respond(job, Status::Full);

@@ -2,13 +2,13 @@
 //!
 //! A crash loses all attempts in the server.
 
-use super::{Context, Job, EventServer, Step};
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
+use super::{Context, EventServer, Job, Step};
 use crate::config::fault_schedule::CrashMode;
 use crate::config::setup::RunParams;
 use crate::messages::{Lifecycle, Status};
 use crate::server::window_overlap_ns;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 impl EventServer {
     /// Crashes the server from overload, and schedules its restart `restart_ns` later.
@@ -83,7 +83,9 @@ impl EventServer {
         self.cache.reset();
         self.batch.iter_mut().for_each(|writing| writing.reset());
         self.signals.iter_mut().for_each(|signals| signals.reset());
-        self.work_clock.iter_mut().for_each(|pace| pace.finishing.clear());
+        self.work_clock
+            .iter_mut()
+            .for_each(|pace| pace.finishing.clear());
         self.result.lost += u64::from(self.in_server());
         self.result.busy_ns += self.busy_ns(cx.setup, cx.at_ns);
         self.admissions.clear();

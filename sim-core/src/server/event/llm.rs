@@ -17,12 +17,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{Context, Job, EventServer, Step};
-use crate::util::time::Nanos;
+use super::{Context, EventServer, Job, Step};
 use crate::config::Slowdown;
 use crate::config::setup::server_behavior::{CacheParams, LlmParams};
 use crate::messages::load_signal::SignalKind;
-use crate::model::part_cache::{PartCache, CacheLimits};
+use crate::model::part_cache::{CacheLimits, PartCache};
+use crate::util::time::Nanos;
 
 /// Tolerance, in tokens, for floating-point rounding of the token clock.
 const TOKEN_TOLERANCE: f64 = 1e-6;
@@ -291,7 +291,9 @@ impl EventServer {
         let private_tokens = self.batch_mut().private_tokens();
         self.cache
             .shrink((limits.size as f64 - private_tokens).max(0.0) as u64);
-        let cached = self.cache.cached_prefix(limits, parts, sequence.demand, at_ns) as f64;
+        let cached = self
+            .cache
+            .cached_prefix(limits, parts, sequence.demand, at_ns) as f64;
         let loaded = (self.store(cx, tokens, sequence.demand) - cached).max(0.0);
         let is_new = sequence.first_token_ns == 0;
         let is_handed_over = is_new && cx.setup.prefill_servers > 0 && !self.is_prefill_only(cx);
@@ -323,7 +325,12 @@ impl EventServer {
     }
 
     /// Handles a poll: a prefill has ended, an output is complete, or the KV cache is full.
-    pub(super) fn poll_batch(&mut self, cx: &mut Context<'_>, tokens: &LlmParams, latest_poll: u32) {
+    pub(super) fn poll_batch(
+        &mut self,
+        cx: &mut Context<'_>,
+        tokens: &LlmParams,
+        latest_poll: u32,
+    ) {
         let writing = self.batch_mut();
         if writing.latest_poll != latest_poll {
             return;
@@ -357,7 +364,8 @@ impl EventServer {
                 .position(|sequence| is_done(writing, sequence))
         {
             let sequence = writing.decoding.remove(done);
-            self.cache.set_pinned(&cx.setup.parts, sequence.demand, false);
+            self.cache
+                .set_pinned(&cx.setup.parts, sequence.demand, false);
             if let Some(with_output) = cx.setup.parts.after_response(sequence.demand) {
                 let prompt = cx.setup.parts.after_prefill(sequence.demand);
                 let known = if self.is_prefill_only(cx) {
@@ -440,7 +448,8 @@ impl EventServer {
             .position(|sequence| sequence.admission == admission);
         let generated = index.map(|index| writing.decoding.remove(index));
         if let Some(sequence) = prefilling.map(|(sequence, _)| sequence).or(generated) {
-            self.cache.set_pinned(&cx.setup.parts, sequence.demand, false);
+            self.cache
+                .set_pinned(&cx.setup.parts, sequence.demand, false);
         }
     }
 }

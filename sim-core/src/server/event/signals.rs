@@ -2,14 +2,16 @@
 //!
 //! They include probe responses, per-response load feedback, idle notifications and cache events.
 
-use super::{Context, Job, EventServer};
+use super::{Context, EventServer, Job};
+use crate::config::setup::RunParams;
+use crate::messages::load_signal::{
+    CacheEventScope, ServerTotals, SignalKind, SignalMessage, SignalTrigger,
+};
+use crate::messages::{Dispatch, Lifecycle};
+use crate::server::latency_samples::LatencySamples;
 use crate::util::ids::ServerId;
 use crate::util::rng::{Purpose, SimRng, uniform_below};
 use crate::util::time::Nanos;
-use crate::config::setup::RunParams;
-use crate::messages::load_signal::{ServerTotals, CacheEventScope, SignalKind, SignalTrigger, SignalMessage};
-use crate::messages::{Dispatch, Lifecycle};
-use crate::server::latency_samples::LatencySamples;
 
 /// A server's state for sending load signals.
 #[derive(Clone, Debug)]
@@ -129,17 +131,34 @@ impl EventServer {
     }
 
     /// Sends one signal to `node`. `memory` becomes [`SignalMessage::cache_entry`].
-    pub(super) fn send_signal(&mut self, cx: &mut Context<'_>, node: u32, kind: SignalKind, memory: u64) {
+    pub(super) fn send_signal(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: u32,
+        kind: SignalKind,
+        memory: u64,
+    ) {
         let load = self.load();
         let Some(signals) = &mut self.signals else {
             return;
         };
         let signal = signals.new_message(node, kind, load);
-        signals.send(cx, SignalMessage { cache_entry: memory, ..signal });
+        signals.send(
+            cx,
+            SignalMessage {
+                cache_entry: memory,
+                ..signal
+            },
+        );
     }
 
     /// Sends a cache event to all nodes, if the policy subscribes to them.
-    pub(super) fn broadcast_cache_event(&mut self, cx: &mut Context<'_>, kind: SignalKind, memory: u64) {
+    pub(super) fn broadcast_cache_event(
+        &mut self,
+        cx: &mut Context<'_>,
+        kind: SignalKind,
+        memory: u64,
+    ) {
         if cx.setup.needs.cache_events == Some(CacheEventScope::All) {
             (0..cx.setup.nodes).for_each(|node| self.send_signal(cx, node, kind, memory));
         }
@@ -196,12 +215,7 @@ impl EventServer {
             .is_some_and(|keys| !keys.is_empty())
             && self.is_up()
         {
-            let keys = self
-                .cache
-                .evicted
-                .replace(Vec::new())
-                .into_iter()
-                .flatten();
+            let keys = self.cache.evicted.replace(Vec::new()).into_iter().flatten();
             keys.for_each(|key| self.broadcast_cache_event(cx, SignalKind::CacheEvict, key));
         }
         let load = self.load();

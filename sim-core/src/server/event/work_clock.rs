@@ -12,14 +12,14 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::util::ids::ServerId;
-use crate::util::rng::{Purpose, Rng, SimRng};
-use crate::util::time::{Nanos, round_to_u64};
-use crate::util::ziggurat::unit_interval;
 use crate::config::setup::RunParams;
 use crate::config::setup::server_behavior::{BehaviorParams, FULL_SPEED};
 use crate::model::distribution::ServiceSampler;
 use crate::server::window_overlap_ns;
+use crate::util::ids::ServerId;
+use crate::util::rng::{Purpose, Rng, SimRng};
+use crate::util::time::{Nanos, round_to_u64};
+use crate::util::ziggurat::unit_interval;
 
 /// The virtual clock of one server.
 #[derive(Clone, Debug, Default)]

@@ -10,7 +10,7 @@
 //! A candidate can be barred from winning, for example if its low latency comes with a higher error
 //! rate. It is still compared with the winner.
 
-use super::{CONFIDENCE, PairedDifference, paired_difference, pair_by_replication};
+use super::{CONFIDENCE, PairedDifference, pair_by_replication, paired_difference};
 
 /// Whether lower or higher values of a metric are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
@@ -103,7 +103,8 @@ pub fn rank(better: Direction, resolution: f64, candidates: &[Candidate]) -> Opt
     let others = order;
     let confidence = 1.0 - (1.0 - CONFIDENCE) / others.len().max(1) as f64;
     let rival = |&(candidate, _): &(usize, f64)| {
-        let (values, baseline) = pair_by_replication(&candidates[candidate].values, &candidates[best].values);
+        let (values, baseline) =
+            pair_by_replication(&candidates[candidate].values, &candidates[best].values);
         let difference = paired_difference(&values, &baseline, confidence);
         let interval = difference.map(|difference| difference.interval);
         let finding = match interval.map(|i| (i.mean * better.sign(), i.half_width)) {
@@ -204,7 +205,10 @@ mod tests {
         let difference = common.rivals[0].difference.expect("two pairs").interval;
         assert_eq!((difference.mean, difference.half_width), (10.0, Some(0.0)));
         for rival in [with_values(&[(7, 90.0)]), with_values(&[(0, 90.0)])] {
-            assert_eq!(findings(&against(rival)), [(1, Finding::TooFewReplications)]);
+            assert_eq!(
+                findings(&against(rival)),
+                [(1, Finding::TooFewReplications)]
+            );
         }
     }
 

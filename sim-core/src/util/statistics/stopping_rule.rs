@@ -116,7 +116,10 @@ mod tests {
 
     #[test]
     fn counts_grow_by_half_up_to_the_cap() {
-        assert_eq!(checkpoints(1, 13).collect::<Vec<_>>(), [1, 2, 3, 4, 6, 9, 13]);
+        assert_eq!(
+            checkpoints(1, 13).collect::<Vec<_>>(),
+            [1, 2, 3, 4, 6, 9, 13]
+        );
         assert_eq!(
             checkpoints(4, 2).collect::<Vec<_>>(),
             [4],

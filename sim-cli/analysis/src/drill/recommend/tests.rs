@@ -1,7 +1,7 @@
 //! Checks which changes are recommended, given invented results.
 
-use sim_core::util::time::MILLISECOND;
 use sim_core::config::Scenario;
+use sim_core::util::time::MILLISECOND;
 
 use super::*;
 use crate::drill::fixtures::{

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
-use sim_core::settings::tables::built_in;
 use sim_core::model::trace::Stamp;
+use sim_core::settings::tables::built_in;
+use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
 
 use super::{
     Column, Field, Fields, Part, holds_for_most, parse_log_duration, split, structured, unit,

@@ -10,12 +10,12 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-use sim_core::util::rng;
-use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND, format_duration};
-use sim_core::settings::schema::settings;
-use sim_core::settings::units::parse_duration;
 use sim_core::model::key_parts::{BLOCK_TOKENS, RecordedPrompt};
 use sim_core::model::trace::Stamp;
+use sim_core::settings::schema::settings;
+use sim_core::settings::units::parse_duration;
+use sim_core::util::rng;
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND, format_duration};
 
 pub use bad_line::BadLine;
 use bad_line::ValueKind;

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 use serde_json::Value;
-use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
-use sim_core::settings::tables::built_in;
 use sim_core::model::trace::Stamp;
+use sim_core::settings::tables::built_in;
+use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
 use super::builtin_formats::{Program, infer_fields_from_values};
 use super::{

@@ -2,7 +2,7 @@
 
 use lbsim_analysis::drill::{Assumption, FAST_FAILOVER_NS, SHORT_DELAY_NS};
 
-use crate::format::number::{count, pluralize, format_rounded_duration};
+use crate::format::number::{count, format_rounded_duration, pluralize};
 
 /// An assumption in words.
 pub struct AssumptionText {
@@ -58,7 +58,10 @@ pub fn describe(assumption: &Assumption) -> AssumptionText {
                 format_rounded_duration(*round_trip_ns)
             ),
             key: Some("network"),
-            alternative: Some(format!("with {}", format_rounded_duration(2.0 * SHORT_DELAY_NS as f64))),
+            alternative: Some(format!(
+                "with {}",
+                format_rounded_duration(2.0 * SHORT_DELAY_NS as f64)
+            )),
         },
         Assumption::BalancerCount { count, alternative } => AssumptionText {
             statement: pluralize((*count).into(), "load balancer"),
@@ -76,7 +79,10 @@ pub fn describe(assumption: &Assumption) -> AssumptionText {
                 format_rounded_duration(*delay_ns as f64)
             ),
             key: Some("nodes.failover_delay"),
-            alternative: Some(format!("after {}", format_rounded_duration(FAST_FAILOVER_NS as f64))),
+            alternative: Some(format!(
+                "after {}",
+                format_rounded_duration(FAST_FAILOVER_NS as f64)
+            )),
         },
     }
 }

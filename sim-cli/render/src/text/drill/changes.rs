@@ -3,8 +3,8 @@
 use lbsim_analysis::drill::{
     Change, Direction, Directive, DrillReport, Hazard, MainDifference, Risk, TestId,
 };
-use sim_core::util::format::unique;
 use sim_core::settings::units::format_duration;
+use sim_core::util::format::unique;
 
 use super::format::{letter, p99, percent, test_names, whole_seconds};
 use crate::format::number::format_rounded_duration;

@@ -2,9 +2,9 @@
 
 use lbsim_analysis::comparison::default_latency_metric;
 use lbsim_analysis::drill::{DrillReport, Measurement, Slo, SloStatus, TestId};
-use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 use sim_core::config::Expectation;
 use sim_core::metrics::MetricId;
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use crate::format::number;
 

@@ -7,8 +7,6 @@
 //! Each loop keeps its data in registers, which the general loop cannot.
 
 use super::BalancerStep;
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::{ArrivalOrder, Dispatch, Response, Status};
 use crate::model::failure::FailureKind;
@@ -17,6 +15,8 @@ use crate::node::counters::WorkerBuffers;
 use crate::node::traffic::Arrival;
 use crate::policy::Policy;
 use crate::policy::view::Candidates;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// The placeholder server ID of a request for which no server was eligible.
 const NO_SERVER: u32 = u32::MAX;

@@ -18,17 +18,17 @@ mod timers;
 mod waiting;
 
 use super::prelude::*;
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
-use crate::util::timing_wheel::TimingWheel;
 use crate::config::OnNoServer;
 use crate::messages::attempt_result::AttemptResult;
-use crate::messages::{Dispatch, ServerMessage, Response};
+use crate::messages::{Dispatch, Response, ServerMessage};
 use crate::model::session::Session;
 use crate::node::counters::WorkerBuffers;
 use crate::node::requests::waiting::ClientRequest;
 use crate::policy::view::{Candidates, Freshness, MAX_CACHED_SERVERS};
 use crate::policy::{Policy, fallback, with_policy};
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
+use crate::util::timing_wheel::TimingWheel;
 
 /// Lets each node that has work in this tick process its responses, timers and arrivals in time
 /// order. The attempts go into the outboxes in [`Workers`]. Parallel over nodes.
@@ -135,7 +135,9 @@ fn next_busy_tick(setup: &RunParams, wakeups: &[NextWakeup], workers: &[WorkerBu
         NEVER
     };
     let outboxes = workers.iter().flat_map(|worker| &worker.outbox.by_shard);
-    outboxes.filter_map(TimingWheel::next_due).fold(wakeup, u64::min)
+    outboxes
+        .filter_map(TimingWheel::next_due)
+        .fold(wakeup, u64::min)
 }
 
 /// The data that all nodes read during a tick.
@@ -420,13 +422,17 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
         request.connection = connections.map_or(0, |connections| {
             connections.assign(self.setup, number, arrived_ns)
         });
-        request.demand = self.setup.demand_with_key(demand, key, session, request.client);
+        request.demand = self
+            .setup
+            .demand_with_key(demand, key, session, request.client);
         request.key = if self.setup.hashes_sessions {
             session.id()
         } else {
             key
         };
-        let connected = self.health.connection_server(request.connection, arrived_ns);
+        let connected = self
+            .health
+            .connection_server(request.connection, arrived_ns);
         connected.or_else(|| self.sticky_server(arrived_ns, session, None))
     }
 
@@ -491,7 +497,12 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     #[inline(always)]
     fn send(&mut self, at_ns: Nanos, server: ServerId, request: u64, attempt: u32, demand: u64) {
         self.count_sent(server.0);
-        self.post(at_ns, server, attempt, ServerMessage::Attempt { request, demand });
+        self.post(
+            at_ns,
+            server,
+            attempt,
+            ServerMessage::Attempt { request, demand },
+        );
     }
 
     #[inline(always)]

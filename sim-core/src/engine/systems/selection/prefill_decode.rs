@@ -3,9 +3,9 @@
 
 use super::BalancerStep;
 use super::request_lifecycle::AttemptKind;
-use crate::util::time::Nanos;
 use crate::model::result::Outcome;
 use crate::policy::Policy;
+use crate::util::time::Nanos;
 
 impl BalancerStep<'_, dyn Policy> {
     /// Sends a request whose prefill has finished to a decode server, or rejects it if there is

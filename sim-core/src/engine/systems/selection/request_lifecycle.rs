@@ -16,12 +16,10 @@
 use std::iter::Peekable;
 
 use super::BalancerStep;
-use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
 use crate::config::{Avoid, RetryConcurrency};
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::load_signal::SignalMessage;
-use crate::messages::{ServerMessage, Response, ServiceTime, Status};
+use crate::messages::{Response, ServerMessage, ServiceTime, Status};
 use crate::model::failure::FailureKind;
 use crate::model::result::{LoggedRequest, Outcome};
 use crate::model::session::Session;
@@ -35,6 +33,8 @@ use crate::node::traffic::Arrival;
 use crate::policy::Policy;
 use crate::policy::view::Candidates;
 use crate::policy::view::blocklist::BlockReasons;
+use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// Why an attempt is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -271,9 +271,11 @@ impl BalancerStep<'_, dyn Policy> {
             slot,
         } = *timer;
         match kind {
-            TimerKind::Deadline | TimerKind::Retry if !self.in_flight.holds_request(slot, number) => {}
+            TimerKind::Deadline | TimerKind::Retry
+                if !self.in_flight.holds_request(slot, number) => {}
             TimerKind::Deadline => {
-                let blame = Blame::server_if(self.setup.workload.attempts.deadline_counts_as_failure());
+                let blame =
+                    Blame::server_if(self.setup.workload.attempts.deadline_counts_as_failure());
                 self.time_out(at_ns, slot, blame);
             }
             TimerKind::CallerCanceled => self.hang_up(
@@ -402,7 +404,9 @@ impl BalancerStep<'_, dyn Policy> {
             });
         }
         if self.setup.callers.is_some() {
-            self.worker.ended_calls.push((at_ns, request.session, outcome));
+            self.worker
+                .ended_calls
+                .push((at_ns, request.session, outcome));
         }
         let is_measured = self.is_measured(arrived_ns);
         self.counters
@@ -455,7 +459,8 @@ impl BalancerStep<'_, dyn Policy> {
     /// to that server.
     fn begin_backoff(&mut self, slot: u32) {
         if let Some(server) = self.pinned_server(slot) {
-            self.policy.on_heartbeat(server, &self.view.update_retry_reservation(server, true));
+            self.policy
+                .on_heartbeat(server, &self.view.update_retry_reservation(server, true));
         }
     }
 
@@ -718,7 +723,12 @@ impl BalancerStep<'_, dyn Policy> {
         self.policy
             .select_probe_targets(&candidates, &mut self.streams.policy, &mut targets);
         for server in targets.drain(..) {
-            self.post(at_ns, server, self.counters.probes as u32, ServerMessage::Probe);
+            self.post(
+                at_ns,
+                server,
+                self.counters.probes as u32,
+                ServerMessage::Probe,
+            );
             self.counters.probes += 1;
         }
         self.worker.probe_targets = targets;

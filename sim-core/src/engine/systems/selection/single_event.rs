@@ -1,11 +1,13 @@
 //! Entry points for the event loop: a node processes one event at a time.
 
-use super::{BalancerStep, Freshness, NodeRow, NodeColumns, TickContext, balancer_step, schedule_wakeup};
-use crate::util::time::Nanos;
+use super::{
+    BalancerStep, Freshness, NodeColumns, NodeRow, TickContext, balancer_step, schedule_wakeup,
+};
 use crate::messages::{Dispatch, Response};
 use crate::node::counters::WorkerBuffers;
 use crate::node::traffic::Arrival;
 use crate::policy::{Policy, with_policy};
+use crate::util::time::Nanos;
 
 /// An event at a node. Simultaneous events are processed in the order of the variants.
 #[derive(Clone, Copy)]

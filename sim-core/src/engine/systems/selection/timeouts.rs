@@ -1,13 +1,13 @@
 //! Requests that are abandoned, because they timed out or their caller canceled them.
 
 use super::BalancerStep;
-use crate::util::time::Nanos;
 use crate::messages::Status;
 use crate::model::result::Outcome;
 use crate::model::session::Session;
 use crate::node::health::Blame;
 use crate::node::requests::attempts::Attempt;
 use crate::policy::Policy;
+use crate::util::time::Nanos;
 
 impl BalancerStep<'_, dyn Policy> {
     /// Ends a request as timed out, and abandons its attempts.

@@ -1,9 +1,9 @@
 //! Events that originate at the node: timers, queue timeouts and closed-loop clients.
 
 use super::BalancerStep;
-use crate::util::time::Nanos;
 use crate::node::requests::InFlight;
 use crate::policy::Policy;
+use crate::util::time::Nanos;
 
 impl BalancerStep<'_, dyn Policy> {
     /// Returns the next time at which a timer expires, a waiting request times out, or a
@@ -31,7 +31,12 @@ impl BalancerStep<'_, dyn Policy> {
         } else if at_ns == waiting.next_ns()
             && let Some(request) = waiting.requests.pop_front()
         {
-            self.end(at_ns, &request, self.in_flight.waiting.timeout_outcome, None);
+            self.end(
+                at_ns,
+                &request,
+                self.in_flight.waiting.timeout_outcome,
+                None,
+            );
         } else {
             self.on_client_ready();
         }

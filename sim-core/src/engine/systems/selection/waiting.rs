@@ -9,12 +9,12 @@
 //! proceed like new arrivals.
 
 use super::BalancerStep;
-use crate::util::time::Nanos;
 use crate::config::OnNoServer;
 use crate::model::result::Outcome;
 use crate::node::health::pacing::MAX_FULL_SELECTIONS;
 use crate::node::requests::waiting::ClientRequest;
 use crate::policy::Policy;
+use crate::util::time::Nanos;
 
 impl BalancerStep<'_, dyn Policy> {
     /// Rejects or queues a new request that exceeds a concurrency limit of the node. Returns
