@@ -88,7 +88,7 @@ struct Configuration {
 
 /// One failure test with one configuration, and its simulated and real results.
 struct Case<'a> {
-    accident: &'a Accident,
+    test: &'a Accident,
     /// The recommended change, or the empty change for the current configuration.
     change: &'a Change,
     simulated: Point,
@@ -341,14 +341,14 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
 fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a Accident, String> {
     let names: Vec<&str> = target.tests().map(|test| test.name.as_str()).collect();
     let matching = target.tests().find(|test| test.name == name);
-    let accident = matching.ok_or_else(|| match nearest(name, &names) {
+    let test = matching.ok_or_else(|| match nearest(name, &names) {
         Some(suggestion) => format!("there is no accident `{name}`: did you mean `{suggestion}`?"),
         None => format!(
             "there is no accident `{name}`; there are: {}",
             names.join("; ")
         ),
     })?;
-    emulated_scenario(target, accident, &target.builder.current).map(|_| accident)
+    emulated_scenario(target, test, &target.builder.current).map(|_| test)
 }
 
 /// Returns the failure tests that can be emulated: all of them, or the one with the worst impact.
@@ -377,8 +377,8 @@ fn check_result(result: &TestResult) -> Result<(), String> {
 }
 
 /// Checks that the emulated clients and servers can reproduce a failure test.
-fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String> {
-    let has_client_retries = accident
+fn check_emulable(test: &Accident, scenario: &Scenario) -> Result<(), String> {
+    let has_client_retries = test
         .settings
         .iter()
         .any(|(key, _)| key.starts_with("workload.retries"));
@@ -387,23 +387,23 @@ fn check_emulable(accident: &Accident, scenario: &Scenario) -> Result<(), String
     } else {
         is_possible(scenario)
     };
-    reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", accident.name))
+    reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", test.name))
 }
 
 /// Builds the scenario of a failure test under the conditions of the emulation.
 fn emulated_scenario(
     target: &DrillTarget<'_>,
-    accident: &Accident,
+    test: &Accident,
     change: &Change,
 ) -> Result<Scenario, String> {
-    let mut emulated = accident.clone();
+    let mut emulated = test.clone();
     let hops = ["network.node_server", "network.server_node"];
     emulated
         .settings
         .extend(hops.map(|key| (key.to_owned(), LOOPBACK_DELAY.to_owned())));
     let scenario = target.builder.build(&emulated, change);
     let mut scenario = scenario.map_err(|errors| errors[0].to_string())?;
-    check_emulable(accident, &scenario)?;
+    check_emulable(test, &scenario)?;
     // Emulated clients do not keep cookies.
     (scenario.sticky, scenario.workload.sessions) = (None, None);
     Ok(scenario)
@@ -412,21 +412,21 @@ fn emulated_scenario(
 /// Simulates each failure test with each configuration. The real runs are still missing.
 fn simulate_cases<'a>(
     target: &DrillTarget<'_>,
-    accidents: &[&'a Accident],
+    tests: &[&'a Accident],
     changes: &[&'a Change],
 ) -> Result<Vec<Case<'a>>, CliError> {
-    let runs = if accidents.len() > 1 { 1 } else { RUNS };
-    let cases = accidents
+    let runs = if tests.len() > 1 { 1 } else { RUNS };
+    let cases = tests
         .iter()
         .flat_map(|test| changes.iter().map(move |change| (*test, *change)));
-    let named = |(accident, change): (&Accident, &Change)| {
-        let scenario = emulated_scenario(target, accident, change)?;
-        Ok((accident.name.clone(), scenario))
+    let named = |(test, change): (&Accident, &Change)| {
+        let scenario = emulated_scenario(target, test, change)?;
+        Ok((test.name.clone(), scenario))
     };
     let scenarios = cases.clone().map(named).collect::<Result<_, String>>()?;
     let points = target.simulate(scenarios, runs)?;
-    let case = |((accident, change), simulated)| Case {
-        accident,
+    let case = |((test, change), simulated)| Case {
+        test,
         change,
         simulated,
         real: Vec::new(),
@@ -444,7 +444,7 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
     for case in cases {
         let is_current = case.change.directives.is_empty();
         if is_current {
-            table.add_row([&case.accident.name]);
+            table.add_row([&case.test.name]);
         }
         let FormattedMean {
             plain: mean,
@@ -482,7 +482,7 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
         let warning = if disagreements > 0 { warning } else { "" };
         format!(
             "{}: {}.{warning}",
-            cases[0].accident.name,
+            cases[0].test.name,
             sentences.join(", and ")
         )
     } else {
