@@ -410,7 +410,7 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
         .map_while(Result::ok);
     let mut lines = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
     let played = |progress: &Value| {
-        let animation = &progress["accidents"][0]["films"][0];
+        let animation = &progress["tests"][0]["animations"][0];
         let (header, _, last) = ui.animation(
             &json!({ "toml": scenario, "edits": animation["edits"], "sides": animation["sides"] }),
         );
@@ -420,7 +420,10 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
         [0, 1].map(success_rate)
     };
     let first = lines.next().expect("accidents");
-    assert_eq!(first["accidents"][0]["figures"][0]["mark"], "✗", "{first}");
+    assert_eq!(
+        first["tests"][0]["results"][0]["status"], "Violated",
+        "{first}"
+    );
     assert!(matches!(played(&first), [Some(..0.99), None]) && first["steps"] == json!([]));
     let advice = lines.next().expect("a line");
     let [current, changed] =
@@ -429,7 +432,7 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
         changed < current / 2.0,
         "{changed} fail instead of {current}"
     );
-    let [worst, step] = [&advice["accidents"][0], &advice["steps"][0]];
+    let [worst, step] = [&advice["tests"][0], &advice["steps"][0]];
     let texts = [
         &worst["title"],
         &worst["outcome"],

@@ -251,7 +251,7 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
     page.run("window.first = drill; $('#servers').value = 5; $('#servers-faults button').click()");
     page.wait("animation.events.length === 2");
     assert_eq!(
-        page.run("[drill === first, drill.progress.has_advice]"),
+        page.run("[drill === first, drill.progress.has_searched_for_change]"),
         json!([true, false])
     );
 

@@ -1,11 +1,13 @@
 //! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
-use lbsim_analysis::drill::{self, Change, DrillReport, DrillTarget, Measurement, TestId};
+use lbsim_analysis::drill::{
+    self, Change, DrillReport, DrillTarget, Measurement, SloStatus, TestId,
+};
 use lbsim_analysis::scenario::has_any;
 use lbsim_import::proxy::edit::Configured;
 use lbsim_render::error::CliError;
 use lbsim_render::html::animation_sides;
-use lbsim_render::text::drill::format::slo_bounds;
+use lbsim_render::text::drill::format::{rounds_to_zero_percent, slo_bounds};
 use lbsim_render::text::drill::table::Cell;
 use lbsim_render::text::drill::{page, steps, summary};
 use serde::Serialize;
@@ -36,21 +38,17 @@ enum Stage {
 }
 
 /// Everything that the page shows about a drill. Each update replaces the previous one.
+///
+/// The renamed fields are also stored in shared links, so their serialized names must not change.
 #[derive(Serialize)]
 pub struct Update {
     /// The tests so far, worst first.
-    #[serde(rename = "accidents")]
     tests: Vec<TestJson>,
-    #[serde(rename = "hurts")]
     has_failing_test: bool,
-    #[serde(rename = "has_all")]
     has_all_tests: bool,
-    #[serde(rename = "has_advice")]
     has_searched_for_change: bool,
     /// What the drill is working on. `None` in the last update.
-    #[serde(rename = "next")]
     status: Option<String>,
-    #[serde(rename = "objective")]
     slo: String,
     /// The simulated time at which the faults begin.
     #[serde(rename = "begin_s")]
@@ -63,7 +61,6 @@ pub struct Update {
     /// How to validate and load the changed configuration.
     reload: Option<String>,
     /// The sentences about the headroom and the minimum server count.
-    #[serde(rename = "reserve")]
     capacity: Vec<String>,
 }
 
@@ -81,17 +78,16 @@ struct TestJson {
     /// What the best recommendation does. `None` until that is known.
     outcome: Option<String>,
     /// The result with the current configuration, then the one with the best recommendation.
-    #[serde(rename = "figures")]
     results: Vec<ResultJson>,
-    #[serde(rename = "films")]
     animations: Vec<AnimationJson>,
 }
 
 #[derive(Serialize)]
 struct ResultJson {
-    #[serde(rename = "mark")]
+    status: SloStatus,
     symbol: &'static str,
-    #[serde(rename = "failed")]
+    /// Whether the error rate is high enough to show. Otherwise the page shows the p99.
+    has_errors: bool,
     error_rate: String,
     p99: String,
 }
@@ -100,7 +96,9 @@ impl ResultJson {
     fn new(measurement: &Measurement) -> Self {
         let cell = Cell::new(measurement);
         Self {
+            status: measurement.status,
             symbol: cell.symbol,
+            has_errors: !rounds_to_zero_percent(measurement.error_rate),
             error_rate: cell.error_rate,
             p99: cell.p99,
         }

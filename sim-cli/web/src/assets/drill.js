@@ -115,7 +115,7 @@ async function ensureDrill(wait_ms = 0) {
       if (line.errors) throw new Error(line.errors[0].text);
       started.progress = line;
       applyDrillProgress();
-    } while (started.progress.next);
+    } while (started.progress.status);
   } catch (error) {
     if (signal.aborted) return;
     started.problem = `${capitalize(error.message)}. Save the fleet, and run \`lbsim drill ${fileName(current.toml)}\`.`;
@@ -130,9 +130,9 @@ async function ensureDrill(wait_ms = 0) {
  * the worst test.
  */
 function findTest(name) {
-  const { accidents = [], steps, careful, reload, begin_s } = drill.progress ?? {};
-  const { figures, ...test } = accidents.find(candidate => !name || candidate.name === name) ?? {};
-  return figures && { ...test, steps, careful, reload, begin_s };
+  const { tests = [], steps, careful, reload, begin_s } = drill.progress ?? {};
+  const { results, ...test } = tests.find(candidate => !name || candidate.name === name) ?? {};
+  return results && { ...test, steps, careful, reload, begin_s };
 }
 
 /**
@@ -141,24 +141,29 @@ function findTest(name) {
  */
 function applyDrillProgress() {
   const {
-      accidents: [worst],
-      hurts,
-      has_all,
-      has_advice,
+      tests: [worst],
+      has_failing_test,
+      has_all_tests,
+      has_searched_for_change,
     } = drill.progress,
     started = drill;
-  if (current.test && (has_advice || !current.test.isLinked)) {
+  if (current.test && (has_searched_for_change || !current.test.isLinked)) {
     current.test = { ...current.test, ...findTest(current.test.name), isLinked: false };
   }
   showDrill();
-  const followed = followsWorst && (hurts || has_all) && worst.name;
+  const followed = followsWorst && (has_failing_test || has_all_tests) && worst.name;
   requestChange('drill', () => {
     if (started !== drill) return;
     if (followsWorst && followed && followed !== current.test?.name)
       return changeForTest(followed, 0, true);
     const { name, side, played, isChanged } = current.test ?? {},
-      films = name && findTest(name)?.films;
-    if (has_advice && films && !isChanged && JSON.stringify(films[side]) !== played)
+      animations = name && findTest(name)?.animations;
+    if (
+      has_searched_for_change &&
+      animations &&
+      !isChanged &&
+      JSON.stringify(animations[side]) !== played
+    )
       return changeForTest(name, side);
   });
 }
@@ -170,7 +175,7 @@ function applyDrillProgress() {
 function changeForTest(name, side, restarts) {
   const test = findTest(name);
   if (!test) return;
-  const variant = test.films[side] ?? test.films[(side = 0)],
+  const variant = test.animations[side] ?? test.animations[(side = 0)],
     { toml, edits } = current.fleet;
   if (restarts) playFrom(test.begin_s);
   return {
@@ -198,52 +203,54 @@ const typeset = text =>
 
 function showDrill() {
   const { progress, problem, abortController } = drill,
-    isRunning = Boolean(abortController && !problem && (!progress || progress.next));
-  const next = isRunning ? `${progress?.next ?? 'Trying accidents'} …` : '';
+    isRunning = Boolean(abortController && !problem && (!progress || progress.status));
+  const activity = isRunning ? `${progress?.status ?? 'Trying accidents'} …` : '';
   showVerdict(
-    current.test ?? (progress?.hurts || progress?.has_all ? findTest() : undefined),
-    next,
+    current.test ??
+      (progress?.has_failing_test || progress?.has_all_tests ? findTest() : undefined),
+    activity,
   );
-  $('#tests small').textContent = isRunning && !progress?.has_all ? 'simulating …' : '';
+  $('#tests small').textContent = isRunning && !progress?.has_all_tests ? 'simulating …' : '';
   $('#tests').classList.toggle('old', !progress);
   if (progress && progress !== drill.listed) showTestList((drill.listed = progress));
   for (const button of $('#list').querySelectorAll('button'))
     button.ariaPressed = button.value === current.test?.name;
   const legend = progress
-    ? `Requests that fail, or else the p99. ✗ breaks the objective, ~ for a while: ${progress.objective}. What all servers answer with errors does not count.`
+    ? `Requests that fail, or else the p99. ✗ breaks the objective, ~ for a while: ${progress.slo}. What all servers answer with errors does not count.`
     : '';
   $('#tests p').replaceChildren(...withCodeSpans(problem ?? legend));
-  const reserve = progress?.has_advice && isRunning ? [next] : (progress?.reserve ?? []);
-  $('#headroom').replaceChildren(...reserve.map(text => createElement('p', {}, typeset(text))));
+  const capacity =
+    progress?.has_searched_for_change && isRunning ? [activity] : (progress?.capacity ?? []);
+  $('#headroom').replaceChildren(...capacity.map(text => createElement('p', {}, typeset(text))));
 }
 
-const MARKS = {
-  '✓': 'all is well',
-  '~': 'breaks the objective for a while',
-  '✗': 'breaks the objective',
+const STATUS_LABELS = {
+  Met: 'all is well',
+  TransientViolation: 'breaks the objective for a while',
+  Violated: 'breaks the objective',
 };
 
-function showTestList({ accidents }) {
+function showTestList({ tests }) {
   const focused = $('#list :focus')?.value;
-  const cell = ({ mark, failed, p99 }) =>
+  const cell = ({ status, symbol, has_errors, error_rate, p99 }) =>
     createElement(
       'span',
       {
-        className: mark === '✗' ? 'breaks' : '',
-        title: `${capitalize(MARKS[mark])}: ${failed} of the requests fail, p99 ${p99}`,
+        className: status === 'Violated' ? 'breaks' : '',
+        title: `${capitalize(STATUS_LABELS[status])}: ${error_rate} of the requests fail, p99 ${p99}`,
       },
-      createElement('i', {}, mark),
-      failed === '0 %' ? p99 : failed,
+      createElement('i', {}, symbol),
+      has_errors ? error_rate : p99,
     );
-  const headers = ['', 'today', 'changed'].slice(0, accidents[0].figures.length + 1);
+  const headers = ['', 'today', 'changed'].slice(0, tests[0].results.length + 1);
   $('#list').replaceChildren(
     createElement('div', {}, ...headers.map(header => createElement('span', {}, header))),
-    ...accidents.map(({ name, figures }) =>
+    ...tests.map(({ name, results }) =>
       createElement(
         'button',
         { value: name, onclick: () => playTest(name) },
         createElement('span', {}, name),
-        ...figures.map(cell),
+        ...results.map(cell),
       ),
     ),
   );
@@ -252,8 +259,8 @@ function showTestList({ accidents }) {
 
 /** Shows the impact of a failure test and the recommended change above the animation. */
 function showVerdict(
-  { name, title, outcome, steps = [], reload, films = [], side, isLinked } = {},
-  next,
+  { name, title, outcome, steps = [], reload, animations = [], side, isLinked } = {},
+  activity,
 ) {
   $('#verdict').hidden = !isUserFleet && !current.test;
   $('#verdict').classList.toggle(
@@ -267,8 +274,9 @@ function showVerdict(
     setText($('#verdict h2').children[index], text),
   );
   $('#outcome').replaceChildren(...withCodeSpans(drill.problem ?? typeset(outcome ?? '')));
-  const isSearching = Boolean(next) && !steps.length && !drill.progress?.has_advice;
-  $('#searching').textContent = isSearching ? next : '';
+  const isSearching =
+    Boolean(activity) && !steps.length && !drill.progress?.has_searched_for_change;
+  $('#searching').textContent = isSearching ? activity : '';
   // Rebuilding unchanged steps would clear the user's text selection.
   if ($('#steps-to-do').shown !== ($('#steps-to-do').shown = JSON.stringify(steps))) {
     $('#steps-to-do').replaceChildren(
@@ -297,7 +305,8 @@ function showVerdict(
     hidden: Boolean(current.test) || !name || followsWorst,
     onclick: () => playTest(name),
   });
-  $('#verdict .choice').hidden = !current.test || films.length < 2 || !drill.progress?.has_advice;
+  $('#verdict .choice').hidden =
+    !current.test || animations.length < 2 || !drill.progress?.has_searched_for_change;
   $('#verdict')
     .querySelectorAll('.choice button')
     .forEach((button, index) =>

@@ -7,7 +7,7 @@
  */
 async function createLink(t) {
   const { file, ...fleet } = current.fleet,
-    test = current.test && { ...current.test, films: [], played: '' };
+    test = current.test && { ...current.test, animations: [], played: '' };
   const state = await encodeState({
     toml: current.toml,
     sides: current.sides,

@@ -16,11 +16,16 @@ const WRAP_WIDTH: usize = 110;
 /// Formats a fraction as a percentage with up to two significant digits: `19 %`, `0.02 %`.
 pub fn percent(fraction: f64) -> String {
     match 100.0 * fraction {
-        percent if percent < 5e-3 => "0 %".to_owned(),
+        _ if rounds_to_zero_percent(fraction) => "0 %".to_owned(),
         percent if percent >= 10.0 || percent.fract() < 1e-6 => format!("{percent:.0} %"),
         percent if percent >= 0.1 => format!("{percent:.1} %"),
         percent => format!("{percent:.2} %"),
     }
+}
+
+/// Returns whether [`percent`] formats this fraction as zero.
+pub fn rounds_to_zero_percent(fraction: f64) -> bool {
+    100.0 * fraction < 5e-3
 }
 
 /// Formats a time in milliseconds with three significant digits and a suitable unit.
