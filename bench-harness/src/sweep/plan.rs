@@ -532,7 +532,7 @@ impl<'c> PlanBuilder<'c> {
             file,
             inputs,
             replications,
-            specs: specs,
+            specs,
             points,
             path,
         }

@@ -46,11 +46,7 @@ impl Replications {
         } else {
             scenario.replications_max.max(min)
         };
-        Self {
-            min: min,
-            max: max,
-            targets,
-        }
+        Self { min, max, targets }
     }
 
     /// Returns the index of the shard that executes a run, out of `count` shards.
@@ -117,7 +113,7 @@ mod tests {
         let max = if targets > 0 { 10 } else { 2 };
         let rule = Replications {
             min: 2,
-            max: max,
+            max,
             targets: vec![target; targets],
         };
         let run = |(replication, value): (u32, &f64)| {

@@ -402,7 +402,7 @@ impl LogSummary {
             settings,
             notes: notes.into_iter().map(Into::into).collect(),
             warnings: warnings.into_iter().map(Into::into).collect(),
-            assumptions: assumptions,
+            assumptions,
             fitted: None,
         }
     }

@@ -531,8 +531,8 @@ impl Metrics {
         ImportedScenario {
             settings,
             notes: notes.into_iter().map(Into::into).collect(),
-            warnings: warnings,
-            assumptions: assumptions,
+            warnings,
+            assumptions,
             fitted: None,
         }
     }

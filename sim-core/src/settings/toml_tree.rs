@@ -187,10 +187,7 @@ pub fn parse_file(text: &str, layer: SourceLayer) -> Result<TomlNode, Vec<Config
         errors.dedup();
         return Err(errors);
     }
-    let place = Location {
-        layer: layer,
-        span: 0..0,
-    };
+    let place = Location { layer, span: 0..0 };
     Ok(TomlNode {
         location: place,
         value: Value::Table(entries(table.get_ref(), layer, 0, MAX_DEPTH)),
@@ -209,7 +206,7 @@ pub fn parse_override(value: &str, layer: SourceLayer, offset: usize) -> Result<
         Err(_) => {
             let span = offset..offset + value.len();
             Ok(TomlNode {
-                location: Location { layer: layer, span },
+                location: Location { layer, span },
                 value: Value::Text(value.to_owned()),
             })
         }
@@ -298,7 +295,7 @@ fn node(value: &Spanned<DeValue<'_>>, layer: SourceLayer, offset: usize, depth: 
 fn locate<T>(spanned: &Spanned<T>, layer: SourceLayer, offset: usize) -> Location {
     let span = spanned.span();
     Location {
-        layer: layer,
+        layer,
         span: span.start + offset..span.end + offset,
     }
 }

@@ -258,9 +258,9 @@ impl ImportedScenario {
     pub(crate) fn with_front_tier(mut self, front: Self) -> Self {
         let Self {
             mut settings,
-            notes: mut notes,
-            warnings: mut warnings,
-            assumptions: mut assumptions,
+            mut notes,
+            mut warnings,
+            mut assumptions,
             ..
         } = front;
         // These keys are not among `PROXY_GROUP_KEYS`, so they are dropped below.
@@ -300,9 +300,9 @@ impl ImportedScenario {
         settings.insert("fleet".to_owned(), behind.into());
         Self {
             settings,
-            notes: notes,
-            warnings: warnings,
-            assumptions: assumptions,
+            notes,
+            warnings,
+            assumptions,
             fitted: self.fitted,
         }
     }

@@ -106,8 +106,8 @@ impl From<DirectiveReport> for ImportedScenario {
         );
         warnings.extend(report.unread.into_list("not read, and not simulated: "));
         Self {
-            notes: notes,
-            warnings: warnings,
+            notes,
+            warnings,
             ..Self::default()
         }
     }

@@ -305,7 +305,7 @@ impl Upstream {
         imported.warnings.append(&mut warnings);
         Ok(ImportedScenario {
             settings,
-            assumptions: assumptions,
+            assumptions,
             ..imported
         })
     }

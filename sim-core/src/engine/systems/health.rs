@@ -70,7 +70,7 @@ pub fn apply_health_rules(
 
     let now = ControlStep {
         setup,
-        actual: actual,
+        actual,
         links,
         quantum,
     };

@@ -89,7 +89,7 @@ impl RequestTable {
         if slot as usize == self.slots.len() {
             self.slots.push(RequestHistory {
                 request: *request,
-                id: id,
+                id,
                 is_open: true,
                 retries: 0,
                 hedges: 0,

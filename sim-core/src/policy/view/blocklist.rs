@@ -122,7 +122,7 @@ impl View {
         match self.blocklist.table.get(&server.0) {
             Some(&entry) if sent_quantum == BLOCKED => entry,
             Some(&entry) => BlockEntry {
-                sent_quantum: sent_quantum,
+                sent_quantum,
                 ..entry
             },
             None if sent_quantum == BLOCKED => BlockEntry {
@@ -130,7 +130,7 @@ impl View {
                 reasons: BlockReasons::UNKNOWN,
             },
             None => BlockEntry {
-                sent_quantum: sent_quantum,
+                sent_quantum,
                 reasons: BlockReasons::NONE,
             },
         }

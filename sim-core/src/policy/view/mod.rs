@@ -209,7 +209,7 @@ impl View {
             subset_grew: false,
             recently_seen: OnceLock::new(),
             changes: 0,
-            corrects_load: corrects_load,
+            corrects_load,
             has_heartbeats: context.has_heartbeats,
         }
     }
@@ -354,7 +354,7 @@ mod tests {
     /// Returns a view of one server with `in_flight` local requests.
     fn view(in_flight: u32, corrects_load: bool) -> View {
         let mut view = View {
-            corrects_load: corrects_load,
+            corrects_load,
             ..tests::view(1, 4)
         };
         view.states[ServerId(0)].local_in_flight = in_flight;

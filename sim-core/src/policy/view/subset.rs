@@ -53,7 +53,7 @@ impl ServerSubset {
             .min(segment);
         let (begin, length) = (u64::from(node) * servers, parts * servers);
         let slice = RingSlice {
-            segment: segment,
+            segment,
             offset: begin % segment,
             length,
         };
