@@ -10,7 +10,7 @@
 # # Can routing adapt to heartbeats without herding?
 #
 # `lowest_latency` sends each request to the available server below capacity with the lowest reported latency.
-# `adaptive` has the same order of criteria and uses the same heartbeats. [docs/adaptive.md](../docs/adaptive.md)
+# `adaptive` has the same order of criteria and uses the same heartbeats. [docs/explanation/adaptive.md](../docs/explanation/adaptive.md)
 # describes its rules. This notebook measures them with the four sweeps `data/sweeps/adaptive-*.toml`.
 #
 # A *cell* is one fleet with one node count and one heartbeat interval. The *p99 ratio* of a policy is its p99 divided

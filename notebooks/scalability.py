@@ -17,7 +17,7 @@
 # A *node* is a load balancer. To plot your own measurements, set `LBSIM_SCALE` to the absolute
 # path of the output directory of `bench-harness scale`. `LBSIM_SWEEP` does the same for part 2. The
 # text describes the data in the repository, and assertions check it against that data.
-# [Measuring scalability](../docs/scalability.md) describes the commands.
+# [Measuring scalability](../docs/explanation/performance.md) describes the commands.
 
 # %%
 import json
@@ -46,7 +46,7 @@ COLUMNS = {
     "peak_memory_mb": pl.Float64,
     "note": pl.String,
 }
-PAGE = "../docs/scalability.md"
+PAGE = "../docs/explanation/performance.md"
 # A policy has the same color in every figure.
 POLICIES = ["two_choices", "adaptive", "lowest_latency", "random"]
 

@@ -9,7 +9,7 @@
 # %% [markdown]
 # # How should load balancers share server state?
 #
-# This notebook generates the figure and the tables of [Design trade-offs](../docs/trade-offs.md)
+# This notebook generates the figure and the tables of [Design trade-offs](../docs/explanation/consistency.md)
 # from `lbsim sweep state-sharing` and `lbsim sweep failover`. That page describes the designs and
 # discusses the results. The assertions below check its claims.
 
@@ -19,7 +19,7 @@ import polars as pl
 
 import charts
 
-PAGE = "../docs/trade-offs.md"
+PAGE = "../docs/explanation/consistency.md"
 
 sweep, is_sample = charts.folder("state-sharing")
 fanout, gossips = pl.col("heartbeat.fanout"), pl.col("gossip.interval") != "1000h"

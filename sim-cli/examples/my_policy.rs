@@ -1,4 +1,4 @@
-//! `lbsim` with a custom policy: two choices with memory. See `docs/custom-policy.md`.
+//! `lbsim` with a custom policy: two choices with memory. See `docs/guides/custom-policy.md`.
 //!
 //! Run it with `cargo run --release --example my_policy -- run herd --set policy=memory`.
 

@@ -26,7 +26,7 @@ use policy::CustomPolicy;
 /// Runs the `lbsim` command line with additional policies, and returns its exit code.
 ///
 /// Scenario and sweep files refer to these policies by name, like the built-in ones. See
-/// `docs/custom-policy.md` for a guide.
+/// `docs/guides/custom-policy.md` for a guide.
 ///
 /// # Panics
 /// If two policies have the same name.

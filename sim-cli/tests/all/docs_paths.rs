@@ -119,7 +119,10 @@ fn every_file_that_the_docs_name_exists() {
         .filter(is_markdown)
         .map(|path| &path[1..])
         .collect();
-    assert!(documents.contains(&"docs/trade-offs.md"), "{documents:?}");
+    assert!(
+        documents.contains(&"docs/explanation/consistency.md"),
+        "{documents:?}"
+    );
     let mut problems = Vec::new();
     for document in documents {
         let file = Path::new(ROOT).join(document);

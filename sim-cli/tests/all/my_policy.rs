@@ -73,7 +73,8 @@ fn results_of_another_build_are_not_reused() {
 
 #[test]
 fn the_guide_shows_the_example_and_its_commands_work() {
-    let guide = std::fs::read_to_string(format!("{ROOT}/docs/custom-policy.md")).expect("a guide");
+    let guide =
+        std::fs::read_to_string(format!("{ROOT}/docs/guides/custom-policy.md")).expect("a guide");
     let (_, code) = EXAMPLE.split_once("\n\n").expect("a description");
     assert!(
         guide.contains(&format!("```rust\n{code}```")),

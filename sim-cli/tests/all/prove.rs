@@ -105,7 +105,7 @@ fn documents_have_the_table_of_all_failure_tests() {
         format!("- {version}: {lines}\n")
     });
     let more = format!("{table}\nAdvised were:\n\n{}", advised.collect::<String>());
-    for (name, table) in [("README.md", table), ("docs/prove.md", more)] {
+    for (name, table) in [("README.md", table), ("docs/guides/verify.md", more)] {
         let path = format!("{ROOT}/{name}");
         let text = fs::read_to_string(&path).expect(name);
         let (before, rest) = text.split_once("<!-- table -->\n").expect("a mark");

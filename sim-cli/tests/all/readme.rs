@@ -6,17 +6,17 @@ use crate::sandbox::{ROOT, lbsim};
 const DOCUMENTS: [(&str, usize, usize); 12] = [
     ("README.md", 8, 1),
     ("docs/README.md", 0, 0),
-    ("docs/adaptive.md", 1, 0),
-    ("docs/drill.md", 1, 0),
-    ("docs/policies.md", 0, 0),
-    ("docs/sweeps.md", 2, 0),
-    ("docs/scalability.md", 1, 0),
-    ("docs/trade-offs.md", 2, 0),
-    ("docs/autoscaling.md", 1, 0),
-    ("docs/cluster.md", 3, 0),
-    ("docs/zones.md", 0, 0),
+    ("docs/explanation/adaptive.md", 1, 0),
+    ("docs/tutorial/first-drill.md", 1, 0),
+    ("docs/explanation/policies.md", 0, 0),
+    ("docs/guides/sweeps.md", 2, 0),
+    ("docs/explanation/performance.md", 1, 0),
+    ("docs/explanation/consistency.md", 2, 0),
+    ("docs/guides/capacity.md", 1, 0),
+    ("docs/guides/distributed-sweeps.md", 3, 0),
+    ("docs/guides/zones.md", 0, 0),
     // Its commands run the `my_policy` example, not `lbsim`.
-    ("docs/custom-policy.md", 0, 0),
+    ("docs/guides/custom-policy.md", 0, 0),
 ];
 
 fn text(name: &str) -> String {

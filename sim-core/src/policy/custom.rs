@@ -1,4 +1,4 @@
-//! Policies that are defined outside this crate. See `docs/custom-policy.md` for a guide.
+//! Policies that are defined outside this crate. See `docs/guides/custom-policy.md` for a guide.
 
 use super::prelude::*;
 use super::registry::PolicyConfig;

@@ -1,5 +1,5 @@
 //! A policy that is written in the scenario: selects the server with the lowest value of an
-//! arithmetic expression. `docs/custom-policy.md` describes the syntax.
+//! arithmetic expression. `docs/guides/custom-policy.md` describes the syntax.
 //!
 //! Cost: O(log servers), because a server's value is recomputed only when its state changes. An
 //! expression that uses `age_ms` changes continuously and costs O(servers). With `choices`, the

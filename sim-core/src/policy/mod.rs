@@ -7,7 +7,7 @@
 //! one load balancer, which implements [`Policy`]. [`prelude`] exports everything that they need.
 //! To add a built-in policy, write a module with both types and add a line to [`registry`]. A
 //! program that uses this crate wraps the settings in a [`registry::CustomPolicy`] instead; see
-//! `docs/custom-policy.md`.
+//! `docs/guides/custom-policy.md`.
 
 // Configuration, and the load balancer's knowledge of the servers.
 pub mod context;

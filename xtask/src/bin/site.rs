@@ -17,7 +17,15 @@ const TARGET: &str = "wasm32-wasip1";
 /// The npm package that decompresses the WebAssembly module in the browser.
 const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
 /// Directories whose Markdown files and notebooks become pages. Subdirectories are not searched.
-const PAGE_DIRECTORIES: [&str; 4] = ["", "docs", "data", "notebooks"];
+const PAGE_DIRECTORIES: [&str; 7] = [
+    "",
+    "docs",
+    "docs/tutorial",
+    "docs/guides",
+    "docs/explanation",
+    "data",
+    "notebooks",
+];
 const PAGE_TEMPLATE: &str = include_str!("../../site/document.html");
 /// Script tags that load the WebAssembly engine, followed by the page's own script tag.
 const ENGINE_SCRIPTS: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"state.js\">";

@@ -185,7 +185,7 @@ fn describe_cause(cause: Cause) -> &'static str {
         }
         Cause::FullZone => {
             "one zone is full while others have room: other rules between zones share it, see \
-             docs/zones.md"
+             docs/guides/zones.md"
         }
         Cause::TooFewServers => {
             "at times more work comes than the servers can do: more servers help, longer queues \
