@@ -1,15 +1,12 @@
 //! Terminal input and output for commands: text, progress displays and signals.
 
-mod color;
 pub mod progress;
 pub mod signals;
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use anstream::{AutoStream, ColorChoice};
 use lbsim_render::error::CliError;
 
 /// Writes a line to standard error, and ignores write errors. Color codes are removed unless the
@@ -20,20 +17,14 @@ pub fn print_status(line: impl Display) {
 
 /// Prints a failure to standard error and returns its exit code.
 pub fn report_error(CliError { code, text }: CliError) -> ExitCode {
-    let _ = write!(anstream::stderr(), "{}", color::paint_error(&text));
+    let _ = write!(anstream::stderr(), "{text}");
     ExitCode::from(code)
 }
 
 /// Writes `text` to standard output, in color if the terminal supports it. A pipe that the reader
 /// has closed is not an error.
 pub fn write(text: &str) -> Result<(), String> {
-    let mut stdout = io::stdout().lock();
-    let is_plain = AutoStream::choice(&stdout) == ColorChoice::Never;
-    let text = if is_plain {
-        Cow::from(text)
-    } else {
-        color::paint(text).into()
-    };
+    let mut stdout = anstream::stdout().lock();
     match stdout
         .write_all(text.as_bytes())
         .and_then(|()| stdout.flush())

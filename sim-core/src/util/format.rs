@@ -17,9 +17,18 @@ pub fn intern(name: &str) -> &'static str {
     name
 }
 
-/// Formats a count with a regular English noun: `1 server`, `2 servers`.
+/// Formats an integer with commas between the thousands: `4,200`.
+pub fn group_digits(integer: u64) -> String {
+    let digits = integer.to_string();
+    let groups = digits.as_bytes().rchunks(3).rev();
+    let groups: Vec<_> = groups.map(String::from_utf8_lossy).collect();
+    groups.join(",")
+}
+
+/// Formats a count with a regular English noun: `1 server`, `2,000 servers`.
 pub fn pluralize(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    let ending = if count == 1 { "" } else { "s" };
+    format!("{} {noun}{ending}", group_digits(count))
 }
 
 /// Number of items that [`join_truncated`] spells out, so that a list fits on one line.

@@ -7,11 +7,8 @@ use std::path::Path;
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use sim_core::config::{ConfigError, Origin};
 
-use super::number;
+use super::{MAX_WIDTH, number};
 use crate::error::{CliError, EXIT_BAD_INPUT};
-
-/// Width of the output, in characters.
-const WIDTH: usize = 100;
 
 /// The path of a file as the user would write it, and its content.
 pub type Source<'a> = (&'a Path, &'a str);
@@ -69,7 +66,7 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     if let Some(fix) = fix {
         group = group.element(Level::HELP.message(fix.as_str()));
     }
-    Renderer::styled().term_width(WIDTH).render(&[group])
+    Renderer::styled().term_width(MAX_WIDTH).render(&[group])
 }
 
 /// Extends an empty span to the next character, so that there is something to underline.

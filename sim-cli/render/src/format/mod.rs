@@ -2,13 +2,21 @@
 
 pub mod chart;
 pub mod errors;
+pub mod facts;
 pub mod metrics;
 pub mod number;
+pub mod style;
+pub mod table;
+mod wrap;
 
 use std::ops::Range;
 
 use comfy_table::{CellAlignment, Row, Table, presets};
 pub use sim_core::util::format::join_truncated;
+pub use wrap::{wrap, wrap_after};
+
+/// The width that terminal output must fit in, in columns.
+pub const MAX_WIDTH: usize = 100;
 
 /// Builds a table without borders. The columns in the range `numbers` are right-aligned.
 pub fn table(rows: impl Iterator<Item: Into<Row>>, numbers: Range<usize>) -> Table {

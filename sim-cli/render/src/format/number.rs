@@ -1,8 +1,9 @@
 //! Formats numbers and durations.
 
 use lbsim_analysis::assertions::is_rounding_error;
-pub use sim_core::util::format::{format_rounded_duration, pluralize};
+pub use sim_core::util::format::{format_rounded_duration, group_digits, pluralize};
 use sim_core::util::statistics::Interval;
+use sim_core::util::time::MILLISECOND;
 pub use sim_core::util::time::format_duration as duration;
 
 /// Formats a mean. If the half-width of its confidence interval is known, it follows with two
@@ -74,21 +75,40 @@ pub fn percent(share: f64, difference: f64) -> String {
     } else {
         decimals(100.0 * difference, 2)
     };
-    format!("{percent:.decimals$} %")
+    format!("{percent:.decimals$}%")
 }
 
-/// Formats a count or a mean of counts: `16 964`, `0.3`.
+/// Formats a count or a mean of counts: `16,964`, `0.3`.
 pub fn count(mean: f64) -> String {
     if mean < 10.0 && mean.fract() != 0.0 {
         return format!("{mean:.1}");
     }
-    let digits = format!("{mean:.0}");
-    let groups = digits
-        .as_bytes()
-        .rchunks(3)
-        .rev()
-        .map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(" ")
+    group_digits(mean.round_ties_even() as u64)
+}
+
+/// Formats a share as a short percentage: `30%`, `6.6%`, `0.09%`, `99.6%`. A share that is neither
+/// 0 nor 1 is never shown as `0%` or `100%`.
+pub fn percentage(share: f64) -> String {
+    let percent = 100.0 * share;
+    let decimals = match percent.abs() {
+        size if size < 1e-9 => return "0%".to_owned(),
+        size if size < 0.001 => return "<0.001%".to_owned(),
+        size if (size - size.round()).abs() < 1e-9 => 0,
+        size if (99.0..100.0).contains(&size) => decimals(100.0 - size, 1),
+        size if size < 1.0 => decimals(size, 1),
+        size => usize::from(size < 9.95),
+    };
+    format!("{percent:.decimals$}%")
+}
+
+/// Formats a request rate: `4,200 req/s`.
+pub fn rate(per_second: f64) -> String {
+    format!("{} req/s", count(per_second))
+}
+
+/// Formats a time in milliseconds with three significant digits and a suitable unit: `54 ms`.
+pub fn millis(ms: f64) -> String {
+    format_rounded_duration(ms * MILLISECOND as f64)
 }
 
 /// Returns the number of decimals that show `significant` digits of `value`, but at most 9.
@@ -146,13 +166,22 @@ mod tests {
             (interval(12.3456, None), "12.35"),
             (with(5_049.9, Some(1.0), true), "> 5.0 s"),
             (with(999.9, None, true), "> 999 ms"),
-            (percent(0.974, 0.974 - 0.989), "97.4 %"),
-            (percent(0.999_087, 1.0 - 0.999_087), "99.909 %"),
-            (percent(1.0, 0.0), "100 %"),
+            (percent(0.974, 0.974 - 0.989), "97.4%"),
+            (percent(0.999_087, 1.0 - 0.999_087), "99.909%"),
+            (percent(1.0, 0.0), "100%"),
             (count(0.333), "0.3"),
             (count(7.0), "7"),
             (count(813.7), "814"),
-            (count(1_016_964.0), "1 016 964"),
+            (count(1_016_964.0), "1,016,964"),
+            (percentage(0.0), "0%"),
+            (percentage(1e-7), "<0.001%"),
+            (percentage(0.000_9), "0.09%"),
+            (percentage(0.01), "1%"),
+            (percentage(0.066), "6.6%"),
+            (percentage(0.304), "30%"),
+            (percentage(0.999_6), "99.96%"),
+            (rate(4_200.0), "4,200 req/s"),
+            (millis(54.0), "54 ms"),
         ] {
             assert_eq!(actual, expected);
         }

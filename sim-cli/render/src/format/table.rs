@@ -1,0 +1,205 @@
+//! Lays out tables without borders.
+
+use std::fmt::{self, Display};
+use std::ops::RangeBounds;
+
+use super::wrap::break_line;
+use super::{MAX_WIDTH, style};
+
+/// The space between two columns.
+const GAP: &str = "  ";
+/// The last column is not wrapped to less than this width, even if the table becomes too wide.
+const MIN_WRAPPED_WIDTH: usize = 20;
+
+/// A table whose cells may be styled and may have several lines.
+///
+/// Write headers in capitals, except for units and for names that the user chose: `P99 (ms)`. A
+/// left-aligned last column is wrapped so that the table fits in [`MAX_WIDTH`] columns. A column
+/// without any text takes no space.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Table {
+    indent: usize,
+    /// Titles above the header, each with the column at which it starts.
+    groups: Vec<(usize, String)>,
+    is_right_aligned: Vec<bool>,
+    header: Vec<String>,
+    rows: Vec<Row>,
+}
+
+#[derive(Clone, Debug)]
+enum Row {
+    Cells(Vec<String>),
+    /// A line that ignores the columns.
+    Line(String),
+}
+
+impl Table {
+    /// Creates a table with one left-aligned column per header. If all headers are empty, the table
+    /// has no header line.
+    pub fn new(header: impl IntoIterator<Item: Display>) -> Self {
+        let header: Vec<String> = header.into_iter().map(style::heading).collect();
+        Self {
+            is_right_aligned: vec![false; header.len()],
+            header,
+            ..Self::default()
+        }
+    }
+
+    /// Right-aligns these columns, which are counted from 0.
+    pub fn numbers(mut self, columns: impl RangeBounds<usize>) -> Self {
+        for (column, is_right_aligned) in self.is_right_aligned.iter_mut().enumerate() {
+            *is_right_aligned |= columns.contains(&column);
+        }
+        self
+    }
+
+    /// Adds a title above the header that starts at `column`. Add titles from left to right.
+    pub fn group(mut self, column: usize, title: impl Display) -> Self {
+        self.groups.push((column, style::heading(title)));
+        self
+    }
+
+    /// Indents the table by this many columns.
+    pub const fn indent(mut self, columns: usize) -> Self {
+        self.indent = columns;
+        self
+    }
+
+    /// Adds several rows, as [`Self::push`] does.
+    pub fn rows(mut self, rows: impl IntoIterator<Item: IntoIterator<Item: Display>>) -> Self {
+        rows.into_iter().for_each(|cells| self.push(cells));
+        self
+    }
+
+    /// Adds a row. Cells that are missing at its end are empty.
+    pub fn push(&mut self, cells: impl IntoIterator<Item: Display>) {
+        let mut cells: Vec<String> = cells.into_iter().map(|cell| cell.to_string()).collect();
+        debug_assert!(cells.len() <= self.header.len(), "more cells than columns");
+        cells.resize(self.header.len(), String::new());
+        self.rows.push(Row::Cells(cells));
+    }
+
+    /// Adds a line that ignores the columns, such as the title of a section or an empty line.
+    pub fn push_line(&mut self, line: impl Display) {
+        self.rows.push(Row::Line(line.to_string()));
+    }
+
+    /// Returns the width of the widest line.
+    pub fn width(&self) -> usize {
+        self.to_string()
+            .lines()
+            .map(style::width)
+            .max()
+            .unwrap_or(0)
+    }
+
+    fn column_widths(&self) -> Vec<usize> {
+        let rows = self.rows.iter().filter_map(|row| match row {
+            Row::Cells(cells) => Some(cells),
+            Row::Line(_) => None,
+        });
+        let mut widths = vec![0; self.header.len()];
+        for cells in rows.chain([&self.header]) {
+            for (width, cell) in widths.iter_mut().zip(cells) {
+                *width = cell.lines().map(style::width).fold(*width, usize::max);
+            }
+        }
+        if let (Some((last, others)), Some(false)) =
+            (widths.split_last_mut(), self.is_right_aligned.last())
+        {
+            let available = MAX_WIDTH.saturating_sub(self.indent + total_width(others));
+            *last = available.max(MIN_WRAPPED_WIDTH).min(*last);
+        }
+        widths
+    }
+
+    fn group_line(&self, widths: &[usize]) -> String {
+        let mut line = String::new();
+        for (column, title) in &self.groups {
+            let padding = total_width(&widths[..*column]).saturating_sub(style::width(&line));
+            line.extend([&" ".repeat(padding), title, GAP]);
+        }
+        line
+    }
+
+    /// Lays out one row, which takes as many lines as its tallest cell.
+    fn row_lines(&self, cells: &[String], widths: &[usize]) -> Vec<String> {
+        let cell_lines = |(cell, width): (&String, &usize)| -> Vec<String> {
+            let lines = cell.lines();
+            lines.flat_map(|line| break_line(line, *width)).collect()
+        };
+        let cells: Vec<Vec<String>> = cells.iter().zip(widths).map(cell_lines).collect();
+        let line = |index: usize| {
+            let mut line = String::new();
+            for column in (0..widths.len()).filter(|column| widths[*column] > 0) {
+                let text = cells[column].get(index).map_or("", String::as_str);
+                let padding = " ".repeat(widths[column].saturating_sub(style::width(text)));
+                if self.is_right_aligned[column] {
+                    line.extend([&padding, text, GAP]);
+                } else {
+                    line.extend([text, &padding, GAP]);
+                }
+            }
+            line
+        };
+        let height = cells.iter().map(Vec::len).max().unwrap_or(0);
+        (0..height).map(line).collect()
+    }
+}
+
+/// Returns the space that these columns take, including the gap after the last.
+fn total_width(widths: &[usize]) -> usize {
+    let visible = widths.iter().filter(|width| **width > 0);
+    visible.map(|width| width + GAP.len()).sum()
+}
+
+impl Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let widths = self.column_widths();
+        let mut lines = Vec::new();
+        if !self.groups.is_empty() {
+            lines.push(self.group_line(&widths));
+        }
+        lines.extend(self.row_lines(&self.header, &widths));
+        for row in &self.rows {
+            match row {
+                Row::Cells(cells) => lines.extend(self.row_lines(cells, &widths)),
+                Row::Line(line) => lines.push(line.clone()),
+            }
+        }
+        let indent = " ".repeat(self.indent);
+        let mut lines = lines.iter().map(|line| format!("{indent}{line}"));
+        lines.try_for_each(|line| writeln!(f, "{}", line.trim_end()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn styled_cells_are_aligned() {
+        let mut table = Table::new(["TEST", "", "", "P99"])
+            .numbers(3..)
+            .group(2, "CURRENT");
+        table.push_line("Worse");
+        table.push(["server-5xx", "", &style::fail("FAIL"), "403 ms"]);
+        table.push(["baseline", "", "PASS", "5 µs"]);
+        let expected = [
+            "            CURRENT",
+            "TEST                 P99",
+            "Worse",
+            "server-5xx  FAIL  403 ms",
+            "baseline    PASS    5 µs\n",
+        ];
+        assert_eq!(style::plain(&table.to_string()), expected.join("\n"));
+    }
+
+    #[test]
+    fn the_last_column_is_wrapped() {
+        let word = "x".repeat(60);
+        let table = Table::new(["", ""]).rows([["key", &format!("{word} {word}")]]);
+        assert_eq!(table.to_string(), format!("key  {word}\n     {word}\n"));
+    }
+}
