@@ -1,12 +1,12 @@
 //! Runs the cells of `data/calibration` on a real proxy, with the emulated clients and servers of
-//! `lbsim prove`. `cargo xtask calibrate haproxy` selects this mode.
+//! `lbsim verify`. `cargo xtask calibrate haproxy` selects this mode.
 
 use std::path::Path;
 use std::sync::LazyLock;
 use std::sync::atomic::AtomicBool;
 
 use lbsim_import::proxy::Upstream;
-use lbsim_prove::{
+use lbsim_verify::{
     Experiment, Proxy, ProxyKind, RewriteTarget, RewrittenConfig, SourceConfig, Trial, TrialResult,
     system, version,
 };
@@ -114,7 +114,7 @@ pub fn measure(
         stop: &AtomicBool::new(false),
         on_progress: &|_| {},
     };
-    let run = lbsim_prove::run(&proof).expect(label).runs.remove(0);
+    let run = lbsim_verify::run(&proof).expect(label).runs.remove(0);
     let values: Vec<f64> = metrics
         .iter()
         .map(|name| {

@@ -1,7 +1,7 @@
 //! Tests that the validation is sensitive enough to detect small errors.
 //!
 //! Each error is injected into the scenario of a case, as if the simulator had a bug, while the
-//! known values stay the same. `lbsim validate` shows the converse: that correct runs agree.
+//! known values stay the same. `lbsim selftest` shows the converse: that correct runs agree.
 
 use std::sync::atomic::AtomicBool;
 

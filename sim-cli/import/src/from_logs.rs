@@ -377,7 +377,7 @@ impl LogSummary {
                 let help = estimate
                     .likely_slots
                     .map_or("is it right?".to_owned(), |slots| {
-                        format!("the logs look like {slots}: --slots {slots}")
+                        format!("the logs look like {slots}: --concurrency {slots}")
                     });
                 warnings.push(format!(
                     "servers.0.capacity = {slots}: {check}, instead of 1; {help}"

@@ -22,7 +22,7 @@ const MAX_CONFIGURATION_BYTES: u64 = 1 << 24;
 /// The error for `--rate` if the files already provide the request rate.
 const RATE_CONFLICT_ERROR: &str = "--rate: the files say how many requests come; for more of them: `lbsim compare fleet.toml --traffic 2x`";
 /// The error for a utilization without a request rate.
-const RATE_MISSING_ERROR: &str = "--slots: how busy servers are says nothing without their requests; import a log too, or add --rate 1200/s";
+const RATE_MISSING_ERROR: &str = "--utilization: how busy servers are says nothing without their requests; import a log too, or add --rate 1200/s";
 
 /// Writes the requests of the logs to a trace file, and returns its name for the scenario.
 pub type SaveTrace<'a> = dyn FnMut(&mut Requests) -> Result<String, String> + 'a;

@@ -35,7 +35,7 @@ use sim_core::settings::tables::{at, merge_into, set, take};
 use sim_core::settings::units::{RawRate, parse_rate};
 use toml::{Table, Value};
 
-/// What is known about the concurrency of a server. This is the value of `--slots`.
+/// What is known about the concurrency of a server. `--concurrency` and `--utilization` set it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ConcurrencyHint {
     /// The number of requests that a server processes concurrently.
@@ -45,27 +45,45 @@ pub enum ConcurrencyHint {
     Utilization(f64),
 }
 
+impl ConcurrencyHint {
+    /// Parses the value of `--concurrency`, such as `12`.
+    pub fn parse_concurrency(text: &str) -> Result<Self, String> {
+        match text.trim().parse() {
+            Ok(number @ 1..=65_535) => Ok(Self::Slots(number)),
+            _ => Err("expected a whole number from 1 to 65535, such as 12".to_owned()),
+        }
+    }
+
+    /// Parses the value of `--utilization`, such as `45%`.
+    pub fn parse_utilization(text: &str) -> Result<Self, String> {
+        match parse_rate(text) {
+            Ok(RawRate::Percent(percent)) if percent <= 100.0 => {
+                Ok(Self::Utilization(percent / 100.0))
+            }
+            _ => Err("expected a percentage up to 100%, such as 45%".to_owned()),
+        }
+    }
+}
+
 impl FromStr for ConcurrencyHint {
     type Err = String;
 
-    /// Parses a concurrency such as `12`, or a utilization such as `55%`.
+    /// Parses a concurrency such as `12`, or a utilization such as `45%`.
     fn from_str(text: &str) -> Result<Self, String> {
-        match (parse_rate(text), text.trim().parse()) {
-            (Ok(RawRate::Percent(share)), _) if share <= 100.0 => {
-                Ok(Self::Utilization(share / 100.0))
-            }
-            (_, Ok(number @ 1..=65_535)) => Ok(Self::Slots(number)),
-            _ => Err("write how many, 12, or how busy servers are, 55%".to_owned()),
+        if text.contains('%') {
+            Self::parse_utilization(text)
+        } else {
+            Self::parse_concurrency(text)
         }
     }
 }
 
 /// The hint for an assumed concurrency if the utilization would determine it.
 const UTILIZATION_HINT: &str =
-    "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
+    "How busy are your servers at this hour? `lbsim import ... --utilization 45%`";
 /// The hint for an assumed concurrency if the logs have no response times.
 const CONCURRENCY_HINT: &str =
-    "How many requests does a server work on at once? `lbsim import ... --slots 12`";
+    "How many requests does a server work on at once? `lbsim import ... --concurrency 12`";
 /// The hint for an assumed load-balancing policy.
 const POLICY_HINT: &str =
     "How are servers selected? Import the configuration of their load balancer too";
@@ -86,7 +104,7 @@ const NODES_KEY: &str = "nodes.count";
 /// keeps the servers busy.
 const MIN_SLOTS: f64 = 0.75;
 /// The hint for a utilization that implies fewer than [`MIN_SLOTS`] slots.
-const BACKGROUND_LOAD_HINT: &str = "Something else than requests keeps servers busy: how many does one work on at once? `lbsim import ... --slots 12`";
+const BACKGROUND_LOAD_HINT: &str = "Something else than requests keeps servers busy: how many does one work on at once? `lbsim import ... --concurrency 12`";
 
 /// Rounds a fractional number of slots. Returns the whole number, and the server speed at which the
 /// utilization stays the same.

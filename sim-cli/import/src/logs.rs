@@ -399,7 +399,7 @@ impl Logs {
             let slots = in_service / servers as f64 / busy;
             if slots < MIN_SLOTS {
                 return Err(format!(
-                    "--slots {:.0}%: {BACKGROUND_LOAD_HINT}",
+                    "--utilization {:.0}%: {BACKGROUND_LOAD_HINT}",
                     100.0 * busy
                 ));
             }

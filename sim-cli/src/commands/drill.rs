@@ -22,7 +22,7 @@ use lbsim_analysis::drill::{self, ChangedLine, DrillTarget, FleetVersion, Progre
 use lbsim_analysis::scenario::{self, Overrides, has_any_key, parse_override};
 use lbsim_import::proxy::patch::ConfigFile;
 use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::number;
 use lbsim_render::html::{self, DrillPage};
 use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
@@ -118,7 +118,7 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
         },
     };
     terminal::write(&outcome.output).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
-    Ok(ExitCode::from(u8::from(outcome.has_failed)))
+    Ok(test_exit_code(!outcome.has_failed))
 }
 
 /// Compares `fleet` with the scenario that `--against` names, or drills it if there is none.
@@ -165,7 +165,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
     })
 }
 
-/// Suggests `lbsim prove` if it can run the fleet's proxy with the user's files.
+/// Suggests `lbsim verify` if it can run the fleet's proxy with the user's files.
 fn prove_hint(fleet: &LoadedFleet, target: &DrillTarget<'_>) -> Option<String> {
     // Standard input cannot be read again, and the user has no file for an Ingress controller.
     let is_stdin = fleet.context.given.file == Path::new("-");
@@ -173,7 +173,7 @@ fn prove_hint(fleet: &LoadedFleet, target: &DrillTarget<'_>) -> Option<String> {
     if is_stdin || is_in_cluster {
         return None;
     }
-    let proxy = lbsim_prove::system(target.builder.system)?;
+    let proxy = lbsim_verify::system(target.builder.system)?;
     let config_file = fleet.config_file().map_or(proxy.file, |file| &file.name);
     let scenario = fleet.import.is_none().then_some(fleet.name.as_str());
     Some(text::cli::prove_hint(scenario, config_file, proxy.title))
@@ -309,7 +309,7 @@ fn load_files(args: &DrillArgs) -> Result<LoadedFleet, String> {
     {
         let has_load = known.slots.is_some() || known.rate.is_some();
         if has_load || known.backend.is_some() || !known.fields.is_empty() {
-            let problem = "--slots, --rate, --backend and --field are for logs and configurations";
+            let problem = "--concurrency, --utilization, --rate, --backend and --field are for logs and configurations";
             return Err(format!("{problem}: in a scenario, --set replaces a value"));
         }
         let given = ScenarioInput::find(file, &[SCENARIOS, SWEEPS])?;

@@ -47,10 +47,13 @@ pub struct ImportFlags {
     /// server or key
     #[arg(long = "field", value_name = "PART=NAME[:UNIT]")]
     fields: Vec<NamedField>,
-    /// Concurrent requests per server, such as its threads or workers (12), or the utilization of
-    /// the servers (55%)
-    #[arg(long, value_name = "N")]
-    slots: Option<ConcurrencyHint>,
+    /// Requests that one server processes concurrently: its workers or threads
+    #[arg(long, value_name = "N", value_parser = ConcurrencyHint::parse_concurrency)]
+    concurrency: Option<ConcurrencyHint>,
+    /// Mean CPU utilization of the servers, such as 45%. lbsim derives the concurrency from it
+    #[arg(long, value_name = "PERCENT", value_parser = ConcurrencyHint::parse_utilization)]
+    #[arg(conflicts_with = "concurrency")]
+    utilization: Option<ConcurrencyHint>,
     /// Total request rate, if there is no log (1200/s)
     #[arg(long, value_name = "RATE")]
     rate: Option<Rate>,
@@ -65,7 +68,7 @@ impl ImportFlags {
         let (fields, backend) = (self.fields.clone(), self.backend.clone());
         ImportOptions {
             fields,
-            slots: self.slots,
+            slots: self.concurrency.or(self.utilization),
             rate: self.rate,
             bad_lines_max: self.bad_lines_max,
             backend,

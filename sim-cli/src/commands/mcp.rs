@@ -7,7 +7,8 @@ use lbsim_render::error::CliError;
 /// Serves requests until the client closes standard input.
 #[cfg(feature = "mcp")]
 pub fn mcp() -> Result<ExitCode, CliError> {
-    let failed = |error| CliError::new(1, &format!("an assistant starts this command: {error}"));
+    let help = "an MCP client starts this command; see docs/guides/mcp.md";
+    let failed = |error| CliError::from(format!("{error}\n  help: {help}"));
     lbsim_mcp::serve()
         .map(|()| ExitCode::SUCCESS)
         .map_err(failed)

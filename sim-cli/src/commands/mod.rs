@@ -8,18 +8,18 @@ mod import;
 mod list;
 mod mcp;
 mod new;
-mod prove;
 mod run;
+mod selftest;
 mod sweep;
 mod ui;
-mod validate;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
-use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
+use lbsim_render::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
 use serde::Deserialize;
 
 use crate::terminal::report_error;
@@ -37,7 +37,7 @@ enum Command {
     /// Simulate a scenario with all its policies and replications
     Run(run::RunArgs),
     /// Run a failure test on your real proxy and its configuration, and compare with the simulation
-    Prove(prove::ProveArgs),
+    Verify(verify::VerifyArgs),
     /// Animate a scenario in the browser: change the load, fail a server, compare policies
     Ui(ui::UiArgs),
     /// Simulate many variants of a scenario, or resume a stopped sweep
@@ -47,7 +47,7 @@ enum Command {
     /// Compare policies and print the best one, with confidence intervals
     Compare(compare::CompareArgs),
     /// Compare simulation results with known results
-    Validate(validate::ValidateArgs),
+    Selftest(selftest::SelftestArgs),
     /// List what a scenario or sweep file may contain
     List(list::ListArgs),
     /// Serve the drill to AI agents as Model Context Protocol tools, over standard input and output
@@ -58,6 +58,11 @@ enum Command {
 
 /// Runs the command that the process arguments name, and returns its exit code.
 pub fn run() -> ExitCode {
+    // The panic hook has already printed the message.
+    std::panic::catch_unwind(dispatch).unwrap_or(ExitCode::from(EXIT_INTERNAL))
+}
+
+fn dispatch() -> ExitCode {
     let matches = command().try_get_matches();
     let args = matches.and_then(|matches| {
         Command::from_arg_matches(&matches).map_err(|usage| usage.format(&mut command()))
@@ -71,12 +76,12 @@ pub fn run() -> ExitCode {
         Command::Import(args) => import::import(&args),
         Command::Run(args) => run::run(&args),
         Command::Drill(args) => drill::drill(&args),
-        Command::Prove(args) => prove::prove(&args),
+        Command::Verify(args) => verify::verify(&args),
         Command::Ui(args) => ui::ui(&args),
         Command::Sweep(args) => sweep::sweep(&args),
         Command::Check(args) => check::check(&args),
         Command::Compare(args) => compare::compare(&args),
-        Command::Validate(args) => validate::validate(&args),
+        Command::Selftest(args) => selftest::selftest(&args),
         Command::List(args) => list::list(&args),
         Command::Mcp => mcp::mcp(),
         Command::Completions(args) => completions::completions(&args),
@@ -89,7 +94,6 @@ pub fn run() -> ExitCode {
 /// The text below the options in `--help`: the content of `help.toml`.
 #[derive(Deserialize)]
 struct HelpFooter {
-    exit_codes: String,
     /// Example command lines, by the name of the command.
     examples: BTreeMap<String, String>,
 }
@@ -114,15 +118,19 @@ fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
     let examples = examples
         .map(|lines| section("Examples", lines) + "\n")
         .unwrap_or_default();
-    command.after_help(examples + &section("Exit codes", &footer.exit_codes))
+    let exit_codes = EXIT_CODES.map(|(code, meaning)| format!("{code:<5}{meaning}"));
+    command.after_help(examples + &section("Exit codes", &exit_codes.join("\n")))
 }
 
 /// Prints the requested help or the usage error, and returns the exit code.
 fn print_usage(usage: &clap::Error) -> ExitCode {
     match usage.print() {
-        Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => report_error(
-            CliError::new(1, &format!("cannot write to standard output: {error}")),
-        ),
+        Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => {
+            report_error(CliError::new(
+                EXIT_TEMPORARY,
+                &format!("cannot write to standard output: {error}"),
+            ))
+        }
         _ => ExitCode::from(u8::try_from(usage.exit_code()).unwrap_or(EXIT_BAD_INPUT)),
     }
 }

@@ -33,16 +33,19 @@ pub struct NewArgs {
     rate: Option<String>,
     /// Service time of a request: the mean, 60ms, or two of mean=60ms,p50=42ms,p99=300ms
     #[arg(long, value_name = "TIME")]
-    service: Option<String>,
+    service_time: Option<String>,
     /// Concurrency of a server (its threads or workers), or the utilization of the servers: 55%
     #[arg(long, value_name = "N")]
-    slots: Option<String>,
+    concurrency: Option<String>,
+    /// Mean CPU utilization of the servers, such as 45%. lbsim derives the concurrency from it
+    #[arg(long, value_name = "PERCENT", conflicts_with = "concurrency")]
+    utilization: Option<String>,
     /// A dependency that the servers call: postgres,cores=8,connections=100,pool=10,time=5ms. pool
     /// is the connections per server; queries=2 sets the queries per request
     #[arg(long, value_name = "DATABASE")]
-    behind: Option<String>,
+    dependency: Option<String>,
     /// Describe LLM inference servers
-    #[arg(long, conflicts_with_all = ["service", "slots", "behind"])]
+    #[arg(long, conflicts_with_all = ["service_time", "concurrency", "utilization", "dependency"])]
     llm: bool,
     /// The model and its GPUs, "config.json on 2 h100", or measured values:
     /// prefill=15928/s,step=15.5ms,memory=320000
@@ -62,7 +65,7 @@ pub struct NewArgs {
     chat: Option<String>,
     /// Target for the time to first token
     #[arg(long, value_name = "TIME")]
-    goal: Option<String>,
+    ttft: Option<String>,
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
@@ -75,9 +78,8 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         balancers,
         servers,
         rate,
-        service,
-        slots,
-        behind,
+        service_time,
+        dependency,
         ..
     } = args;
     let NewArgs {
@@ -86,7 +88,7 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         prompt,
         output,
         chat,
-        goal,
+        ttft,
         ..
     } = args;
     let hint = if policy.is_none() {
@@ -96,18 +98,27 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
     };
     if args.llm {
         let options = [
-            policy, balancers, servers, rate, shared, prompt, output, chat, model, goal,
+            policy, balancers, servers, rate, shared, prompt, output, chat, model, ttft,
         ];
         return write_scenario(&llm::FORM, args, options, hint, llm::describe_load);
     }
-    if [model, shared, prompt, output, chat, goal]
+    if [model, shared, prompt, output, chat, ttft]
         .iter()
         .any(|option| option.is_some())
     {
-        let problem = "--model, --shared, --prompt, --output, --chat and --goal are for --llm";
+        let problem = "--model, --shared, --prompt, --output, --chat and --ttft are for --llm";
         return Err(problem.to_owned().into());
     }
-    let options = [policy, balancers, servers, rate, service, slots, behind];
+    let concurrency = &args.concurrency.clone().or(args.utilization.clone());
+    let options = [
+        policy,
+        balancers,
+        servers,
+        rate,
+        service_time,
+        concurrency,
+        dependency,
+    ];
     write_scenario(&FORM, args, options, hint, fleet::describe_load)
 }
 
@@ -322,7 +333,7 @@ mod tests {
         let mut options = [None, None, Some("9".to_owned()), None, None, None, None];
         let missing = collect_answers(&FORM, options.each_ref(), none).expect_err("none");
         assert!(
-            missing.contains("--rate 4200/s") && missing.contains("--slots 12"),
+            missing.contains("--rate 4200/s") && missing.contains("--concurrency 12"),
             "{missing}"
         );
         let typed =

@@ -11,7 +11,7 @@ use bench_harness::{files, results_dir};
 use lbsim_analysis::assertions;
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_import::trace::SkippedLines;
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::metrics;
 use lbsim_render::html;
 use lbsim_render::text::run::MetricSelection;
@@ -174,9 +174,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
             + &format!("\n{end}\n")
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
-    Ok(ExitCode::from(u8::from(
-        !checks.iter().all(|check| check.pass),
-    )))
+    Ok(test_exit_code(checks.iter().all(|check| check.pass)))
 }
 
 /// Simulates each variant of the scenario in which a fault behaves differently, and returns the

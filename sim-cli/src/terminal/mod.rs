@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use lbsim_render::error::CliError;
+use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 
 /// Writes a line to standard error, and ignores write errors. Color codes are removed unless the
 /// terminal supports them.
@@ -40,5 +40,5 @@ pub fn write(text: &str) -> Result<(), String> {
 pub fn print(text: &str) -> Result<ExitCode, CliError> {
     write(text)
         .map(|()| ExitCode::SUCCESS)
-        .map_err(|error| CliError::new(1, &error))
+        .map_err(|error| CliError::new(EXIT_TEMPORARY, &error))
 }

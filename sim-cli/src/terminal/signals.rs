@@ -3,15 +3,12 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::error::{CliError, EXIT_INTERRUPTED, EXIT_TEMPORARY};
 use signal_hook::{
     SigId,
     consts::{SIGINT, SIGTERM},
     flag, low_level,
 };
-
-/// The exit code after Ctrl-C: by convention, 128 plus the number of SIGINT.
-const EXIT_INTERRUPTED: u8 = 130;
 
 /// The handlers that record the first signal, so that a second one terminates the process.
 static FORCE_EXIT_HANDLERS: OnceLock<Vec<SigId>> = OnceLock::new();

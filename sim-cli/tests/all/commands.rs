@@ -1,45 +1,124 @@
-//! Runs the command-line test cases in `tests/commands.toml`.
+//! Runs the cases in `tests/commands.toml`, and compares their output with one snapshot per
+//! subcommand.
 
-use toml::{Table, Value};
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use regex::Regex;
+use serde::Deserialize;
 
 use crate::sandbox::{SMALL, SWEEP, Sandbox};
 
-#[test]
-fn commands_print_the_expected_output() {
-    let cases: Table = include_str!("../commands.toml").parse().expect("TOML");
-    let sandbox = Sandbox::new(SWEEP);
-    sandbox.write("small.toml", SMALL);
-    for (name, text) in cases["files"].as_table().expect("a table") {
-        sandbox.write(name, text.as_str().expect("a text"));
+/// The widest line that lbsim may print, in columns.
+const MAX_WIDTH: usize = 100;
+/// Matches a line that quotes a file or a command and therefore must not be wrapped: a line of a
+/// diff, an excerpt in an error message, or a command line to copy.
+const VERBATIM_LINE: &str = r"^ *([-+]|[0-9]* \||lbsim )";
+
+/// The content of `commands.toml`, which documents the fields.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Cases {
+    files: BTreeMap<String, String>,
+    command: Vec<Case>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct Case {
+    run: String,
+    code: i32,
+    setup: Option<String>,
+    hide: Option<String>,
+    grep: Option<String>,
+    wide: bool,
+}
+
+impl Case {
+    /// Returns the subcommand, or `help` for a case that only prints help.
+    fn subcommand(&self) -> &str {
+        let mut words = self.run.split_whitespace();
+        let is_help = words.clone().any(|word| word == "--help");
+        words.next().filter(|_| !is_help).unwrap_or("help")
     }
-    let filter = std::env::var("LBSIM_CASE").unwrap_or_default();
-    let mut cases = cases["command"].as_array().expect("a list").clone();
-    cases.retain(|case| case["run"].as_str().expect("a text").contains(&filter));
-    assert!(!cases.is_empty(), "no command has `{filter}` in it");
-    for case in cases {
-        let arguments = case["run"].as_str().expect("a text");
-        let code = case.get("code").and_then(Value::as_integer).unwrap_or(0);
-        let (actual_code, stdout, stderr) = sandbox.lbsim(arguments);
-        let (text, other) = if code == 0 {
-            (stdout, stderr)
-        } else {
-            (stderr, stdout)
-        };
-        let notes = case.get("notes");
-        assert!(
-            i64::from(actual_code) == code && other.is_empty() == notes.is_none(),
-            "{arguments}: {text}{other}"
-        );
-        for (parts, text) in [(case.get("says"), text), (notes, other)] {
-            let parts = parts.and_then(Value::as_array).into_iter().flatten();
-            for part in parts.filter_map(Value::as_str) {
-                let is_present = text.contains(part.trim_start_matches('!'));
-                assert_eq!(
-                    is_present,
-                    !part.starts_with('!'),
-                    "{arguments}: `{part}`\n{text}"
-                );
-            }
+
+    /// Runs the case and appends its output to `transcript`. Returns the problems that a snapshot
+    /// must not accept: a wrong exit code, and lines that are too wide.
+    fn record(&self, sandbox: &Sandbox, transcript: &mut String) -> Vec<String> {
+        if let Some(setup) = &self.setup {
+            sandbox.stdout(setup);
         }
+        let (code, mut stdout, stderr) = sandbox.lbsim(&self.run);
+        let verbatim = regex(VERBATIM_LINE);
+        let lines = stdout.lines().filter(|_| !self.wide).chain(stderr.lines());
+        let mut problems: Vec<String> = lines
+            .filter(|line| line.chars().count() > MAX_WIDTH && !verbatim.is_match(line))
+            .map(|line| format!("wider than {MAX_WIDTH} columns: {line}"))
+            .collect();
+        if code != self.code {
+            problems.push(format!("exit code {code}, not {}: {}", self.code, self.run));
+        }
+        if let Some(pattern) = self.grep.as_deref().map(regex) {
+            let lines = stdout.split_inclusive('\n');
+            stdout = lines.filter(|line| pattern.is_match(line)).collect();
+        }
+        let mut output = stdout;
+        if !stderr.is_empty() {
+            output = format!("{output}[stderr]\n{stderr}");
+        }
+        if let Some(pattern) = self.hide.as_deref().map(regex) {
+            output = pattern.replace_all(&output, "[varies]").into_owned();
+        }
+        writeln!(transcript, "$ lbsim {}\n{output}[exit {code}]\n", self.run).expect("a string");
+        problems
     }
 }
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a regular expression")
+}
+
+fn cases() -> Cases {
+    toml::from_str(include_str!("../commands.toml")).expect("commands.toml is valid")
+}
+
+fn assert_output(subcommand: &str) {
+    let Cases { files, command } = cases();
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.write("small.toml", SMALL);
+    for (name, text) in &files {
+        sandbox.write(name, text);
+    }
+    let mut transcript = String::new();
+    let selected = command
+        .iter()
+        .filter(|case| case.subcommand() == subcommand);
+    let problems: Vec<String> = selected
+        .flat_map(|case| case.record(&sandbox, &mut transcript))
+        .collect();
+    insta::assert_snapshot!(subcommand, transcript);
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+/// Declares one test per subcommand, so that they run in parallel and can be selected by name.
+macro_rules! subcommands {
+    ($($name:ident),*) => {
+        $(
+            #[test]
+            fn $name() {
+                assert_output(stringify!($name));
+            }
+        )*
+
+        #[test]
+        fn every_case_belongs_to_a_test() {
+            for case in cases().command {
+                assert!([$(stringify!($name)),*].contains(&case.subcommand()), "{}", case.run);
+            }
+        }
+    };
+}
+
+subcommands!(
+    check, compare, drill, help, import, list, new, run, sweep, verify
+);

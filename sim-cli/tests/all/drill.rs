@@ -198,7 +198,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
             .as_f64()
             .unwrap_or_else(|| panic!("{value} is no number"))
     };
-    let drill = json("drill access.log haproxy.cfg --slots 4");
+    let drill = json("drill access.log haproxy.cfg --concurrency 4");
     assert_eq!(
         crate::sandbox::files(&room.path("")).len(),
         2,
@@ -212,7 +212,9 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     let import = |name: &str| {
         room.write(
             name,
-            &room.lbsim("import access.log haproxy.cfg --slots 4").1,
+            &room
+                .lbsim("import access.log haproxy.cfg --concurrency 4")
+                .1,
         );
     };
     import("old.toml");

@@ -24,7 +24,7 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
         };
         let original = run("run fleet.toml --log log.csv --json");
         // At low utilization the log does not reveal the concurrency.
-        let slots = if load == "30%" { "--slots 2" } else { "" };
+        let slots = if load == "30%" { "--concurrency 2" } else { "" };
         let (code, scenario, stderr) = room.lbsim(&format!("import log.csv {slots}"));
         assert_eq!(code, 0, "{stderr}");
         assert_eq!(
@@ -78,11 +78,11 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
         stderr
     };
     let compare = "compare fleet.toml --by servers.0.capacity=3,5,8";
-    let question = "How busy are your servers at this hour? `lbsim import ... --slots 45%`";
+    let question = "How busy are your servers at this hour? `lbsim import ... --utilization 45%`";
     assert_contains(&import(""), &[question]);
     room.assert_rejects("compare fleet.toml --by servers.0.count=15,20,40", question);
     assert_contains(
-        &import(" --slots 45%"),
+        &import(" --utilization 45%"),
         &["40 servers with 8 slots, busy 4"],
     );
     assert_contains(

@@ -48,7 +48,7 @@ fn unwritable_output_streams_are_handled() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         let is_reported = stderr.contains("cannot write to standard output");
         assert!(
-            output.status.code() == Some(1) && is_reported,
+            output.status.code() == Some(75) && is_reported,
             "{arguments}: {stderr}"
         );
     }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::sandbox::{Sandbox, assert_contains};
 
 /// A small fleet. The long network delay makes the simulation take fewer steps.
-const LOAD: &str = "--rate 40/s --slots 4 --set servers.0.service.exponential.mean=100ms \
+const LOAD: &str = "--rate 40/s --concurrency 4 --set servers.0.service.exponential.mean=100ms \
                     --set network.node_server.constant.mean=10ms";
 
 fn haproxy(directives: &str) -> String {
@@ -47,7 +47,9 @@ fn an_imported_tcp_backend_gets_no_http_directive() {
     let room = Sandbox::with_files(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
     room.write(
         "fleet.toml",
-        &room.lbsim("import haproxy.cfg --rate 40/s --slots 4").1,
+        &room
+            .lbsim("import haproxy.cfg --rate 40/s --concurrency 4")
+            .1,
     );
     let drill = drill_json(
         &room,
@@ -98,7 +100,7 @@ fn against_names_changed_lines_without_their_values() {
         let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));
         let room = Sandbox::with_files(&[("old", &old), ("new", &new)]);
         for format in ["", "--json"] {
-            let arguments = format!("drill new --against old --rate 20/s --slots 4 {format}");
+            let arguments = format!("drill new --against old --rate 20/s --concurrency 4 {format}");
             let (code, output, errors) = room.lbsim(&arguments);
             assert_eq!(code, 0, "{errors}");
             assert!(!(errors + &output).contains("CANARY"), "{output}");

@@ -132,7 +132,7 @@ fn each_choice_of_the_tour_can_be_shown() {
 #[test]
 fn new_writes_a_valid_file_and_does_not_overwrite() {
     let sandbox = Sandbox::with_files(&[]);
-    let new = "new --servers 40 --slots 12 --service 60ms --rate 4200/s";
+    let new = "new --servers 40 --concurrency 12 --service-time 60ms --rate 4200/s";
     assert_contains(
         &sandbox.stdout(new),
         &["8000 requests/s", "\n  lbsim run fleet.toml "],

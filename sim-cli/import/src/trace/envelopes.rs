@@ -125,7 +125,7 @@ fn inner_line(line: &str) -> Option<String> {
         matches!(
             meaning(key),
             Some(Meaning {
-                part: Part::Took | Part::Status,
+                part: Part::Latency | Part::Status,
                 ..
             })
         )

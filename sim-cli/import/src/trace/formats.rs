@@ -73,7 +73,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
             key,
         } => {
             let unit_ns = request_time_unit_ns.filter(|unit_ns| *unit_ns != AUTO_UNIT);
-            let took = unit_ns.map(|_| field(Part::Took, "", unit_ns));
+            let took = unit_ns.map(|_| field(Part::Latency, "", unit_ns));
             let mut log = LogFormat::recognize(head, took.as_slice())?;
             log.stamp = stamp.unwrap_or(log.stamp);
             log.key = Some(if *key == LogKey::Client {
@@ -83,7 +83,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
             });
             if request_time_unit_ns.is_none() {
                 log.drop_durations();
-            } else if !log.has(Part::Took) {
+            } else if !log.has(Part::Latency) {
                 return Err("its lines have no request time; write format.access_log.request_time = \"none\", and the \
                             servers' distributions decide"
                     .to_owned());
@@ -110,7 +110,7 @@ pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
                 log.describe_response_time_field()
             )
         };
-        return Vec::from_iter(log.has(Part::Took).then(note));
+        return Vec::from_iter(log.has(Part::Latency).then(note));
     };
     let is_used = columns.service.is_some() && columns.key.is_some();
     let unused = "not all of its columns are used: write service = \"service_us\", key = \"key\"";

@@ -1,4 +1,4 @@
-//! Turns the answer to `--behind` into the TOML for a dependency, such as a database.
+//! Turns the answer to `--dependency` into the TOML for a dependency, such as a database.
 
 use lbsim_analysis::wizard::dependency::DependencyKind;
 use sim_core::settings::toml_tree;

@@ -12,7 +12,7 @@ use bench_harness::sweep::replications::Shard;
 use bench_harness::{memory, results_dir};
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::scenario::read;
-use lbsim_render::error::CliError;
+use lbsim_render::error::{CliError, EXIT_INTERNAL};
 use lbsim_render::html;
 use serde::Serialize;
 use sim_core::config::TraceConfig;
@@ -101,5 +101,5 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
         }
     };
     terminal::print(&text)?;
-    Ok(ExitCode::from(u8::from(failures > 0)))
+    Ok(ExitCode::from(if failures > 0 { EXIT_INTERNAL } else { 0 }))
 }

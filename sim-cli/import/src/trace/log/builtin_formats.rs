@@ -180,8 +180,8 @@ pub fn infer_fields_from_values(columns: &[Column], fields: &mut Fields) -> Prog
     times.sort_unstable();
     let is_apache = times.is_empty()
         && find_apache_duration(columns)
-            .is_some_and(|number| assign(Part::Took, number, MICROSECOND));
-    let mut parts = [Part::Took, Part::Service].into_iter();
+            .is_some_and(|number| assign(Part::Latency, number, MICROSECOND));
+    let mut parts = [Part::Latency, Part::Service].into_iter();
     for (_, number) in times {
         // The unit may be the next field, as in `31.205 ms`.
         let unit_ns = columns
@@ -191,7 +191,7 @@ pub fn infer_fields_from_values(columns: &[Column], fields: &mut Fields) -> Prog
             .by_ref()
             .any(|part| assign(part, number, unit_ns.unwrap_or(SECOND)));
     }
-    let (name, system, stamp) = match fields[Part::Took as usize] {
+    let (name, system, stamp) = match fields[Part::Latency as usize] {
         // Apache's `%t` is the start of the request.
         Some(_) if is_apache => ("Apache", "", Stamp::Start),
         Some(_) => ("NGINX", "nginx", Stamp::End),

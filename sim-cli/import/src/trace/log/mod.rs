@@ -37,7 +37,7 @@ settings! {
         "time" => Time;
         /// The response time at the load balancer. The field holds a duration, or the time at which
         /// the request began.
-        "took" => Took;
+        "latency" => Latency;
         /// The part of the response time before the request was sent to a server.
         "waited" => Waited;
         /// The part of the response time that was spent waiting for the server.
@@ -63,7 +63,7 @@ settings! {
 
 const PARTS: usize = Part::WORDS.len();
 /// The parts that are durations.
-const DURATIONS: [Part; 3] = [Part::Took, Part::Waited, Part::Service];
+const DURATIONS: [Part; 3] = [Part::Latency, Part::Waited, Part::Service];
 
 /// A log field that the user names with `--field`.
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ pub struct NamedField {
 impl FromStr for NamedField {
     type Err = String;
 
-    /// Parses `PART=NAME` or `PART=NAME:UNIT`, such as `took=req.latency:us`.
+    /// Parses `PART=NAME` or `PART=NAME:UNIT`, such as `latency=req.latency:us`.
     fn from_str(text: &str) -> Result<Self, String> {
         let part_names = Part::WORDS[..9].join(", ");
         let form = || format!("write PART=NAME or PART=NAME:UNIT; parts are {part_names}");
@@ -235,7 +235,7 @@ impl LogFormat {
             .any(|line| summaries.iter().any(|mark| line.contains(mark)))
         {
             return Err("has percentiles, and no single requests: give the access log instead, or write them into a scenario: \
-                        lbsim new --service p50=42ms,p99=300ms"
+                        lbsim new --service-time p50=42ms,p99=300ms"
                 .to_owned());
         }
         // Decide by majority, because any line may be damaged or come from another program.
@@ -319,7 +319,7 @@ impl LogFormat {
 
     /// Describes which field holds the response times, for the import notes.
     pub fn describe_response_time_field(&self) -> String {
-        let Some(Field { name, unit_ns, .. }) = &self.fields[Part::Took as usize] else {
+        let Some(Field { name, unit_ns, .. }) = &self.fields[Part::Latency as usize] else {
             return "no response times".to_owned();
         };
         let after = if self.syntax == Syntax::Text {
@@ -374,7 +374,7 @@ impl LogFormat {
         let status = match text(Part::Status) {
             "" if !self.has(Part::Status) => 200,
             // Services also log events other than requests.
-            "" if self.syntax == Syntax::Json && text(Part::Took).is_empty() => return Ok(None),
+            "" if self.syntax == Syntax::Json && text(Part::Latency).is_empty() => return Ok(None),
             "" | "-1" => 0,
             // JMeter's status for a connection error.
             text if text.starts_with("Non HTTP") => 0,
@@ -388,11 +388,11 @@ impl LogFormat {
         }
         let duration =
             |part| parse_log_duration(text(part), self.unit_ns(part)).map_err(|()| invalid(part));
-        let took_ns = match parse_date_time(text(Part::Took)) {
+        let took_ns = match parse_date_time(text(Part::Latency)) {
             Some(start_ns) => u64::try_from(stamp_ns - start_ns)
                 .ok()
                 .filter(|ns| *ns < MAX_DURATION_NS),
-            None => duration(Part::Took)?,
+            None => duration(Part::Latency)?,
         };
         let waited_ns = duration(Part::Waited)?.unwrap_or(0);
         let after_wait_ns = took_ns.map(|ns| ns.saturating_sub(waited_ns));
@@ -412,7 +412,7 @@ impl LogFormat {
             None
         };
         let is_local_response = (self.has(Part::Server) && text(Part::Server).is_empty())
-            || (self.has(Part::Took) && took_ns.is_none());
+            || (self.has(Part::Latency) && took_ns.is_none());
         let entry = Entry {
             log: self,
             stamp_ns,

@@ -265,16 +265,18 @@ pub fn log(
     }
     if syntax == Syntax::Json && fields.iter().flatten().count() == 1 {
         return Err("has times, and nothing else of requests: snapshots of a status page are none; name a field that requests \
-                    have, as in --field took=NAME"
+                    have, as in --field latency=NAME"
             .to_owned());
     }
     if syntax == Syntax::Text && program.parts.is_empty() {
         program = infer_fields_from_values(columns, &mut fields);
         // A unit from the user implies that there is a response time. Default to the last field.
-        let took = user_fields.iter().find(|field| field.part == Part::Took);
+        let took = user_fields.iter().find(|field| field.part == Part::Latency);
         if let Some(unit_ns) = took.and_then(|field| field.unit_ns) {
             let last = || Field::new(columns, columns.len() - 1, 0);
-            fields[Part::Took as usize].get_or_insert_with(last).unit_ns = unit_ns;
+            fields[Part::Latency as usize]
+                .get_or_insert_with(last)
+                .unit_ns = unit_ns;
         }
     }
     let by_name = fields[Part::Time as usize]

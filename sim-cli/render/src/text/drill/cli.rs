@@ -68,7 +68,7 @@ pub fn prove_hint(scenario: Option<&str>, config_file: &str, proxy_title: &str) 
         None => ("after `lbsim import ... > fleet.toml`, ", "fleet.toml"),
     };
     format!(
-        "{preparation}`lbsim prove {scenario} {config_file}` tries it on your own {proxy_title}\n"
+        "{preparation}`lbsim verify {scenario} {config_file}` tries it on your own {proxy_title}\n"
     )
 }
 

@@ -1,4 +1,4 @@
-//! Repeats a simulation on a real load balancer. This is the implementation of `lbsim prove`.
+//! Repeats a simulation on a real load balancer. This is the implementation of `lbsim verify`.
 //!
 //! The proxy runs on the loopback interface with a rewritten copy of the user's configuration.
 //! Emulated clients send the simulation's requests at the same times. Emulated servers take the
@@ -24,7 +24,7 @@ mod proxy_process {
 
     /// Always fails, because experiments run on Linux only.
     pub fn version(_: &crate::ProxyKind, _: Option<&Path>) -> Result<String, String> {
-        Err("`lbsim prove` runs on Linux only".to_owned())
+        Err("`lbsim verify` runs on Linux only".to_owned())
     }
 
     /// Always panics. Callers must check [`version`] first.

@@ -1,5 +1,5 @@
 //! Checks that the documentation's table of real proxies matches the recorded output of `lbsim
-//! prove --all`.
+//! verify --all`.
 
 use std::fs;
 
@@ -52,7 +52,7 @@ fn documents_have_the_table_of_all_failure_tests() {
         if real.as_deref() == Ok(name) {
             let (code, printed, errors) = lbsim(
                 &folder,
-                &format!("prove fleet.toml {file} --all --set policy={policy}"),
+                &format!("verify fleet.toml {file} --all --set policy={policy}"),
             );
             assert_eq!(code, 0, "{errors}");
             println!("{printed}");

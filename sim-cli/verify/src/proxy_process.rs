@@ -68,7 +68,7 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
         on_progress: told,
     } = experiment;
     raise_descriptor_limit();
-    let temp_dir = tempfile::Builder::new().prefix("lbsim-prove-").tempdir();
+    let temp_dir = tempfile::Builder::new().prefix("lbsim-verify-").tempdir();
     let temp_dir = temp_dir.map_err(|error| format!("cannot make a folder for copies: {error}"))?;
     let failed = |error: io::Error| format!("cannot emulate the servers: {error}");
     let (mut testbeds, mut running, mut balancers) = (Vec::new(), Vec::new(), Vec::new());
@@ -238,7 +238,7 @@ fn describe_spawn_error(system: &ProxyKind, program: Option<&Path>, error: &io::
     match program {
         None if error.kind() == ErrorKind::NotFound => {
             format!(
-                "no {} was found here: --program PATH names one",
+                "no {} was found here: --proxy-bin PATH names one",
                 system.title
             )
         }

@@ -1,4 +1,4 @@
-//! `lbsim validate`: compares the simulator with known results and prints a table.
+//! `lbsim selftest`: compares the simulator with known results and prints a table.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use bench_harness::validate::record::{TargetResult, read, write};
 use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE, misses_allowed};
 use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
-use lbsim_render::error::CliError;
+use lbsim_render::error::{CliError, test_exit_code};
 use lbsim_render::format::table;
 use rayon::prelude::*;
 
@@ -25,7 +25,7 @@ const MAX_EVENTS: f64 = 4e8;
 const MAX_EVENTS_QUICK: f64 = 2e7;
 
 #[derive(clap::Args)]
-pub struct ValidateArgs {
+pub struct SelftestArgs {
     /// Run only a few rows of each table, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
@@ -43,8 +43,8 @@ pub struct ValidateArgs {
     pub quiet: bool,
 }
 
-/// Runs `lbsim validate`. Exits with 1 if the simulator disagrees with the known results.
-pub fn validate(args: &ValidateArgs) -> Result<ExitCode, CliError> {
+/// Runs `lbsim selftest`. Exits with 1 if the simulator disagrees with the known results.
+pub fn selftest(args: &SelftestArgs) -> Result<ExitCode, CliError> {
     let cases = cases(args.quick, args.only.as_deref());
     if cases.is_empty() {
         let (only, tables) = (
@@ -66,7 +66,7 @@ pub fn validate(args: &ValidateArgs) -> Result<ExitCode, CliError> {
 
 /// Runs the cases in parallel and returns their results in order, or `None` after a signal.
 fn measure(
-    args: &ValidateArgs,
+    args: &SelftestArgs,
     cases: &[Case],
     stop: &AtomicBool,
 ) -> Result<Option<Vec<TargetResult>>, CliError> {
@@ -132,7 +132,7 @@ fn measure(
 }
 
 /// Prints the table and the overall verdict, and returns the exit code.
-fn show(args: &ValidateArgs, results: &[TargetResult]) -> Result<ExitCode, CliError> {
+fn show(args: &SelftestArgs, results: &[TargetResult]) -> Result<ExitCode, CliError> {
     let shown = results
         .iter()
         .filter(|result| !args.quiet || result.verdict != Agreement::Pass);
@@ -200,5 +200,5 @@ fn show(args: &ValidateArgs, results: &[TargetResult]) -> Result<ExitCode, CliEr
         100.0 * OVERALL_CONFIDENCE,
     );
     terminal::print(&text)?;
-    Ok(ExitCode::from(u8::from(!is_valid)))
+    Ok(test_exit_code(is_valid))
 }

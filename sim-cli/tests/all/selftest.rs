@@ -1,11 +1,11 @@
-//! Tests of `lbsim validate` and the CSV file that it writes.
+//! Tests of `lbsim selftest` and the CSV file that it writes.
 
 use std::fs;
 
 use crate::sandbox::lbsim;
 
-fn validate(arguments: &str) -> (i32, String, String) {
-    lbsim(".", &format!("validate --quick --quiet {arguments}"))
+fn selftest(arguments: &str) -> (i32, String, String) {
+    lbsim(".", &format!("selftest --quick --quiet {arguments}"))
 }
 
 /// The test edits a row of the file. The edit must survive a second run unless the seed changes.
@@ -18,7 +18,7 @@ fn finished_cases_are_not_measured_again() {
         folder.path().display()
     );
     let run_and_read = |arguments: &str| {
-        assert_eq!(validate(arguments).0, 0);
+        assert_eq!(selftest(arguments).0, 0);
         fs::read_to_string(&file).expect("readable")
     };
     let text = run_and_read(&single_case);
@@ -27,5 +27,5 @@ fn finished_cases_are_not_measured_again() {
     fs::write(&file, &marked).expect("written");
     assert_eq!(run_and_read(&single_case), marked);
     assert!(!run_and_read(&format!("{single_case} --seed 2")).contains("0.999999999"));
-    assert_eq!(validate("--only nothing").0, 2);
+    assert_eq!(selftest("--only nothing").0, 2);
 }

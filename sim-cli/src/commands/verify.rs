@@ -1,4 +1,4 @@
-//! `lbsim prove`: runs a failure test on the user's real proxy and compares it with the simulation.
+//! `lbsim verify`: runs a failure test on the user's real proxy and compares it with the simulation.
 //!
 //! The proxy runs on loopback between emulated clients and servers, once with the current
 //! configuration and once with the change that `lbsim drill` recommends.
@@ -18,14 +18,14 @@ use lbsim_analysis::drill::{
 };
 use lbsim_analysis::scenario::{Overrides, display_name, parse_override};
 use lbsim_import::proxy::{self, select_upstream};
-use lbsim_prove::{
-    AddedDirective, Experiment, Proxy, ProxyKind, SourceConfig, Trial, TrialResult,
-    check_supported, system, version,
-};
 use lbsim_render::error::CliError;
 use lbsim_render::text::drill::changes::short_name;
 use lbsim_render::text::drill::format::{millis, percent};
 use lbsim_render::text::drill::steps::labeled_steps;
+use lbsim_verify::{
+    AddedDirective, Experiment, Proxy, ProxyKind, SourceConfig, Trial, TrialResult,
+    check_supported, system, version,
+};
 use sim_core::config::{FailureTest, Scenario};
 use sim_core::metrics::Point;
 use sim_core::settings::nearest;
@@ -60,7 +60,7 @@ const LOOPBACK_DELAY: &str = "{ constant.mean = '50us' }";
 const PROGRESS_STEPS: u64 = 1_000_000;
 
 #[derive(clap::Args)]
-pub struct ProveArgs {
+pub struct VerifyArgs {
     /// The scenario: a file, one of `lbsim list samples`, or - for standard input
     #[arg(value_name = "SCENARIO")]
     scenario: PathBuf,
@@ -69,13 +69,13 @@ pub struct ProveArgs {
     configuration: PathBuf,
     /// The failure test to run, as `lbsim drill` names it [default: the one with the worst impact]
     #[arg(long, value_name = "NAME")]
-    accident: Option<String>,
+    test: Option<String>,
     /// Run every failure test that can be emulated, once each
-    #[arg(long, conflicts_with = "accident")]
+    #[arg(long, conflicts_with = "test")]
     all: bool,
     /// Path of the proxy binary [default: the installed one]
     #[arg(long, value_name = "PATH")]
-    program: Option<PathBuf>,
+    proxy_bin: Option<PathBuf>,
     /// Override a scenario key: nodes.count=16, servers.0.capacity=8
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
@@ -98,14 +98,14 @@ struct Case<'a> {
     real: Vec<TrialResult>,
 }
 
-/// Runs `lbsim prove`.
-pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
+/// Runs `lbsim verify`.
+pub fn verify(args: &VerifyArgs) -> Result<ExitCode, CliError> {
     let given = ScenarioInput::find(&args.scenario, &[SCENARIOS])?;
     let (scenario, _) = given
         .parse(&args.set)
         .map_err(|errors| given.error(&errors))?;
     let configuration = Configuration::new(&args.configuration, &scenario.name)?;
-    let version = version(configuration.system, args.program.as_deref())?;
+    let version = version(configuration.system, args.proxy_bin.as_deref())?;
     let (set, scaling_note) = scale_down(&scenario, &args.set);
     let context = DrillContext {
         given,
@@ -121,7 +121,7 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
         check_supported(&baseline)
             .map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
         let named = args
-            .accident
+            .test
             .as_deref()
             .map(|name| find_test(target, name))
             .transpose()?;
@@ -133,7 +133,7 @@ pub fn prove(args: &ProveArgs) -> Result<ExitCode, CliError> {
             None => select_tests(&report, args.all),
         };
         let mut cases = simulate_cases(target, &tests, &changes)?;
-        let left_out = configuration.prove(args.program.as_deref(), &mut cases)?;
+        let left_out = configuration.prove(args.proxy_bin.as_deref(), &mut cases)?;
         Ok(format_comparison(&cases, &version)
             + &configuration.describe_copies(recommended, &left_out)
             + &scaling_note
@@ -221,7 +221,7 @@ impl Configuration {
                         .store((share * PROGRESS_STEPS as f64) as u64, Relaxed);
                 },
             };
-            let proved = while_running(&progress, false, || lbsim_prove::run(&proof));
+            let proved = while_running(&progress, false, || lbsim_verify::run(&proof));
             if stop.load(Relaxed) {
                 return Err(interruption());
             }
