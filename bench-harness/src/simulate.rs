@@ -375,7 +375,7 @@ mod tests {
             let mut scenario = bench_workload::scenario(3, 1, "random", 10);
             scenario.replications = replications;
             let scenarios = vec![("calm".to_owned(), scenario)];
-            let plan = Plan::for_scenarios("accident", scenarios, Inputs::default(), Path::new(""));
+            let plan = Plan::for_scenarios("test", scenarios, Inputs::default(), Path::new(""));
             let plan = plan.expect("no trace");
             let task = Task {
                 cache: Some(&earlier),

@@ -64,7 +64,7 @@ pub struct DrillArgs {
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
     /// Compare with an older scenario, or with an older version of the last configuration file.
-    /// Shows only the differences, and exits with 1 if a test newly fails or a test in `drill.must`
+    /// Shows only the differences, and exits with 1 if a test newly fails or a test in `drill.required`
     /// fails
     #[arg(long, value_name = "FILE")]
     against: Option<PathBuf>,
@@ -506,7 +506,7 @@ impl DrillContext {
             scenario: self.given.text.clone(),
             ..metrics::Inputs::default()
         };
-        let plan = Plan::for_scenarios("accident", scenarios, inputs, &self.given.file)
+        let plan = Plan::for_scenarios("test", scenarios, inputs, &self.given.file)
             .map_err(|errors| self.given.error(&errors))?;
         let executor = Executor::new(self.threads);
         let open_trace = |config: &TraceConfig| self.given.open_trace(config);

@@ -346,8 +346,8 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
 
 /// Finds the failure test with this name, and checks that it can be emulated.
 fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a FailureTest, String> {
-    let names: Vec<&str> = target.tests().map(|test| test.name.as_str()).collect();
-    let matching = target.tests().find(|test| test.name == name);
+    let names: Vec<&str> = target.tests().map(|test| test.id.as_str()).collect();
+    let matching = target.tests().find(|test| test.id == name);
     let test = matching.ok_or_else(|| match nearest(name, &names) {
         Some(suggestion) => format!("there is no accident `{name}`: did you mean `{suggestion}`?"),
         None => format!(
@@ -394,7 +394,7 @@ fn check_emulable(test: &FailureTest, scenario: &Scenario) -> Result<(), String>
     } else {
         check_supported(scenario)
     };
-    reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", test.name))
+    reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", test.id))
 }
 
 /// Builds the scenario of a failure test under the conditions of the emulation.
@@ -428,7 +428,7 @@ fn simulate_cases<'a>(
         .flat_map(|test| changes.iter().map(move |change| (*test, *change)));
     let named = |(test, change): (&FailureTest, &Change)| {
         let scenario = emulated_scenario(target, test, change)?;
-        Ok((test.name.clone(), scenario))
+        Ok((test.id.clone(), scenario))
     };
     let scenarios = cases.clone().map(named).collect::<Result<_, String>>()?;
     let points = target.simulate(scenarios, runs)?;
@@ -451,7 +451,7 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
     for case in cases {
         let is_current = case.change.directives.is_empty();
         if is_current {
-            table.add_row([&case.test.name]);
+            table.add_row([&case.test.id]);
         }
         let FormattedMean {
             plain: mean,
@@ -490,7 +490,7 @@ fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
         let warning = if disagreements > 0 { warning } else { "" };
         format!(
             "{}: {}.{warning}",
-            cases[0].test.name,
+            cases[0].test.id,
             sentences.join(", and ")
         )
     } else {

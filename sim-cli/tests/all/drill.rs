@@ -24,10 +24,10 @@ service.exponential.mean = "100ms"
 arrivals.poisson.rate = "60/s"
 
 [drill]
-must = ["two answer errors"]
+required = ["two-5xx"]
 
-[[drill.accidents]]
-name = "two answer errors"
+[[drill.tests]]
+id = "two-5xx"
 faults = [{ fail_fast = { servers = "3..5" } }]
 
 [[guessed]]
@@ -50,11 +50,8 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
     write("shop.toml", SHOP);
     let (code, text, errors) = lbsim(&room, "drill shop.toml --html page.html");
     assert_eq!(code, 1, "{text}{errors}");
-    assert!(
-        text.starts_with("Your worst accident: two answer errors. "),
-        "{text}"
-    );
-    assert!(text.contains("─\n two answer errors "), "{text}");
+    assert!(text.starts_with("Your worst accident: two-5xx. "), "{text}");
+    assert!(text.contains("─\n two-5xx "), "{text}");
     assert_contains(
         &text,
         &[
@@ -67,7 +64,7 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
             "\n     cures: a server answers errors, and fast",
             "\n     risks: Only GET and HEAD requests are retried ",
             "why they hurt",
-            "FAIL  must do no harm: two answer errors",
+            "FAIL  must do no harm: two-5xx",
             "servers that may die at once: ",
             "1 load balancer (`nodes.count`); with 3 ",
             "the report is in page.html",
@@ -79,7 +76,7 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
     assert_contains(
         introduction,
         &[
-            "Your worst accident: two answer errors. ",
+            "Your worst accident: two-5xx. ",
             "<h2>What customers would notice",
         ],
     );
@@ -111,12 +108,12 @@ fn two_fleets_are_compared_test_by_test() {
     assert_contains(
         &text,
         &[
-            "FAIL  must do no harm: two answer errors\n",
+            "FAIL  must do no harm: two-5xx\n",
             "\n better\n   a server answers errors",
         ],
     );
     assert!(!text.contains("breaks the objective, and not"), "{text}");
-    let (code, text, errors) = lbsim(&room, &format!("{better} --set drill.must=[]"));
+    let (code, text, errors) = lbsim(&room, &format!("{better} --set drill.required=[]"));
     assert_eq!(code, 0, "{text}{errors}");
 
     // This fleet has two zones and 5% slower servers, which puts the p99 just above its bound.
@@ -149,7 +146,7 @@ fn two_fleets_are_compared_test_by_test() {
     write("renamed.toml", &renamed.replace("{ b", "{ a"));
     let (_, text, _) = lbsim(
         &room,
-        "drill renamed.toml --against zones.toml --set drill.must=[]",
+        "drill renamed.toml --against zones.toml --set drill.required=[]",
     );
     assert_contains(&text, &["No accident is better or worse.\n"]);
 }
@@ -300,10 +297,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         meets_slo(run("new.toml", 1.2, &with_servers(required, dies))),
         "{text}"
     );
-    assert_eq!(
-        min_servers["too_few"]["accident"],
-        "after all servers have failed for 5 s"
-    );
+    assert_eq!(min_servers["too_few"]["accident"], "outage-recovery");
     let outage = r#"--set duration=28s --set warmup=8s --set faults=[{at="3s",for="5s",fail_fast.servers="100%"}]"#;
     assert!(
         !meets_slo(run("new.toml", 1.2, &with_servers(required - 3.0, outage))),
@@ -368,7 +362,7 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
             .env("PATH", &path))
     };
     let (code, text, errors) =
-        drill("--cluster --prometheus http://prometheus --set drill.accidents=[]");
+        drill("--cluster --prometheus http://prometheus --set drill.tests=[]");
     assert_eq!(code, 0, "{errors}");
     let names: Vec<&str> = text
         .lines()

@@ -102,7 +102,7 @@ fn an_unhealthy_fleet_fails_the_baseline_test() {
     ));
     let baseline = text
         .lines()
-        .find(|line| line.trim_start().starts_with("nothing happens"));
+        .find(|line| line.trim_start().starts_with("baseline"));
     let mark = baseline.and_then(|line| line.chars().find(|c| "✓✗~".contains(*c)));
     assert!(
         headline.contains("does badly") && mark == Some('✗'),

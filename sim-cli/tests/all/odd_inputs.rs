@@ -207,7 +207,7 @@ fn untrusted_files_cannot_inject_escape_codes_or_swap_the_policy() {
         ),
         (
             "set.toml",
-            &format!("{fleet}[[drill.accidents]]\nname = 'a'\nset.policy = 'haproxy'"),
+            &format!("{fleet}[[drill.tests]]\nid = 'a'\nset.policy = 'haproxy'"),
         ),
     ]);
     let (_, stdout, stderr) = sandbox.lbsim("run name.toml --replications 1");

@@ -255,7 +255,7 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
         json!([true, false])
     );
 
-    page.run("$('#list [value=\"rolling restart, nobody drains\"]').click()");
+    page.run("$('#list [value=\"restart-undrained\"]').click()");
     page.wait("player.animation.results && player.animation.events[0].kind === 'restart'");
     page.run("player.play(false); player.seek(20)");
     page.wait("/^Servers 4 and 5 of 12 are restarting/.test($('.sentence').textContent)");

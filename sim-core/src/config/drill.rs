@@ -11,30 +11,32 @@ use crate::util::time::{Nanos, SECOND};
 settings! {
     /// Custom and required failure tests.
     pub struct DrillConfig {
-        /// Names of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
+        /// IDs of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
         /// Does not affect results.
-        "must" => required: Vec<String> = Vec::new(),
-            Summarized("", "[\"a server dies\"], names of accidents", ListOf(NonEmptyText("a name")));
-        /// Custom tests. One with the name of a built-in test replaces it.
-        "accidents" => tests: Vec<FailureTest> = Vec::new(), Tables;
+        "required" => required: Vec<String> = Vec::new(),
+            Summarized("", "[\"server-crash\"], test IDs", ListOf(NonEmptyText("a test ID")));
+        /// Custom tests. One with the ID of a built-in test replaces it.
+        "tests" => tests: Vec<FailureTest> = Vec::new(), Tables;
     }
 
     /// A failure test: faults and settings that are applied to a scenario for a limited time.
     pub struct FailureTest {
-        /// Name of the test: a short description of what happens.
-        "name" => name: String = "a cache dies".to_owned(), NonEmptyText("a few words"), "required";
+        /// Unique ID of the test, as used in `drill.required`, `--test` and all reports.
+        "id" => id: String = "cache-crash".to_owned(), NonEmptyText("a name without spaces"), "required";
+        /// What happens in the test, in a few words. Reports show it next to the ID.
+        "description" => description: String = String::new(), DESCRIPTION, "none";
         /// Duration of the failure. In a longer test, the time until detection has less weight.
-        "lasts" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME;
-        /// Period that is checked against the SLO. `all`: from the start of the failure. `after`:
-        /// only the recovery, for the default test duration; use it for outages that no load
-        /// balancer can mask.
-        "counts" => measures_recovery: bool = false, Words(&[("all", false), ("after", true)]);
+        "duration" => duration_ns: Nanos = 20 * SECOND, POSITIVE_TIME;
+        /// Period that is checked against the SLO. `all`: from the start of the failure.
+        /// `recovery`: only the time after the failure, for the default test duration; use it for
+        /// outages that no load balancer can mask.
+        "measure" => measures_recovery: bool = false, Words(&[("all", false), ("recovery", true)]);
         /// Factor applied to the request rate during the test. For sustained load, use `lbsim
         /// compare fleet.toml --traffic 1.5x,2x`.
         "traffic" => traffic: f64 = 1.0, above(0.0).to(1e3);
         /// Dependency whose servers the faults affect.
-        "fleet" => fleet: Option<String> = None,
-            optional(NonEmptyText("the name of a [fleet.NAME]")), "the one in front";
+        "dependency" => dependency: Option<String> = None,
+            optional(NonEmptyText("the name of a [dependency.NAME]")), "the front tier";
         /// Faults in the format of `[[faults]]`, except that `at` counts from the start of the test
         /// and both `at` and `for` are optional.
         "faults" => faults: Vec<Table> = Vec::new(), FAULTS, "none";
@@ -70,22 +72,26 @@ settings! {
 
 impl FailureTest {
     /// Returns the baseline test, in which nothing fails.
-    pub fn baseline(lasts_ns: Nanos) -> Self {
-        let (name, faults, settings) = (String::new(), Vec::new(), Vec::new());
+    pub fn baseline(duration_ns: Nanos) -> Self {
         Self {
-            name,
-            duration_ns: lasts_ns,
+            id: String::new(),
+            description: String::new(),
+            duration_ns,
             measures_recovery: false,
             traffic: 1.0,
-            fleet: None,
-            faults,
-            settings,
+            dependency: None,
+            faults: Vec::new(),
+            settings: Vec::new(),
         }
     }
 
     fn check(&self, checker: &mut Checker) {
+        let message = ErrorMessage::new("must not contain spaces")
+            .allowed("a name such as \"cache-crash\"; put the sentence in `description`");
+        checker.check(!self.id.contains(char::is_whitespace), "id", &[], message);
+
         let is_policy = |(key, _): &(String, String)| key.split('.').next() == Some("policy");
-        let message = ErrorMessage::new("changes the policy, and a drill tries policies itself")
+        let message = ErrorMessage::new("must not change the policy, because the drill varies it")
             .allowed("other keys, such as workload.timeout");
         checker.check(!self.settings.iter().any(is_policy), "set", &[], message);
     }
@@ -104,11 +110,22 @@ pub static BUILT_IN_TESTS: LazyLock<Vec<FailureTest>> = LazyLock::new(|| {
     let root = TomlNode::built_in(include_str!("failure_tests.toml"));
     let mut reader = SettingsReader::default();
     let read = |reader: &mut SettingsReader<'_>, item: &Item<'_>| Tables.read(reader, item);
-    let tests = Section::root(&root).read(&mut reader, "accidents", read);
+    let tests = Section::root(&root).read(&mut reader, "tests", read);
     tests
         .filter(|_| reader.errors.is_empty())
         .expect("the built-in failure tests are valid")
 });
+
+/// Text that may be empty, and is then left out of a written scenario.
+const DESCRIPTION: CustomType<String> = CustomType {
+    unit: "",
+    range_text: "a few words",
+    read: |reader, item| NonEmptyText("").read(reader, item),
+    write: |text| match text.as_str() {
+        "" => Serialized::Omitted,
+        text => Serialized::text(text),
+    },
+};
 
 /// A list of faults kept as plain TOML, because times may be missing and placeholders are not
 /// filled in yet.
@@ -161,10 +178,9 @@ mod tests {
     #[test]
     fn kinds_lists_only_the_faults_of_a_test() {
         let faults = "[{ slow = { servers = 'restart', factor = 2 } }]";
-        let test = format!("[{{ name = 'x', faults = {faults} }}]");
-        let scenario = base_scenario_with(&format!(
-            "servers.0.name = 'restart'\ndrill.accidents = {test}"
-        ));
+        let test = format!("[{{ id = 'x', faults = {faults} }}]");
+        let scenario =
+            base_scenario_with(&format!("servers.0.name = 'restart'\ndrill.tests = {test}"));
         let kinds: Vec<&str> = scenario.drill.tests[0]
             .kinds()
             .map(|kind| kind.name())

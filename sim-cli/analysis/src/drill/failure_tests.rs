@@ -74,34 +74,32 @@ pub fn select(builder: &ScenarioBuilder<'_>) -> ConfigResult<Suite<SelectedTest>
 /// Returns the test of this fleet that corresponds to the test `other` of another fleet, such as
 /// the loss of its own first zone. Returns `None` if the test does not apply to this fleet.
 pub fn counterpart(builder: &ScenarioBuilder<'_>, other: &SelectedTest) -> Option<FailureTest> {
-    let template = other
-        .template
-        .or_else(|| template_named_like(&other.test.name));
+    let template = other.template.or_else(|| template_with_id(&other.test.id));
     let test = match template {
         None => other.test.clone(),
         Some(template) => match custom_replacement(&builder.base, template) {
             Some(replacement) => replacement.clone(),
             None => instantiate_all(builder, template, &front_variables(builder))
                 .into_iter()
-                .find(|test| test.fleet == other.test.fleet)?,
+                .find(|test| test.dependency == other.test.dependency)?,
         },
     };
     survivable_scenario(builder, &test).map(|_| test)
 }
 
-/// Returns the built-in template that a custom test stands in for, judging by the name that the
-/// user gave it. A variable in the template's name matches any text.
-fn template_named_like(custom_name: &str) -> Option<&'static FailureTest> {
+/// Returns the built-in template that a custom test stands in for, judging by its ID. A variable in
+/// the template's ID matches any text.
+fn template_with_id(custom_id: &str) -> Option<&'static FailureTest> {
     BUILT_IN_TESTS.iter().find(|template| {
-        let Some((prefix, rest)) = template.name.split_once('{') else {
-            return template.name == custom_name;
+        let Some((prefix, rest)) = template.id.split_once('{') else {
+            return template.id == custom_id;
         };
         let suffix = rest.split_once('}').map_or(rest, |(_, suffix)| suffix);
-        custom_name.starts_with(prefix) && custom_name.ends_with(suffix)
+        custom_id.starts_with(prefix) && custom_id.ends_with(suffix)
     })
 }
 
-/// Returns the custom test that replaces `template` by having the same name. The baseline, which is
+/// Returns the custom test that replaces `template` by having the same ID. The baseline, which is
 /// the first template, cannot be replaced.
 fn custom_replacement<'s>(
     scenario: &'s Scenario,
@@ -111,7 +109,7 @@ fn custom_replacement<'s>(
         return None;
     }
     let mut custom_tests = scenario.drill.tests.iter();
-    custom_tests.find(|test| test.name == template.name)
+    custom_tests.find(|test| test.id == template.id)
 }
 
 /// Builds the scenario for `test` with the current configuration. Returns `None` if it is invalid,
@@ -139,14 +137,17 @@ fn validate_custom_test(
     test: &FailureTest,
     selected: &[SelectedTest],
 ) -> ConfigResult<()> {
-    if selected.iter().any(|other| other.test.name == test.name) {
-        let error = ConfigError::new("name", "is the name of another accident");
+    if selected.iter().any(|other| other.test.id == test.id) {
+        let error = ConfigError::new("id", "is already the ID of another test");
         return Err(vec![error]);
     }
-    if let Some(dependency) = &test.fleet
+    if let Some(dependency) = &test.dependency
         && builder.base.dependency_index(dependency).is_none()
     {
-        let error = ConfigError::new("fleet", format!("there is no [fleet.{dependency}]"));
+        let error = ConfigError::new(
+            "dependency",
+            format!("there is no [dependency.{dependency}]"),
+        );
         return Err(vec![error]);
     }
     builder.build(test, &builder.current).map(drop)
@@ -154,9 +155,9 @@ fn validate_custom_test(
 
 /// Points an error at the custom test with this index in the user's file.
 fn locate_error(builder: &ScenarioBuilder<'_>, index: usize, error: ConfigError) -> ConfigError {
-    let key = format!("drill.accidents.{index}: {}", error.key);
+    let key = format!("drill.tests.{index}: {}", error.key);
     let drill_table = builder.stated.get("drill");
-    let tests = drill_table.and_then(|table| table.get("accidents"));
+    let tests = drill_table.and_then(|table| table.get("tests"));
     let node = tests.and_then(|tests| match &tests.value {
         settings::Value::List(nodes) => nodes.get(index),
         _ => None,
@@ -180,7 +181,7 @@ fn instantiate_all(
     template: &FailureTest,
     front_variables: &[Variable],
 ) -> Vec<FailureTest> {
-    if template.fleet.is_none() {
+    if template.dependency.is_none() {
         return Vec::from_iter(instantiate(builder, template, front_variables));
     }
     let front_group = &builder.base.servers[0];
@@ -193,7 +194,7 @@ fn instantiate_all(
             .map(|_| (2 * front_group.count).to_string());
         let restart_interval = (servers > 1).then(|| restart_interval(builder, servers));
         let dependency_variables = [
-            Variable::new("{fleet}", dependency.name.as_str()),
+            Variable::new("{dependency}", dependency.name.as_str()),
             Variable::optional("{twice}", doubled_callers),
             Variable::optional("{every}", restart_interval),
             Variable::optional("{one}", (servers > 1).then_some("0..1")),
@@ -211,8 +212,9 @@ fn instantiate(
     variables: &[Variable],
 ) -> Option<FailureTest> {
     let mut test = template.clone();
-    test.name = expand_text(&test.name, variables)?;
-    if let Some(dependency) = &mut test.fleet {
+    test.id = expand_text(&test.id, variables)?;
+    test.description = expand_text(&test.description, variables)?;
+    if let Some(dependency) = &mut test.dependency {
         *dependency = expand_text(dependency, variables)?;
     }
     for fault in &mut test.faults {
@@ -251,7 +253,7 @@ fn front_variables(builder: &ScenarioBuilder<'_>) -> Vec<Variable> {
     vec![
         Variable::optional("{clients}", client_connections),
         Variable::optional("{scaled}", scaled_at),
-        Variable::optional("{engine}", is_llm.then_some("engine")),
+        Variable::optional("{engine}", is_llm.then_some("0..1")),
         Variable::optional("{group}", group.name.as_deref().filter(|_| is_llm)),
         Variable::optional("{node}", are_pods.then_some(tenth.as_str())),
         Variable::optional("{decoder}", first_decoder),

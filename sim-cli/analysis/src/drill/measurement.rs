@@ -142,7 +142,7 @@ impl RoundedRate {
 #[derive(Clone, Debug, Serialize)]
 pub struct TestResult {
     /// The test. It is serialized as its name.
-    #[serde(serialize_with = "serialize_name")]
+    #[serde(serialize_with = "serialize_id")]
     pub test: FailureTest,
     /// The result with the current configuration.
     pub current: Measurement,
@@ -167,8 +167,8 @@ impl TestResult {
     }
 }
 
-fn serialize_name<S: Serializer>(test: &FailureTest, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&test.name)
+fn serialize_id<S: Serializer>(test: &FailureTest, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&test.id)
 }
 
 #[cfg(test)]

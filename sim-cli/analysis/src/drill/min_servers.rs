@@ -414,7 +414,7 @@ impl SizeSearch<'_> {
                     low = index + 1;
                     shortfall = Some(Shortfall {
                         index,
-                        test: reference.test.name.clone(),
+                        test: reference.test.id.clone(),
                         measurement,
                     });
                 }
@@ -448,7 +448,7 @@ impl SizeSearch<'_> {
     ) -> Result<Vec<Option<Measurement>>, DrillError> {
         let scenarios: Vec<Option<(String, Scenario)>> = tests
             .iter()
-            .map(|test| Some((test.name.clone(), self.scenario(test, count, load)?)))
+            .map(|test| Some((test.id.clone(), self.scenario(test, count, load)?)))
             .collect();
         let valid = scenarios.iter().flatten().cloned().collect();
         let points = self.runner.target.simulate(valid, replications)?;

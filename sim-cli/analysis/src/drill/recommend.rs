@@ -192,7 +192,7 @@ impl<'a> ChangeSearch<'a> {
         let tiers: Vec<Option<&str>> = self
             .failing
             .iter()
-            .map(|scored| scored.test.fleet.as_deref())
+            .map(|scored| scored.test.dependency.as_deref())
             .collect();
         let clearly_helps = |candidate: &Candidate| candidate.clearly_helps(&self.current, &tiers);
         singles.retain(|single| clearly_helps(single) || single.improves_a_test(&self.current));

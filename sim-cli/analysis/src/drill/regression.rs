@@ -51,13 +51,15 @@ pub enum Trend {
 /// The results of one test in the old and the new fleet.
 #[derive(Clone, Debug, Serialize)]
 pub struct TestComparison {
-    /// The name of the test in the new fleet, or in the old one if only that has it.
-    pub name: String,
+    /// The ID of the test.
+    pub id: String,
+    /// The description of the test in the new fleet, or in the old one if only that has it.
+    pub description: String,
     /// The result of the old fleet. `None` if the test does not apply to it.
     pub old: Option<Measurement>,
     /// The result of the new fleet. `None` if the test does not apply to it.
     pub new: Option<Measurement>,
-    /// Whether the new fleet lists the test under `drill.must`.
+    /// Whether the new fleet lists the test under `drill.required`.
     pub is_required: bool,
 }
 
@@ -136,7 +138,8 @@ pub fn check_regressions(
         let new_result = pair.new.as_ref().and_then(|_| new_results.next());
         let test = &new_result.or(old_result)?.test;
         Some(TestComparison {
-            name: test.name.clone(),
+            id: test.id.clone(),
+            description: test.description.clone(),
             old: old_result.map(|result| result.current.clone()),
             new: new_result.map(|result| result.current.clone()),
             is_required: new.requires(test),
@@ -159,7 +162,7 @@ fn pair_tests(old: &DrillTarget<'_>, new: &DrillTarget<'_>) -> Vec<TestPair> {
     }
     for selected in old.suite.iter() {
         let in_new = counterpart(&new.builder, selected);
-        let is_paired = |test: &FailureTest| new.tests().any(|paired| paired.name == test.name);
+        let is_paired = |test: &FailureTest| new.tests().any(|paired| paired.id == test.id);
         if !in_new.as_ref().is_some_and(is_paired) {
             pairs.push(TestPair {
                 old: Some(selected.test.clone()),
@@ -227,7 +230,8 @@ mod tests {
 
     fn comparison(old: Option<Measurement>, new: Option<Measurement>) -> TestComparison {
         TestComparison {
-            name: String::new(),
+            id: String::new(),
+            description: String::new(),
             old,
             new,
             is_required: false,
@@ -294,7 +298,7 @@ mod tests {
             ("servers.0.count", "{ c = 5, d = 5 }"),
             ("nodes.count", "{ c = 1, d = 1 }"),
             ("objective.latency_ms_p99", "'<= 99'"),
-            ("drill.must", "['zone c is lost']"),
+            ("drill.required", "['zone-down']"),
         ];
         let model = |_: &_, _| Metrics::default();
         let report = with_fake_simulator(&old, &model, |old| {
@@ -307,7 +311,7 @@ mod tests {
                 .all(|test| test.old_fails() && test.new_fails())
         );
         let blocking = tests.iter().filter(|test| test.blocks());
-        let names: Vec<&str> = blocking.map(|test| test.name.as_str()).collect();
-        assert_eq!(names, ["zone c is lost"]);
+        let names: Vec<&str> = blocking.map(|test| test.id.as_str()).collect();
+        assert_eq!(names, ["zone-down"]);
     }
 }

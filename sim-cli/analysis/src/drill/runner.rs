@@ -186,9 +186,9 @@ fn simulate<'c>(
     replications: u32,
 ) -> Result<Vec<Point>, DrillError> {
     let scenarios = cases.map(|(test, change)| match target.builder.build(test, change) {
-        Ok(scenario) => Ok((test.name.clone(), scenario)),
+        Ok(scenario) => Ok((test.id.clone(), scenario)),
         Err(errors) => Err(DrillError::InvalidScenario {
-            test: test.name.clone(),
+            test: test.id.clone(),
             errors,
         }),
     });

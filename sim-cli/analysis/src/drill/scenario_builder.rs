@@ -4,7 +4,7 @@
 //! scenario is read again with them. Every derived scenario is therefore validated like a file.
 //!
 //! A run has three phases: a warm-up, the test's faults, and a recovery period. The measurement
-//! covers the last two, or only the recovery period if the test says `counts = "after"`.
+//! covers the last two, or only the recovery period if the test says `measure = "recovery"`.
 
 use bench_harness::error::ConfigResult;
 use sim_core::config::{
@@ -224,7 +224,7 @@ impl<'a> ScenarioBuilder<'a> {
     fn timeline_overrides(&self, test: &FailureTest) -> [(String, String); 4] {
         let fault_start_ns = self.fault_start_ns();
         let fault_end_ns = fault_start_ns.saturating_add(test.duration_ns);
-        let (window_start_ns, recovery_ns) = match (test.measures_recovery, &test.fleet) {
+        let (window_start_ns, recovery_ns) = match (test.measures_recovery, &test.dependency) {
             (false, _) => {
                 let lead_ns = measurement_lead_ns(&self.base);
                 (fault_start_ns.saturating_sub(lead_ns), RECOVERY_NS)
@@ -257,7 +257,7 @@ impl<'a> ScenarioBuilder<'a> {
             }
         }
         let faults = schedule_faults(&test.faults, self.fault_start_ns(), test.duration_ns);
-        let key = format!("{}faults", key_prefix(test.fleet.as_deref()));
+        let key = format!("{}faults", key_prefix(test.dependency.as_deref()));
         overrides.push((key, Value::from(faults).to_string()));
         overrides
     }
@@ -269,9 +269,9 @@ impl<'a> ScenarioBuilder<'a> {
             return Vec::new();
         }
         let mut dependencies = self.base.dependencies.iter();
-        let dependency = dependencies.find(|tier| test.fleet.as_ref() == Some(&tier.name));
+        let dependency = dependencies.find(|tier| test.dependency.as_ref() == Some(&tier.name));
         let groups = dependency.map_or(&self.base.servers, |tier| &tier.scenario.servers);
-        let prefix = key_prefix(test.fleet.as_deref());
+        let prefix = key_prefix(test.dependency.as_deref());
         let turn_off = |index| {
             let key = format!("{prefix}servers.{index}.autoscale");
             (key, "\"off\"".to_owned())

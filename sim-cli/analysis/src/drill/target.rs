@@ -56,22 +56,22 @@ impl<'a> DrillTarget<'a> {
         self.suite.iter().map(|selected| &selected.test)
     }
 
-    /// Returns whether the scenario lists `test` under `drill.must`, the tests that have to pass.
+    /// Returns whether the scenario lists `test` under `drill.required`, the tests that have to pass.
     pub fn requires(&self, test: &FailureTest) -> bool {
-        self.builder.base.drill.required.contains(&test.name)
+        self.builder.base.drill.required.contains(&test.id)
     }
 
-    /// Checks that each name under `drill.must` is the name of a test.
+    /// Checks that each entry of `drill.required` is the ID of a test.
     pub fn validate_required_tests(&self) -> ConfigResult<()> {
-        let names: Vec<&str> = self.tests().map(|test| test.name.as_str()).collect();
+        let names: Vec<&str> = self.tests().map(|test| test.id.as_str()).collect();
         let mut required = self.builder.base.drill.required.iter();
         let Some(unknown) = required.find(|name| !names.contains(&name.as_str())) else {
             return Ok(());
         };
-        let problem = format!("there is no accident `{unknown}` here");
+        let problem = format!("no failure test `{unknown}` applies to this scenario");
         Err(vec![ConfigError {
             fix: did_you_mean(unknown, &names),
-            ..ConfigError::new("drill.must", problem).allowed(names.join("; "))
+            ..ConfigError::new("drill.required", problem).allowed(names.join(", "))
         }])
     }
 

@@ -234,17 +234,17 @@ fn move_to_top_level(dependency: &mut Table, top_level: &mut Table, name: &str) 
         // The logged service times belong to the dependency, whose distribution was fitted to them.
         take(top_level, "workload.arrivals.trace.service");
     }
-    let tests = |settings: &mut Table| match take(settings, "drill.accidents") {
+    let tests = |settings: &mut Table| match take(settings, "drill.tests") {
         Some(Value::Array(tests)) => tests,
         _ => Vec::new(),
     };
     let (mut all, mut nested) = (tests(top_level), tests(dependency));
     for test in nested.iter_mut().filter_map(Value::as_table_mut) {
-        test.insert("fleet".to_owned(), name.into());
+        test.insert("dependency".to_owned(), name.into());
     }
     all.append(&mut nested);
     if !all.is_empty() {
-        set(top_level, "drill.accidents", &Value::from(all).to_string());
+        set(top_level, "drill.tests", &Value::from(all).to_string());
     }
     for key in ["workload.sessions", "nodes"] {
         take(dependency, key);

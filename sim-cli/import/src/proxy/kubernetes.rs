@@ -693,17 +693,23 @@ fn rollout(
         let pods = max_pods_per_node.unwrap_or(count / 10).clamp(1, count);
         let concurrent = budget.map_or(pods, |(concurrent, _)| concurrent.max(1));
         // The next pod is evicted when the replacement for an earlier one is ready.
-        let every_ms = if concurrent < pods { 1_000 * ready_s / concurrent } else { 1 };
+        let every_ms = if concurrent < pods {
+            1_000 * ready_s / concurrent
+        } else {
+            1
+        };
         format!(
-            ", {{ name = \"a node is drained\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"0..{pods}\", \
+            ", {{ id = \"k8s-node-drain\", description = \"1 Kubernetes node is drained\", \
+             duration = \"{}s\", faults = [{{ restart = {{ servers = \"0..{pods}\", \
              every = \"{every_ms}ms\", down = \"{ready_s}s\", grace = \"0s\" }} }}] }}",
             (every_ms.saturating_mul(pods - 1) / 1_000 + 2 * ready_s).min(MAX_ROLLOUT_S)
         )
     });
+    let name = sanitize_name(workload.text_at("metadata.name"));
     let text = format!(
-        "strategy [{{ name = \"a new version of {}\", lasts = \"{}s\", faults = [{{ restart = {{ servers = \"100%\", \
+        "strategy [{{ id = \"rollout-{name}\", description = \"Rolling update of {name}\", \
+         duration = \"{}s\", faults = [{{ restart = {{ servers = \"100%\", \
          every = \"{}ms\", down = \"{ready_s}s\"{}, grace = \"0s\" }} }}] }}{}]",
-        sanitize_name(workload.text_at("metadata.name")),
         duration_s.min(MAX_ROLLOUT_S),
         (every_s * 1e3) as u32 + 1,
         if surge > 0 {

@@ -135,7 +135,7 @@ impl DrillPage<'_> {
                 html,
                 "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE_START_TAG} data-from=\"{start_s}\"></div>\
                  <script type=\"text/plain\">{animation}</script></section>\n",
-                escape(&result.test.name),
+                escape(&result.test.id),
                 escape(&caption),
             );
         }
@@ -267,7 +267,7 @@ fn results_table(report: &DrillReport) -> String {
 }
 
 fn table_row(result: &TestResult, cells: impl Iterator<Item = String>) -> String {
-    let (name, cells): (_, String) = (escape(&result.test.name), cells.collect());
+    let (name, cells): (_, String) = (escape(&result.test.id), cells.collect());
     format!("<tr><th scope=\"row\">{name}</th>{cells}</tr>\n")
 }
 

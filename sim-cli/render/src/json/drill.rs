@@ -95,7 +95,7 @@ impl<'a> RegressionJson<'a> {
     pub fn new(text: &RegressionText<'a>, import_notes: Option<&'a str>) -> Self {
         let noteworthy = text.report.tests.iter().filter(|test| test.is_noteworthy());
         let differences = noteworthy.map(|test| ComparisonJson {
-            name: &test.name,
+            name: &test.id,
             old: test.old.as_ref().map(MeasurementJson::new),
             new: test.new.as_ref().map(MeasurementJson::new),
             fails: test.blocks(),
@@ -211,7 +211,7 @@ struct TestJson<'a> {
 impl<'a> TestJson<'a> {
     fn new(result: &'a TestResult) -> Self {
         Self {
-            name: &result.test.name,
+            name: &result.test.id,
             current: MeasurementJson::new(&result.current),
             with_changes: result
                 .with_changes
@@ -414,6 +414,6 @@ impl<'a> AssumptionJson<'a> {
 }
 
 fn test_names<'a>(report: &'a DrillReport, tests: &[TestId]) -> Vec<&'a str> {
-    let names = tests.iter().map(|id| report.tests[*id].test.name.as_str());
+    let names = tests.iter().map(|id| report.tests[*id].test.id.as_str());
     names.collect()
 }

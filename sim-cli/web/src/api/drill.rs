@@ -211,7 +211,7 @@ impl PageDrill<'_> {
         let result = &report.tests[id];
         let has_outcome = stage >= Stage::Recommendation && report.failing_count() > 0;
         TestJson {
-            name: result.test.name.clone(),
+            name: result.test.id.clone(),
             title: page::test_title(report, result),
             outcome: has_outcome.then(|| page::test_outcome(report, id)),
             results: result.measurements().map(ResultJson::new).collect(),

@@ -173,7 +173,7 @@ impl Session {
             Some((_, scenario)) => self.base_file(scenario),
             None => self.file.clone(),
         };
-        Plan::for_scenarios("accident", scenarios, inputs(toml), &base_file)
+        Plan::for_scenarios("test", scenarios, inputs(toml), &base_file)
     }
 
     /// Opens a request trace, if it is an allowed file.

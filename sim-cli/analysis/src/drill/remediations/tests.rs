@@ -252,17 +252,17 @@ fn change_names(toml: &str) -> Vec<String> {
     changes.into_iter().map(|change| change.name).collect()
 }
 
-/// Returns the names of the failure tests that apply to a scenario.
-fn test_names(toml: &str) -> Vec<String> {
+/// Returns the IDs of the failure tests that apply to a scenario.
+fn test_ids(toml: &str) -> Vec<String> {
     with_scenario(toml, |target| {
-        target.tests().map(|test| test.name.clone()).collect()
+        target.tests().map(|test| test.id.clone()).collect()
     })
 }
 
 #[test]
 fn each_tier_gets_tests_and_changes_and_some_changes_span_tiers() {
     let three_tiers = include_str!("../../../../../data/scenarios/hiccup.toml");
-    let (lines, tests) = (change_names(three_tiers), test_names(three_tiers));
+    let (lines, tests) = (change_names(three_tiers), test_ids(three_tiers));
     for line in [
         "database: policy = \"lowest_latency\"",
         "workload.retries.max = 0  +  service: workload.retries.max = 0",
@@ -290,10 +290,7 @@ fn each_tier_gets_tests_and_changes_and_some_changes_span_tiers() {
         "{lines:#?}"
     );
     assert!(for_single_server.count() > 0);
-    for name in [
-        "after database has stood still for 10 s",
-        "a server of service hangs",
-    ] {
+    for name in ["database/stall", "service/server-hang"] {
         assert!(tests.contains(&name.to_owned()), "{name}: {tests:#?}");
     }
 }
@@ -303,8 +300,8 @@ fn each_tier_gets_tests_and_changes_and_some_changes_span_tiers() {
 #[test]
 fn a_real_proxy_is_tested_with_a_hot_key_and_a_hanging_decoder() {
     let fleet = include_str!("../../../../../data/scenarios/slow-replicas.toml");
-    let tests = test_names(&format!("prefill_servers = 2\n{fleet}"));
-    for name in ["one key gets four in ten requests", "a decode server hangs"] {
+    let tests = test_ids(&format!("prefill_servers = 2\n{fleet}"));
+    for name in ["hot-key", "decode-hang"] {
         assert!(tests.contains(&name.to_owned()), "{name}: {tests:#?}");
     }
 }
@@ -388,7 +385,7 @@ fn connection_limits_and_handshakes_add_a_change_and_a_test() {
              workload.arrivals.poisson.rate = '50%'\n\
              servers = [{{ count = 6, capacity = 4, service.constant.mean = '9ms'{ending}"
         );
-        [change_names(&toml), test_names(&toml)].concat().join("\n")
+        [change_names(&toml), test_ids(&toml)].concat().join("\n")
     };
     for (policy, ending, expected) in [
         ("istio", " }]\nmax_connections = 50", "maxConnections"),

@@ -33,9 +33,9 @@ pub fn describe(assumption: &Assumption) -> AssumptionText {
             alternative: is_service_time
                 .then(|| "with twice the time and twice the slots".to_owned()),
         },
-        Assumption::FaultsIgnored => statement_only(
-            "the faults of the file are left out here: `[[drill.accidents]]` takes them",
-        ),
+        Assumption::FaultsIgnored => {
+            statement_only("the faults of the file are left out here: `[[drill.tests]]` takes them")
+        }
         Assumption::CurrentPolicy { name } => AssumptionText {
             statement: format!("today's policy is `{name}`"),
             key: Some("policy"),

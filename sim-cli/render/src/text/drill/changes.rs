@@ -140,7 +140,7 @@ fn differences(
                 whole_seconds(current.violation_ns)
             ),
         };
-        format!("{}: {difference}", result.test.name)
+        format!("{}: {difference}", result.test.id)
     };
     tests.iter().map(describe).collect::<Vec<_>>().join("; ")
 }

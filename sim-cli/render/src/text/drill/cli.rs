@@ -36,7 +36,7 @@ pub fn progress(event: &Progress<'_>) -> String {
     let mut text = "these break the objective:\n".to_owned();
     for result in failing {
         let metrics = errors_and_p99(&result.current);
-        let _ = writeln!(text, "  {}: {metrics}", result.test.name);
+        let _ = writeln!(text, "  {}: {metrics}", result.test.id);
     }
     format!(
         "{text}trying {}",
@@ -48,7 +48,7 @@ pub fn progress(event: &Progress<'_>) -> String {
 pub fn footer(failing_required: &[&TestResult], html_file: Option<&Path>) -> String {
     let mut text = String::new();
     if !failing_required.is_empty() {
-        let names = failing_required.iter().map(|result| &*result.test.name);
+        let names = failing_required.iter().map(|result| &*result.test.id);
         let names: Vec<&str> = names.collect();
         let _ = writeln!(text, "\nFAIL  must do no harm: {}", names.join("; "));
     }

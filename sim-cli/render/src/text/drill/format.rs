@@ -100,7 +100,7 @@ pub fn letter(index: usize) -> char {
 /// Lists the names of the first few of `tests`, and counts the rest.
 pub fn test_names(report: &DrillReport, tests: &[TestId]) -> String {
     let listed = tests.iter().take(MAX_LISTED_TESTS);
-    let names: Vec<&str> = listed.map(|id| &*report.tests[*id].test.name).collect();
+    let names: Vec<&str> = listed.map(|id| &*report.tests[*id].test.id).collect();
     match tests.len() - names.len() {
         0 => names.join("; "),
         more => format!("{}; and {more} more", names.join("; ")),

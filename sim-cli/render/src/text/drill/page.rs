@@ -24,11 +24,7 @@ pub fn tests_done(done: usize, total: usize) -> String {
 /// Names a test and says what users notice with the current configuration.
 pub fn test_title(report: &DrillReport, result: &TestResult) -> String {
     let impact = user_impact(report, &result.current);
-    format!(
-        "{}. {}.",
-        capitalize(&result.test.name),
-        capitalize(&impact)
-    )
+    format!("{}. {}.", capitalize(&result.test.id), capitalize(&impact))
 }
 
 /// States the SLO and the test that comes `closest` to violating it, for a drill in which all tests

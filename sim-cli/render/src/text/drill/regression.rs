@@ -58,7 +58,7 @@ impl RegressionText<'_> {
                 newly_failing,
             ),
         ] {
-            let names: Vec<&str> = tests.iter().map(|test| test.name.as_str()).collect();
+            let names: Vec<&str> = tests.iter().map(|test| test.id.as_str()).collect();
             if !names.is_empty() {
                 let _ = writeln!(text, "FAIL  {reason}: {}", names.join("; "));
             }
@@ -89,7 +89,7 @@ impl RegressionText<'_> {
             for test in group {
                 let cells = [&test.old, &test.new]
                     .map(|side| side.as_ref().map(aligned_cell).unwrap_or_default());
-                table.add_row(once(format!("  {}", test.name)).chain(cells));
+                table.add_row(once(format!("  {}", test.id)).chain(cells));
             }
         }
         if table.is_empty() {

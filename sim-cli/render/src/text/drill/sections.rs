@@ -78,8 +78,8 @@ pub fn causes(report: &DrillReport) -> Option<Section> {
         let cause = tiers::explain(&result.current.point)
             .unwrap_or_else(|| "some requests take longer than the objective allows".to_owned());
         match tests_by_cause.iter_mut().find(|(seen, _)| *seen == cause) {
-            Some((_, tests)) => tests.push(&result.test.name),
-            None => tests_by_cause.push((cause, vec![&result.test.name])),
+            Some((_, tests)) => tests.push(&result.test.id),
+            None => tests_by_cause.push((cause, vec![&result.test.id])),
         }
     }
     let line = |(cause, tests): (String, Vec<&str>)| format!("  {}: {cause}\n", tests.join("; "));
@@ -117,7 +117,7 @@ pub fn affinity_losses(report: &DrillReport) -> Option<Section> {
                 "it gets no request, since every prompt has a server that knows it{hint}"
             ));
         }
-        Some(format!("  {}: {}\n", result.test.name, symptoms.join("; ")))
+        Some(format!("  {}: {}\n", result.test.id, symptoms.join("; ")))
     };
     let mut title = "what servers forget".to_owned();
     let baseline_hit_ratio = baseline_cache_hit_ratio(report.baseline());

@@ -63,7 +63,7 @@ pub fn headline(report: &DrillReport) -> String {
     match report.worst_failing() {
         Some(worst) => format!(
             "Your worst accident: {}. {}.",
-            worst.test.name,
+            worst.test.id,
             capitalize(&user_impact(report, &worst.current))
         ),
         None => format!(

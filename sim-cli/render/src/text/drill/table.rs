@@ -50,7 +50,7 @@ pub(super) fn results_table(report: &DrillReport) -> Table {
     let mut table = empty_table(column_headings(report));
     for (_, result) in report.worst_first() {
         let cells = result.measurements().map(aligned_cell);
-        table.add_row(once(result.test.name.clone()).chain(cells));
+        table.add_row(once(result.test.id.clone()).chain(cells));
     }
     table
 }
