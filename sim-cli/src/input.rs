@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use bench_harness::animation::{self, Film};
+use bench_harness::animation::{self, Animation};
 use bench_harness::error::ConfigResult;
 use bench_harness::execute::Executor;
 use bench_harness::files::{ReferencedFiles, SCENARIOS, SWEEPS};
@@ -110,7 +110,7 @@ impl ScenarioInput {
     /// gzip. Returns `None` if it would be too long or cannot be written.
     pub fn record_animation(&self, scenario: &Scenario, threads: Option<usize>) -> Option<Vec<u8>> {
         let traces = |config: &TraceConfig| self.open_trace(config);
-        let animation = Film {
+        let animation = Animation {
             scenario,
             toml: &self.text,
             traces: &traces,

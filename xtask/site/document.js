@@ -1,5 +1,5 @@
-// On a documentation page, an image that links to a sample is replaced by the sample's animation
-// when it scrolls into view.
+// The script of a documentation page. An image that links to an example is replaced by the
+// example's animation when it scrolls into view.
 'use strict';
 
 const loadSamples = () =>
@@ -29,3 +29,8 @@ async function animate(image) {
 }
 
 for (const image of document.querySelectorAll('a[href*="#sample."] > img')) observer.observe(image);
+
+// A long sidebar starts at the entry of this page.
+const contents = document.querySelector('#contents'),
+  currentEntry = contents.querySelector('[aria-current=page]');
+if (currentEntry) contents.scrollTop = currentEntry.offsetTop - contents.clientHeight / 2;

@@ -8,7 +8,7 @@ const engine = (() => {
     worker = siblingUrl('worker.js');
 
   const compiled = fetch(siblingUrl('lbsim.wasm.xz')).then(response => {
-    if (!response.ok) throw new Error(`lbsim.wasm.xz cannot be loaded (${response.status})`);
+    if (!response.ok) throw new Error(`cannot load lbsim.wasm.xz (HTTP ${response.status})`);
     const wasm = new globalThis['xz-decompress'].XzReadableStream(response.body);
     return WebAssembly.compileStreaming(
       new Response(wasm, { headers: { 'content-type': 'application/wasm' } }),
@@ -17,7 +17,7 @@ const engine = (() => {
   // The error is reported when a request needs the module.
   compiled.catch(() => {});
   const throwLoadError = () => {
-    throw new Error('The simulator cannot be loaded: reload the page, or take another browser.');
+    throw new Error('The simulator failed to load. Reload the page or try another browser.');
   };
 
   /**
@@ -37,9 +37,9 @@ const engine = (() => {
         };
         thread.onmessage = ({ data }) => {
           if (data instanceof Uint8Array) stream.enqueue(data);
-          else end(data && new Error(`lbsim has failed: ${data}`));
+          else end(data && new Error(`lbsim failed: ${data}`));
         };
-        thread.onerror = () => end(new Error('the browser runs no workers here'));
+        thread.onerror = () => end(new Error('this browser cannot start a Web Worker'));
         signal?.addEventListener('abort', () => end(signal.reason));
       },
       cancel: () => thread.terminate(),

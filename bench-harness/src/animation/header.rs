@@ -45,6 +45,15 @@ pub(super) struct Header<'a> {
     /// The scenario key that sets the arrival rate, if a single key does.
     load_key: Option<String>,
     warnings: Vec<String>,
+    assumptions: Vec<AssumedValue<'a>>,
+}
+
+/// A scenario key whose value is assumed rather than measured.
+#[derive(Serialize)]
+struct AssumedValue<'a> {
+    key: &'a str,
+    /// The value as TOML text.
+    value: &'a str,
 }
 
 /// The servers and faults of one tier, which do not depend on the policy.
@@ -88,7 +97,6 @@ struct Side {
     timeout_ms: Option<f64>,
     retries: u32,
     /// The settings that the scenario file has for this policy alone.
-    #[serde(rename = "own")]
     policy_settings: Option<toml::Value>,
     /// In a multi-tier system, the tier that this side shows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,7 +126,7 @@ struct Event {
 
 impl<'a> Header<'a> {
     /// Describes the animation of a scenario, whose file has the text `toml`.
-    pub fn new(scenario: &Scenario, toml: &'a str, timeline: Timeline) -> Self {
+    pub fn new(scenario: &'a Scenario, toml: &'a str, timeline: Timeline) -> Self {
         let file: toml::Table = toml.parse().unwrap_or_default();
         let sides = if scenario.dependencies.is_empty() {
             (0..scenario.policies.len())
@@ -133,14 +141,16 @@ impl<'a> Header<'a> {
         let mut warnings = Vec::new();
         if let Some(load) = load.filter(|load| *load >= 1.0 && !scenario.is_autoscaled()) {
             warnings.push(format!(
-                "The load is {:.0} % of the capacity: queues grow until requests are refused or time out.",
+                "The load is {:.0}% of capacity. Queues will grow until requests are rejected or \
+                 time out.",
                 100.0 * load
             ));
         }
         if timeline.runs < scenario.policies.len() {
             let shown = scenario.policies[0].name();
             warnings.push(format!(
-                "Only {shown} is shown: of fleets behind fleets, a film has one policy. `lbsim run` compares all."
+                "Only {shown} is shown, because a multi-tier system is animated with one policy. \
+                 Use `lbsim run` to compare all policies."
             ));
         }
         Self {
@@ -155,6 +165,12 @@ impl<'a> Header<'a> {
             load,
             load_key: load_key(&scenario.workload.arrivals),
             warnings,
+            assumptions: (scenario.assumptions.iter())
+                .map(|assumption| AssumedValue {
+                    key: &assumption.key,
+                    value: &assumption.value,
+                })
+                .collect(),
         }
     }
 }

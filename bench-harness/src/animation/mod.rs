@@ -60,7 +60,7 @@ const SERVER_BYTES: usize = 5;
 const MAX_BYTES: f64 = 1e9;
 
 /// The input for writing an animation.
-pub struct Film<'a> {
+pub struct Animation<'a> {
     /// The scenario. An automatic warmup must already be filled in.
     pub scenario: &'a Scenario,
     /// The text of the scenario file, which is copied into the header.
@@ -119,20 +119,24 @@ pub fn size_error(scenario: &Scenario) -> Option<ConfigError> {
     let frame_bytes = tiers(scenario).map(frame_bytes).sum::<usize>() * run_count(scenario);
     let bytes = frame_count(scenario) as f64 * frame_bytes as f64;
     let allowed_fraction = (MAX_REQUESTS / requests).min(MAX_BYTES / bytes);
-    let error = ConfigError::new("duration", "is too long to be shown");
+    let error = ConfigError::new("duration", "is too long to animate");
     let allowed = match (duration_s * allowed_fraction).floor() {
-        0.0 => "less traffic, or fewer servers".to_owned(),
-        longest_s => format!("up to {longest_s}s with this load and fleet"),
+        0.0 => "none at this size; reduce the request rate or the number of servers".to_owned(),
+        longest_s => format!("up to {longest_s}s at this request rate and server count"),
     };
     (allowed_fraction < 1.0).then(|| {
         error
             .allowed(allowed)
-            .fix("`lbsim run` simulates it without pictures")
+            .fix("use `lbsim run`, which needs no animation")
     })
 }
 
 /// Simulates all policies concurrently and writes the animation. A write error stops the runs.
-pub fn write(animation: &Film<'_>, executor: &Executor, out: impl Write + Send) -> io::Result<()> {
+pub fn write(
+    animation: &Animation<'_>,
+    executor: &Executor,
+    out: impl Write + Send,
+) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let timeline = Timeline {
         frame_ns: frame_ns(animation.scenario),
@@ -163,7 +167,7 @@ pub fn write(animation: &Film<'_>, executor: &Executor, out: impl Write + Send) 
         None => simulate_all(animation, executor, &mut write),
     };
     written?;
-    let stopped = || "a newer film has taken its place".to_owned();
+    let stopped = || "canceled by a newer animation".to_owned();
     let results = results.into_iter().collect::<Result<Option<Vec<_>>, _>>();
     let results = results.map_err(|error| error.to_string());
     let trailer = match results.and_then(|sides| sides.ok_or_else(stopped)) {
@@ -182,7 +186,7 @@ type RecordSink<'a> = dyn FnMut(Vec<u8>) -> bool + Send + 'a;
 /// Simulates each policy on its own thread. Passes their records to `sink` in round-robin order
 /// until one run has no more.
 fn simulate_all(
-    animation: &Film<'_>,
+    animation: &Animation<'_>,
     executor: &Executor,
     sink: &mut RecordSink<'_>,
 ) -> Vec<RunOutcome> {
@@ -207,12 +211,12 @@ fn simulate_all(
 
 /// Simulates one policy and passes its records to `sink`.
 fn simulate(
-    animation: &Film<'_>,
+    animation: &Animation<'_>,
     executor: &Executor,
     policy: usize,
     sink: &mut RecordSink<'_>,
 ) -> RunOutcome {
-    let Film {
+    let Animation {
         scenario, traces, ..
     } = *animation;
     let job = Job::estimate(scenario);
@@ -288,11 +292,11 @@ mod tests {
         scenario
     }
 
-    fn animation(scenario: &Scenario) -> Film<'_> {
-        Film {
+    fn animation(scenario: &Scenario) -> Animation<'_> {
+        Animation {
             scenario,
             toml: "",
-            traces: &|_| Err("there is none".to_owned()),
+            traces: &|_| Err("no trace".to_owned()),
             only_policy: None,
             summarize: |point| point.mean_by_tier(MetricId::Arrived).into(),
         }

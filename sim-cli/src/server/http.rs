@@ -70,12 +70,16 @@ impl Request {
         };
         request.body = bytes.split_off(length);
         let length = request.header("content-length").map_or(Ok(0), str::parse);
-        let length: usize = length.map_err(|_| HttpError::new(400, "the length is no number"))?;
+        let length: usize =
+            length.map_err(|_| HttpError::new(400, "Content-Length is not a number"))?;
         if request.header("transfer-encoding").is_some() {
-            return Err(HttpError::new(411, "the length of the body is not stated"));
+            return Err(HttpError::new(411, "Content-Length is required"));
         }
         if length > MAX_BODY_BYTES {
-            return Err(HttpError::new(413, "the body is longer than 32 MiB"));
+            return Err(HttpError::new(
+                413,
+                "the request body is larger than 32 MiB",
+            ));
         }
         while request.body.len() < length {
             read_more(stream, deadline, &mut request.body)?;
@@ -91,7 +95,7 @@ impl Request {
         let mut head = httparse::Request::new(&mut headers);
         let parsed = head
             .parse(bytes)
-            .map_err(|_| HttpError::new(400, "this is no HTTP request"))?;
+            .map_err(|_| HttpError::new(400, "malformed HTTP request"))?;
         let httparse::Status::Complete(length) = parsed else {
             return Ok(None);
         };
@@ -117,7 +121,7 @@ fn read_more(
     deadline: Instant,
     bytes: &mut Vec<u8>,
 ) -> Result<(), HttpError> {
-    const TIMED_OUT: HttpError = HttpError::new(408, "the request took too long");
+    const TIMED_OUT: HttpError = HttpError::new(408, "the request timed out");
     let remaining = deadline.saturating_duration_since(Instant::now());
     // This fails for a timeout of 0, which means that the deadline has passed.
     stream
@@ -125,7 +129,7 @@ fn read_more(
         .map_err(|_| TIMED_OUT)?;
     let mut buffer = [0; 16 << 10];
     match stream.read(&mut buffer) {
-        Ok(0) => Err(HttpError::new(400, "the request ends early")),
+        Ok(0) => Err(HttpError::new(400, "the request is incomplete")),
         Ok(count) => {
             bytes.extend_from_slice(&buffer[..count]);
             Ok(())
@@ -190,7 +194,7 @@ mod tests {
         let received = Request::receive(&stream, Duration::from_millis(100));
         assert_eq!(
             received.err(),
-            Some(HttpError::new(408, "the request took too long"))
+            Some(HttpError::new(408, "the request timed out"))
         );
     }
 

@@ -134,13 +134,16 @@ impl Server {
         let hosts = ["127.0.0.1", "localhost"].map(|host| format!("{host}:{}", self.port));
         let is_this_server = |host: &str| hosts.iter().any(|allowed| allowed == host);
         if !request.header("host").is_some_and(is_this_server) {
-            return Err(ApiError::new(403, "this server has another name"));
+            return Err(ApiError::new(
+                403,
+                "the Host header does not match this server",
+            ));
         }
         let origin = request
             .header("origin")
             .map(|origin| origin.strip_prefix("http://"));
         if !origin.is_none_or(|host| host.is_some_and(is_this_server)) {
-            return Err(ApiError::new(403, "another page may not ask"));
+            return Err(ApiError::new(403, "cross-origin requests are not allowed"));
         }
         let token = request.header("x-lbsim-token").unwrap_or_default();
         // The comparison takes constant time, so that timing does not reveal the token.
@@ -150,7 +153,7 @@ impl Server {
         if request.path != "/" && !is_equal {
             return Err(ApiError::new(
                 403,
-                "the token is missing: open the address that `lbsim ui` has printed",
+                "The access token is missing or wrong. Open the full URL that `lbsim ui` printed.",
             ));
         }
         Ok(())

@@ -28,6 +28,16 @@ pub enum ErrorKind {
     Other,
 }
 
+/// An edit that fixes an error, and that an editor can apply without understanding it.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QuickFix {
+    /// Replaces the span of the error with this TOML text.
+    Replace(String),
+    /// Adds this line of TOML below the section header that the error points at.
+    AddLine(String),
+}
+
 /// The wording of an error whose key and location are not known yet.
 #[derive(Clone, Debug)]
 #[must_use]
@@ -81,6 +91,8 @@ pub struct ConfigError {
     pub allowed: Option<String>,
     /// Advice on how to fix the error.
     pub fix: Option<String>,
+    /// Alternative edits, each of which fixes the error.
+    pub quick_fixes: Vec<QuickFix>,
 }
 
 impl ConfigError {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::iter::successors;
 
-use super::error::{ConfigError, ErrorKind, Origin};
+use super::error::{ConfigError, ErrorKind, Origin, QuickFix};
 use super::suggest::nearest;
 use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value};
 
@@ -294,6 +294,9 @@ impl<'t> Section<'t> {
         if !reader.invalid.contains(&self.path) {
             let error = reader.reject_at(&path, self.location.as_ref(), "is missing");
             error.found = None;
+            if !example.is_empty() && !self.is_word && !self.path.is_empty() {
+                error.quick_fixes = vec![QuickFix::AddLine(format!("{key} = {example}"))];
+            }
             error.fix = Some(match example {
                 "" => format!("add a section [[{key}]]"),
                 _ if self.is_word => {
@@ -332,6 +335,7 @@ impl<'t> Section<'t> {
             error.allowed = Some(self.known.join(", "));
             if let Some(suggestion) = nearest(&entry.key, &self.known) {
                 error.fix = Some(format!("did you mean `{suggestion}`?"));
+                error.quick_fixes = vec![QuickFix::Replace(suggestion.to_owned())];
                 // Do not also report the intended key as missing.
                 reader.invalid.push(join(&self.path, suggestion));
             }

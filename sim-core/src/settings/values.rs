@@ -1,7 +1,8 @@
 //! Readers for scalar values. On failure, each records an error and returns `None`.
 
+use super::error::QuickFix;
 use super::reader::{Item, SettingsReader};
-use super::suggest::did_you_mean;
+use super::suggest::{did_you_mean, nearest};
 use super::toml_tree::Value;
 use super::units::{DURATION_SYNTAX, parse_duration};
 use crate::util::time::Nanos;
@@ -44,6 +45,8 @@ pub(super) fn duration(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Opti
         },
         Value::Integer(Some(integer)) => {
             let error = reader.reject(item, "a duration needs a unit");
+            let with_unit = |unit| QuickFix::Replace(format!("\"{integer}{unit}\""));
+            error.quick_fixes = vec![with_unit("ms"), with_unit("s")];
             error.fix = Some(format!("write \"{integer}ms\" or \"{integer}s\", say"));
             error
         }
@@ -68,6 +71,13 @@ pub fn reject_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, 
     };
     let error = reader.reject(item, problem);
     error.allowed = Some(allowed.to_owned());
+    if let Some(number) = number.map(u64::from) {
+        let ranges = [0..number, number..number + 1].into_iter();
+        error.quick_fixes = ranges
+            .filter(|ids| !ids.is_empty())
+            .map(|ids| QuickFix::Replace(format!("\"{}..{}\"", ids.start, ids.end)))
+            .collect();
+    }
     error.fix = number.map(|number| {
         let count = match number {
             0 => String::new(),
@@ -93,6 +103,8 @@ pub fn word(
         }
         let error = reader.reject(item, "unknown choice");
         error.fix = did_you_mean(text, &names);
+        let closest = nearest(text, &names).map(|name| QuickFix::Replace(format!("\"{name}\"")));
+        error.quick_fixes.extend(closest);
         error
     } else {
         reader.reject_type(item, "one of a few words")

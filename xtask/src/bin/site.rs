@@ -1,7 +1,8 @@
 //! Builds the static website in `target/site`, for `cargo xtask site`.
 //!
 //! The site consists of the `lbsim ui` page, the simulator compiled to WebAssembly, and the
-//! documentation. The argument `test` selects an unoptimized build, which compiles faster.
+//! documentation. The argument `test` selects an unoptimized build, which compiles faster. The
+//! argument `docs` skips the simulator, for a quick preview of the documentation.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -35,8 +36,8 @@ const SECURITY_POLICY: &str = "<meta http-equiv=\"Content-Security-Policy\" cont
      <title>";
 /// Link preview tags. They are the same for every shared link, because the scenario is in the URL
 /// fragment, which is never sent to the server.
-const LINK_PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a crash test for load balancing\">\n\
-     <meta property=\"og:description\" content=\"Watch an accident hit a fleet of servers, and the line of configuration that helps.\">\n\
+const LINK_PREVIEW: &str = "<meta property=\"og:title\" content=\"lbsim: a load balancer simulator\">\n\
+     <meta property=\"og:description\" content=\"Watch simulated load balancers handle server failures, and compare policies side by side.\">\n\
      <meta property=\"og:image\" content=\"ADDRESSdocs/figures/site.png\">\n\
      <meta name=\"twitter:card\" content=\"summary_large_image\">\n";
 
@@ -47,15 +48,18 @@ fn main() -> Result<()> {
         .join("..")
         .canonicalize()?;
     let site = &root.join("target/site");
-    let is_test = std::env::args()
-        .nth(1)
-        .is_some_and(|argument| argument == "test");
+    let mode = std::env::args().nth(1);
 
     if site.exists() {
         fs::remove_dir_all(site)?;
     }
     fs::create_dir_all(site)?;
-    build_wasm(root, site, is_test)?;
+    match mode.as_deref() {
+        None => build_wasm(root, site, false)?,
+        Some("test") => build_wasm(root, site, true)?,
+        Some("docs") => {}
+        Some(other) => return Err(format!("expected `test` or `docs`, found `{other}`").into()),
+    }
     for path in files(
         root,
         &[
@@ -81,10 +85,13 @@ fn main() -> Result<()> {
     Pages {
         root,
         site,
-        paths: files(root, &PAGE_DIRECTORIES, ["md", "ipynb"])?,
+        paths: page_sources(root)?,
     }
     .write()?;
-    println!("{} is made: any web server can serve it", site.display());
+    println!(
+        "Wrote {}. Serve it with any static web server.",
+        site.display()
+    );
     Ok(())
 }
 
@@ -116,7 +123,7 @@ fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     )?;
     let compressed = wasm.with_extension("wasm.xz");
     println!(
-        "the program is {} bytes compressed",
+        "The compressed WebAssembly module has {} bytes.",
         compressed.metadata()?.len()
     );
     fs::rename(compressed, site.join("lbsim.wasm.xz"))?;
@@ -146,11 +153,15 @@ fn run(folder: &Path, command: &str) -> Result<()> {
 }
 
 /// Returns the files in `folders` that have one of `extensions`, relative to `root`.
-fn files(root: &Path, folders: &[&str], extensions: [&str; 2]) -> Result<BTreeSet<PathBuf>> {
+fn files(
+    root: &Path,
+    folders: &[impl AsRef<Path>],
+    extensions: [&str; 2],
+) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for folder in folders {
         for entry in fs::read_dir(root.join(folder))? {
-            files.insert(Path::new(folder).join(entry?.file_name()));
+            files.insert(folder.as_ref().join(entry?.file_name()));
         }
     }
     files.retain(|path| {
@@ -159,6 +170,20 @@ fn files(root: &Path, folders: &[&str], extensions: [&str; 2]) -> Result<BTreeSe
             .any(|extension| path.extension() == Some(extension.as_ref()))
     });
     Ok(files)
+}
+
+/// Returns the Markdown files and notebooks that become pages, relative to `root`.
+fn page_sources(root: &Path) -> Result<BTreeSet<PathBuf>> {
+    let mut directories = PAGE_DIRECTORIES.map(PathBuf::from).to_vec();
+    for entry in fs::read_dir(root.join(DOCS))? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            directories.push(Path::new(DOCS).join(entry.file_name()));
+        }
+    }
+    let mut sources = files(root, &directories, ["md", "ipynb"])?;
+    sources.remove(Path::new(SUMMARY));
+    Ok(sources)
 }
 
 /// Converts Markdown files and notebooks to HTML pages, keeping their directory structure.
@@ -178,6 +203,7 @@ impl Pages<'_> {
     }
 
     fn write(&self) -> Result<()> {
+        let summary = fs::read_to_string(self.root.join(SUMMARY))?;
         for path in &self.paths {
             let text = fs::read_to_string(self.root.join(path))?;
             let body = if path.extension() == Some("ipynb".as_ref()) {
@@ -189,12 +215,55 @@ impl Pages<'_> {
             let up = root_url(path);
             let document = PAGE_TEMPLATE
                 .replace("UP", &up)
+                .replace("SIDEBAR", &self.sidebar(&summary, path)?)
                 .replace("TITLE", &title)
                 .replace("BODY", &body);
             let file = self.site.join(page_path(path));
             fs::create_dir_all(file.parent().expect("a folder"))?;
             fs::write(file, document)?;
         }
+        Ok(())
+    }
+
+    /// Renders the table of contents for the sidebar of `page`, with that page's entry marked.
+    fn sidebar(&self, summary: &str, page: &Path) -> Result<String> {
+        let mut events: Vec<Event> = Parser::new(summary).collect();
+        // As in mdBook, a heading at the very top is the file's title and is not shown.
+        if let Some(Event::Start(Tag::Heading { .. })) = events.first() {
+            let is_end = |event: &Event| matches!(event, Event::End(TagEnd::Heading(_)));
+            let end = events.iter().position(is_end).expect("a heading ends");
+            events.drain(..=end);
+        }
+        for event in &mut events {
+            let html = match event {
+                Event::Start(Tag::Heading { .. }) => "<h2>".to_owned(),
+                Event::End(TagEnd::Heading(_)) => "</h2>".to_owned(),
+                Event::Start(Tag::Link { dest_url, .. }) => {
+                    let target = self.resolve(SUMMARY.as_ref(), dest_url)?;
+                    if !self.paths.contains(&target) {
+                        return Err(format!("{SUMMARY}: {dest_url} is not a page").into());
+                    }
+                    let current = if target == page { "page" } else { "false" };
+                    let (up, target) = (root_url(page), page_path(&target));
+                    format!(
+                        "<a href=\"{up}{}\" aria-current=\"{current}\">",
+                        target.display()
+                    )
+                }
+                _ => continue,
+            };
+            *event = Event::InlineHtml(html.into());
+        }
+        let mut sidebar = String::new();
+        html::push_html(&mut sidebar, events.into_iter());
+        Ok(sidebar)
+    }
+
+    /// Copies a file of the repository to the same path on the site.
+    fn publish(&self, path: &Path) -> Result<()> {
+        let copy = self.site.join(path);
+        fs::create_dir_all(copy.parent().expect("a file has a directory"))?;
+        fs::copy(self.root.join(path), copy)?;
         Ok(())
     }
 
@@ -228,10 +297,7 @@ impl Pages<'_> {
                     events[index] = empty_event();
                 }
                 Event::Start(Tag::Image { dest_url, .. }) => {
-                    let image = self.resolve(path, dest_url)?;
-                    let copy = self.site.join(&image);
-                    fs::create_dir_all(copy.parent().expect("a folder"))?;
-                    fs::copy(self.root.join(&image), copy)?;
+                    self.publish(&self.resolve(path, dest_url)?)?;
                 }
                 _ => {}
             }
@@ -255,6 +321,11 @@ impl Pages<'_> {
                 "{up}{}{fragment}",
                 page_path(&path).display()
             )));
+        }
+        // Figures and the JSON Schema are published as they are.
+        if path.starts_with(DOCS) && self.root.join(&path).is_file() {
+            self.publish(&path)?;
+            return Ok(Some(format!("{up}{}", path.display())));
         }
         let sample = path
             .strip_prefix("data/scenarios")

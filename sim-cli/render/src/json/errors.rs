@@ -4,6 +4,7 @@ use bench_harness::json::to_value;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::config::{ConfigError, Origin};
+use sim_core::settings::error::QuickFix;
 
 use crate::format::errors::{Source, source_of, visible_span};
 
@@ -24,6 +25,8 @@ struct ErrorJson<'a> {
     text: String,
     allowed: Option<&'a str>,
     fix: Option<&'a str>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    quick_fixes: &'a [QuickFix],
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +70,7 @@ pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
             text: error.to_string(),
             allowed: error.allowed.as_deref(),
             fix: error.fix.as_deref(),
+            quick_fixes: &error.quick_fixes,
         }
     });
     to_value(&ErrorsJson {

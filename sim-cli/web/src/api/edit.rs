@@ -39,7 +39,7 @@ pub enum Edit {
 
 /// Applies `edits` in order and returns the new text. The error is a message for the user.
 pub fn apply_all(toml: &str, edits: &[Edit]) -> Result<String, String> {
-    let mut document: DocumentMut = toml.parse().map_err(|_| "the scenario is not TOML")?;
+    let mut document: DocumentMut = toml.parse().map_err(|_| "the scenario is not valid TOML")?;
     for edit in edits {
         let (Edit::Set { set: key, .. }
         | Edit::Add { add: key, .. }

@@ -60,7 +60,7 @@ impl ApiError {
 
     /// Creates the response to a request for a path or method that does not exist.
     pub fn not_found() -> Self {
-        Self::new(404, "there is no such page")
+        Self::new(404, "not found")
     }
 
     /// Creates the response to a request whose body is malformed.

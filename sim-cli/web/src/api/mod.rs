@@ -21,7 +21,7 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 
 use anstream::adapter::strip_str;
-use bench_harness::animation::{self, Film};
+use bench_harness::animation::{self, Animation};
 use bench_harness::execute::Executor;
 use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::replications::Shard;
@@ -47,7 +47,7 @@ pub const ANIMATION_PATH: &str = "/animation";
 /// The path that streams the progress of a drill.
 pub const DRILL_PATH: &str = "/drill";
 
-const SUPERSEDED: &str = "a newer request has ended this one";
+const SUPERSEDED: &str = "canceled by a newer request";
 
 /// The body of a request about a scenario.
 #[derive(Deserialize)]
@@ -145,7 +145,9 @@ impl Session {
             .scenario_with_policies(&toml, &request.sides)
             .map_err(|invalid| ApiError::invalid_scenario(&toml, invalid))?;
         if run.is_some_and(|run| run >= animation::run_count(&scenario)) {
-            return Err(ApiError::unprocessable("the film has no such run"));
+            return Err(ApiError::unprocessable(
+                "the animation has no run with this index",
+            ));
         }
         let plan = self
             .plan(scenario, &toml)
@@ -155,7 +157,7 @@ impl Session {
             .scenario_with_warmup()?
             .ok_or_else(superseded)?;
         Ok(Response::Stream(Box::new(move |executor, out| {
-            let animation = Film {
+            let animation = Animation {
                 scenario: &scenario,
                 toml: &toml,
                 traces: &|config: &TraceConfig| self.open_trace(config),
@@ -213,7 +215,9 @@ impl Session {
             let traces = |config: &TraceConfig| self.open_trace(config);
             let simulate: &Simulate<'_> = &|scenarios| {
                 let plan = self.plan_failure_tests(scenarios, &toml);
-                let plan = plan.map_err(|_| CliError::from("the trace has gone".to_owned()))?;
+                let plan = plan.map_err(|_| {
+                    CliError::from("the trace file can no longer be read".to_owned())
+                })?;
                 let task = Task::new(&plan, executor, &traces);
                 let results = Task {
                     shard,

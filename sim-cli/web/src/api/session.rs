@@ -184,7 +184,10 @@ impl Session {
     /// Returns the path of the file `name`, or an error if the file is not allowed.
     fn resolve_path(&self, name: &str) -> Result<PathBuf, String> {
         let referrer = self.referrer_of(name).ok_or_else(|| {
-            format!("`{name}` is not read here: only files that the opened scenario names are")
+            format!(
+                "cannot read `{name}`: the page can only read files that are named in the \
+                 scenario passed to `lbsim ui`"
+            )
         })?;
         Ok(referrer.with_file_name(name))
     }

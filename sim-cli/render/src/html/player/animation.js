@@ -19,32 +19,32 @@ const COLORS = [
   ...[...'abcde'].flatMap(hue => [hue, `${hue}-text`, `${hue}-pale`]),
 ];
 const PLAYER_HTML = `
-  <p class="sentence">Simulating …</p>
+  <p class="sentence">Simulating…</p>
   <div class="sides"></div>
   <div class="transport">
     <button class="play"><svg viewBox="0 0 16 16" aria-hidden="true"><path/></svg></button>
-    <button class="plain step" aria-label="One frame back" title="One frame back (,)">‹</button>
-    <button class="plain step" aria-label="One frame on" title="One frame on (.)">›</button>
+    <button class="plain step" aria-label="Previous frame" title="Previous frame (,)">‹</button>
+    <button class="plain step" aria-label="Next frame" title="Next frame (.)">›</button>
     <span class="clock"></span>
     <div class="choice" role="group" aria-label="Speed"></div>
-    <span class="legend">p99 of the last second, failed requests, busy slots</span>
+    <span class="legend">Timeline: p99 latency over the last second, errors, server utilization</span>
   </div>
   <div class="line">
     <canvas aria-hidden="true"></canvas>
-    <div class="plot"><input type="range" min="0" aria-label="Moment of the run"><div class="events"></div></div>
+    <div class="plot"><input type="range" min="0" aria-label="Simulated time"><div class="events"></div></div>
   </div>
   <p class="hidden" aria-live="polite"></p>`;
 const SIDE_HTML = `
   <header>
-    <h2></h2><span class="key"><span><i></i>in service</span><span><i></i>waiting</span></span><p></p>
+    <h2></h2><span class="key"><span><i></i>in progress</span><span><i></i>queued</span></span><p></p>
   </header>
   <canvas role="img"></canvas>
   <dl>
-    <div class="main"><dt>Slowest 1 % (p99)</dt><dd></dd></div>
-    <div class="main"><dt>Failed so far</dt><dd></dd></div>
-    <div><dt>Open now</dt><dd></dd></div>
-    <div><dt>Median</dt><dd></dd></div>
-    <div><dt>Busy slots</dt><dd></dd></div>
+    <div class="main"><dt>p99 latency</dt><dd></dd></div>
+    <div class="main"><dt>Failed requests</dt><dd></dd></div>
+    <div><dt>In flight</dt><dd></dd></div>
+    <div><dt>Median latency</dt><dd></dd></div>
+    <div><dt>Utilization</dt><dd></dd></div>
   </dl>`;
 
 /**
@@ -59,7 +59,7 @@ const SIDE_HTML = `
 function playAnimation(element, source, options = {}) {
   const player = new Player(element, options);
   const fail = error => {
-    player.parts.sentence.textContent = `No film: ${error.message}`;
+    player.parts.sentence.textContent = `Cannot play the animation: ${error.message}`;
   };
   player
     .show(source)
@@ -198,7 +198,7 @@ class AnimationData {
       this.add(side, new DataView(bytes.buffer));
       if (index === this.sides.length - 1) onFrame(++this.framesLoaded);
     }
-    const end = JSON.parse((await reader.line()) || '{"error": "its end is missing"}');
+    const end = JSON.parse((await reader.line()) || '{"error": "the stream ended early"}');
     if (end.error) throw new Error(end.error);
     this.results = this.sides.map(
       ({ name }, index) => end.sides[index] ?? end.sides[0].fleets[name],
@@ -412,7 +412,7 @@ class Player {
         const freeLane = lanes.findIndex(end_s => end_s <= event.from_s),
           lane = freeLane < 0 ? Math.min(2, lanes.length) : freeLane;
         const end_s = (lanes[lane] = event.to_s ?? duration_s);
-        label.textContent = `${capitalize(describeEffect(event))}${event.kind === 'restart' ? ' in turn' : ''}: ${describeTargets(event)}`;
+        label.textContent = `${capitalize(describeTargets(event))} ${describeEffect(event)}${event.kind === 'restart' ? ' in turn' : ''}`;
         label.title = event.text;
         label.style.left = `${(100 * event.from_s) / duration_s}%`;
         label.style.width = `${(100 * (Math.min(end_s, duration_s) - event.from_s)) / duration_s}%`;
@@ -562,7 +562,7 @@ class Player {
     range.setAttribute('aria-valuetext', `${t.toFixed(1)} seconds`);
     const { offsetLeft: left, clientWidth: width } = parts.plot;
     const pen = new Pen(parts.line.querySelector('canvas'), theme);
-    drawTimeline(pen, animation, t, left, left + width, theme.rem * (0.6 + 1.35 * this.lanes));
+    drawTimeline(pen, animation, t, left, left + width, theme.rem * (0.6 + 1.35 * Math.max(1, this.lanes)));
   }
 
   /** Draws one side. Returns a function from a position on its canvas to the servers there. */
@@ -574,7 +574,7 @@ class Player {
     if (updatesText) {
       const [p99, p50] = [side.p99[i], side.p50[i]].map(ms => formatLatency(side, ms));
       const counts = [side.failed[i], side.in_flight[i]].map(formatCount);
-      const values = [p99, ...counts, p50, `${Math.round(side.busy[i] * 100)} %`];
+      const values = [p99, ...counts, p50, `${Math.round(side.busy[i] * 100)}%`];
       element.querySelectorAll('dd').forEach((cell, k) => setText(cell, values[k]));
       canvas.setAttribute('aria-label', describeCanvas(animation, side, i));
     }
@@ -582,7 +582,7 @@ class Player {
       drawFleet = side.servers < MIN_OVERVIEW_SERVERS ? drawColumns : drawOverview;
     const selection = animation.editableSides[index] ? this.selection : [0, -1];
     const hitTest = drawFleet(pen, animation, index, i, { ...this, t, selection });
-    const held = `${formatCount(side.held[i])} wait at load balancers`;
+    const held = `${formatCount(side.held[i])} queued at load balancers`;
     if (side.held[i]) pen.write(held, pen.width, theme.rem, { align: 'right', color: 'ink' });
     return hitTest;
   }

@@ -9,23 +9,23 @@
 const FAULT_EFFECTS = {
   crash: 'down',
   slow: 'slow',
-  fail_fast: 'answering with errors',
-  flap: 'up and down',
-  capacity: 'on other slots',
+  fail_fast: 'returning errors',
+  flap: 'flapping',
+  capacity: 'resized',
   add: 'added',
   drain: 'draining',
   remove: 'removed',
   restart: 'restarting',
   heartbeat_loss: 'losing heartbeats',
-  heartbeat_delay: 'late with heartbeats',
+  heartbeat_delay: 'sending late heartbeats',
   lie: 'reporting a false load',
   inconsistent: 'reporting impossible values',
   node_crash: 'down',
-  node_leave: 'gone',
-  node_join: 'new',
+  node_leave: 'removed',
+  node_join: 'added',
   partition: 'cut off',
   reconnect: 'closed',
-  bad_requests: 'refusing bad requests',
+  bad_requests: 'rejecting bad requests',
 };
 /** States of a server in a frame. The other states are 0 for serving and 1 for down. */
 const HANGING = 2,
@@ -82,7 +82,7 @@ function withCurrentTargets(event, { frames }, i) {
   return { ...event, ids, among: countPresent(frames[i]) };
 }
 function describeEffect({ kind, silent, factor }) {
-  if (kind === 'slow' && factor) return `${+factor.toPrecision(3)} times slower`;
+  if (kind === 'slow' && factor) return `${+factor.toPrecision(3)}x slower`;
   return silent && kind === 'crash'
     ? 'hanging'
     : (FAULT_EFFECTS[kind] ?? kind.replaceAll('_', ' '));
@@ -95,10 +95,12 @@ const isActive = (event, time_s) => event.from_s <= time_s && time_s < (event.to
 
 /**
  * Lists one value per side after a label, leaving out `null`. `{0}` stands for the first side's
- * name.
+ * name, which is omitted if there is only one side.
  */
-const listBySide = (what, values) =>
-  `${what}: ${values.flatMap((value, side) => (value === null ? [] : `{${side}} ${value}`)).join(', ')}.`;
+function listBySide(label, values) {
+  const items = values.flatMap((value, side) => (value === null ? [] : `${value} ({${side}})`));
+  return `${label}: ${values.length > 1 ? items.join(', ') : values[0]}.`;
+}
 
 /**
  * Summarizes the whole run: the failed requests as `lbsim run` counts them or, if none failed, the
@@ -107,10 +109,10 @@ const listBySide = (what, values) =>
 function describeOutcome({ results, warmup_s, events, isMultiTier }) {
   const values = (...names) => results.map(({ metrics }) => names.map(name => metrics[name].mean));
   const counts = values('arrived', 'ok', 'in_flight'),
-    period = warmup_s ? ' after the warm-up' : '';
+    period = warmup_s ? ' after the warmup' : '';
   if (isMultiTier)
     return listBySide(
-      `Answered${period}`,
+      `Successful requests${period}`,
       counts.map(([arrived, ok]) => `${formatCount(ok)} of ${formatCount(arrived)}`),
     );
   const requests = `${formatCount(Math.max(...counts.map(([arrived]) => arrived)))} requests${period}`;
@@ -119,14 +121,15 @@ function describeOutcome({ results, warmup_s, events, isMultiTier }) {
     counts.every(([arrived, ok, open]) => arrived === ok + open)
   ) {
     const latencies = values('latency_ms_mean', 'latency_ms_p99');
-    const texts = latencies.map(pair => pair.map(ms => formatDuration(ms ?? NaN)).join(' and '));
-    return listBySide(`None of ${requests} failed. Average and p99 latency`, texts);
+    const texts = latencies.map(pair => pair.map(ms => formatDuration(ms ?? NaN)).join(' / '));
+    return listBySide(`None of the ${requests} failed. Mean / p99 latency`, texts);
   }
   return listBySide(
-    `Failed of ${requests}`,
+    `Result of ${requests}`,
     counts.map(
       ([arrived, ok, open]) =>
-        formatCount(arrived - ok - open) + (open ? ` and ${formatCount(open)} unfinished` : ''),
+        `${formatCount(arrived - ok - open)} failed` +
+        (open ? ` and ${formatCount(open)} still in flight` : ''),
     ),
   );
 }
@@ -144,11 +147,9 @@ function describeMoment(animation, i) {
     sides.map(side => formatLatency(side, side.p99[i])),
   );
   const newest = animation.events.findLast(event => event.from_s <= time_s);
-  const suffix = sides.length > 1 && !animation.isMultiTier ? ' for each policy' : '';
-  const rate = animation.requests_per_s
-    ? `${formatCount(animation.requests_per_s)} requests/s${suffix}. `
-    : '';
-  if (!newest) return rate + latencies;
+  const note =
+    sides.length > 1 && !animation.isMultiTier ? 'Each simulation gets the same requests. ' : '';
+  if (!newest) return note + latencies;
   const event = withCurrentTargets(
       newest,
       sides.find(side => affectsSide(newest, side)),
@@ -167,7 +168,7 @@ function describeMoment(animation, i) {
     const slots = sumOverTargets(sides.find(side => affectsSide(event, side)).slots);
     if (Math.max(...open) > 2 * slots) {
       return `${what} ${listBySide(
-        'Open requests there',
+        `Requests in flight ${verb === 'is' ? 'on it' : 'on them'}`,
         open.map(count => (count === null ? null : formatCount(count))),
       )}`;
     }
@@ -179,18 +180,18 @@ function describeMoment(animation, i) {
       formatCount(Math.max(0, in_flight[i] - in_flight[before])),
     );
     return `${what} ${listBySide(
-      'Since then',
-      failed.map((count, k) => `${formatCount(count)} failed and ${extraOpen[k]} more open`),
+      'Requests since the fault',
+      failed.map((count, k) => `${formatCount(count)} failed and ${extraOpen[k]} more in flight`),
     )}`;
   }
-  return `${what} ${Math.max(...failed) ? listBySide('Failed since then', failed.map(formatCount)) : latencies}`;
+  return `${what} ${Math.max(...failed) ? listBySide('Failed requests since the fault', failed.map(formatCount)) : latencies}`;
 }
 
 /** Returns the text alternative of a side's canvas, for screen readers. */
 function describeCanvas(animation, { name, fleet, frames }, i) {
   const { open } = frames[i],
     highest = open.reduce((highest, count) => Math.max(highest, count), 0);
-  return `Open requests of each server ${fleet ? 'of' : 'under'} ${name}. Server ${open.indexOf(highest)} has most: ${highest}.`;
+  return `Requests in flight per server ${fleet ? 'in' : 'with'} ${name}. Server ${open.indexOf(highest)} has the most: ${highest}.`;
 }
 
 // ---- Drawing ------------------------------------------------------------------------------------
@@ -353,7 +354,7 @@ function drawColumns(pen, animation, index, i, { t, speed, queueScale, allowsMot
   const fall = { t, speed, tops, left, cellWidth: size * columns };
   if (allowsMotion) pen.fill(`${hue}-text`, fallingRequests(animation, side, i, fall), 0.55);
   if (waiting.perSquare > 1 && side.longest[i])
-    pen.write(`A square: ${waiting.perSquare} waiting`, 0, rem, { halo: 8 });
+    pen.write(`1 square = ${waiting.perSquare} queued requests`, 0, rem, { halo: 8 });
   const style = {
     align: 'center',
     color: `${hue}-text`,
@@ -509,8 +510,8 @@ function drawProfile(pen, animation, index, i, top, baseline, max) {
     path.lineTo(width, baseline);
     pen.fill(color, path);
   }
-  pen.write('Open requests of each server, busiest first', 0, rem * 0.9);
-  pen.write(`${formatCount(sorted[0])} at the busiest`, 0, y(sorted[0]) - rem * 0.35, {
+  pen.write('Requests in flight per server, highest first', 0, rem * 0.9);
+  pen.write(`max ${formatCount(sorted[0])}`, 0, y(sorted[0]) - rem * 0.35, {
     color: `${hue}-text`,
   });
   const idle = open.reduce((sum, count, k) => sum + (count + state[k] === 0), 0);
@@ -565,7 +566,7 @@ function drawTiles(pen, animation, index, i, top, height, selection) {
   pen.outline(hueOf(index), down);
   pen.outline('ink', framed);
   pen.write(
-    perTile > 1 ? `Each tile: the busiest of ${perTile} servers` : 'Each server in its place',
+    perTile > 1 ? `Each tile shows the most loaded of ${perTile} servers` : 'One tile per server',
     0,
     top - rem * 0.5,
   );
@@ -600,8 +601,9 @@ function drawTimeline(pen, animation, t, left, right, top) {
     );
   }
   const y = drawLatencyScale(pen, animation, left, right, top, baseline);
-  pen.write('failed', left - 8, baseline + rem * 1.5, { align: 'right' });
-  pen.write('busy', left - 8, busyBaseline - rem * 0.5, { align: 'right' });
+  pen.write('p99', left - 8, top - rem * 0.85, { align: 'right', weight: 600 });
+  pen.write('errors', left - 8, baseline + rem * 1.5, { align: 'right' });
+  pen.write('util.', left - 8, busyBaseline - rem * 0.5, { align: 'right' });
   pen.bar('line', left, busyBaseline, right - left, 1);
   animation.sides.forEach((side, index) => {
     const hue = hueOf(index),
