@@ -17,16 +17,12 @@ use serde_json::Value;
 const TARGET: &str = "wasm32-wasip1";
 /// The npm package that decompresses the WebAssembly module in the browser.
 const XZ_PACKAGE: &str = "xz-decompress@0.2.3";
-/// Directories whose Markdown files and notebooks become pages. Subdirectories are not searched.
-const PAGE_DIRECTORIES: [&str; 7] = [
-    "",
-    "docs",
-    "docs/tutorial",
-    "docs/guides",
-    "docs/explanation",
-    "data",
-    "notebooks",
-];
+/// Directories whose Markdown files and notebooks become pages. Their subdirectories are not
+/// searched, except for those of [`DOCS`].
+const PAGE_DIRECTORIES: [&str; 4] = ["", DOCS, "data", "notebooks"];
+const DOCS: &str = "docs";
+/// The table of contents, in mdBook's format. It becomes the sidebar of every page.
+const SUMMARY: &str = "docs/SUMMARY.md";
 const PAGE_TEMPLATE: &str = include_str!("../../site/document.html");
 /// Script tags that load the WebAssembly engine, followed by the page's own script tag.
 const ENGINE_SCRIPTS: &str = "<script src=\"xz.js\"></script>\n<script src=\"engine.js\"></script>\n<script src=\"state.js\">";

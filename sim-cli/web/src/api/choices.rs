@@ -1,8 +1,6 @@
 //! `GET /choices`: everything that the page needs at startup.
 
 use bench_harness::files;
-use lbsim_render::wizard::Question;
-use lbsim_render::wizard::fleet::{FIRST_WEB_QUESTION, FORM};
 use serde::Serialize;
 use sim_core::config::{PRESETS, PolicyConfig, Preset, SYSTEMS};
 
@@ -13,13 +11,19 @@ pub(super) struct Choices<'s> {
     policies: Vec<PolicyChoice>,
     /// The file that was passed to `lbsim ui`.
     opened: Option<OpenedFile<'s>>,
-    /// The scenario of the start page.
-    start: &'static str,
+    start: StartPage,
     samples: Vec<SampleChoice>,
     /// The steps of `data/tour.toml`.
     tour: toml::Value,
-    /// The text fields of the form that describes a fleet.
-    questions: Vec<FormField>,
+}
+
+#[derive(Serialize)]
+struct StartPage {
+    /// The title and the text from `data/tour.toml`.
+    #[serde(flatten)]
+    story: toml::Value,
+    /// The scenario.
+    toml: &'static str,
 }
 
 #[derive(Serialize)]
@@ -42,26 +46,20 @@ struct SampleChoice {
     toml: &'static str,
 }
 
-#[derive(Serialize)]
-struct FormField {
-    text: String,
-    example: String,
-}
-
 impl<'s> Choices<'s> {
     pub(super) fn new(opened: Option<OpenedFile<'s>>) -> Self {
-        let questions = FORM.questions().into_iter().skip(FIRST_WEB_QUESTION);
-        let questions = questions.map(|Question { text, example, .. }| FormField { text, example });
         let mut tour: toml::Table = files::embedded_text("tour.toml")
             .parse()
             .expect("tour.toml is valid");
         Self {
             policies: policies(),
             opened,
-            start: START_SCENARIO,
+            start: StartPage {
+ story: tour.remove("start").expect("tour.toml has a start page"),
+ toml: START_SCENARIO,
+},
             samples: samples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
-            questions: questions.collect(),
         }
     }
 }
@@ -72,7 +70,7 @@ fn policies() -> Vec<PolicyChoice> {
         name: system.name,
         title: Some(system.title),
         about: system.describe(&system.default_variant()),
-        group: "Systems as most people configure them",
+        group: "Proxies in a typical configuration",
     });
     let presets = PRESETS.iter().map(|preset| {
         let policy = PolicyConfig::resolve(preset.name).expect("every preset is a policy");
@@ -82,7 +80,7 @@ fn policies() -> Vec<PolicyChoice> {
             name: preset.name,
             title: Some(preset.system),
             about: first_letter.to_uppercase() + rest,
-            group: "The same with another selection",
+            group: "Proxies with a specific algorithm",
         }
     });
     let others = lbsim_analysis::policies()
@@ -91,7 +89,7 @@ fn policies() -> Vec<PolicyChoice> {
             name: policy.name(),
             title: None,
             about: policy.description().to_owned(),
-            group: "Policies alone",
+            group: "Generic policies",
         });
     systems.chain(presets).chain(others).collect()
 }

@@ -1,7 +1,6 @@
 //! The error responses of the API.
 
 use bench_harness::error::StoreError;
-use lbsim_render::wizard::fleet::InvalidAnswer;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -29,9 +28,9 @@ struct SingleError<'a> {
 #[derive(Serialize)]
 struct Message<'a> {
     text: &'a str,
-    /// The index of the form field that the message is about.
+    /// The name of the form field that the message is about.
     #[serde(skip_serializing_if = "Option::is_none")]
-    question: Option<usize>,
+    field: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -50,7 +49,7 @@ impl ApiError {
     pub fn new(status: u16, text: &str) -> Self {
         let errors = [Message {
             text,
-            question: None,
+            field: None,
         }];
         Self {
             status,
@@ -73,6 +72,18 @@ impl ApiError {
         Self::new(UNPROCESSABLE, &error.to_string())
     }
 
+    /// Creates the response to a form whose `field` has an invalid value.
+    pub(super) fn invalid_field(field: &str, text: &str) -> Self {
+        let errors = [Message {
+            text,
+            field: Some(field),
+        }];
+        Self {
+            status: UNPROCESSABLE,
+            body: to_json(&SingleError { errors }),
+        }
+    }
+
     /// Creates the response that lists the errors in the scenario `toml`.
     pub(super) fn invalid_scenario(toml: &str, invalid: impl Into<InvalidScenario>) -> Self {
         let invalid = invalid.into();
@@ -85,19 +96,6 @@ impl ApiError {
         Self {
             status: UNPROCESSABLE,
             body: to_json(&body),
-        }
-    }
-}
-
-impl From<InvalidAnswer> for ApiError {
-    fn from(InvalidAnswer { index, problem }: InvalidAnswer) -> Self {
-        let errors = [Message {
-            text: &problem,
-            question: Some(index),
-        }];
-        Self {
-            status: UNPROCESSABLE,
-            body: to_json(&SingleError { errors }),
         }
     }
 }

@@ -3,18 +3,20 @@
 //!
 //! | Path         | Response                                                              |
 //! |--------------|-----------------------------------------------------------------------|
-//! | `/choices`   | the policies, samples and questions that the page offers              |
-//! | `/new`       | a scenario made from the answers to a form                            |
+//! | `/choices`   | the policies, the examples and the tour                               |
+//! | `/new`       | a scenario made from the fields of a form                             |
 //! | `/import`    | a scenario made from a proxy configuration and access logs            |
-//! | `/run`       | the results of a scenario, as `lbsim run --json` prints them          |
+//! | `/run`       | the error rate and the p99 of each policy, over all replications      |
 //! | `/animation` | a binary stream of animation frames                                   |
 //! | `/drill`     | a stream of JSON lines, each with everything that is known so far     |
 
 mod choices;
-mod create;
 mod drill;
 mod edit;
 mod error;
+mod form;
+mod import;
+mod run;
 mod session;
 
 use std::cell::RefCell;
@@ -117,8 +119,8 @@ impl Session {
         receive: &'a ReceiveLine,
     ) -> Result<Response<'a>, ApiError> {
         match path {
-            "/new" => create::from_answers(body).map(Response::Json),
-            "/import" => create::from_files(body).map(Response::Json),
+            "/new" => form::create_scenario(body).map(Response::Json),
+            "/import" => import::create_scenario(body).map(Response::Json),
             "/run" => self.run(parse_body(body)?, executor).map(Response::Json),
             ANIMATION_PATH => self.animate(parse_body(body)?, executor),
             DRILL_PATH => self.drill(parse_body(body)?, receive),

@@ -13,13 +13,13 @@ function niceNumbers(first, last) {
 const setEdit = (path, value) => [{ set: path, to: String(value) }];
 const slowFault = () =>
   animation.events.find(event => event.kind === 'slow' && event.factor && event.fault !== null);
-const formatInterval = ms => (ms === Infinity ? 'never' : formatDuration(ms));
+const formatInterval = ms => (ms === Infinity ? 'none' : formatDuration(ms));
 /** Returns a test for whether a side's policy overrides the scenario's value of `key`. */
 const isSetPerPolicy =
   key =>
-  ({ own: overrides }) =>
+  ({ policy_settings: overrides }) =>
     key.split('.').reduce((table, part) => table?.[part], overrides) !== undefined;
-const SET_PER_POLICY = 'The file sets it for each policy.';
+const SET_PER_POLICY = 'Set per policy in the scenario file.';
 /**
  * The sliders. The first three are always visible. Each has:
  * - `values` and `format`: the positions and their labels
@@ -31,7 +31,7 @@ const SLIDERS = [
   {
     label: 'Load',
     values: Array.from({ length: 29 }, (_, step) => 10 + 5 * step),
-    format: value => `${value} % of capacity`,
+    format: value => `${value}% of capacity`,
     valueOn: () => animation.load_key && animation.load * 100,
     edits: value => setEdit(animation.load_key, quote(`${value}%`)),
   },
@@ -46,9 +46,9 @@ const SLIDERS = [
     edits: value => setEdit('servers.0.count', value),
   },
   {
-    label: 'One server is slower',
+    label: 'Server slowdown',
     values: [1, 2, 5, 10, 50],
-    format: value => (value === 1 ? 'no' : `${value} times`),
+    format: value => (value === 1 ? 'none' : `${value}x`),
     valueOn: () => slowFault()?.factor ?? 1,
     edits: slowdownEdits,
   },
@@ -60,16 +60,16 @@ const SLIDERS = [
     edits: value => setEdit('nodes.count', value),
   },
   {
-    label: 'Servers report every',
+    label: 'Heartbeat interval',
     values: niceNumbers(1, 5000),
     format: formatInterval,
     valueOn: side => side.heartbeat_ms ?? Infinity,
     edits: value => setEdit('heartbeat.interval', quote(`${value}ms`)),
     isFixed: side => side.heartbeat_ms === null,
-    fixedReason: 'Servers do not report to these load balancers.',
+    fixedReason: 'These policies do not use heartbeats.',
   },
   {
-    label: 'Clients give up after',
+    label: 'Client timeout',
     values: [...niceNumbers(100, 10000), Infinity],
     format: formatInterval,
     valueOn: side => side.timeout_ms ?? Infinity,
@@ -181,21 +181,21 @@ function toIdRange(ids) {
 /** The fault buttons by target and label. Each returns the edits that apply its fault to `ids`. */
 const FAULTS = {
   servers: {
-    Kill: ids => [addFaultEdit(`crash = { servers = "${ids}" }`)],
+    Crash: ids => [addFaultEdit(`crash = { servers = "${ids}" }`)],
     Errors: ids => [addFaultEdit(`fail_fast = { servers = "${ids}" }`)],
-    Hang: ids => [addFaultEdit(`crash = { servers = "${ids}", silent = true }`)],
+    Hang: ids => [addFaultEdit(`crash = { servers = "${ids}", mode = "hang" }`)],
     Slow: ids => [addFaultEdit(`slow = { servers = "${ids}", factor = 5 }`)],
     Drain: ids => [addFaultEdit(`drain = { servers = "${ids}" }`)],
     Add: addServers,
   },
   nodes: {
-    Kill: ids => [addFaultEdit(`node_crash = { nodes = "${ids}" }`)],
-    'Cut off': ids => [
+    Crash: ids => [addFaultEdit(`node_crash = { nodes = "${ids}" }`)],
+    Partition: ids => [
       addFaultEdit(
         `partition = { a = { nodes = "${ids}" }, b = { servers = "0..${animation.servers}" } }`,
       ),
     ],
-    Leave: ids => [addFaultEdit(`node_leave = { nodes = "${ids}" }`)],
+    Remove: ids => [addFaultEdit(`node_leave = { nodes = "${ids}" }`)],
   },
 };
 /** Returns the edits that add 10% more servers to the first group. */
@@ -229,21 +229,19 @@ function chooseServers(first, last) {
   player.refreshTheme();
 }
 
-/** Updates the fault controls with the time and the open requests of frame `i`. */
+/** Updates the fault controls with the time and the requests in flight of frame `i`. */
 function showMoment(animation, i) {
   if (isStory()) return;
   $('#when').textContent = `at ${player.t.toFixed(1)} s`;
   const [first, end] = toIdRange($('#servers').value).split('..').map(Number);
   player.selection = end > first ? [first, end - 1] : [0, -1];
-  const open = animation.editableSides.map(({ frames }) =>
-    formatCount(sumOf(frames[i].open.subarray(first, end))),
+  const counts = animation.editableSides.map(
+    ({ name, frames }) => `${formatCount(sumOf(frames[i].open.subarray(first, end)))} (${name})`,
   );
-  const label =
-    end > first &&
-    `Open requests at ${describeTargets({ of: 'servers', ids: [[first, end - 1]] })}: `;
-  $('#there').textContent = label
-    ? `${label}${open.join(' left, ')}${open[1] ? ' right' : ''}.`
-    : '';
+  $('#there').textContent =
+    end > first
+      ? `In flight on ${describeTargets({ of: 'servers', ids: [[first, end - 1]] })}: ${counts.join(', ')}`
+      : '';
 }
 
 /** Opens the dialog that changes or deletes a fault. */

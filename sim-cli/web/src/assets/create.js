@@ -1,41 +1,10 @@
-// The dialog in which users create a fleet, by answering a few questions or by importing a
-// configuration and logs.
+// The dialog in which users describe their own setup, with a form or by importing a configuration
+// and logs.
 'use strict';
 
-function initCreateDialog(questions) {
+function initCreateDialog() {
   const dialog = $('#create'),
-    form = $('#new'),
     problem = dialog.querySelector('[role=alert]');
-  const groups = Map.groupBy(
-    policies.filter(({ title }) => title),
-    ({ group }) => group,
-  );
-  form
-    .querySelectorAll('select')[1]
-    .append(...[1, 2, 3, 4, 6, 8, 12, 20, 50].map(count => createElement('option', {}, count)));
-  form
-    .querySelector('select')
-    .append(
-      ...Array.from(groups, ([label, systems]) =>
-        createElement(
-          'optgroup',
-          { label },
-          ...systems.map(({ name, title }) => createElement('option', { value: name }, title)),
-        ),
-      ),
-    );
-  form
-    .querySelector('div')
-    .append(
-      ...questions.map(({ text, example }, index) =>
-        createElement(
-          'label',
-          {},
-          text,
-          createElement('input', { value: example, autocomplete: 'off', autofocus: !index }),
-        ),
-      ),
-    );
   const tabs = dialog.querySelectorAll('.choice button');
   for (const tab of tabs) {
     tab.onclick = () => {
@@ -50,7 +19,7 @@ function initCreateDialog(questions) {
   const submitForm = async (path, request) => {
     const response = await (await callApi(path, JSON.stringify(request))).json(),
       [error] = response.errors ?? [];
-    problem.replaceChildren(...withCodeSpans(error ? `${capitalize(error.text)}.` : ''));
+    problem.replaceChildren(...withCodeSpans(error ? capitalize(error.text) : ''));
     return { ...response, error };
   };
   const open = fleet => {
@@ -58,27 +27,54 @@ function initCreateDialog(questions) {
     openFleet(fleet, true);
   };
   const showFailure = error => {
-    problem.textContent = error.message;
+    problem.replaceChildren(...withCodeSpans(error.message));
   };
+  initFleetForm(submitForm, open, showFailure);
+  initImportForm(submitForm, open, showFailure);
+}
+
+/** The menus of the form that select other fields. A field names its options in `data-MENU`. */
+const SELECTING_MENUS = ['size', 'dependency'];
+
+/** Sets up the form that describes a fleet. The names of its fields are the keys in the API. */
+function initFleetForm(submitForm, open, showFailure) {
+  const form = $('#new'),
+    inputs = [...form.querySelectorAll('input')];
+  const groups = Map.groupBy(
+    policies.filter(({ title }) => title),
+    ({ group }) => group,
+  );
+  form.elements.policy.append(
+    ...Array.from(groups, ([label, proxies]) =>
+      createElement(
+        'optgroup',
+        { label },
+        ...proxies.map(({ name, title }) => createElement('option', { value: name }, title)),
+      ),
+    ),
+  );
+  form.onchange = () => {
+    for (const menu of SELECTING_MENUS) {
+      for (const field of form.querySelectorAll(`[data-${menu}]`))
+        field.hidden = !field.dataset[menu].split(' ').includes(form.elements[menu].value);
+    }
+    for (const input of inputs) input.disabled = input.parentElement.hidden;
+  };
+  form.onchange();
   form.onsubmit = event => {
     event.preventDefault();
-    const answers = [...form.querySelectorAll('input')].map(input => input.value);
-    const [system, balancers] = form.querySelectorAll('select');
-    const edits = [
-      ...setEdit('policy', quote(system.value)),
-      ...setEdit('nodes.count', balancers.value),
-    ];
-    submitForm('/new', answers)
+    const filled = inputs.filter(input => !input.disabled && input.value);
+    const numbers = Object.fromEntries(filled.map(input => [input.name, input.valueAsNumber]));
+    const policy = form.elements.policy.value;
+    submitForm('/new', { policy, ...numbers })
       .then(({ toml, error }) => {
-        form.querySelectorAll('input').forEach((input, index) => {
-          input.ariaInvalid = index === error?.question;
-        });
-        if (error) form.querySelector('[aria-invalid=true]')?.focus();
-        else open({ toml, edits });
+        for (const input of inputs) input.ariaInvalid = input.name === error?.field;
+        if (error) form.querySelector('[aria-invalid=true]:enabled')?.focus();
+        // The file also lists policies to compare with, which the failure tests do not need.
+        else open({ toml, edits: setEdit('policy', quote(policy)) });
       })
       .catch(showFailure);
   };
-  initImportForm(submitForm, open, showFailure);
 }
 
 /** The most bytes of access logs that the page reads. They are held in memory several times. */
@@ -116,14 +112,14 @@ function initImportForm(submitForm, open, showFailure) {
       sentLogs = logs,
       isEmpty = !text.trim() && !logs.length;
     const {
-      summary = '',
+      imported,
       missing = {},
       error,
     } = isEmpty ? {} : await submitForm('/import', { text, logs });
     if (text !== area.value || sentLogs !== logs) return;
     checkedText = error || isEmpty ? null : text;
     missingFields.hidden = !missing.rate && !missing.utilization;
-    missingFields.querySelector('p').textContent = `${summary}. The files do not say:`;
+    missingFields.querySelector('small').textContent = imported?.summary ?? '';
     inputs.forEach((input, index) => {
       input.disabled = input.parentElement.hidden = !missing[IMPORT_FIELDS[index].key];
     });
@@ -134,7 +130,7 @@ function initImportForm(submitForm, open, showFailure) {
     if (files.reduce((bytes, { size }) => bytes + size, 0) > MAX_LOG_BYTES) {
       logChooser.value = '';
       throw new Error(
-        'These logs are larger than 20 MB. Choose a shorter log, or run: lbsim drill access.log haproxy.cfg',
+        'These logs are larger than 20 MB. Choose smaller ones, or use the command line: `lbsim drill access.log haproxy.cfg`.',
       );
     }
     logs = await Promise.all(files.map(readUpload));
@@ -155,22 +151,22 @@ function initImportForm(submitForm, open, showFailure) {
   };
   const submit = async () => {
     if (!area.value.trim() && !logs.length)
-      throw new Error('Paste a configuration, or choose a file or an access log.');
+      throw new Error('Paste a configuration, or choose a configuration file or an access log.');
     if (checkedText !== area.value) await inspectFiles();
     if (checkedText !== area.value || !form.reportValidity()) return;
-    const answers = Object.fromEntries(
+    const values = Object.fromEntries(
       IMPORT_FIELDS.map(({ key, unit }, index) => [
         key,
         inputs[index].disabled ? null : inputs[index].value + unit,
       ]),
     );
-    const { toml, summary, error } = await submitForm('/import', {
+    const { toml, imported, error } = await submitForm('/import', {
       text: checkedText,
       logs,
-      ...answers,
+      ...values,
     });
-    if (!error)
-      open({ toml, file: summary && checkedText.trim() ? { name, text: checkedText } : undefined });
+    const file = imported && checkedText.trim() ? { name, text: checkedText } : undefined;
+    if (!error) open({ toml, file, imported });
   };
   form.onsubmit = event => {
     event.preventDefault();
@@ -182,14 +178,14 @@ function initImportForm(submitForm, open, showFailure) {
  * Shows a fleet with all controls. For the user's own fleet, a drill then finds its worst failure
  * test.
  */
-function openFleet({ toml, sides = [], edits = [], file }, isUserFleet = false) {
+function openFleet({ toml, sides = [], edits = [], file, imported }, isUserFleet = false) {
   const state = {
     token,
     toml,
     sides,
     edits,
     test: null,
-    fleet: { toml, edits, file },
+    fleet: { toml, edits, file, imported },
     isUserFleet,
     followsWorst: isUserFleet,
   };

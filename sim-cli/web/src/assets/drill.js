@@ -24,7 +24,7 @@ function scheduleRun() {
     history.replaceState({ token, ...current, t: player.t, isUserFleet, followsWorst }, '');
     if (followsWorst || (current.test && !current.test.isChanged)) return;
     runAbort = new AbortController();
-    showRun({ text: 'Simulating …' });
+    showRun({ text: 'Simulating…' });
     try {
       showRun(
         await (
@@ -37,41 +37,14 @@ function scheduleRun() {
   }, 2000);
 }
 
-/** Patterns and replacements that simplify the terminal's wording for the page. */
-const REWORDINGS = [
-  [
-    /(\w+): /y,
-    (all, metric) => (/_p99$/.test(metric) ? 'By the slowest 1 % of the requests: ' : all),
-  ],
-  [/latency_ms_|_ms(?=_)/g, ''],
-  [/replication/g, 'run'],
-];
-
-function showRun({ errors, text = errors[0].text, replications, policies = {} }) {
+function showRun({ errors, text = errors[0].text, replications, rows = [] }) {
   $('#compared').hidden = false;
-  $('#runs').textContent = replications > 1 ? `${replications} runs` : '';
-  $('#answer').textContent = REWORDINGS.reduce(
-    (reworded, [word, plain]) => reworded.replace(word, plain),
-    text,
+  $('#runs').textContent = replications ? pluralize(replications, 'replication') : '';
+  $('#ranking').replaceChildren(...withCodeSpans(text));
+  const table = rows.map(({ policy, error_rate, p99 }) => tableRow(policy, error_rate, p99));
+  $('#results').replaceChildren(
+    ...(rows.length ? [tableRow('Policy', 'Errors', 'p99'), ...table] : []),
   );
-  const row = (name, ...cells) =>
-    createElement(
-      'tr',
-      {},
-      createElement('th', {}, ...withBreakPoints(name)),
-      ...cells.map(cell => createElement('td', {}, cell)),
-    );
-  const cell = (value, factor, digits, unit) =>
-    value === null ? '–' : `${(value * factor).toFixed(digits)} ${unit}`;
-  const rows = Object.entries(policies).map(
-    ([
-      policy,
-      {
-        metrics: { latency_ms_p99: p99, success_rate: rate },
-      },
-    ]) => row(policy, cell(p99.mean, 1, 1, 'ms'), cell(rate.mean, 100, 2, '%')),
-  );
-  $('#results').replaceChildren(...(rows.length ? [row('', 'p99', 'answered'), ...rows] : []));
 }
 
 // ---- lbsim drill --------------------------------------------------------------------------------
@@ -109,7 +82,7 @@ async function ensureDrill(wait_ms = 0) {
     const lines = new StreamReader((await callApi('/drill', fleet, signal)).body);
     do {
       const line = JSON.parse(
-        (await lines.line()) || '{"errors": [{"text": "the search has ended early"}]}',
+        (await lines.line()) || '{"errors": [{"text": "the failure tests stopped early"}]}',
       );
       signal.throwIfAborted();
       if (line.errors) throw new Error(line.errors[0].text);
@@ -118,7 +91,7 @@ async function ensureDrill(wait_ms = 0) {
     } while (started.progress.status);
   } catch (error) {
     if (signal.aborted) return;
-    started.problem = `${capitalize(error.message)}. Save the fleet, and run \`lbsim drill ${fileName(current.toml)}\`.`;
+    started.problem = `${capitalize(error.message)}\nFor details, save the scenario and run \`lbsim drill ${fileName(current.toml)}\`.`;
     followsWorst = false;
     showDrill();
   }
@@ -126,13 +99,13 @@ async function ensureDrill(wait_ms = 0) {
 }
 
 /**
- * Returns the result of a failure test together with the recommendation. Without a name, returns
- * the worst test.
+ * Returns the results of a failure test together with the conclusions of the drill. Without an ID,
+ * returns the worst test.
  */
-function findTest(name) {
-  const { tests = [], steps, careful, reload, begin_s } = drill.progress ?? {};
-  const { results, ...test } = tests.find(candidate => !name || candidate.name === name) ?? {};
-  return results && { ...test, steps, careful, reload, begin_s };
+function findTest(id) {
+  const { tests = [], summary, recommendation, begin_s } = drill.progress ?? {};
+  const test = tests.find(candidate => !id || candidate.id === id);
+  return test && { ...test, summary, recommendation, begin_s };
 }
 
 /**
@@ -148,23 +121,23 @@ function applyDrillProgress() {
     } = drill.progress,
     started = drill;
   if (current.test && (has_searched_for_change || !current.test.isLinked)) {
-    current.test = { ...current.test, ...findTest(current.test.name), isLinked: false };
+    current.test = { ...current.test, ...findTest(current.test.id), isLinked: false };
   }
   showDrill();
-  const followed = followsWorst && (has_failing_test || has_all_tests) && worst.name;
+  const followed = followsWorst && (has_failing_test || has_all_tests) && worst.id;
   requestChange('drill', () => {
     if (started !== drill) return;
-    if (followsWorst && followed && followed !== current.test?.name)
+    if (followsWorst && followed && followed !== current.test?.id)
       return changeForTest(followed, 0, true);
-    const { name, side, played, isChanged } = current.test ?? {},
-      animations = name && findTest(name)?.animations;
+    const { id, side, played, isChanged } = current.test ?? {},
+      animations = id && findTest(id)?.animations;
     if (
       has_searched_for_change &&
       animations &&
       !isChanged &&
       JSON.stringify(animations[side]) !== played
     )
-      return changeForTest(name, side);
+      return changeForTest(id, side);
   });
 }
 
@@ -172,8 +145,8 @@ function applyDrillProgress() {
  * Returns the change that animates a failure test. `side` selects the animation if the recommended
  * change needs a separate one.
  */
-function changeForTest(name, side, restarts) {
-  const test = findTest(name);
+function changeForTest(id, side, restarts) {
+  const test = findTest(id);
   if (!test) return;
   const variant = test.animations[side] ?? test.animations[(side = 0)],
     { toml, edits } = current.fleet;
@@ -186,7 +159,7 @@ function changeForTest(name, side, restarts) {
     test: { ...test, side, played: JSON.stringify(variant) },
   };
 }
-const playTest = (name, side = 0) => requestChange('test', () => changeForTest(name, side, true));
+const playTest = (id, side = 0) => requestChange('test', () => changeForTest(id, side, true));
 
 /**
  * Plays from one second before `time_s`. With reduced motion, a time of 0 makes the player jump to
@@ -197,127 +170,148 @@ function playFrom(time_s) {
   player.play(player.allowsMotion);
 }
 
-/** Groups thousands with commas, as the player does, and keeps each unit with its number. */
-const typeset = text =>
-  text.replace(/(?<=\d)(?<!p99) (?=\d{3}\b)/g, ',').replace(/(?<=\d) (?=%|m?s\b)/g, '\u00a0');
-
 function showDrill() {
   const { progress, problem, abortController } = drill,
     isRunning = Boolean(abortController && !problem && (!progress || progress.status));
-  const activity = isRunning ? `${progress?.status ?? 'Trying accidents'} …` : '';
+  const activity = isRunning ? `${progress?.status ?? 'Simulating failure tests'}…` : '';
   showVerdict(
     current.test ??
       (progress?.has_failing_test || progress?.has_all_tests ? findTest() : undefined),
     activity,
   );
-  $('#tests small').textContent = isRunning && !progress?.has_all_tests ? 'simulating …' : '';
+  $('#tests small').textContent = isRunning && !progress?.has_all_tests ? 'simulating…' : '';
   $('#tests').classList.toggle('old', !progress);
   if (progress && progress !== drill.listed) showTestList((drill.listed = progress));
   for (const button of $('#list').querySelectorAll('button'))
-    button.ariaPressed = button.value === current.test?.name;
-  const legend = progress
-    ? `Requests that fail, or else the p99. ✗ breaks the objective, ~ for a while: ${progress.slo}. What all servers answer with errors does not count.`
-    : '';
-  $('#tests p').replaceChildren(...withCodeSpans(problem ?? legend));
-  const capacity =
-    progress?.has_searched_for_change && isRunning ? [activity] : (progress?.capacity ?? []);
-  $('#headroom').replaceChildren(...capacity.map(text => createElement('p', {}, typeset(text))));
+    button.ariaPressed = button.value === current.test?.id;
+  $('#legend').replaceChildren(...(problem ? [problem] : (progress?.legend ?? [])).flatMap(paragraphs));
+  const isSizing = progress?.has_searched_for_change && isRunning;
+  $('#headroom dl').replaceChildren(
+    ...factRows(isSizing ? [['Headroom', activity]] : (progress?.headroom ?? [])),
+  );
 }
 
-const STATUS_LABELS = {
-  Met: 'all is well',
-  TransientViolation: 'breaks the objective for a while',
-  Violated: 'breaks the objective',
-};
+/** The headings of a test's results, in order. */
+const CONFIGURATIONS = ['Current', 'With change'];
+const RESULT_COLUMNS = ['Status', 'Errors', 'p99'];
+/** Returns the contents of the `RESULT_COLUMNS`. */
+const resultCells = ({ status, error_rate, p99 }) => [
+  createElement('b', { className: `status ${status}` }, status.toUpperCase()),
+  error_rate,
+  p99,
+];
 
+/** Lists all failure tests with their results. A click on a test plays it. */
 function showTestList({ tests }) {
-  const focused = $('#list :focus')?.value;
-  const cell = ({ status, symbol, has_errors, error_rate, p99 }) =>
-    createElement(
-      'span',
-      {
-        className: status === 'Violated' ? 'breaks' : '',
-        title: `${capitalize(STATUS_LABELS[status])}: ${error_rate} of the requests fail, p99 ${p99}`,
-      },
-      createElement('i', {}, symbol),
-      has_errors ? error_rate : p99,
-    );
-  const headers = ['', 'today', 'changed'].slice(0, tests[0].results.length + 1);
+  const focused = $('#list :focus')?.value,
+    configurations = CONFIGURATIONS.slice(0, tests[0].results.length);
+  const cell = content => createElement('span', {}, content);
   $('#list').replaceChildren(
-    createElement('div', {}, ...headers.map(header => createElement('span', {}, header))),
-    ...tests.map(({ name, results }) =>
+    createElement(
+      'div',
+      {},
+      ...configurations.map(name => createElement('strong', {}, name)),
+      ...configurations.flatMap(() => RESULT_COLUMNS).map(cell),
+    ),
+    ...tests.map(({ id, description, results }) =>
       createElement(
         'button',
-        { value: name, onclick: () => playTest(name) },
-        createElement('span', {}, name),
-        ...results.map(cell),
+        { value: id, onclick: () => playTest(id) },
+        createElement('span', { className: 'name' }, createElement('code', {}, id), description),
+        ...results.flatMap(resultCells).map(cell),
       ),
     ),
   );
+  $('#list').style.setProperty('--columns', configurations.length * RESULT_COLUMNS.length);
   [...$('#list').children].find(({ value }) => focused && value === focused)?.focus();
 }
 
-/** Shows the impact of a failure test and the recommended change above the animation. */
-function showVerdict(
-  { name, title, outcome, steps = [], reload, animations = [], side, isLinked } = {},
-  activity,
-) {
+/** Shows the results of a failure test and the recommended change above the animation. */
+function showVerdict(test = {}, activity) {
+  const { id, description, is_worst, results = [], summary = [], animations = [] } = test,
+    { recommendation, side, isLinked } = test;
   $('#verdict').hidden = !isUserFleet && !current.test;
   $('#verdict').classList.toggle(
     'old',
-    Boolean(drill.abortController && !drill.progress && name && !isLinked),
+    Boolean(drill.abortController && !drill.progress && id && !isLinked),
   );
-  const [headline, ...impact] = typeset(
-    title ?? (drill.problem ? 'No accidents were tried.' : 'What breaks your fleet?'),
-  ).split(/(?<=\.) /);
-  [headline, impact.join(' ')].forEach((text, index) =>
-    setText($('#verdict h2').children[index], text),
+  $('#test-label').replaceChildren(
+    ...withCodeSpans(id ? `${is_worst ? 'Worst failure test' : 'Failure test'} \`${id}\`` : ''),
   );
-  $('#outcome').replaceChildren(...withCodeSpans(drill.problem ?? typeset(outcome ?? '')));
-  const isSearching =
-    Boolean(activity) && !steps.length && !drill.progress?.has_searched_for_change;
+  setText(
+    $('#verdict h2'),
+    description ?? (drill.problem ? 'The failure tests could not run' : 'Testing your setup'),
+  );
+  renderIfChanged($('#outcome'), results, () => [
+    ...(id ? [tableRow('', ...RESULT_COLUMNS)] : []),
+    ...results.map((result, index) => tableRow(CONFIGURATIONS[index], ...resultCells(result))),
+  ]);
+  const facts = drill.problem ? [['Error', drill.problem]] : summary;
+  renderIfChanged($('#summary'), facts, () => factRows(facts));
+  const isSearching = !recommendation && !drill.progress?.has_searched_for_change;
   $('#searching').textContent = isSearching ? activity : '';
-  // Rebuilding unchanged steps would clear the user's text selection.
-  if ($('#steps-to-do').shown !== ($('#steps-to-do').shown = JSON.stringify(steps))) {
-    $('#steps-to-do').replaceChildren(
-      ...steps.flatMap(({ what, lines }) => [
-        createElement('p', {}, ...withCodeSpans(what)),
-        createElement(
-          'div',
-          {},
-          createElement('pre', {}, createElement('code', {}, ...unbreakableWords(dedent(lines)))),
-          createElement(
-            'button',
-            { className: 'plain', onclick: () => copyToClipboard(lines.join('\n'), 'Copied.') },
-            'Copy',
-          ),
-        ),
-      ]),
-    );
-  }
-  $('#reload').replaceChildren(
-    ...withCodeSpans(
-      (isLinked && steps.length ? 'This advice came with the link. ' : '') + (reload ?? ''),
-    ),
+  renderIfChanged($('#recommendation'), [recommendation, isLinked], () =>
+    recommendation ? renderRecommendation(recommendation, isLinked) : [],
   );
   $('#share-it').hidden = !current.test;
   Object.assign($('#show-it'), {
-    hidden: Boolean(current.test) || !name || followsWorst,
-    onclick: () => playTest(name),
+    hidden: Boolean(current.test) || !id || followsWorst,
+    onclick: () => playTest(id),
   });
   $('#verdict .choice').hidden =
     !current.test || animations.length < 2 || !drill.progress?.has_searched_for_change;
   $('#verdict')
     .querySelectorAll('.choice button')
     .forEach((button, index) =>
-      Object.assign(button, { ariaPressed: index === side, onclick: () => playTest(name, index) }),
+      Object.assign(button, { ariaPressed: index === side, onclick: () => playTest(id, index) }),
     );
 }
 
-function dedent(lines) {
-  const indent = Math.min(...lines.map(line => line.search(/\S|$/)));
-  return lines.map(line => line.slice(indent)).join('\n');
+/** The character that starts each kind of line in a diff. */
+const DIFF_MARKERS = { header: '', context: ' ', removed: '-', added: '+' };
+
+/**
+ * Returns the elements of a recommendation: its `patch` of the user's file if there is one, and
+ * otherwise its `directives`, followed by its effects.
+ */
+function renderRecommendation({ patch, directives, facts }, isLinked) {
+  const diffLine = ({ kind, text }) =>
+    createElement(
+      'code',
+      { className: kind },
+      createElement('i', {}, DIFF_MARKERS[kind]),
+      createElement('span', {}, ...unbreakableWords(text)),
+    );
+  const diff = (lines, label, copied) =>
+    createElement(
+      'div',
+      { className: 'diff' },
+      createElement('pre', {}, ...lines.map(diffLine)),
+      createElement(
+        'button',
+        { className: 'plain', onclick: () => copyToClipboard(copied, 'Copied.') },
+        label,
+      ),
+    );
+  const edits = patch
+    ? [diff(patch.lines, 'Copy diff', patch.text)]
+    : directives.flatMap(({ instruction, lines }) => [
+        ...paragraphs(instruction),
+        diff(
+          lines.map(text => ({ kind: 'added', text })),
+          'Copy',
+          lines.join('\n'),
+        ),
+      ]);
+  // Anyone can craft a link, so its advice must not look like a result of this lbsim.
+  const title = isLinked ? 'Change suggested by this link (not verified)' : 'Recommended change';
+  return [
+    createElement('h3', {}, directives.length ? title : 'No recommended change'),
+    ...edits,
+    createElement('dl', { className: 'facts' }, ...factRows(facts)),
+  ];
 }
+
 /**
  * Wraps each word in a span, so that a directive such as `on-error` does not break at its hyphen.
  */

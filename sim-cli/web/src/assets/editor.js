@@ -44,13 +44,9 @@ function showErrors(errors) {
   for (const error of scenarioErrors) {
     const line = editorLines()[Math.min(error.line ?? 1, editorLines().length) - 1];
     const padding = parseFloat(line.style.paddingBottom || 0);
-    const buttons = quickFixes(error).map(([name, ...change]) =>
-      createElement('button', {
-        className: 'plain',
-        textContent: name,
-        onclick: () => applyQuickFix(line, ...change),
-      }),
-    );
+    const isOnOneLine = error.line && error.line === error.end_line;
+    const fixes = (isOnOneLine && error.quick_fixes) || [];
+    const buttons = fixes.map(fix => quickFixButton(fix, error, line));
     const message = createElement(
       'div',
       {},
@@ -65,27 +61,19 @@ function showErrors(errors) {
   }
 }
 
-/**
- * Returns the replacements that an error's hint suggests, as in "did you mean `count`?" or "add
- * count = 5". Each is an array of a button label, a start column, an end column and the new text.
- */
-function quickFixes({ fix, line, column, end_line, end_column }) {
-  const added = /^add (.+ = .+)$/.exec(fix ?? '');
-  if (added) return [[`Add ${added[1]}`, Infinity, Infinity, `\n${added[1]}`]];
-  if (line !== end_line || !/^(did you mean|write) ["`]/.test(fix ?? '')) return [];
-  return [...fix.matchAll(/`([^`]+)`|("[^"]+")/g)].map(([, key, value]) => [
-    `Use ${key ?? value}`,
-    column - 1,
-    end_column - 1,
-    key ?? value,
-  ]);
-}
-
-function applyQuickFix(line, start, end, value) {
-  const old = line.textContent,
-    repaired = old.slice(0, start) + value + old.slice(end);
-  line.replaceWith(...repaired.split('\n').map(line => createElement('div', {}, line)));
-  submitEditorText();
+/** Returns a button that applies one of the `quick_fixes` of an error to its line. */
+function quickFixButton({ replace, add_line }, { column, end_column }, line) {
+  const apply = () => {
+    // Columns count characters, not UTF-16 units.
+    const characters = [...line.textContent];
+    const lines = add_line
+      ? [line.textContent, add_line]
+      : [characters.toSpliced(column - 1, end_column - column, replace).join('')];
+    line.replaceWith(...lines.map(text => createElement('div', {}, text)));
+    submitEditorText();
+  };
+  const label = add_line ? `Add ${add_line}` : `Use ${replace}`;
+  return createElement('button', { className: 'plain', onclick: apply }, label);
 }
 
 function initEditor() {

@@ -16,7 +16,7 @@ function initToolbar() {
   $('#save').onclick = () => saveScenario(current.toml);
   $('#copy').onclick = () => copyToClipboard(current.toml, 'Copied.');
   $('#link').onclick = async () => copyLink(await createLink(player.t));
-  $('#share-it').onclick = () => share().catch(error => notify(`No picture: ${error.message}`));
+  $('#share-it').onclick = () => share().catch(error => notify(`Cannot create the image: ${error.message}`));
   $('#notice').onclick = () => notify('');
   for (const button of document.querySelectorAll('.more')) {
     button.onclick = () => {
@@ -75,12 +75,12 @@ async function start() {
   token = secret || saved.token;
   history.replaceState({ ...saved, token }, '', location.pathname + (route && `#${route}`));
   const choices = await (await callApi('/choices')).json();
-  ({ policies, samples, tour, start: startScenario } = choices);
+  ({ policies, samples, tour, start: startPage } = choices);
   initToolbar();
   initSliders();
   initFaultButtons();
   initEditor();
-  initCreateDialog(choices.questions);
+  initCreateDialog();
   $('#tests').ontoggle = () => animation && lastChangeKey && ensureDrill();
   addEventListener('popstate', () => {
     const hash = location.hash.slice(1);
@@ -92,9 +92,9 @@ async function start() {
   });
   if (packed) {
     const state = await decodeState(packed).catch(() => {
-      throw new Error('This link is damaged: copy all of it.');
+      throw new Error('This link is incomplete or damaged. Make sure that you copied all of it.');
     });
-    const { toml, sides, t, fleet = { toml, edits: [] }, accident: test } = state;
+    const { toml, sides, t, fleet = { toml, edits: [] }, test } = state;
     history.replaceState(
       { token, toml, sides, t, fleet, test: test ? { ...test, isLinked: true } : null },
       '',

@@ -1,4 +1,4 @@
-// The searchable dialog in which the user picks a policy or a sample.
+// The searchable dialog in which the user picks a policy or an example.
 'use strict';
 
 /**
@@ -73,7 +73,7 @@ function openPicker(noun, entries, onChoice) {
         createElement(
           'p',
           {},
-          'Nothing has these words. Try one word, such as "retries" or "haproxy".',
+          'No matches. Try a single word, such as "retries" or "haproxy".',
         ),
       );
     list.scrollTop = 0;
@@ -107,11 +107,11 @@ function choosePolicy(side) {
     policies.every(builtIn => builtIn.name !== name),
   );
   const entries = [
-    ...custom.map(name => ({ name, about: 'As the scenario has it.', group: 'Your own' })),
+    ...custom.map(name => ({ name, about: 'Defined in the scenario file.', group: 'Custom policies' })),
     ...policies,
   ];
-  openPicker('policies and systems', entries, ({ name }) =>
+  openPicker('policies', entries, ({ name }) =>
     requestChange(`side ${side}`, () => changeForPolicy(side, name)),
   );
 }
-const chooseSample = () => openPicker('samples', samples, ({ toml }) => openFleet({ toml }));
+const chooseSample = () => openPicker('examples', samples, ({ toml }) => openFleet({ toml }));

@@ -2,44 +2,49 @@
 'use strict';
 
 /**
- * Returns a link to the fleet and its failure test at time `t`. It omits the imported configuration
- * file, which may contain secrets.
+ * Returns the current failure test without anything that quotes the user's configuration file,
+ * which may contain secrets.
  */
+function shareableTest() {
+  const { recommendation, ...test } = current.test;
+  return {
+    ...test,
+    recommendation: recommendation && { ...recommendation, patch: null },
+    animations: [],
+    played: '',
+  };
+}
+
+/** Returns a link to the fleet and its failure test at time `t`, without the imported files. */
 async function createLink(t) {
   const { file, ...fleet } = current.fleet,
-    test = current.test && { ...current.test, animations: [], played: '' };
-  const state = await encodeState({
-    toml: current.toml,
-    sides: current.sides,
-    fleet,
-    // The key is part of the link format.
-    accident: test,
-    t,
-  });
+    { toml, sides } = current;
+  const state = await encodeState({ toml, sides, fleet, test: current.test && shareableTest(), t });
   return `${location.href.split('#')[0]}#${isSite ? '' : `${token}.`}${state}`;
 }
 const copyLink = address =>
   copyToClipboard(
     address,
     isSite
-      ? 'Copied. The link holds the whole fleet; no server has it.'
-      : 'Copied. The link works while this lbsim ui runs.',
+      ? 'Link copied. The scenario is stored in the link itself, not on a server.'
+      : 'Link copied. It works on this machine until `lbsim ui` stops.',
   );
 
 async function share() {
   const dialog = $('#share'),
-    { test } = current,
+    test = shareableTest(),
+    title = `${test.description} (${test.id})`,
     shown = animation;
   const [address] = await Promise.all([createLink(Math.max(0, test.begin_s - 1)), shown.complete]);
-  const canvas = drawPoster(shown, test),
+  const canvas = drawPoster(shown, title, test),
     png = await new Promise(resolve => canvas.toBlob(resolve));
   const file = new File([png], `${shown.name}.png`, { type: png.type }),
-    shareData = { files: [file], text: `${test.title} ${address}` };
-  Object.assign(dialog.querySelector('img'), { src: canvas.toDataURL(), alt: test.title });
+    shareData = { files: [file], text: `${title} ${address}` };
+  Object.assign(dialog.querySelector('img'), { src: canvas.toDataURL(), alt: title });
   const [copyLinkButton, copyImageButton, saveButton, sendButton] =
     dialog.querySelectorAll('.row button');
   copyLinkButton.onclick = () => copyLink(address);
-  copyImageButton.onclick = () => copyToClipboard(png, 'The picture is copied.');
+  copyImageButton.onclick = () => copyToClipboard(png, 'Image copied.');
   saveButton.onclick = () => download(file);
   sendButton.hidden = !isSite || !navigator.canShare?.(shareData);
   sendButton.onclick = () => navigator.share(shareData).catch(() => {});
@@ -50,7 +55,7 @@ async function share() {
  * Draws an image in the size of a chat preview: the headline, all sides at the worst moment, and
  * the recommended change.
  */
-function drawPoster(animation, { title, steps, careful, begin_s }) {
+function drawPoster(animation, title, { recommendation, begin_s }) {
   const [width, height, margin] = [1200, 630, 52],
     theme = { ...player.theme, rem: 18 },
     innerWidth = width - 2 * margin;
@@ -69,11 +74,13 @@ function drawPoster(animation, { title, steps, careful, begin_s }) {
         lines.forEach((line, k) => pen.write(line, margin, top + (k + 0.8) * step, style)),
     };
   };
-  const heading = fitText(typeset(title), { size: 2.2, weight: 700, color: 'ink' }, 100);
+  const heading = fitText(title, { size: 2.2, weight: 700, color: 'ink' }, 100);
   heading.write(38);
-  const advice = steps
-    .map(({ what, lines }) => `# ${what.replaceAll('`', '')}\n${dedent(lines)}`)
-    .concat(careful ? `# ${careful}` : [])
+  const { directives = [], caveats = [] } = recommendation ?? {};
+  const comment = text => `# ${text.replaceAll('`', '')}`;
+  const advice = directives
+    .flatMap(({ instruction, lines }) => [comment(instruction), ...lines])
+    .concat(caveats.map(comment))
     .join('\n');
   const lines = fitText(
     advice,
@@ -85,11 +92,11 @@ function drawPoster(animation, { title, steps, careful, begin_s }) {
   if (advice) pen.bar('faint', margin - 16, bottom + 6, innerWidth + 32, lines.height + 24);
   lines.write(bottom + 18);
   const rate = animation.requests_per_s
-    ? `, ${formatCount(animation.requests_per_s)} requests/s`
+    ? `, ${formatCount(animation.requests_per_s)} req/s`
     : '';
   const servers = countPresent(animation.sides[0].frames[0]);
   pen.write(
-    `Simulated by lbsim: ${formatCount(servers)} server${servers > 1 ? 's' : ''}${rate}`,
+    `Simulated by lbsim: ${pluralize(servers, 'server')}${rate}`,
     margin,
     height - 18,
   );
@@ -109,7 +116,7 @@ function drawPoster(animation, { title, steps, careful, begin_s }) {
     const slowest = formatLatency(side, Math.max(...side.p99.filter(ms => ms >= 0)));
     pen.write(side.name, x, top, { color, size: 1.3, weight: 650 });
     pen.write(
-      hasFailures ? `${formatCount(failed[index])} failed` : `p99 ${slowest}`,
+      hasFailures ? `${formatCount(failed[index])} errors` : `p99 ${slowest}`,
       x,
       top + 58,
       { color, size: 3, weight: 700 },

@@ -12,6 +12,33 @@ function createElement(name, fields = {}, ...content) {
 /** Splits a text into DOM nodes, with the parts in backticks as `<code>`. */
 const withCodeSpans = text =>
   text.split('`').map((part, index) => (index % 2 ? createElement('code', {}, part) : part));
+/** Returns one `<p>` for each paragraph of a text. */
+const paragraphs = text =>
+  text.split('\n\n').map(paragraph => createElement('p', {}, ...withCodeSpans(paragraph)));
+/** Returns the children of a `<dl>` for pairs of a label and a text. */
+const factRows = facts =>
+  facts.flatMap(([label, text]) => [
+    createElement('dt', {}, label),
+    createElement('dd', {}, ...withCodeSpans(text)),
+  ]);
+/** Returns a table row with a heading and cells. */
+const tableRow = (heading, ...cells) =>
+  createElement(
+    'tr',
+    {},
+    createElement('th', {}, ...withBreakPoints(heading)),
+    ...cells.map(cell => createElement('td', {}, cell)),
+  );
+/**
+ * Fills an element with `render()`, unless it already shows `data`. Rebuilding it would clear the
+ * user's text selection and collapse opened sections.
+ */
+function renderIfChanged(element, data, render) {
+  const json = JSON.stringify(data);
+  if (element.shown !== json) element.replaceChildren(...render());
+  element.shown = json;
+}
+const pluralize = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 const quote = text => `"${text}"`;
 const tomlDuration = time_s => quote(`${Math.round(time_s * 1000)}ms`);
 
@@ -22,7 +49,8 @@ let token, animation;
  * - `toml`: the scenario
  * - `sides`: the policies shown, or an empty array for the first two of the scenario
  * - `test`: the failure test that is shown, or `null`
- * - `fleet`: what the drill tests, namely a `toml`, the `edits` to it, and the imported `file`
+ * - `fleet`: what the drill tests, namely a `toml` and the `edits` to it. After an import, it also
+ *   has the configuration `file`, and the notes and warnings as `imported`
  */
 let current = { toml: '', sides: [], test: null, fleet: null };
 let undoStack = [];
@@ -65,7 +93,7 @@ async function decodeState(text) {
     isText = text => typeof text === 'string';
   // Anyone can craft a link, and each side costs a simulation.
   if (!isText(toml) || !Array.isArray(sides) || sides.length > 2 || !sides.every(isText))
-    throw new Error('no fleet');
+    throw new Error('invalid state');
   return state;
 }
 
@@ -86,7 +114,7 @@ async function requestChange(key, buildChange) {
   if (key === 'drill' && scenarioErrors.length) return;
   if (!['drill', 'open'].includes(key)) followsWorst = false;
   if (scenarioErrors.length && !['text', 'undo', 'open'].includes(key))
-    return notify('First correct the scenario, or undo.');
+    return notify('The scenario file has errors. Fix them first, or click Undo.');
   pendingChanges.set(key, buildChange);
   if (isRequesting) return;
   isRequesting = true;
@@ -99,7 +127,7 @@ async function requestChange(key, buildChange) {
       if (error.name === 'AbortError') continue;
       notify(
         !isSite && error instanceof TypeError
-          ? 'No answer: lbsim ui has ended, or another tab uses it.'
+          ? 'No response from `lbsim ui`. It has stopped, or another tab is using it.'
           : error.message,
       );
       if (animation) scheduleRun();
@@ -120,7 +148,7 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], tes
   fleet ??=
     toml === undefined || test
       ? { ...current.fleet, edits: [...current.fleet.edits, ...edits.filter(isFleetEdit)] }
-      : { toml, edits, file: key === 'text' ? current.fleet?.file : undefined };
+      : { ...(key === 'text' && current.fleet), toml, edits };
   animationAbort?.abort();
   stopRun();
   animationAbort = new AbortController();
@@ -147,13 +175,13 @@ async function loadAnimation(key, { toml, sides = current.sides, edits = [], tes
   next.complete.then(
     () => scheduleRun(),
     error => {
-      if (error.name !== 'AbortError') notify(`The simulation has ended: ${error.message}`);
+      if (error.name !== 'AbortError') notify(`The simulation stopped: ${error.message}`);
     },
   );
   // Wait until the animation is shown, but let the next change proceed after half a second.
   const timeout = new Promise(resolve => setTimeout(resolve, 500, 'late'));
   if ((await Promise.race([next.shown, timeout])) === 'late' && key !== 'drill')
-    notify('Simulating …');
+    notify('Simulating…');
 }
 
 /**
@@ -181,19 +209,19 @@ function showRejection({ errors, toml: edited, too_large }, toml, key) {
     $('[value=text]').click();
   }
   showErrors(errors);
-  const count = errors.length > 1 ? `${errors.length} errors` : 'An error';
-  notify(`${count} in the scenario${animation ? '. The film is that of the text before' : ''}.`);
+  const note = animation ? ' The animation shows the last valid version.' : '';
+  notify(`The scenario has ${pluralize(errors.length, 'error')}.${note}`);
 }
 
 const formatHint = ({ allowed, fix }) =>
-  (allowed ? `; allowed: ${allowed}` : '') + (fix ? `; ${fix}` : '');
+  (allowed ? `\nAllowed: ${allowed}` : '') + (fix ? `\nHelp: ${fix}` : '');
 
 /** Offers to save a scenario that is too large to animate, and to run it on the command line. */
 function offerLocalRun({ text, allowed }, toml) {
   const dialog = $('#large'),
     name = fileName(toml),
     command = `lbsim run ${name}`;
-  dialog.querySelector('p').textContent = `${text}${formatHint({ allowed })}.`;
+  dialog.querySelector('p').textContent = `${text}${formatHint({ allowed })}`;
   dialog.querySelector('code').textContent = command;
   const [saveButton, copyButton] = dialog.querySelectorAll('button');
   saveButton.textContent = `Save ${name}`;
@@ -219,7 +247,7 @@ async function copyToClipboard(content, message) {
     notify(message);
     setTimeout(() => $('#notice').textContent === message && notify(''), 4000);
   } catch {
-    notify('The browser does not allow copying.');
+    notify('The browser blocked access to the clipboard.');
   }
 }
 

@@ -1,86 +1,43 @@
-// The start page and the guided tour, and the description of a scenario. A step of the tour is a
-// sample with one setting to change.
+// The start page and the guided tour, and the description of a scenario. A step of the tour is an
+// example with one setting to change.
 'use strict';
 
 let tour = [],
-  startScenario;
+  startPage;
 const isStory = () => document.body.dataset.view === 'story';
 
-/**
- * Parses the comment at the top of a scenario into its `text`. The comment of an import also lists
- * what was `imported`, and what is left `toCheck`.
- */
-function parseHeaderComment(toml) {
-  const all = toml
-    .slice(0, toml.search(/^[^#]/m))
-    .split('\n')
-    .map(line => line.slice(2))
-    .filter(Boolean);
-  const isToCheck = line => line.startsWith('to check: '),
-    lines = all.filter(line => !isToCheck(line));
-  const read = lines.splice(lines.some(line => /[^.]\.( |$)/.test(line)) ? Infinity : 1);
-  return {
-    text: lines.join(' '),
-    imported: read,
-    toCheck: all.filter(isToCheck).map(line => line.slice(10)),
-  };
-}
+/** Returns the first paragraph of the comment at the top of a scenario file. */
+const leadingComment = toml => /^(?:#.*\S.*\n)*/.exec(toml)[0].replace(/^# ?/gm, '');
 
-/**
- * Returns the assumptions of a scenario as pairs of a question and the assumed value. Commands in
- * parentheses are removed from the questions.
- */
-function parseAssumptions(toml) {
-  const parseEntry = ([, question, value]) => {
-    const us = /^"(\d+)us"$/.exec(value)?.[1];
-    return [
-      question.replace(/ \(.*\)/, ''),
-      us ? formatDuration(us / 1000) : value.replaceAll('"', ''),
-    ];
-  };
-  return [
-    ...new Map(
-      Array.from(toml.matchAll(/^ask = "(.*?\?).*\nkey = .*\nvalue = (.*)$/gm), parseEntry),
-    ),
-  ];
-}
-
-/** Shows the scenario's name, description and assumptions. */
+/** Shows the scenario's name, description and assumptions, and the notes of its import. */
 function showAbout() {
-  const { text, imported: read, toCheck: open } = parseHeaderComment(current.toml),
-    assumptions = parseAssumptions(current.toml),
-    about = $('#about');
-  // Rebuilding an unchanged description would collapse the sections that the user has opened.
-  if (
-    about.shown === (about.shown = JSON.stringify([animation.name, text, read, open, assumptions]))
-  )
-    return;
+  const { name, assumptions } = animation;
+  const {
+    summary = leadingComment(current.toml),
+    notes = [],
+    warnings = [],
+  } = current.fleet.imported ?? {};
   const collapsible = (title, items) =>
     createElement(
       'details',
       { hidden: !items.length },
-      createElement('summary', {}, title),
-      createElement('ul', {}, ...items.map(item => createElement('li', {}, ...item))),
+      createElement('summary', {}, `${title} (${items.length})`),
+      createElement(
+        'ul',
+        {},
+        ...items.map(item => createElement('li', {}, ...withCodeSpans(item))),
+      ),
     );
-  about.replaceChildren(
-    createElement('h3', {}, animation.name),
-    createElement('p', {}, ...withCodeSpans(typeset(text))),
+  renderIfChanged($('#about'), [name, summary, notes, warnings, assumptions], () => [
+    createElement('h3', {}, name),
+    createElement('p', {}, ...withCodeSpans(summary)),
     collapsible(
-      `This rests on ${assumptions.length} guess${assumptions.length > 1 ? 'es' : ''}`,
-      assumptions.length
-        ? [
-            ...assumptions.map(([question, value]) => [
-              ...withCodeSpans(question),
-              ' ',
-              createElement('b', {}, value),
-            ]),
-            ['You can change them in the scenario.'],
-          ]
-        : [],
+      'Assumed values, to correct in the scenario file',
+      assumptions.map(({ key, value }) => `\`${key} = ${value}\``),
     ),
-    collapsible(`To check (${open.length})`, open.map(withCodeSpans)),
-    collapsible('What was read', read.map(withCodeSpans)),
-  );
+    collapsible('Import warnings', warnings),
+    collapsible('Imported settings', notes),
+  ]);
 }
 
 /**
@@ -101,22 +58,20 @@ function showView(view) {
   notify('');
 }
 
-/** Shows the start page. The first sentence of the start scenario's comment is its title. */
 function showStart() {
-  const [, title, text] = /^(.*?\.) (.*)$/s.exec(parseHeaderComment(startScenario).text);
-  showStory({ title, text, toml: startScenario, begin: 3 });
+  showStory({ ...startPage, begin: 3 });
   $('#begin').append(
     createElement('a', { className: 'main', href: '#tour-1' }, 'Take the tour'),
     createElement(
       'button',
       { className: 'plain', onclick: () => $('#create').showModal() },
-      'Your own fleet',
+      'Test your setup',
     ),
     createElement(
       'p',
       { className: 'on-site' },
-      'Everything runs in your browser. For large logs, ',
-      createElement('a', { href: 'README.html' }, 'install lbsim'),
+      'The simulator runs in your browser. To use the command line, ',
+      createElement('a', { href: 'README.html' }, 'build lbsim from source'),
       '.',
     ),
   );
@@ -126,7 +81,7 @@ function showStart() {
 function showStep(stepIndex) {
   const step = tour[stepIndex],
     { toml } = samples.find(({ name }) => name === step.sample);
-  showStory({ ...step, text: parseHeaderComment(toml).text, toml });
+  showStory({ ...step, toml });
   $('#steps').replaceChildren(
     ...tour.map(({ title }, index) =>
       createElement('a', {
@@ -143,19 +98,19 @@ function showStep(stepIndex) {
       : createElement(
           'button',
           { className: 'main', onclick: () => $('#create').showModal() },
-          'Your own fleet',
+          'Test your setup',
         );
   const openStepFleet = () => openFleet({ toml: current.toml, sides: current.sides });
   $('#next').append(
     next,
-    createElement('button', { className: 'plain', onclick: openStepFleet }, 'Open this fleet'),
+    createElement('button', { className: 'plain', onclick: openStepFleet }, 'Edit this scenario'),
   );
 }
 
 function showStory({ title, text, toml, sides = [], begin = 0, control, choices = [], ...step }) {
   showView('story');
   $('#title').textContent = title;
-  $('#story-text').replaceChildren(...withCodeSpans(text));
+  $('#story-text').replaceChildren(...paragraphs(text));
   $('#steps').replaceChildren();
   for (const buttons of document.querySelectorAll('.next')) buttons.replaceChildren();
   $('#try').hidden = !choices.length;

@@ -1,5 +1,4 @@
-//! `POST /new` and `POST /import`: create a scenario from a form, or from a proxy's configuration
-//! and access logs.
+//! `POST /import`: creates a scenario from a proxy's configuration and access logs.
 
 use std::io::Cursor;
 
@@ -7,7 +6,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lbsim_analysis::scenario::has_any_key;
 use lbsim_import::{ImportOptions, Input, Inputs};
-use lbsim_render::wizard::fleet::file_from_web_form;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sim_core::config::TraceConfig;
@@ -41,12 +39,22 @@ struct Upload {
 }
 
 #[derive(Serialize)]
-struct ImportResponse<F> {
-    /// The scenario. Its leading comment says what was understood and what should be checked.
+struct ImportResponse {
+    /// The scenario.
     toml: String,
-    /// A one-line summary of what the files describe.
-    summary: Option<F>,
+    imported: ImportNotes,
     missing: MissingInputs,
+}
+
+/// What the import has to say about the files.
+#[derive(Serialize)]
+struct ImportNotes {
+    /// What the files describe, in one line.
+    summary: String,
+    /// The settings that were imported.
+    notes: Vec<String>,
+    /// What is not simulated, or looks wrong.
+    warnings: Vec<String>,
 }
 
 /// The values that had to be assumed, so that the page should ask for them.
@@ -56,15 +64,9 @@ struct MissingInputs {
     utilization: bool,
 }
 
-/// Creates a scenario from an array of answers to the questions of `lbsim new`.
-pub(super) fn from_answers(body: &[u8]) -> Result<Value, ApiError> {
-    let toml = file_from_web_form(&parse_body(body)?)?;
-    Ok(to_json(&ScenarioResponse { toml }))
-}
-
 /// Creates a scenario from a proxy configuration and access logs. A text that already is a scenario
 /// is returned unchanged.
-pub(super) fn from_files(body: &[u8]) -> Result<Value, ApiError> {
+pub(super) fn create_scenario(body: &[u8]) -> Result<Value, ApiError> {
     let ImportRequest {
         text,
         logs,
@@ -103,9 +105,14 @@ pub(super) fn from_files(body: &[u8]) -> Result<Value, ApiError> {
         .import(&known, None)
         .map_err(ApiError::unprocessable)?;
     let [rate, utilization] = imported.is_rate_and_concurrency_assumed();
+    let mut notes = imported.notes.iter().map(ToString::to_string);
     Ok(to_json(&ImportResponse {
         toml: imported.to_toml(),
-        summary: imported.notes.first(),
+        imported: ImportNotes {
+            summary: notes.next().unwrap_or_default(),
+            notes: notes.collect(),
+            warnings: imported.warnings.iter().map(ToString::to_string).collect(),
+        },
         missing: MissingInputs { rate, utilization },
     }))
 }
