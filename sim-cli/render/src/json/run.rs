@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use bench_harness::json::to_value;
-use lbsim_analysis::assertions::{self, Assertion};
-use lbsim_analysis::comparison::RankingMetric;
+use lbsim_analysis::assertions::Assertion;
 use lbsim_analysis::run::unsettled_policies;
 use lbsim_import::trace::SkippedLines;
 use serde::Serialize;
@@ -13,7 +12,6 @@ use sim_core::metrics::Results;
 use sim_core::util::time::seconds;
 
 use super::point::PointJson;
-use crate::text;
 
 /// The document that `lbsim run --json` prints.
 #[derive(Serialize)]
@@ -35,9 +33,6 @@ struct RunJson<'a> {
     /// The lines of each trace that could not be read.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     traces: &'a [SkippedLines],
-    /// The headline of the terminal output.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    text: Option<&'a str>,
 }
 
 impl<'a> RunJson<'a> {
@@ -57,7 +52,6 @@ impl<'a> RunJson<'a> {
                 .map(|point| (point.policy.as_str(), PointJson::new(point, &metrics)))
                 .collect(),
             traces: skipped,
-            text: None,
         }
     }
 }
@@ -65,14 +59,4 @@ impl<'a> RunJson<'a> {
 /// Returns the document that `lbsim run --json` prints.
 pub fn document(results: &Results, assertions: &[Assertion], skipped: &[SkippedLines]) -> Value {
     to_value(&RunJson::new(results, assertions, skipped))
-}
-
-/// Returns the document of `lbsim run --json`, with the headline added under the key `text`.
-pub fn document_with_headline(results: &Results, skipped: &[SkippedLines]) -> Value {
-    let assertions = assertions::evaluate(results);
-    let headline = text::run::headline(results, RankingMetric::for_results(results, &[]));
-    to_value(&RunJson {
-        text: Some(headline.trim_end()),
-        ..RunJson::new(results, &assertions, skipped)
-    })
 }

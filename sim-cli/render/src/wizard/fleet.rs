@@ -14,10 +14,6 @@ pub const FORM: Form<7> = Form {
     generate: |name, answers, rate| generate(name, Answers::new(answers), rate),
 };
 
-/// The index of the first question that the web page shows as a text field. The page has menus for
-/// the earlier ones.
-pub const FIRST_WEB_QUESTION: usize = 2;
-
 /// The policies that the current one is compared with, unless they belong to the same proxy.
 const COMPARED_POLICIES: [&str; 3] = [
     "nginx_round_robin",
@@ -61,15 +57,6 @@ impl<'a> Answers<'a> {
     }
 }
 
-/// An answer from the web page that does not give a valid scenario.
-#[derive(Debug)]
-pub struct InvalidAnswer {
-    /// The index of the answer among those that the page sent.
-    pub index: usize,
-    /// The message for the user.
-    pub problem: String,
-}
-
 /// Describes the service time, the capacity and the utilization of a generated scenario.
 pub fn describe_load(scenario: &Scenario) -> String {
     let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
@@ -88,32 +75,6 @@ pub fn describe_load(scenario: &Scenario) -> String {
         format_rounded_duration(scenario.mean_service_ns()),
         100.0 * rate / capacity
     )
-}
-
-/// Generates a scenario file from the text fields of the web page. An empty field stands for the
-/// example answer.
-pub fn file_from_web_form(
-    fields: &[String; 7 - FIRST_WEB_QUESTION],
-) -> Result<String, InvalidAnswer> {
-    let mut answers = FORM.examples();
-    for (index, field) in fields.iter().enumerate() {
-        if !field.trim().is_empty() {
-            FORM.accept(&mut answers, FIRST_WEB_QUESTION + index, field)
-                .map_err(|problem| InvalidAnswer { index, problem })?;
-        }
-    }
-    let invalid = |problem| InvalidAnswer { index: 0, problem };
-    let scenario = FORM.scenario("fleet", &answers).map_err(invalid)?;
-    let rate = Some(scenario.arrivals_per_s());
-    let file = generate("fleet", Answers::new(&answers), rate).map_err(invalid)?;
-    // The template's first line points to commands, which a user of the page does not need.
-    let (_, settings) = file
-        .split_once('\n')
-        .expect("the template has several lines");
-    Ok(format!(
-        "# These are {}.\n{settings}",
-        describe_load(&scenario)
-    ))
 }
 
 /// Returns the concurrency of a server as text. If the user gave a utilization, derives it.
@@ -192,26 +153,6 @@ mod tests {
         assert!(too_light.contains("what else"));
         let no_rate = concurrency("60%", "55%").expect_err("the rate is relative");
         assert!(no_rate.contains("a rate is needed"));
-    }
-
-    #[test]
-    fn the_web_form_gives_the_same_settings_and_locates_an_invalid_answer() {
-        let fields = ["9", "100/s", "60ms", "", ""].map(str::to_owned);
-        let file = file_from_web_form(&fields).expect("the answers are valid");
-        let (comment, settings) = file.split_once('\n').expect("the file has several lines");
-        assert!(
-            comment.ends_with("they can do 1800 requests/s, and get 5.6 % of that."),
-            "{comment}"
-        );
-        let answers = ["nginx", "2", "9", "100/s", "60ms", "12", "nothing"].map(str::to_owned);
-        let expected = (FORM.generate)("fleet", &answers, Some(0.1));
-        assert!(expected.expect("the answers are valid").ends_with(settings));
-
-        let without_unit = ["9", "100/s", "60", "2", ""].map(str::to_owned);
-        assert_eq!(
-            file_from_web_form(&without_unit).map_err(|error| error.index),
-            Err(2)
-        );
     }
 
     #[test]

@@ -55,9 +55,9 @@ impl<'s> Choices<'s> {
             policies: policies(),
             opened,
             start: StartPage {
- story: tour.remove("start").expect("tour.toml has a start page"),
- toml: START_SCENARIO,
-},
+                story: tour.remove("start").expect("tour.toml has a start page"),
+                toml: START_SCENARIO,
+            },
             samples: samples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
         }

@@ -47,10 +47,7 @@ struct ScenarioErrors<'a, E> {
 impl ApiError {
     /// Creates a response with one error message.
     pub fn new(status: u16, text: &str) -> Self {
-        let errors = [Message {
-            text,
-            field: None,
-        }];
+        let errors = [Message { text, field: None }];
         Self {
             status,
             body: to_json(&SingleError { errors }),

@@ -77,10 +77,10 @@ pub(super) fn create_scenario(body: &[u8]) -> Result<Value, ApiError> {
         return Ok(to_json(&ScenarioResponse { toml: text }));
     }
     let rate = rate.as_deref().map(str::parse).transpose();
-    let slots = utilization.as_deref().map(str::parse).transpose();
+    let concurrency = utilization.as_deref().map(str::parse).transpose();
     let known = ImportOptions {
         rate: rate.map_err(ApiError::unprocessable)?,
-        slots: slots.map_err(ApiError::unprocessable)?,
+        slots: concurrency.map_err(ApiError::unprocessable)?,
         bad_lines_max: TraceConfig::default().bad_lines_max,
         ..ImportOptions::default()
     };

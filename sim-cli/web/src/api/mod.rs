@@ -31,7 +31,6 @@ use lbsim_analysis::drill::{DrillTarget, Simulate};
 use lbsim_analysis::scenario::Overrides;
 use lbsim_import::proxy::patch::ConfigFile;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
-use lbsim_render::json;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sim_core::config::TraceConfig;
@@ -40,6 +39,7 @@ use self::choices::Choices;
 use self::drill::{PageDrill, Update};
 use self::edit::Edit;
 pub use self::error::ApiError;
+use self::run::PolicyComparison;
 pub use self::session::Session;
 
 /// The path that returns the lists of policies and samples. It is the only one without a body.
@@ -183,10 +183,7 @@ impl Session {
         let results = Task::new(&plan, executor, &traces)
             .run_to_results()?
             .ok_or_else(superseded)?;
-        Ok(to_json(&json::run::document_with_headline(
-            &results,
-            &self.traces.skipped(),
-        )))
+        Ok(to_json(&PolicyComparison::new(&results)))
     }
 
     /// Streams a drill as JSON lines. An error is the last line.
