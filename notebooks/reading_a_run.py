@@ -62,7 +62,7 @@ assert (runs.group_by("replication").agg(pl.col("arrived").n_unique())["arrived"
 means = runs.group_by("policy", maintain_order=True).agg(
     pl.col(
         "success_rate",
-        "utilisation",
+        "utilization",
         "latency_ms_mean",
         "latency_ms_p50",
         "latency_ms_p99",
@@ -74,7 +74,7 @@ means = runs.group_by("policy", maintain_order=True).agg(
 means
 
 # %% [markdown]
-# `utilisation` is the same for all: the work is the same, only its place differs. Yet the median
+# `utilization` is the same for all: the work is the same, only its place differs. Yet the median
 # request waits several times longer under `lowest_latency`, although nearly a third of all
 # slots is free at any time.
 
@@ -82,8 +82,8 @@ means
 if is_sample:
     by_policy = {row["policy"]: row for row in means.iter_rows(named=True)}
     herd, two = by_policy["lowest_latency"], by_policy["two_choices"]
-    assert abs(herd["utilisation"] - two["utilisation"]) < 0.02
-    assert herd["utilisation"] < 0.75
+    assert abs(herd["utilization"] - two["utilization"]) < 0.02
+    assert herd["utilization"] < 0.75
     assert herd["latency_ms_p50"] > 3 * two["latency_ms_p50"]
     assert herd["latency_ms_p99"] > 2 * two["latency_ms_p99"]
 
@@ -197,7 +197,7 @@ alt.layer(
 
 # %%
 slots = servers.filter((pl.col("replication") == 0) & (pl.col("policy") == policies[0]))
-slots = slots["capacity"].sum()
+slots = slots["concurrency"].sum()
 waste = series.filter(pl.col("replication") == 0).select(
     "policy",
     "time_s",

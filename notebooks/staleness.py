@@ -23,7 +23,7 @@ import polars as pl
 import charts
 
 folder, is_sample = charts.folder("staleness")
-service = "servers.0.service.exponential.mean"
+service = "servers.0.service_time.exponential.mean"
 points = charts.points(folder).with_columns(
     ratio=charts.in_ms("heartbeat.interval") / charts.in_ms(service), service_ms=charts.in_ms(service)
 )

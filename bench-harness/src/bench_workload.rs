@@ -59,9 +59,9 @@ policy = "{policy}"
 
 [[servers]]
 count = {servers}
-capacity = 4
+concurrency = 4
 backlog = "unbounded"
-service.exponential = {{ mean = "10ms" }}
+service_time.exponential = {{ mean = "10ms" }}
 "#
     );
     Scenario::parse(&text, &[], &|file| Err(format!("{file} is not read here")))

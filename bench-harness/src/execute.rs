@@ -379,7 +379,7 @@ mod tests {
                 duration = '1s'
                 policy = 'two_choices'
                 nodes.count = 10
-                servers = [{ count = 1000, capacity = 4, service.constant.mean = '10ms' }]
+                servers = [{ count = 1000, concurrency = 4, service_time.constant.mean = '10ms' }]
                 workload.arrivals.poisson.rate = '50%'";
             let changes = changes
                 .iter()

@@ -269,11 +269,11 @@ pub fn write(
 }
 
 /// Writes the tables and returns their relative paths. Each dependency gets its own tables in
-/// `fleets/NAME`.
+/// `dependencies/NAME`.
 fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, StoreError> {
     let mut names = Vec::new();
     for (fleet, results) in results.dependencies() {
-        let fleet = format!("fleets/{fleet}");
+        let fleet = format!("dependencies/{fleet}");
         let directory = directory.join(&fleet);
         fs::create_dir_all(&directory).map_err(io_error("make", &directory))?;
         let tables = write_tables(&directory, &results)?;

@@ -403,7 +403,7 @@ mod tests {
                     replications = 1
                     nodes.count = 2
                     policy = 'haproxy_leastconn'
-                    servers = [{ count = 5, capacity = 4, service.exponential.mean = '10ms' }]
+                    servers = [{ count = 5, concurrency = 4, service_time.exponential.mean = '10ms' }]
                     workload.arrivals.poisson.rate = '70%'";
                 let scenario = Scenario::parse(text, &changes, &|_| unreachable!());
                 let scenarios = vec![("x".to_owned(), scenario.expect("valid"))];
@@ -428,7 +428,7 @@ mod tests {
             };
             let changes = [(
                 "policy",
-                "{ mine = { of = 'haproxy_leastconn', health_checks.fast_interval = '1s', outlier_ejection.consecutive_failures = 3, workload.retries = { max = 1, on = ['full'] } } }",
+                "{ mine = { of = 'haproxy_leastconn', health_checks.fast_interval = '1s', outlier_detection.consecutive_failures = 3, workload.retries = { max = 1, on = ['full'] } } }",
             )];
             _ = simulated(&[], Some(&earlier));
             let (reused, outcome, details) = simulated(&changes, Some(&earlier));

@@ -163,8 +163,7 @@ mod tests {
             for_ns: Some(SECOND),
             kind: FaultKind::Crash {
                 servers: Targets::Ids(0..10),
-                silent: false,
-                vanish: false,
+                mode: sim_core::config::fault_schedule::CrashMode::Exit,
             },
         });
         assert_eq!(run_with_auto_warmup(&scenario, 3), (warmup_ns, 0));

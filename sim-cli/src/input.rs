@@ -25,7 +25,7 @@ pub struct ScenarioArgs {
     /// The scenario: a file, one of `lbsim list samples`, or - for standard input
     #[arg(value_name = "SCENARIO", default_value = "quickstart")]
     pub file: PathBuf,
-    /// Override a scenario key: nodes.count=16, servers.0.capacity=8, policy=random
+    /// Override a scenario key: nodes.count=16, servers.0.concurrency=8, policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub set: Vec<(String, String)>,
 }

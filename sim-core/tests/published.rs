@@ -27,7 +27,9 @@ impl Node {
     /// Creates a node with one server per weight. `policy` is a TOML value: a name or a table.
     fn new(policy: &str, weights: &[f64]) -> Self {
         let server = |weight| {
-            format!("{{ capacity = 4, weight = {weight:?}, service.constant.mean = '1ms' }}")
+            format!(
+                "{{ concurrency = 4, weight = {weight:?}, service_time.constant.mean = '1ms' }}"
+            )
         };
         let servers: Vec<String> = weights.iter().map(server).collect();
         let text = format!(

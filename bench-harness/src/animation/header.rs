@@ -4,12 +4,12 @@
 //! becomes `null` and means that a value is unknown or not set.
 
 use serde::Serialize;
+use sim_core::config::fault_schedule::CrashMode;
 use sim_core::config::{
     Arrivals, Balancer, FRONT, Fault, FaultKind, Scenario, Slowdown, all_faults,
 };
 use sim_core::metrics::columns::policy_labels;
 use sim_core::settings::one_of::SettingsEnum as _;
-use sim_core::settings::overrides::SYSTEM;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 /// The maximum number of faults that are listed per tier. Random faults can be numerous.
@@ -181,7 +181,7 @@ impl Tier {
             name: group.name.clone(),
             first: ids.start,
             count: ids.len(),
-            slots: group.capacity,
+            slots: group.concurrency,
         });
         let (mut zones, mut first) = (Vec::new(), 0);
         for same_zone in scenario.server_zones().chunk_by(|a, b| a == b) {
@@ -214,7 +214,7 @@ impl Side {
             ..
         } = scenario.balancer(policy);
         let milliseconds = |ns: Nanos| ns as f64 / MILLISECOND as f64;
-        let policies = file.get("policy").or_else(|| file.get(SYSTEM));
+        let policies = file.get("policy");
         Self {
             policy: policy_labels(scenario).swap_remove(policy),
             about: config.description().to_owned(),
@@ -231,7 +231,9 @@ impl Event {
     fn new(scenario: &Scenario, index: usize, fault: &Fault) -> Self {
         let (target, ids) = fault.labeled_targets(scenario, index);
         let (silent, factor) = match fault.kind {
-            FaultKind::Crash { silent, .. } | FaultKind::Flap { silent, .. } => (silent, None),
+            FaultKind::Crash { mode, .. } | FaultKind::Flap { mode, .. } => {
+                (mode == CrashMode::Hang, None)
+            }
             FaultKind::Slow {
                 slowdown: Slowdown::Factor(factor),
                 ..
@@ -263,7 +265,7 @@ fn tier_sides(scenario: &Scenario, file: &toml::Table) -> Vec<Side> {
     let mut sides = vec![side(FRONT, scenario, file)];
     for (index, dependency) in scenario.dependencies.iter().enumerate() {
         let settings = file
-            .get("fleet")
+            .get("dependency")
             .and_then(|fleets| fleets.get(&dependency.name)?.as_table());
         sides.push(side(
             &dependency.name,

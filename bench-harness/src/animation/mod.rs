@@ -328,9 +328,9 @@ mod tests {
             policy = ['round_robin', 'random']
             servers = [{ count = 2, calls = 'database' }]
             workload = { arrivals.poisson.rate = '200/s', retries.max = 1 }
-            [fleet.database]
+            [dependency.database]
             policy = 'least_connections'
-            servers = [{ count = 5, capacity = 2, service.constant.mean = '10ms' }]
+            servers = [{ count = 5, concurrency = 2, service_time.constant.mean = '10ms' }]
             faults = [{ at = '1s', fail_fast = { servers = '0..5' } }]";
         let scenario = Scenario::parse(toml, &[], &|_| unreachable!()).expect("valid");
         let mut bytes = Vec::new();

@@ -12,7 +12,7 @@ use sim_core::settings::schema::KeyDescription;
 use sim_core::settings::tables::built_in;
 use sim_core::settings::{
     Entry, Item, Location, Section, SettingsReader, SourceLayer, SourceTexts, TomlNode, Value,
-    did_you_mean, join, list, parse_file, path_covers, resolve_policy_alias, split_key, text,
+    did_you_mean, join, list, parse_file, path_covers, split_key, text,
 };
 use sim_core::util::format::disambiguate;
 
@@ -55,7 +55,7 @@ pub struct Axis {
 /// A scenario key and the values that the sweep file lists for it.
 #[derive(Clone, Debug)]
 pub struct KeyValues {
-    /// The dotted path of the key, such as `servers.0.capacity`.
+    /// The dotted path of the key, such as `servers.0.concurrency`.
     pub key: String,
     /// The location of the key in the sweep file.
     pub key_location: Location,
@@ -121,7 +121,6 @@ impl Axis {
 impl KeyValues {
     fn new(key: String, key_place: Location, values: Vec<TomlNode>) -> Self {
         let texts = values.iter().map(canonical_text).collect();
-        let key = resolve_policy_alias(&key);
         Self {
             key,
             key_location: key_place,
@@ -292,7 +291,7 @@ fn read_dotted_keys(
             let usable = split_key(key).is_some();
             if !usable {
                 let message = ErrorMessage::new("not a key")
-                    .allowed("names and numbers joined by dots: servers.0.capacity");
+                    .allowed("names and numbers joined by dots: servers.0.concurrency");
                 reader.errors.push(sweep_error(
                     &join(&item.path, key),
                     Some(key_place),

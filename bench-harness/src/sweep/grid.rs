@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sim_core::config::{ConfigError, ErrorMessage, Origin};
-use sim_core::settings::{TomlNode, did_you_mean, resolve_policy_alias};
+use sim_core::settings::{TomlNode, did_you_mean};
 use sim_core::util::format::unique;
 
 use super::file::{KeyValues, POLICY, PointRule, SweepFile, overlap, sweep_error};
@@ -187,9 +187,7 @@ pub(super) fn check_overrides(
     overrides: &[(String, String)],
 ) -> Vec<ConfigError> {
     let clash = |(key, value): &(String, String)| {
-        let axis = file
-            .keys()
-            .find(|axis| overlap(&axis.key, &resolve_policy_alias(key)))?;
+        let axis = file.keys().find(|axis| overlap(&axis.key, key))?;
         let problem = format!("the axis `{}` varies it", axis.key);
         let (origin, span) = (
             Origin::Override(format!("{key}={value}")),

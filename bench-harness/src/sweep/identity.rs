@@ -84,7 +84,7 @@ mod tests {
                 "name = 'x'
                 duration = '2s'
                 policy.haproxy.health_checks.kind = '{kind}'
-                servers = [{{ count = 5, capacity = 4, service.exponential.mean = '10ms' }}]
+                servers = [{{ count = 5, concurrency = 4, service_time.exponential.mean = '10ms' }}]
                 workload.arrivals.poisson.rate = '70%'
                 faults = [{{ at = '1s', fail_fast = {{ servers = '0..1', checks = '{checks}' }} }}]"
             );
@@ -115,7 +115,7 @@ mod tests {
         );
         // The mean changes by less than a nanosecond.
         let service = |s: &mut Scenario| {
-            s.servers[0].service = ServiceDistribution::Exponential {
+            s.servers[0].service_time = ServiceDistribution::Exponential {
                 mean_ns: 10e6 + 0.25,
             };
         };

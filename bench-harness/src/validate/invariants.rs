@@ -23,7 +23,7 @@ pub fn check(run: &RunView<'_>) {
     let slots = scenario
         .servers
         .iter()
-        .flat_map(|group| (0..group.count).map(|_| u128::from(group.capacity)));
+        .flat_map(|group| (0..group.count).map(|_| u128::from(group.concurrency)));
     let all_slots: u128 = slots.clone().sum();
     // Attempts that arrived in the window may be served after it.
     let later_ns = all_slots * u128::from(result.end_ns - window.end);

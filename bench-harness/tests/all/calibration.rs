@@ -249,7 +249,7 @@ fn measure_cell(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
     let slots = scenario
         .servers
         .iter()
-        .map(|group| f64::from(group.count * group.capacity) * group.speed);
+        .map(|group| f64::from(group.count * group.concurrency) * group.speed);
     let rate_per_s = load * slots.sum::<f64>() / 0.04;
     let run = |seed: u32| {
         let scenario = Scenario {
@@ -531,7 +531,7 @@ fn prompt_routing_matches_real_routers() {
         let mismatches = |(metric_name, real): (&String, &toml::Value)| {
             let real = real.as_float().unwrap_or_else(|| number(real).into());
             let slack = match metric_name.as_str() {
-                "hit_share" => 0.02,
+                "cache_hit_ratio" => 0.02,
                 "idle_servers" => 0.0,
                 "latency_ms_mean" => 0.05 * real,
                 _ => 10.0 + 0.1 * real,

@@ -22,8 +22,8 @@ const SERVICE_NS: f64 = 1e7;
 fn queue(seed: u64, warmup_auto: bool) -> Scenario {
     let mut scenario = bench_workload::scenario(SERVERS, 1, "random", 1_500);
     (scenario.seed, scenario.warmup_ns, scenario.warmup_auto) = (seed, 0, warmup_auto);
-    scenario.servers[0].capacity = 1;
-    scenario.servers[0].service = ServiceDistribution::Exponential {
+    scenario.servers[0].concurrency = 1;
+    scenario.servers[0].service_time = ServiceDistribution::Exponential {
         mean_ns: SERVICE_NS,
     };
     let rate = f64::from(SERVERS) * LOAD * SECOND as f64 / SERVICE_NS;

@@ -90,20 +90,20 @@ impl PoolOversubscription {
         let (mut max_open, mut calling_servers, mut caller_groups) = (0, 0, Vec::new());
         for (index, group) in groups.iter().enumerate() {
             let calls = group.behavior.calls.as_ref();
-            let Some(calls) = calls.filter(|calls| calls.fleet == dependency.name) else {
+            let Some(calls) = calls.filter(|calls| calls.to == dependency.name) else {
                 continue;
             };
             // A request holds its slot during a call, so the concurrency also limits the calls.
             let pool_size = match group.behavior.discipline {
                 Discipline::ProcessorSharing => calls.limit?,
-                _ => calls.limit?.min(group.capacity),
+                _ => calls.limit?.min(group.concurrency),
             };
             max_open += u64::from(pool_size) * u64::from(group.count);
             calling_servers += u64::from(group.count);
             caller_groups.push(index);
         }
         let accepted_by = |group: &ServerGroup| {
-            let per_server = u64::from(group.capacity) + u64::from(group.backlog?);
+            let per_server = u64::from(group.concurrency) + u64::from(group.backlog?);
             Some(u64::from(group.count) * per_server)
         };
         let accepted = dependency
@@ -141,9 +141,9 @@ mod tests {
             let front = scenario(&format!(
                 "workload.retries = {{ {front_retries} }}
                  servers.0.calls = 'db'
-                 fleet.db.policy = 'random'
-                 fleet.db.workload.retries.max = 1
-                 fleet.db.servers = [{{ count = 2, capacity = 4, service.constant.mean = '5ms' }}]"
+                 dependency.db.policy = 'random'
+                 dependency.db.workload.retries.max = 1
+                 dependency.db.servers = [{{ count = 2, concurrency = 4, service_time.constant.mean = '5ms' }}]"
             ));
             let amplification = DependencyLoad::all(&front)[0].max_amplification;
             assert!(

@@ -153,7 +153,7 @@ fn effective_settings(scenario: &Value, policy: &PolicyConfig, keys: &[&str]) ->
         .get("policy")
         .and_then(|policies| policies.get(name));
     // A front tier with dependencies passes on their refusals, so its servers' limits are no cause.
-    let has_dependencies = scenario.get("fleet").is_some();
+    let has_dependencies = scenario.get("dependency").is_some();
     let mut settings = KeyValues::new();
     for key in keys {
         if has_dependencies && key.starts_with("servers.") {

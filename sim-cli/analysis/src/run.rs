@@ -150,7 +150,7 @@ impl Scaling {
             return None;
         }
         let peak_servers = point.mean(MetricId::ServersMax)?;
-        let duration_s = point.mean(MetricId::ShortOfServersS)?;
+        let duration_s = point.mean(MetricId::OverloadedS)?;
         let outcome = if duration_s > 0.0 {
             let limit = ScalingLimit::from_peak(&point.scenario, peak_servers);
             ScalingOutcome::Shortage { duration_s, limit }

@@ -19,7 +19,7 @@ warmup = '0s'
 policy = 'random'
 nodes.count = 2
 workload.arrivals.poisson.rate = '100/s'
-servers = [{ count = 4, capacity = 8, service.constant.mean = '10ms' }]
+servers = [{ count = 4, concurrency = 8, service_time.constant.mean = '10ms' }]
 ";
 
 /// Returns the base scenario with `changes` applied. Each line has the form `key = value`.

@@ -217,7 +217,7 @@ impl LogSummary {
                 .and(requests.response_times.quantile_ns(0.99));
             let service = p99_ns.map_or_else(String::new, |p99_ns| {
                 let p99_us = (p99_ns as f64 / 1e3).round();
-                format!(", service = \"service_us\", measured_p99 = \"{p99_us}us\"")
+                format!(", service_time = \"service_us\", measured_p99 = \"{p99_us}us\"")
             });
             format!(
                 "trace = {{ file = {}, key = \"key\"{service} }}",
@@ -233,8 +233,8 @@ impl LogSummary {
             "name = \"{}\"\nduration = \"{}ms\"\nwarmup = \"0s\"\nreplications = 1\npolicy = \"{}\"\n\
              nodes.count = {}\nnetwork.node_server.constant.mean = \"{}us\"\n\
              workload.arrivals.{arrivals}\n\
-             [[servers]]\ncount = {servers}\ncapacity = {}\n{}backlog = \"unbounded\"\ndiscipline = \"{}\"\n\
-             service.lognormal = {{ mean = \"{:.0}us\", cv = {:.3} }}\n",
+             [[servers]]\ncount = {servers}\nconcurrency = {}\n{}backlog = \"unbounded\"\ndiscipline = \"{}\"\n\
+             service_time.lognormal = {{ mean = \"{:.0}us\", cv = {:.3} }}\n",
             requests.name,
             span_ns.div_ceil(1_000_000) + 1,
             if logs.system.is_empty() {
@@ -348,7 +348,7 @@ impl LogSummary {
                 "The response times are too coarse or too short to show it"
             };
             assumptions.push(Assumption::new(
-                "servers.N.service.lognormal.mean",
+                "servers.N.service_time.lognormal.mean",
                 format!("How long does a server work on a request? {help}"),
             ));
             if !is_known {
@@ -380,7 +380,7 @@ impl LogSummary {
                         format!("the logs look like {slots}: --concurrency {slots}")
                     });
                 warnings.push(format!(
-                    "servers.0.capacity = {slots}: {check}, instead of 1; {help}"
+                    "servers.0.concurrency = {slots}: {check}, instead of 1; {help}"
                 ));
             }
         }

@@ -88,13 +88,13 @@ const CONCURRENCY_HINT: &str =
 const POLICY_HINT: &str =
     "How are servers selected? Import the configuration of their load balancer too";
 /// The scenario key for a server's concurrency. `N` stands for every server group.
-const CAPACITY_KEY: &str = "servers.N.capacity";
+const CAPACITY_KEY: &str = "servers.N.concurrency";
 /// The scenario key for the number of servers.
 const COUNT_KEY: &str = "servers.N.count";
 /// The scenario key for the request rate.
 const RATE_KEY: &str = "workload.arrivals.poisson.rate";
 /// The scenario key for the mean service time if no file provides a distribution.
-const SERVICE_KEY: &str = "servers.N.service.exponential.mean";
+const SERVICE_KEY: &str = "servers.N.service_time.exponential.mean";
 /// The utilization that is assumed if neither the user nor a file provides one.
 const DEFAULT_UTILIZATION: f64 = 0.6;
 /// The scenario key for the number of load balancers.
@@ -206,7 +206,7 @@ impl ImportedScenario {
             .settings
             .get("servers")?
             .get(0)?
-            .get("capacity")?
+            .get("concurrency")?
             .as_integer()?;
         u32::try_from(capacity)
             .ok()
@@ -216,7 +216,7 @@ impl ImportedScenario {
     /// Sets the concurrency of all servers and marks it as known.
     pub fn set_slots(&mut self, slots: u32) {
         for group in server_groups(&mut self.settings) {
-            group.insert("capacity".to_owned(), i64::from(slots).into());
+            group.insert("concurrency".to_owned(), i64::from(slots).into());
         }
         self.remove_assumption(CAPACITY_KEY);
     }
@@ -252,7 +252,7 @@ impl ImportedScenario {
             .unwrap_or_default();
         for key in ["count", "backlog"]
             .into_iter()
-            .chain(has_slots.then_some("capacity"))
+            .chain(has_slots.then_some("concurrency"))
         {
             measured_group.remove(key);
         }
@@ -296,7 +296,7 @@ impl ImportedScenario {
             .extend(nodes.map(|nodes| ("nodes".to_owned(), nodes)));
     }
 
-    /// Returns the settings, with one `[[guessed]]` entry per assumption and server group.
+    /// Returns the settings, with one `[[assumptions]]` entry per assumption and server group.
     fn settings_with_assumptions(&self) -> Table {
         let mut settings = self.settings.clone();
         if self.is_assumed(NODES_KEY) && at(&settings, NODES_KEY).is_none() {
@@ -318,7 +318,7 @@ impl ImportedScenario {
                     let row = [
                         ("key", key.into()),
                         ("value", value),
-                        ("ask", hint.as_str().into()),
+                        ("hint", hint.as_str().into()),
                     ];
                     Some(
                         row.map(|(key, value)| (key.to_owned(), value))
@@ -329,7 +329,7 @@ impl ImportedScenario {
             });
         let rows: Vec<Table> = rows.collect();
         if !rows.is_empty() {
-            settings.insert("guessed".to_owned(), rows.into());
+            settings.insert("assumptions".to_owned(), rows.into());
         }
         settings
     }

@@ -61,7 +61,7 @@ impl ImportedScenario {
             server_groups(&mut self.settings).filter(|group| !group.contains_key("priority"));
         let size = |group: &Table| {
             let slots = group
-                .get("capacity")
+                .get("concurrency")
                 .and_then(Value::as_integer)
                 .unwrap_or(1);
             (group_size(group) as f64, slots as f64)
@@ -97,10 +97,10 @@ impl ImportedScenario {
             .insert(options.fitted.unwrap_or(FittedServer { slots, service_s }));
         let service_us = (service_s * 1e6).round().max(1.0);
         for group in server_groups(&mut self.settings) {
-            group.insert("capacity".to_owned(), (slots as i64).into());
+            group.insert("concurrency".to_owned(), (slots as i64).into());
             set(
                 group,
-                "service.exponential.mean",
+                "service_time.exponential.mean",
                 &format!("'{service_us}us'"),
             );
         }

@@ -471,7 +471,7 @@ impl Metrics {
                 }
                 _ => format!("exponential.mean = {}", time(mean_ns)),
             };
-            set(&mut server, "service", &format!("{{ {service} }}"));
+            set(&mut server, "service_time", &format!("{{ {service} }}"));
             let highest = percentiles
                 .first()
                 .map(|(percent, _, ns)| format!(", p{percent} {}", format_rounded_duration(*ns)));
@@ -511,7 +511,7 @@ impl Metrics {
                     }
                 }
             };
-            server.insert("capacity".to_owned(), i64::from(slots).into());
+            server.insert("concurrency".to_owned(), i64::from(slots).into());
             if !is_default_speed(speed) {
                 server.insert("speed".to_owned(), speed.into());
                 notes.push(format!(
@@ -522,9 +522,9 @@ impl Metrics {
             let waits = 100.0 * relative_wait(slots.into(), busy);
             if waits > 5.0 {
                 let warning = format!(
-                    "servers.N.service: the times include waits in queues, some {waits:.0} % at this load; a quiet hour has fewer"
+                    "servers.N.service_time: the times include waits in queues, some {waits:.0} % at this load; a quiet hour has fewer"
                 );
-                warnings.push(Diagnostic::from(warning).about(["servers.N.service"]));
+                warnings.push(Diagnostic::from(warning).about(["servers.N.service_time"]));
             }
         }
         settings.insert("servers".to_owned(), vec![toml::Value::from(server)].into());

@@ -21,7 +21,7 @@ fn simulate_spans(model: ServerModel, load: f64) -> (Vec<Span>, f64) {
     let text = format!(
         "name = 'x'\nduration = '{duration_s:.0}s'\nwarmup = '0s'\ndrain = '1h'\npolicy = 'random'\n\
          network.node_server.constant.mean = '100us'\nworkload.arrivals.poisson.rate = '{}%'\n[[servers]]\n\
-         count = 3\ncapacity = {}\nbacklog = 'unbounded'\ndiscipline = '{discipline}'\nservice.exponential.mean = '50ms'\n",
+         count = 3\nconcurrency = {}\nbacklog = 'unbounded'\ndiscipline = '{discipline}'\nservice_time.exponential.mean = '50ms'\n",
         100.0 * load,
         model.slots
     );
@@ -302,11 +302,11 @@ fn logs_complete_a_configuration() {
         ..ImportedScenario::default()
     };
     let log = "name = 'log'\nduration = '9s'\npolicy = 'nginx'\nworkload.arrivals.trace.file = 'a'\n\
-               [[servers]]\ncount = 3\ncapacity = 4\nservice.lognormal.mean = '7ms'\n";
+               [[servers]]\ncount = 3\nconcurrency = 4\nservice_time.lognormal.mean = '7ms'\n";
     let proxy = "name = 'web'\nduration = '60s'\nworkload = { timeout = '1s', arrivals.poisson.rate = '60%' }\n\
-                 [policy.haproxy]\n[[servers]]\nname = 'a'\nweight = 2\ncapacity = 16\nservice.exponential.mean = '50ms'\n";
+                 [policy.haproxy]\n[[servers]]\nname = 'a'\nweight = 2\nconcurrency = 16\nservice_time.exponential.mean = '50ms'\n";
     let both = "name = 'web'\nduration = '9s'\nworkload = { timeout = '1s', arrivals.trace.file = 'a' }\n\
-                [policy.haproxy]\n[[servers]]\nname = 'a'\nweight = 2\ncapacity = 16\nservice.lognormal.mean = '7ms'\n";
+                [policy.haproxy]\n[[servers]]\nname = 'a'\nweight = 2\nconcurrency = 16\nservice_time.lognormal.mean = '7ms'\n";
     let rate = "workload.arrivals.poisson.rate";
     let mut merged = imported(proxy, &["web.cfg:7: not modelled"], &[rate, NODES_KEY]);
     assert_eq!(merged.slots(), Some(16));

@@ -40,7 +40,7 @@ PROGRAM = next(file.locate().resolve() for file in files("lbsim") if file.name i
 
 _MAX_COLUMNS = 7
 # Default columns of a run, most important first. Columns without values are skipped.
-_RUN_COLUMNS = "policy verdict success_rate first_token_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilisation".split()
+_RUN_COLUMNS = "policy verdict success_rate ttft_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilization".split()
 
 
 def drill(*files, settings={}, policy=None, against=None, columns=None, **arguments):
@@ -158,8 +158,8 @@ class Scenario(dict):
     """A scenario dictionary that prints as one dotted key per line."""
 
     def __repr__(self):
-        guessed = {guess["key"]: guess["value"] for guess in self.get("guessed", [])}
-        rows = list(_flatten({key: value for key, value in self.items() if key != "guessed"}, lists=True))
+        guessed = {guess["key"]: guess["value"] for guess in self.get("assumptions", [])}
+        rows = list(_flatten({key: value for key, value in self.items() if key != "assumptions"}, lists=True))
         width = max((len(key) for key, _ in rows), default=0)
         mark = lambda key, value: "  # a guess" if guessed.get(key) == _to_python(value) else ""
         return "\n".join(f"{key:{width}} = {_to_toml_value(value)}{mark(key, value)}" for key, value in rows)

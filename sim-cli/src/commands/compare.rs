@@ -24,7 +24,6 @@ use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
 use lbsim_render::text::run;
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::metrics::Results;
-use sim_core::settings::resolve_policy_alias;
 
 use super::drill::DrillContext;
 use crate::input::ScenarioInput;
@@ -39,7 +38,7 @@ pub struct CompareArgs {
           value_parser = PathBufValueParser::new().try_map(find))]
     sources: Vec<PathBuf>,
     /// Metric to compare, from `lbsim list metrics`; may be repeated [default: the first one in the
-    /// sweep file, else latency_ms_p99, or first_token_ms_p99 for LLM servers]
+    /// sweep file, else latency_ms_p99, or ttft_ms_p99 for LLM servers]
     #[arg(long, value_name = "NAME")]
     metric: Vec<String>,
     /// Key whose values are compared. For a scenario, also list the values to simulate:
@@ -161,7 +160,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     } else {
         requested
     };
-    let by = args.by.as_ref().map(|by| resolve_policy_alias(&by.key));
+    let by = args.by.as_ref().map(|by| by.key.clone());
     let by = by.or_else(|| (!args.traffic.is_empty()).then(|| TRAFFIC_KEY.to_owned()));
     let by = comparison_key(&results, by.as_deref())?;
     check_utilization_is_known(by, &results.points[0].scenario)?;
@@ -254,11 +253,11 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
             // Overrides normally apply after the axis. An override of an enclosing table, such as
             // `policy=nginx` for the axis `policy.nginx.max_fails`, would undo the axis, so it goes
             // first.
-            let prefix = |set: &str| resolve_policy_alias(set) + ".";
+            let prefix = |set: &str| format!("{set}.");
             let (before, after): (Vec<_>, Vec<_>) = set
                 .iter()
                 .cloned()
-                .partition(|(set, _)| resolve_policy_alias(key).starts_with(&prefix(set)));
+                .partition(|(set, _)| key.starts_with(&prefix(set)));
             plan_sweep(
                 Path::new("--by"),
                 &sweep_file_for(file, &before, key, values),

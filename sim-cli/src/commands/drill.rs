@@ -60,7 +60,7 @@ pub struct DrillArgs {
     /// and proxy configuration files that `lbsim import` accepts
     #[arg(value_name = "FILE", default_value = "quickstart")]
     files: Vec<PathBuf>,
-    /// Override a value of the scenario: nodes.count=16, servers.0.capacity=8, policy=random
+    /// Override a value of the scenario: nodes.count=16, servers.0.concurrency=8, policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
     /// Compare with an older scenario, or with an older version of the last configuration file.

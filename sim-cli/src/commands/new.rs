@@ -205,14 +205,14 @@ fn sizing_hint(scenario: &Scenario, path: &str) -> String {
     )
 }
 
-/// Returns the `[[guessed]]` tables that mark the values of unanswered questions as assumptions.
+/// Returns the `[[assumptions]]` tables that mark the values of unanswered questions as assumptions.
 fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[usize]) -> String {
     let settings: toml::Table = text.parse().expect("it was read");
     let row = |number: &usize| {
         let key = form.optional_keys[*number];
         let value = at(&settings, key).expect("each question has a key");
-        let ask = toml::Value::from(&*form.questions()[*number].text);
-        format!("\n[[guessed]]\nkey = \"{key}\"\nvalue = {value}\nask = {ask}\n")
+        let hint = toml::Value::from(&*form.questions()[*number].text);
+        format!("\n[[assumptions]]\nkey = \"{key}\"\nvalue = {value}\nhint = {hint}\n")
     };
     let rows = unanswered.iter().map(row).collect::<String>();
     let comment = "\n# Nobody has said these. Who sets a key settles it.";

@@ -76,7 +76,7 @@ pub struct VerifyArgs {
     /// Path of the proxy binary [default: the installed one]
     #[arg(long, value_name = "PATH")]
     proxy_bin: Option<PathBuf>,
-    /// Override a scenario key: nodes.count=16, servers.0.capacity=8
+    /// Override a scenario key: nodes.count=16, servers.0.concurrency=8
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
 }
@@ -313,14 +313,14 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
     };
     let mut change = |key: String, value: String| set.push((key, value));
     for (number, group) in smaller.servers.iter_mut().enumerate() {
-        group.capacity = scale(group.capacity, share / share_of_servers);
+        group.concurrency = scale(group.concurrency, share / share_of_servers);
         change(
             format!("servers.{number}.count"),
             scale_count(&mut group.count, &group.by_zone, share_of_servers),
         );
         change(
-            format!("servers.{number}.capacity"),
-            group.capacity.to_string(),
+            format!("servers.{number}.concurrency"),
+            group.concurrency.to_string(),
         );
     }
     let mut nodes = scenario.nodes.count;

@@ -11,7 +11,7 @@ fn invalid_input_exits_with_code_2() {
         ("small.toml --metric speed", "there is no metric `speed`"),
         ("small.toml --metric p99", "do you mean latency_ms_p99"),
         (
-            "small.toml --metric utilisation",
+            "small.toml --metric utilization",
             "cannot be used to rank policies",
         ),
         ("one", "nothing to compare"),

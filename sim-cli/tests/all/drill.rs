@@ -17,8 +17,8 @@ network = { node_server.constant.mean = "5ms", server_node.constant.mean = "5ms"
 
 [[servers]]
 count = { a = 12 }
-capacity = 20
-service.exponential.mean = "100ms"
+concurrency = 20
+service_time.exponential.mean = "100ms"
 
 [workload]
 arrivals.poisson.rate = "60/s"
@@ -30,10 +30,10 @@ required = ["two-5xx"]
 id = "two-5xx"
 faults = [{ fail_fast = { servers = "3..5" } }]
 
-[[guessed]]
+[[assumptions]]
 key = "nodes.count"
 value = { a = 1 }
-ask = "How many load balancers?"
+hint = "How many load balancers?"
 "#;
 
 const RETRIES: &str = r#"
@@ -122,7 +122,7 @@ fn two_fleets_are_compared_test_by_test() {
         .replace("{ a = 1 }", "{ b = 1, c = 1 }");
     write(
         "zones.toml",
-        &(zones + "[objective]\nlatency_ms_p99 = '<= 485'\n"),
+        &(zones + "[slo]\nlatency_ms_p99 = '<= 485'\n"),
     );
     let slower = "drill zones.toml --set servers.0.speed=0.95 --against new.toml";
     let (code, text, errors) = lbsim(&room, slower);

@@ -63,7 +63,7 @@ fn a_report_matches_the_terminal_output() {
     );
     let columns = between(&page, "<th scope=\"col\" title=\"", "\"");
     assert!(
-        columns.ends_with(&["cross_zone_share", "zone_utilisation_max"]),
+        columns.ends_with(&["cross_zone_share", "zone_utilization_max"]),
         "{columns:?}"
     );
 
@@ -108,7 +108,7 @@ fn a_report_matches_the_terminal_output() {
 fn a_sweep_report_has_chart_data_for_each_metric() {
     let room = Sandbox::new(
         "name = \"small-sweep\"\nbase = \"base.toml\"\nreplications = 3\n\
-         metrics = [\"latency_ms_mean\", \"utilisation\", \"herd_index\"]\n[axes]\n\
+         metrics = [\"latency_ms_mean\", \"utilization\", \"herd_index\"]\n[axes]\n\
          policy = [\"two_choices\", \"random\"]\nheartbeat.interval = [\"10ms\", \"20ms\"]\n",
     );
     room.sweep("out --html sweep.html");
@@ -118,7 +118,7 @@ fn a_sweep_report_has_chart_data_for_each_metric() {
     assert_eq!(lines["keys"], json!(["heartbeat.interval", "policy"]));
     let metrics = [
         ["latency_ms_mean", "ms"],
-        ["utilisation", "share"],
+        ["utilization", "share"],
         ["herd_index", "share"],
     ];
     assert_eq!(lines["metrics"], json!(metrics));

@@ -4,7 +4,7 @@ use crate::sandbox::{Sandbox, assert_contains};
 
 const FLEET: &str = "name = 'circle'\nduration = '100s'\nwarmup = '0s'\nreplications = 1\npolicy = 'round_robin'\n\
     network.node_server.constant.mean = '100us'\nworkload.arrivals.poisson.rate = 'LOAD'\n\
-    [[servers]]\ncount = 4\ncapacity = 2\nbacklog = 'unbounded'\nservice.exponential.mean = '50ms'\n";
+    [[servers]]\ncount = 4\nconcurrency = 2\nbacklog = 'unbounded'\nservice_time.exponential.mean = '50ms'\n";
 
 /// Simulating an imported log reproduces its latencies. The log comes from a simulation, so it is
 /// exact and includes all queueing.
@@ -60,7 +60,7 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
 #[test]
 fn a_connection_limit_is_not_taken_as_the_concurrency() {
     let room = Sandbox::new("");
-    let fleet = FLEET.replace("count = 4\ncapacity = 2", "count = 40\ncapacity = 8");
+    let fleet = FLEET.replace("count = 4\nconcurrency = 2", "count = 40\nconcurrency = 8");
     let fleet = fleet.replace("'100s'", "'6s'").replace("LOAD", "45%");
     let fleet = fleet.replace(
         "exponential.mean = '50ms'",
@@ -77,7 +77,7 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
         room.write("fleet.toml", &scenario);
         stderr
     };
-    let compare = "compare fleet.toml --by servers.0.capacity=3,5,8";
+    let compare = "compare fleet.toml --by servers.0.concurrency=3,5,8";
     let question = "How busy are your servers at this hour? `lbsim import ... --utilization 45%`";
     assert_contains(&import(""), &[question]);
     room.assert_rejects("compare fleet.toml --by servers.0.count=15,20,40", question);
@@ -87,7 +87,7 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
     );
     assert_contains(
         &room.stdout(compare),
-        &["servers.0.capacity = 5 is enough while nothing fails: "],
+        &["servers.0.concurrency = 5 is enough while nothing fails: "],
     );
 }
 

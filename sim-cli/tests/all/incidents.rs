@@ -72,7 +72,7 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
     let retried = "nginx.workload.retries.on = ['refused', 'lost', 'failed', 'timed_out']";
     let (_, text) = run_drill(&fleet(
         retried,
-        "count = 2, capacity = 16, service.exponential.mean = '50ms'",
+        "count = 2, concurrency = 16, service_time.exponential.mean = '50ms'",
         50,
     ));
     let (first, _) = text.split_once("\n\n").expect("paragraphs");
@@ -81,7 +81,7 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
 
 #[test]
 fn a_fleet_with_enough_capacity_can_crash_in_waves() {
-    let servers = "count = 6, capacity = 8, service.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
+    let servers = "count = 6, concurrency = 8, service_time.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
     let room = fleet("kubernetes = {}", servers, 100);
     assert_contains(
         &room.stdout(&format!("run a.toml {QUICK}")),
@@ -97,7 +97,7 @@ fn an_unhealthy_fleet_fails_the_baseline_test() {
     let policy = "kubernetes.workload.connections.per_node = 2";
     let (headline, text) = run_drill(&fleet(
         policy,
-        "count = 4, capacity = 2, service.constant.mean = '100ms'",
+        "count = 4, concurrency = 2, service_time.constant.mean = '100ms'",
         50,
     ));
     let baseline = text
@@ -114,7 +114,7 @@ fn an_unhealthy_fleet_fails_the_baseline_test() {
 fn diagnoses_name_connection_limits_and_request_kinds() {
     let room = fleet(
         "haproxy = {}",
-        "count = 6, capacity = 8, service.exponential.mean = '200ms'",
+        "count = 6, concurrency = 8, service_time.exponential.mean = '200ms'",
         100,
     );
     let run = |keys: &str| {
@@ -136,12 +136,12 @@ fn diagnoses_name_connection_limits_and_request_kinds() {
             "3000 clients back within 1 s",
         ],
     );
-    let export = "requests=[{name=\"export\",share=0.01,service.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";
+    let export = "requests=[{name=\"export\",share=0.01,service_time.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";
     assert_contains(
         &run(export),
         &[
             "export: 1 % of the load",
-            "\n usual.latency_ms_p99 ",
+            "\n default.latency_ms_p99 ",
             "export.latency_ms_p50 > 5000",
         ],
     );
@@ -153,7 +153,7 @@ fn diagnoses_name_connection_limits_and_request_kinds() {
 fn responses_that_end_together_make_requests_pile_up_at_one_engine() {
     let text = "name = 'a'\nduration = '300s'\nwarmup = '60s'\ndrain = '0s'\nreplications = 1\npolicy = 'vllm_data_parallel'
         workload = { arrivals.closed_loop = { clients = 512, think.constant.mean = '10ms' }, tokens = { prompt = 2000, output = 6000 } }
-        [[servers]]\ncount = 8\ncapacity = 64\nbacklog = 'unbounded'\nmemory.size = 400_000
+        [[servers]]\ncount = 8\nconcurrency = 64\nbacklog = 'unbounded'\ncache.size = 400_000
         tokens = { prefill = '20000/s', step = '15ms', context = '20us' }";
     let room = Sandbox::with_files(&[("a.toml", text)]);
     room.stdout("run a.toml --out out");

@@ -17,7 +17,7 @@ fn scenario(nodes: u32, servers: u32, duration: &str, lines: &str) -> String {
         "name = \"memory\"\nreplications = 1\nduration = \"{duration}\"\nwarmup = \"0s\"\n\
          engine.sample_interval = \"{duration}\"\n\
          [nodes]\ncount = {nodes}\n\
-         [[servers]]\ncount = {servers}\ncapacity = 4\nservice.exponential = {{ mean = \"10ms\" }}\n\
+         [[servers]]\ncount = {servers}\nconcurrency = 4\nservice_time.exponential = {{ mean = \"10ms\" }}\n\
          {policy}\n{lines}\n"
     )
 }
@@ -61,7 +61,7 @@ fn peak_memory_matches_the_estimate() {
             "count = 51\n",
             "count = { a = 1, b = 50 }\nbacklog = \"unbounded\"\n",
         );
-    let health_rules = "[health_checks]\n[outlier_ejection]\n[trust]";
+    let health_rules = "[health_checks]\n[outlier_detection]\n[trust]";
     let cases = [
         ("servers", scenario(1, 30_000, "100ms", NORMAL_LOAD)),
         (

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use crate::sandbox::{Sandbox, assert_contains, run};
 
 const FLEET: &str = "name = \"odd\"\nduration = \"2s\"\nwarmup = \"0s\"\n[[servers]]\ncount = 4\n\
-    capacity = 2\nservice.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
+    concurrency = 2\nservice_time.constant = { mean = \"1ms\" }\n[policy.random]\n[workload]\n";
 
 /// Returns a stream on which every write fails.
 fn full_device() -> Stdio {
@@ -88,8 +88,8 @@ fn traces_are_checked_before_a_run() {
 #[test]
 fn a_run_ends_before_the_memory_is_full() {
     let sandbox = Sandbox::with_files(&[]);
-    let heavy = "[[servers]]\ncapacity = 1\nweight = 1e6\nbacklog = \"unbounded\"\n\
-                 service.constant = { mean = \"1ms\" }\n";
+    let heavy = "[[servers]]\nconcurrency = 1\nweight = 1e6\nbacklog = \"unbounded\"\n\
+                 service_time.constant = { mean = \"1ms\" }\n";
     let text = FLEET
         .replace("2s", "1h")
         .replace("random", "weighted_random")

@@ -173,7 +173,7 @@ fn the_exit_code_identifies_the_kind_of_failure() {
 fn each_policy_gets_separate_files() {
     let policies = "policy = { 'a b' = { of = 'random' }, a_b = { of = 'random' }, 'a/b' = { of = 'random' } }\n";
     let scenario = "name = 'x'\nduration = '1s'\nreplications = 2\n\
-                    servers = [{ capacity = 1, service.constant.mean = '9ms' }]\n\
+                    servers = [{ concurrency = 1, service_time.constant.mean = '9ms' }]\n\
                     workload.arrivals.poisson.rate = '50%'\n";
     let sandbox = Sandbox::with_files(&[("named.toml", &(policies.to_owned() + scenario))]);
     let (code, _, errors) = sandbox.lbsim("run named.toml --out out");

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::sandbox::{Sandbox, assert_contains};
 
 /// A small fleet. The long network delay makes the simulation take fewer steps.
-const LOAD: &str = "--rate 40/s --concurrency 4 --set servers.0.service.exponential.mean=100ms \
+const LOAD: &str = "--rate 40/s --concurrency 4 --set servers.0.service_time.exponential.mean=100ms \
                     --set network.node_server.constant.mean=10ms";
 
 fn haproxy(directives: &str) -> String {

@@ -111,7 +111,7 @@ fn the_summary_shows_results_and_their_location() {
 /// decides the verdict, both here and in `lbsim compare`.
 #[test]
 fn the_sweep_file_selects_the_metrics() {
-    let requested = "view_error_mean latency_ms_p99 latency_ms_mean success_rate control_bytes_per_s goodput_per_s utilisation";
+    let requested = "view_error_mean latency_ms_p99 latency_ms_mean success_rate control_bytes_per_s goodput_per_s utilization";
     let names = format!("metrics = [\"{}\"]\n", requested.replace(' ', "\", \""));
     let sandbox =
         Sandbox::new(&SWEEP.replace("replications = 3\n", &format!("replications = 3\n{names}")));

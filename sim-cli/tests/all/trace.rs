@@ -11,12 +11,12 @@ use sim_core::settings::tables::built_in;
 use crate::sandbox::ROOT;
 
 /// The scenario to which each trace is added, so that its keys are validated as in a real file.
-const SCENARIO: &str = "name = \"trace\"\nduration = \"1s\"\n[[servers]]\ncount = 1\ncapacity = 1\n\
-                        backlog = 0\nservice.constant = { mean = \"1ms\" }\n";
+const SCENARIO: &str = "name = \"trace\"\nduration = \"1s\"\n[[servers]]\ncount = 1\nconcurrency = 1\n\
+                        backlog = 0\nservice_time.constant = { mean = \"1ms\" }\n";
 
 /// The servers for a trace of LLM prompts.
 const LLM_SERVERS: &str =
-    "[{ capacity = 1, memory.size = 1000000, tokens = { prefill = \"1/s\", step = \"1s\" } }]";
+    "[{ concurrency = 1, cache.size = 1000000, tokens = { prefill = \"1/s\", step = \"1s\" } }]";
 
 fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
     let key = |key: &str| format!("workload.arrivals.trace.{key}");
@@ -118,7 +118,7 @@ fn every_sample_is_read() {
     ] {
         let file = Path::new(ROOT).join("data/traces").join(name);
         let settings = if format == "csv" {
-            "service=service_us key=key"
+            "service_time=service_us key=key"
         } else {
             ""
         };

@@ -350,7 +350,7 @@ fn invalid_requests_get_errors_and_the_server_keeps_running() {
 fn an_animation_ends_with_the_metrics_of_lbsim_run() {
     let ui = Ui::new(SMALL);
     let edits = json!([{ "set": "workload.arrivals.poisson.rate", "to": "80%" },
-        { "add": "faults", "to": "{ at = '1s', for = '500ms', crash = { servers = '3..4', silent = true } }" }]);
+        { "add": "faults", "to": "{ at = '1s', for = '500ms', crash = { servers = '3..4', mode = 'hang' } }" }]);
     let sides = json!(["random", "haproxy_leastconn"]);
     let (header, frames, last) =
         ui.animation(&json!({ "toml": SMALL, "edits": edits, "sides": sides }));

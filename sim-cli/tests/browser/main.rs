@@ -18,8 +18,8 @@ count = 2
 
 [[servers]]
 count = 12
-capacity = 4
-service.exponential = { mean = "50ms" }
+concurrency = 4
+service_time.exponential = { mean = "50ms" }
 
 [workload]
 arrivals.poisson = { rate = "60%" }
@@ -37,20 +37,20 @@ const HANGS: &str = r#"
 [[faults]]
 at = "4s"
 for = "2s"
-crash = { servers = "3..4", silent = true }
+crash = { servers = "3..4", mode = "hang" }
 "#;
 
 const SWEEP: &str = r#"
 name = "sweep"
 base = "twelve.toml"
 replications = 2
-metrics = ["latency_ms_mean", "utilisation"]
+metrics = ["latency_ms_mean", "utilization"]
 set = { duration = "2s" }
 axes = { "heartbeat.interval" = ["10ms", "20ms"] }
 
 [[zip]]
 servers.0.count = [8, 9, 10]
-servers.0.capacity = [2, 2, 3]
+servers.0.concurrency = [2, 2, 3]
 "#;
 
 /// JavaScript helpers that count elements and read their text.
@@ -550,11 +550,11 @@ fn reports_draw_their_charts() {
         return [texts('option'), first, texts('figcaption')];";
     let options = [
         "latency_ms_mean",
-        "utilisation",
+        "utilization",
         "servers.0.count",
         "heartbeat.interval",
     ];
-    let caption = ["utilisation [share] over servers.0.count"];
+    let caption = ["utilization [share] over servers.0.count"];
     open(
         "sweep sweep.toml --out out",
         lines,

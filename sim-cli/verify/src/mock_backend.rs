@@ -51,7 +51,7 @@ impl<'a> MockBackend<'a> {
             demand_is_service: setup.demand_is_service,
             generation: 0,
             down: None,
-            slots: group.capacity,
+            slots: group.concurrency,
             slow: None,
             failing: None,
             is_stopping: false,
@@ -75,8 +75,8 @@ impl<'a> MockBackend<'a> {
                 self.failing = Some((share, passes_checks));
             }
             ServerChange::EndFailFast => self.failing = None,
-            ServerChange::SetCapacity(slots) => self.slots = slots,
-            ServerChange::RestoreCapacity => self.slots = self.group.capacity,
+            ServerChange::SetConcurrency(slots) => self.slots = slots,
+            ServerChange::RestoreConcurrency => self.slots = self.group.concurrency,
             ServerChange::Stop => self.is_stopping = true,
             // These changes would have to be signaled to the proxy, which is not emulated.
             ServerChange::Drain

@@ -384,7 +384,7 @@ impl<'a> Testbed<'a> {
             tokens.into_iter().find_map(|token| sockets.remove(token))
         };
         match change {
-            ServerChange::Crash(CrashMode::Refusing) => {
+            ServerChange::Crash(CrashMode::Exit) => {
                 let belongs_to_server = |role| {
                     is_listener(role)
                         || matches!(role, Role::Server { id: server, .. } if server == id)

@@ -1,6 +1,6 @@
 //! Tables that set goals for results.
 //!
-//! `[target]` sets confidence intervals, and `[expect]` and `[objective]` set bounds. Their keys
+//! `[target]` sets confidence intervals, and `[expect]` and `[slo]` set bounds. Their keys
 //! are metric names. `[workload.goals]` sets latency targets for individual LLM responses.
 
 use super::PolicyConfig;
@@ -15,9 +15,9 @@ settings! {
     #[derive(Copy, Eq)]
     pub struct TokenGoals {
         /// Maximum time to first token (TTFT) for a response to count as goodput.
-        "first_token" => first_token_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
+        "ttft" => ttft_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
         /// Maximum mean time per output token (TPOT) for a response to count as goodput.
-        "token_gap" => token_gap_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
+        "tpot" => tpot_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
     }
 }
 
@@ -37,14 +37,17 @@ pub struct Expectation {
 /// The comparison operators. Longer ones come first, because `<=` also starts with `<`.
 const COMPARISONS: [&str; 4] = ["<=", ">=", "<", ">"];
 
-/// Parses a bound such as `">= 0.99"`.
+/// Parses a bound such as `">= 0.99"` or `"<= 1%"`.
 fn parse_bound(text: &str) -> Option<(&'static str, f64)> {
     let text = text.trim();
     let comparison = COMPARISONS
         .into_iter()
         .find(|sign| text.starts_with(sign))?;
     let number = &text[comparison.len()..];
-    let bound: f64 = number.trim().parse().ok()?;
+    let bound: f64 = match number.strip_suffix('%') {
+        Some(percent) => percent.trim().parse::<f64>().ok()? / 100.0,
+        None => number.trim().parse().ok()?,
+    };
     bound.is_finite().then_some((comparison, bound))
 }
 
@@ -66,7 +69,7 @@ fn refuse_name(
 /// Splits `name` into an optional policy and a metric. Returns `None` if either is unknown.
 ///
 /// A prefix that names a dependency or a request kind stays part of the metric, as in
-/// `database.utilisation`.
+/// `database.utilization`.
 fn split_metric_name<'n>(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
@@ -187,7 +190,7 @@ impl ValueType<Vec<PrecisionTarget>> for HalfWidths {
     }
 }
 
-/// The value type of `[expect]` and `[objective]`. It holds the policies that a bound may name.
+/// The value type of `[expect]` and `[slo]`. It holds the policies that a bound may name.
 pub(super) struct Bounds<'a>(pub &'a [PolicyConfig]);
 
 impl ValueType<Vec<Expectation>> for Bounds<'_> {

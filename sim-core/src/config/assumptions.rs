@@ -1,4 +1,4 @@
-//! The `[[guessed]]` tables: values that are assumed rather than known. `lbsim import` writes them
+//! The `[[assumptions]]` tables: values that are assumed rather than known. `lbsim import` writes them
 //! when its input leaves a setting open.
 
 use std::fmt;
@@ -13,12 +13,12 @@ settings! {
     pub struct Assumption {
         /// Key whose value is assumed. Changing it in the file or setting it with `--set` removes
         /// the assumption. Does not affect results.
-        "key" => key: String = "servers.0.capacity".to_owned(),
+        "key" => key: String = "servers.0.concurrency".to_owned(),
             NonEmptyText("a key of the scenario"), "required";
         /// The assumed value.
         "value" => value: String = "16".to_owned(), raw_toml("any value"), "required";
         /// Hint that tells the user what to find out and how to set it.
-        "ask" => hint: String = "How busy are your servers?".to_owned(),
+        "hint" => hint: String = "How busy are your servers?".to_owned(),
             NonEmptyText("a question"), "required";
     }
 }
@@ -44,7 +44,7 @@ pub fn remove_overridden_assumptions(root: &mut TomlNode) {
                 && actual.value.to_string() == value.value.to_string()
         })
     };
-    let Some(Value::List(rows)) = root.get("guessed").map(|rows| &rows.value) else {
+    let Some(Value::List(rows)) = root.get("assumptions").map(|rows| &rows.value) else {
         return;
     };
     let remaining = rows
@@ -52,7 +52,7 @@ pub fn remove_overridden_assumptions(root: &mut TomlNode) {
         .filter(|row| is_still_assumed(row))
         .cloned()
         .collect();
-    root.entry_mut("guessed")
+    root.entry_mut("assumptions")
         .expect("the key was found above")
         .node
         .value = Value::List(remaining);
@@ -81,13 +81,13 @@ mod tests {
     #[test]
     fn setting_a_key_removes_its_assumption() {
         let file = "name = 'x'\nduration = '1s'\nworkload.arrivals.poisson.rate = '60%'\n\
-                    [[servers]]\ncapacity = 16\nservice.exponential.mean = '50ms'\n";
+                    [[servers]]\nconcurrency = 16\nservice_time.exponential.mean = '50ms'\n";
         let assumption = |key: &str, value: &str| {
-            format!("[[guessed]]\nkey = '{key}'\nvalue = {value}\nask = '{key}?'\n")
+            format!("[[assumptions]]\nkey = '{key}'\nvalue = {value}\nhint = '{key}?'\n")
         };
         let assumptions = [
-            assumption("servers.0.capacity", "16"),
-            assumption("servers.0.service.exponential.mean", "'50ms'"),
+            assumption("servers.0.concurrency", "16"),
+            assumption("servers.0.service_time.exponential.mean", "'50ms'"),
             assumption("workload.arrivals.poisson.rate", "'60%'"),
         ];
         let text = file.to_owned() + &assumptions.concat();
@@ -105,13 +105,16 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         let [capacity, service, rate] = [
-            "servers.0.capacity",
-            "servers.0.service.exponential.mean",
+            "servers.0.concurrency",
+            "servers.0.service_time.exponential.mean",
             "workload.arrivals.poisson.rate",
         ];
         assert_eq!(remaining(&text, &[]), [capacity, service, rate]);
         assert_eq!(
-            remaining(&text.replace("\ncapacity = 16", "\ncapacity = 8"), &[]),
+            remaining(
+                &text.replace("\nconcurrency = 16", "\nconcurrency = 8"),
+                &[]
+            ),
             [service, rate]
         );
         // An override confirms the value even if it equals the assumed one.
@@ -122,7 +125,7 @@ mod tests {
         assert_eq!(
             remaining(
                 &text,
-                &[("servers.0.service", "{ constant = { mean = '9ms' } }")]
+                &[("servers.0.service_time", "{ constant = { mean = '9ms' } }")]
             ),
             [capacity, rate]
         );

@@ -177,7 +177,7 @@ impl ScaledGroup {
                 slots: if group.behavior.tokens.is_some() {
                     1
                 } else {
-                    group.capacity
+                    group.concurrency
                 },
                 grace_ns: scenario.notification_delay_ns().unwrap_or(0),
             })

@@ -1,4 +1,4 @@
-//! The `[servers.N.memory]` table, which gives each server an LRU cache, and estimates of its hit
+//! The `[servers.N.cache]` table, which gives each server an LRU cache, and estimates of its hit
 //! ratio.
 
 use super::{CallsConfig, RequestKind, Scenario, ServerGroup, WorkloadConfig, requests};
@@ -17,10 +17,10 @@ settings! {
         "size" => size: u64 = 1_000, count(1..).with_unit("keys"), "required";
         /// Extra service time on a cache miss, such as a fetch from the origin or a disk. The
         /// request occupies the server during this time.
-        "miss" => miss: Option<ServiceDistribution> = None,
-            optional(Summarized("distribution", "as servers.N.service", OneOf));
+        "miss_penalty" => miss_penalty: Option<ServiceDistribution> = None,
+            optional(Summarized("distribution", "as servers.N.service_time", OneOf));
         /// Time to live of a cache entry.
-        "keep" => ttl_ns: Option<Nanos> = None, OrWord("for ever", POSITIVE_TIME);
+        "ttl" => ttl_ns: Option<Nanos> = None, OrWord("forever", POSITIVE_TIME);
     }
 }
 
@@ -31,17 +31,17 @@ impl ServerGroup {
             .behavior
             .cache
             .as_ref()
-            .and_then(|memory| memory.miss.as_ref());
+            .and_then(|memory| memory.miss_penalty.as_ref());
         miss.map_or(0.0, ServiceDistribution::mean_ns)
     }
 
     /// Estimates the requests per second that one server can serve at the given cache miss ratio.
     pub(super) fn requests_per_s(&self, kinds: &[RequestKind], miss_ratio: f64) -> f64 {
         let calls = self.behavior.calls.as_ref();
-        let service_ns = requests::mean_ns(kinds, self.service.mean_ns()) / self.speed
+        let service_ns = requests::mean_ns(kinds, self.service_time.mean_ns()) / self.speed
             + miss_ratio * self.miss_ns();
         let busy_ns = service_ns + calls.map_or(0.0, CallsConfig::wait_ns);
-        let per_s = f64::from(self.capacity) * 1e9 / busy_ns;
+        let per_s = f64::from(self.concurrency) * 1e9 / busy_ns;
         calls.map_or(per_s, |calls| calls.cap_throughput(per_s))
     }
 }
@@ -190,20 +190,25 @@ impl Scenario {
             };
             let message = ErrorMessage::new(
                 "is missing: how much longer does a request take that finds nothing? help: \
-                 write miss.constant.mean = \"50ms\"",
+                 write miss_penalty.constant.mean = \"50ms\"",
             );
-            let is_valid = memory.miss.is_some() || group.behavior.tokens.is_some();
+            let is_valid = memory.miss_penalty.is_some() || group.behavior.tokens.is_some();
             checker.check(
                 is_valid,
-                &format!("servers.{index}.memory.miss"),
+                &format!("servers.{index}.cache.miss_penalty"),
                 &[],
                 message,
             );
         }
         let message =
             ErrorMessage::new("the trace states how long requests take, whatever servers remember")
-                .help("leave `service` out of the trace, or take servers.N.memory out");
+                .help("leave `service_time` out of the trace, or take servers.N.cache out");
         let is_valid = !self.workload.has_traced_service_times();
-        checker.check(is_valid, "workload.arrivals.trace.service", &[], message);
+        checker.check(
+            is_valid,
+            "workload.arrivals.trace.service_time",
+            &[],
+            message,
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The `[fleet.NAME]` tables: dependencies that servers call in a multi-tier system.
+//! The `[dependency.NAME]` tables: dependencies that servers call in a multi-tier system.
 //!
 //! Each dependency is a [`Scenario`] of its own, built from its table and the keys that apply to
 //! the whole file. The fleets form a tree whose root is the front tier, so each dependency has
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::faults::{Fault, FaultKind};
 use super::proxy_profiles::{self, is_in_tables, merge_into};
-use super::scenario::{Scenario, ScenarioSource, rename_system_to_policy};
+use super::scenario::{Scenario, ScenarioSource};
 use super::topology::ServerGroup;
 use crate::settings::error::ConfigError;
 use crate::settings::overrides::expand_shorthand;
@@ -31,14 +31,14 @@ const FILE_ONLY_KEYS: [&str; 9] = [
     "replications_max",
     "target",
     "expect",
-    "objective",
+    "slo",
     "drill",
-    "guessed",
-    "fleet",
+    "assumptions",
+    "dependency",
 ];
 /// Defaults for a group that sets `calls` but no capacity or service time, and so acts as a proxy.
 const PROXY_DEFAULTS: &str =
-    "capacity = 10000\nservice.constant.mean = '100us'\ncalls.passes_errors = true";
+    "concurrency = 10000\nservice_time.constant.mean = '100us'\ncalls.passes_errors = true";
 
 /// The name of the front tier, which receives the clients' requests.
 pub const FRONT: &str = "front";
@@ -46,7 +46,7 @@ pub const FRONT: &str = "front";
 /// A fleet that the servers of another fleet call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Dependency {
-    /// The `NAME` in `[fleet.NAME]`.
+    /// The `NAME` in `[dependency.NAME]`.
     pub name: String,
     /// The dependency's settings. Its arrival rate is the expected rate of calls.
     pub scenario: Scenario,
@@ -66,7 +66,7 @@ impl Dependency {
                 pairs.retain(|(key, _)| key != "arrivals");
             }
         }
-        let path = join("fleet", &toml_tree::format_key(&self.name));
+        let path = join("dependency", &toml_tree::format_key(&self.name));
         format!(
             "\n[{path}]\n{}",
             self.scenario.sections(&(path.clone() + "."), pairs)
@@ -127,7 +127,7 @@ impl DependencyTable {
     }
 
     fn path(&self) -> String {
-        join("fleet", &toml_tree::format_key(&self.name))
+        join("dependency", &toml_tree::format_key(&self.name))
     }
 
     /// Adds the settings that are derived from other fleets: the engine's time steps, the arrival
@@ -179,7 +179,7 @@ fn complete_groups(tree: &mut TomlNode) {
             continue;
         };
         expand_shorthand(calls);
-        if !["capacity", "service", "tokens"]
+        if !["concurrency", "service_time", "tokens"]
             .iter()
             .any(|key| group.has(key))
         {
@@ -217,16 +217,16 @@ fn remove_forbidden_keys(
     );
 }
 
-/// Returns the entries of the `[fleet]` table without the keys that a dependency may not set.
+/// Returns the entries of the `[dependency]` table without the keys that a dependency may not set.
 /// Returns `None` if a value is not a table.
 fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
-    let Some(fleet) = root.get("fleet") else {
+    let Some(fleet) = root.get("dependency") else {
         return Some(Vec::new());
     };
     let Value::Table(mut entries) = fleet.value.clone() else {
         reader.reject_type(
             &Item {
-                path: "fleet".into(),
+                path: "dependency".into(),
                 node: fleet,
             },
             "a table",
@@ -234,7 +234,7 @@ fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>
         return None;
     };
     for Entry { key, node, .. } in &mut entries {
-        let path = join("fleet", &toml_tree::format_key(key));
+        let path = join("dependency", &toml_tree::format_key(key));
         if !matches!(node.value, Value::Table(_)) {
             reader.reject_type(&Item { path, node }, "a table");
             return None;
@@ -247,10 +247,9 @@ fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>
             );
             error.fix = Some("choose another name".to_owned());
         }
-        reader.errors.extend(rename_system_to_policy(node));
         let rejection = Rejection {
             problem: "is the same for all fleets".into(),
-            fix: "write it for the whole file, outside of [fleet]".into(),
+            fix: "write it for the whole file, outside of [dependency]".into(),
         };
         let keys = [&INHERITED_KEYS[..], &FILE_ONLY_KEYS].concat();
         remove_forbidden_keys(reader, &path, node, &keys, &rejection);
@@ -285,8 +284,9 @@ fn check_call(
     if !names.contains(&name) {
         let suggestion =
             nearest(name, &names).map(|suggestion| format!("did you mean `{suggestion}`?"));
-        let fix = suggestion
-            .unwrap_or_else(|| format!("add a section [fleet.{}]", toml_tree::format_key(name)));
+        let fix = suggestion.unwrap_or_else(|| {
+            format!("add a section [dependency.{}]", toml_tree::format_key(name))
+        });
         return Some(Rejection {
             problem: "there is no such fleet".to_owned(),
             fix,
@@ -343,7 +343,7 @@ pub fn discover(
     let is_unused = |entry: &&Entry| discovered.iter().all(|table| table.name != entry.key);
     // Report an unused dependency only if there is no other error, such as a typo in `calls`.
     if let (Some(unused), true) = (entries.iter().find(is_unused), reader.errors.is_empty()) {
-        let path = join("fleet", &toml_tree::format_key(&unused.key));
+        let path = join("dependency", &toml_tree::format_key(&unused.key));
         let error = reader.reject_at(&path, Some(&unused.key_location), "nobody calls this fleet");
         let name = quoted(&unused.key);
         error.fix = Some(format!(
@@ -376,14 +376,14 @@ fn new_dependencies<'e>(
     let groups = groups(table.map_or(root, |table| &mut table.tree)).to_vec();
     let mut new: Vec<&Entry> = Vec::new();
     for (index, group) in groups.iter().enumerate() {
-        let Some(node) = group.at("calls.fleet") else {
+        let Some(node) = group.at("calls.to") else {
             continue;
         };
         let Value::Text(name) = &node.value else {
             continue;
         };
         if let Some(Rejection { problem, fix }) = check_call(name, caller, known, entries) {
-            let path = join(&path, &format!("servers.{index}.calls.fleet"));
+            let path = join(&path, &format!("servers.{index}.calls.to"));
             reader.reject(&Item { path, node }, problem).fix = Some(fix);
         } else if !known.iter().any(|table| table.name == *name)
             && !new.iter().any(|entry| entry.key == *name)
@@ -462,17 +462,17 @@ pub fn read(
     errors
 }
 
-/// Marks the `fleet` key as known and validates the dependencies. [`read`] and
+/// Marks the `dependency` key as known and validates the dependencies. [`read`] and
 /// [`Scenario::to_toml`] do the actual reading and writing.
 pub fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
-        KeyVisitor::Read(reader, section) => drop(section.get(reader, "fleet")),
+        KeyVisitor::Read(reader, section) => drop(section.get(reader, "dependency")),
         // `keys.toml` documents this key.
         KeyVisitor::Write(_) | KeyVisitor::List(..) => {}
         KeyVisitor::Check(checker) => {
             for Dependency { name, scenario, .. } in dependencies {
                 let errors = scenario.validate().err().into_iter().flatten();
-                let path = join("fleet", name);
+                let path = join("dependency", name);
                 checker.errors.extend(errors.map(|error| ConfigError {
                     key: join(&path, &error.key),
                     ..error
@@ -523,7 +523,7 @@ impl Scenario {
         let fleets =
             std::iter::once(self).chain(self.dependencies.iter().map(|fleet| &fleet.scenario));
         let number = |(_, group): (_, &ServerGroup)| {
-            Some(self.dependency_index(&group.behavior.calls.as_ref()?.fleet)? + 1)
+            Some(self.dependency_index(&group.behavior.calls.as_ref()?.to)? + 1)
         };
         let called = |fleet: &Self| {
             fleet

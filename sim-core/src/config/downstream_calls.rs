@@ -11,10 +11,10 @@ settings! {
     /// Calls to a dependency. A request makes them after its own work. It keeps its slot until they
     /// return, but uses no CPU in the meantime.
     pub struct CallsConfig {
-        /// The dependency, a `[fleet.NAME]`, that each request calls after its own work. `calls =
+        /// The dependency, a `[dependency.NAME]`, that each request calls after its own work. `calls =
         /// "NAME"` is short for this key.
-        "fleet" => fleet: String = "database".to_owned(),
-            NonEmptyText("the name of a [fleet.NAME]"), "required";
+        "to" => to: String = "database".to_owned(),
+            NonEmptyText("the name of a [dependency.NAME]"), "required";
         /// Mean number of sequential calls per request. With 0.3, 30% of requests make one call.
         "each" => each: f64 = 1.0, above(0.0).to(1000.0);
         /// Maximum calls in flight per server, such as the size of its connection pool or its
@@ -46,7 +46,7 @@ settings! {
 impl CallsConfig {
     /// Copies the latency and capacity of the called dependency from `costs`, if it is listed.
     pub(super) fn set_cost(&mut self, costs: &BTreeMap<String, CallCost>) {
-        if let Some(cost) = costs.get(&self.fleet) {
+        if let Some(cost) = costs.get(&self.to) {
             self.latency_ns = cost.latency_ns;
             self.capacity_per_s = cost.capacity_per_s;
         }
@@ -74,13 +74,13 @@ pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, 
     for (group, per_s) in groups {
         total += per_s;
         if let Some(CallsConfig {
-            fleet,
+            to,
             each,
             capacity_per_s,
             ..
         }) = &group.behavior.calls
         {
-            calls.entry(fleet).or_insert((0.0, *capacity_per_s)).0 += each * per_s;
+            calls.entry(to).or_insert((0.0, *capacity_per_s)).0 += each * per_s;
         }
     }
     // Convert each dependency's capacity from calls to requests of this fleet.
@@ -121,7 +121,7 @@ impl Scenario {
                 .behavior
                 .calls
                 .as_ref()
-                .filter(|calls| calls.fleet == fleet)?;
+                .filter(|calls| calls.to == fleet)?;
             Some(calls.each * share(group))
         });
         let each = calls.sum::<f64>() / self.servers.iter().map(share).sum::<f64>();

@@ -80,9 +80,9 @@ pub enum ServerChange {
     /// Ends the immediate errors.
     EndFailFast,
     /// Sets the number of requests that the server can serve concurrently.
-    SetCapacity(u32),
+    SetConcurrency(u32),
     /// Restores the configured capacity.
-    RestoreCapacity,
+    RestoreConcurrency,
     /// A new server starts. It can reuse the ID of one that has left.
     Join,
     /// The server announces that it wants no new requests.
@@ -104,21 +104,11 @@ pub enum ServerChange {
 pub enum CrashMode {
     /// Its connections are reset, and new ones are refused.
     #[default]
-    Refusing,
+    Exit,
     /// It accepts connections but never responds.
-    Hanging,
+    Hang,
     /// Its host is unreachable, so connection attempts hang until they time out.
     Unreachable,
-}
-
-impl CrashMode {
-    const fn new(is_silent: bool, vanishes: bool) -> Self {
-        match (is_silent, vanishes) {
-            (_, true) => Self::Unreachable,
-            (true, _) => Self::Hanging,
-            _ => Self::Refusing,
-        }
-    }
 }
 
 /// A change to the heartbeats of a server.
@@ -258,7 +248,7 @@ impl Shutdown {
             (_, Some(known_ns)) if pre_stop_ns > 0 && serves_ns >= known_ns => {
                 (known_ns, ServerChange::Close)
             }
-            _ => (serves_ns, ServerChange::Crash(CrashMode::Refusing)),
+            _ => (serves_ns, ServerChange::Crash(CrashMode::Exit)),
         };
         let signal_ns = grace_ns
             .filter(|ns| *ns > 0)
@@ -307,10 +297,10 @@ impl FaultSchedule {
             };
             // There is no wildcard arm, so a new kind does not compile until it is handled.
             match &fault.kind {
-                &FaultKind::Crash { silent, vanish, .. } => {
+                &FaultKind::Crash { mode, .. } => {
                     span.add_changes(
                         &mut servers,
-                        ServerChange::Crash(CrashMode::new(silent, vanish)),
+                        ServerChange::Crash(mode),
                         ServerChange::Recover,
                     );
                 }
@@ -338,11 +328,11 @@ impl FaultSchedule {
                 &FaultKind::BadRequests { requests, .. } => {
                     span.apply_at(&mut bad_requests, fault.at_ns, requests);
                 }
-                &FaultKind::Capacity { slots, .. } => {
+                &FaultKind::Concurrency { limit, .. } => {
                     span.add_changes(
                         &mut servers,
-                        ServerChange::SetCapacity(slots),
-                        ServerChange::RestoreCapacity,
+                        ServerChange::SetConcurrency(limit),
+                        ServerChange::RestoreConcurrency,
                     );
                 }
                 FaultKind::Drain { .. } => {
@@ -367,10 +357,10 @@ impl FaultSchedule {
                 &FaultKind::Flap {
                     period_ns,
                     up,
-                    silent,
+                    mode,
                     ..
                 } => {
-                    let crash = ServerChange::Crash(CrashMode::new(silent, false));
+                    let crash = ServerChange::Crash(mode);
                     for cycle in span.cycles(period_ns, up, limit_ns) {
                         cycle.add_changes(&mut servers, crash, ServerChange::Recover);
                     }

@@ -1,5 +1,5 @@
 //! Settings that decide whether a load balancer considers a server available: `[discovery]`,
-//! `[health_checks]`, `[outlier_ejection]`, `[trust]`, `[view]`, the circuit breakers and
+//! `[health_checks]`, `[outlier_detection]`, `[trust]`, `[view]`, the circuit breakers and
 //! `on_no_server`.
 
 use super::Backoff;
@@ -16,7 +16,7 @@ settings! {
         /// Active health checks, if enabled.
         "health_checks" => health_checks: Option<HealthChecks> = None, optional(Table);
         /// Passive health checks, if enabled.
-        "outlier_ejection" => outlier_detection: Option<OutlierDetection> = None, optional(Table);
+        "outlier_detection" => outlier_detection: Option<OutlierDetection> = None, optional(Table);
         /// Fraction of healthy servers below which a load balancer panics. It then ignores health
         /// checks, ejections and missing heartbeats. 0 disables panic; 0.000001 panics only when no
         /// server is healthy, as AWS does.
@@ -166,7 +166,7 @@ settings! {
     #[derive(Copy)]
     pub struct OutlierDetection {
         /// Consecutive errors, lost requests and timeouts before a load balancer ejects a server. 0
-        /// disables this rule. No server is ejected without an `[outlier_ejection]` table.
+        /// disables this rule. No server is ejected without an `[outlier_detection]` table.
         "consecutive_failures" => consecutive_failures: u32 = 5, count(..).with_unit("responses");
         /// Whether responses to the `bad_requests` fault count as server failures. If so, one
         /// client can get a healthy server ejected.

@@ -24,7 +24,7 @@ settings! {
         /// Random variation of the interval. Each gap is interval x U(1 - jitter, 1 + jitter).
         "jitter" => jitter: f64 = 0.0, at_least(0.0).below(1.0), "0";
         /// Whether all servers send their heartbeats in phase, starting at time 0.
-        "synchronised" => synchronised: bool = false, Flag;
+        "synchronized" => synchronized: bool = false, Flag;
         /// Probability that a heartbeat to one load balancer is lost.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
         /// Which load balancers receive each heartbeat.
@@ -88,7 +88,7 @@ impl HeartbeatConfig {
     pub(super) fn with_polling(&self, poll_ns: Option<Nanos>) -> Self {
         let polls = |interval_ns| Self {
             interval_ns,
-            synchronised: true,
+            synchronized: true,
             ..self.clone()
         };
         poll_ns

@@ -23,8 +23,8 @@ settings! {
     ///
     /// It prefills one prompt at a time, skipping any cached prefix. Decoding pauses during a
     /// prefill unless `chunk` is set. Each decode step generates one token for every request in
-    /// service. The group's `capacity` is the batch size (`max_num_seqs` in vLLM), and
-    /// `memory.size` is the size of the GPU's KV cache in tokens.
+    /// service. The group's `concurrency` is the batch size (`max_num_seqs` in vLLM), and
+    /// `cache.size` is the size of the GPU's KV cache in tokens.
     #[derive(Copy)]
     pub struct LlmConfig {
         /// Prefill throughput of an idle server, in prompt tokens.
@@ -213,7 +213,7 @@ impl Scenario {
             .cache
             .as_ref()
             .map_or(f64::INFINITY, |memory| memory.size as f64);
-        let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.capacity.into());
+        let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.concurrency.into());
         let context = in_service * (shared + history + unique + output / 2.0) / 1e3;
         let step_ns = tokens.step_ns + tokens.context_ns * context;
         let prefill_ns = prefilled / tokens.prefill_per_s * 1e9;
@@ -321,7 +321,7 @@ impl Scenario {
             let is_valid = memory.is_none_or(|memory| memory.size >= max_tokens);
             checker.check(
                 is_valid,
-                &format!("servers.{index}.memory.size"),
+                &format!("servers.{index}.cache.size"),
                 &["workload"],
                 message,
             );
@@ -329,10 +329,10 @@ impl Scenario {
                 "has no effect where servers count tokens: they read again what they miss",
             )
             .help("leave it out");
-            let is_valid = memory.is_none_or(|memory| memory.miss.is_none());
+            let is_valid = memory.is_none_or(|memory| memory.miss_penalty.is_none());
             checker.check(
                 is_valid,
-                &format!("servers.{index}.memory.miss"),
+                &format!("servers.{index}.cache.miss_penalty"),
                 &[],
                 message,
             );
@@ -340,7 +340,7 @@ impl Scenario {
                 "is missing: how many tokens fit into the GPU's memory? vLLM prints it at its \
                  start: \"GPU KV cache size\"",
             );
-            let key = format!("servers.{index}.memory");
+            let key = format!("servers.{index}.cache");
             checker.check(group.behavior.cache.is_some(), &key, &[], message);
             let ServerBehavior {
                 cache: memory,

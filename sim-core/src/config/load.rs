@@ -129,7 +129,7 @@ impl Scenario {
     pub fn slots(&self) -> u64 {
         self.servers
             .iter()
-            .map(|group| u64::from(group.count) * u64::from(group.capacity))
+            .map(|group| u64::from(group.count) * u64::from(group.concurrency))
             .sum()
     }
 
@@ -158,7 +158,7 @@ impl Scenario {
             ..
         } = &self.network;
         let (default_service, outbound, inbound) = (
-            group.service.sampler(),
+            group.service_time.sampler(),
             node_server.sampler(),
             server_node.sampler(),
         );
@@ -352,10 +352,10 @@ mod tests {
 
     #[test]
     fn latencies_without_queue_are_service_and_network() {
-        let service = ServiceDistribution::Exponential { mean_ns: 10e6 };
+        let service_time = ServiceDistribution::Exponential { mean_ns: 10e6 };
         let group = ServerGroup {
             speed: 2.0,
-            service,
+            service_time,
             ..ServerGroup::default()
         };
         let latencies = Scenario::default()

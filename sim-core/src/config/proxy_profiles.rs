@@ -58,7 +58,7 @@ pub static SHARED_KEYS: LazyLock<Vec<String>> = LazyLock::new(|| {
 static KEYS_IGNORED_BY_PROXIES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
         keys_of::<ReportHandling>(),
-        vec!["heartbeat", "gossip", "policy", "expect", "objective"],
+        vec!["heartbeat", "gossip", "policy", "expect", "slo"],
     ]
     .concat()
 });
@@ -200,7 +200,7 @@ fn read(
         let has =
             |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
         // Istio's locality failover works only with outlier detection.
-        let has_zones = has("outlier_ejection")
+        let has_zones = has("outlier_detection")
             && !scenario.zone_names().is_empty()
             && !scenario.has_priorities();
         merge_into(&mut tree, &system.tree(variant), &|key| {

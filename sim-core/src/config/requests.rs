@@ -5,8 +5,8 @@ use super::{ClosedLoop, FRONT, Scenario, TokenCounts};
 use crate::model::distribution::ServiceDistribution;
 use crate::settings::prelude::*;
 
-/// The name of the default request kind, which uses the servers' own `service` distribution.
-pub const DEFAULT_KIND: &str = "usual";
+/// The name of the default request kind, which uses the servers' own `service_time` distribution.
+pub const DEFAULT_KIND: &str = "default";
 /// 100% in parts per million.
 pub(super) const ALL_PPM: u32 = 1_000_000;
 
@@ -14,7 +14,7 @@ settings! {
     /// A class of requests with its own service time or token counts.
     pub struct RequestKind {
         /// Prefix of this kind's metrics, as in `export.latency_ms_p99`. Requests of no kind are
-        /// called `usual`. Does not affect results.
+        /// called `default`. Does not affect results.
         "name" => name: String = "export".to_owned(), NonEmptyText("letters, digits, - _"), "required";
         /// Fraction of `workload.arrivals` that is of this kind.
         "share" => share_ppm: u32 = 0, at_least(0.0).to(1.0);
@@ -23,8 +23,8 @@ settings! {
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
             optional(Summarized("", "{ clients = 4, think.constant.mean = \"1s\" }", Table));
         /// Service time at speed 1. It replaces the servers' own distribution.
-        "service" => service: Option<ServiceDistribution> = None,
-            optional(Summarized("distribution", "as servers.N.service", OneOf));
+        "service_time" => service_time: Option<ServiceDistribution> = None,
+            optional(Summarized("distribution", "as servers.N.service_time", OneOf));
         /// Prompt and output lengths on LLM servers. These prompts share no prefix, and
         /// `workload.goals` do not apply to them.
         "tokens" => tokens: Option<TokenCounts> = None,
@@ -66,7 +66,7 @@ pub(super) fn mean_ns(kinds: &[RequestKind], default_ns: f64) -> f64 {
     let extra_ns = |kind: &RequestKind| {
         kind.share()
             * kind
-                .service
+                .service_time
                 .as_ref()
                 .map_or(0.0, |service| service.mean_ns() - default_ns)
     };
@@ -110,7 +110,7 @@ impl Scenario {
                     .iter()
                     .any(|policy| policy.name() == kind.name);
             let message = ErrorMessage::new("cannot stand before a metric").allowed(
-                "1 to 100 letters, digits, `-` and `_`, other than `usual`, `front` and the \
+                "1 to 100 letters, digits, `-` and `_`, other than `default`, `front` and the \
                  names of other kinds and of policies",
             );
             let is_valid = is_valid_name(&kind.name) && !kind.name.contains('.') && !is_taken;
@@ -121,15 +121,18 @@ impl Scenario {
             checker.check(is_valid, &key, &[&format!("{key}.share")], message);
             let (is_valid, message) = if self.workload.tokens.is_some() {
                 let message = ErrorMessage::new("servers count tokens")
-                    .help("write tokens = { prompt = 4000, output = 500 }, and no `service`");
-                (kind.tokens.is_some() && kind.service.is_none(), message)
+                    .help("write tokens = { prompt = 4000, output = 500 }, and no `service_time`");
+                (
+                    kind.tokens.is_some() && kind.service_time.is_none(),
+                    message,
+                )
             } else {
                 let message = ErrorMessage::new("no server counts tokens").help(
-                    "write service.exponential.mean = \"1s\", and neither `tokens` nor \
+                    "write service_time.exponential.mean = \"1s\", and neither `tokens` nor \
                      `priority`",
                 );
                 (
-                    kind.service.is_some() && kind.tokens.is_none() && kind.priority == 0,
+                    kind.service_time.is_some() && kind.tokens.is_none() && kind.priority == 0,
                     message,
                 )
             };
@@ -144,14 +147,14 @@ impl Scenario {
             ErrorMessage::new("their shares are more than all requests").allowed("1 together");
         checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
         let message = ErrorMessage::new("the trace states how long requests take")
-            .help("leave `service` out of the trace");
+            .help("leave `service_time` out of the trace");
         let is_valid = self.requests.is_empty() || !self.workload.has_traced_service_times();
         checker.check(is_valid, "requests", &[], message);
         let message = ErrorMessage::new(
-            "`handshake`, and [[requests]] with a `service`, are not possible yet where servers \
+            "`handshake`, and [[requests]] with a `service_time`, are not possible yet where servers \
              have a memory",
         )
-        .help("take them out, or `memory`");
+        .help("take them out, or `cache`");
         checker.check(
             !self.nodes_compute_service_time() || !self.has_cache(),
             "servers",

@@ -12,7 +12,7 @@ use super::*;
 use crate::messages::load_signal::SignalTrigger;
 use crate::policy::settings::policies;
 use crate::settings::checker::Limits;
-use crate::settings::overrides::{Overlay, SYSTEM, apply, format_override, set};
+use crate::settings::overrides::{Overlay, apply, format_override, set};
 use crate::settings::prelude::*;
 use crate::settings::reader::{ReadFile, SourceTexts};
 use crate::settings::toml_tree::{self, parse_file};
@@ -110,7 +110,7 @@ settings! {
         "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(policies);
         /// The SLO: a bound on a metric that must hold during each `lbsim drill` test. Does not
         /// affect results.
-        "objective" => slo: Vec<Expectation> = Vec::new(), Bounds(policies);
+        "slo" => slo: Vec<Expectation> = Vec::new(), Bounds(policies);
         /// Protocol between load balancers and servers. `lbsim drill` recommends HTTP directives
         /// only for `http`. Does not affect results.
         "protocol" => protocol: Protocol = Protocol::Http, OneOf;
@@ -123,7 +123,7 @@ settings! {
         /// Custom and required failure tests.
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
         /// Values in this scenario that are assumed rather than known.
-        "guessed" => assumptions: Vec<Assumption> = Vec::new(), Tables;
+        "assumptions" => assumptions: Vec<Assumption> = Vec::new(), Tables;
         => Self::check;
     }
 }
@@ -223,12 +223,10 @@ impl ScenarioSource<'_> {
         overlay_text: &str,
         overlays: &[Overlay<'_>],
     ) -> Result<Scenario, Vec<ConfigError>> {
-        let mut errors: Vec<_> = rename_system_to_policy(&mut root).into_iter().collect();
-        errors.extend(
-            overlays
-                .iter()
-                .filter_map(|overlay| set(&mut root, *overlay, Origin::Overlay)),
-        );
+        let mut errors: Vec<_> = overlays
+            .iter()
+            .filter_map(|overlay| set(&mut root, *overlay, Origin::Overlay))
+            .collect();
         for (index, (key, value)) in self.overrides.iter().enumerate() {
             errors.extend(apply(&mut root, index, key, value));
         }
@@ -269,35 +267,10 @@ impl ScenarioSource<'_> {
     }
 }
 
-/// Renames the alias `system` to `policy`. Returns an error if the file sets both.
-pub(super) fn rename_system_to_policy(root: &mut TomlNode) -> Option<ConfigError> {
-    let Value::Table(entries) = &mut root.value else {
-        return None;
-    };
-    let has_policy = entries.iter().any(|entry| entry.key == "policy");
-    let system = entries.iter_mut().find(|entry| entry.key == SYSTEM)?;
-    if has_policy {
-        let span = Some(system.key_location.span.clone());
-        let problem = "says what is compared, and so does `policy`";
-        let fix = "write all of them below `policy`: a list of names, or a section [policy.NAME] for each";
-        entries.retain(|entry| entry.key != SYSTEM);
-        return Some(
-            ConfigError {
-                span,
-                ..ConfigError::new(SYSTEM, problem)
-            }
-            .fix(fix),
-        );
-    }
-    "policy".clone_into(&mut system.key);
-    None
-}
-
 /// Returns the tree of a valid scenario file with its overrides applied and no defaults filled in.
 pub fn raw_tree(text: &str, overrides: &[(String, String)]) -> TomlNode {
     let mut root =
         parse_file(text, toml_tree::SourceLayer::File).expect("the scenario was parsed before");
-    let _ = rename_system_to_policy(&mut root);
     for (index, (key, value)) in overrides.iter().enumerate() {
         let _ = apply(&mut root, index, key, value);
     }

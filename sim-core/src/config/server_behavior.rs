@@ -28,7 +28,7 @@ settings! {
         /// A liveness probe that restarts a server that is too busy to respond.
         "liveness" => liveness: Option<Liveness> = None, OrWord("off", Table), "off";
         /// A cache that makes requests for recently used keys faster.
-        "memory" => cache: Option<CacheConfig> = None, optional(Table);
+        "cache" => cache: Option<CacheConfig> = None, optional(Table);
         /// Makes the servers LLM servers.
         "tokens" => tokens: Option<LlmConfig> = None, optional(Table);
         /// Calls that each request makes to a dependency.
@@ -129,7 +129,7 @@ settings! {
         /// Distribution of the length of a pause.
         "length" => length: ServiceDistribution =
             ServiceDistribution::Exponential { mean_ns: 100e6 },
-            Summarized("distribution", "as servers.N.service", OneOf), "required";
+            Summarized("distribution", "as servers.N.service_time", OneOf), "required";
     }
 
     /// Slowdown under overload. With `n` requests queued or in service, the server's speed is

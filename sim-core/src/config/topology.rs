@@ -85,13 +85,13 @@ settings! {
         /// Number of servers in each zone. Empty if the scenario has no zones.
         "count" => by_zone: ByZone = ByZone::new(), ZoneCounts;
         /// Number of requests that a server can serve concurrently, each at full speed.
-        "capacity" => capacity: u32 = 4, whole(1..=65_535).with_unit("requests"), "required";
+        "concurrency" => concurrency: u32 = 4, whole(1..=65_535).with_unit("requests"), "required";
         /// Maximum requests in flight from one load balancer to one server, if the policy has a
         /// `capacity_gate` (`maxconn` in HAProxy, `max_conns` in NGINX). Further requests wait at
         /// the load balancer or are rejected. With heartbeats, the reported capacity is used
         /// instead.
         "limit" => limit: Option<u32> = None,
-            optional(whole(1..=65_535).with_unit("requests")), "capacity";
+            optional(whole(1..=65_535).with_unit("requests")), "concurrency";
         /// Maximum number of requests that can wait at a server. Further requests are refused.
         "backlog" => backlog: Option<u32> = Some(16), OrWord("unbounded", whole(..).with_unit("requests"));
         /// Queueing, overload and caching behavior.
@@ -115,7 +115,7 @@ settings! {
         /// it. Give a canary a small weight.
         "weight" => weight: f64 = 1.0, at_least(1e-6).to(1_000_000.0);
         /// Distribution of service times at speed 1.
-        service: ServiceDistribution = DEFAULT_SERVICE, service_key;
+        service_time: ServiceDistribution = DEFAULT_SERVICE, service_time_key;
         => Self::check;
     }
 }
@@ -131,8 +131,8 @@ const fn like_node_server(default: &'static str) -> Like<OneOf> {
 
 const DEFAULT_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
 
-/// Visits the `service` key, which LLM servers must not set.
-fn service_key(service: &mut ServiceDistribution, keys: &mut KeyVisitor<'_, '_, '_>) {
+/// Visits the `service_time` key, which LLM servers must not set.
+fn service_time_key(service_time: &mut ServiceDistribution, keys: &mut KeyVisitor<'_, '_, '_>) {
     let counts_tokens = match keys {
         KeyVisitor::Read(reader, section) => section.get(reader, "tokens").is_some(),
         KeyVisitor::Write(pairs) => pairs.iter().any(|(key, _)| key == "tokens"),
@@ -140,9 +140,13 @@ fn service_key(service: &mut ServiceDistribution, keys: &mut KeyVisitor<'_, '_, 
     };
     if counts_tokens {
         let help = "leave it out: tokens.prefill and tokens.step say how long they take";
-        keys.forbid("service", "has no effect where servers count tokens", help);
+        keys.forbid(
+            "service_time",
+            "has no effect where servers count tokens",
+            help,
+        );
     } else {
-        rows! { keys; "service" => service = DEFAULT_SERVICE, OneOf, "required"; }
+        rows! { keys; "service_time" => service_time = DEFAULT_SERVICE, OneOf, "required"; }
     }
 }
 

@@ -119,7 +119,7 @@ settings! {
         /// Think time between a response and the client's next request, and before its first
         /// request.
         "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 },
-            Like { other: "servers.N.service", default: None, inner: OneOf }, "required";
+            Like { other: "servers.N.service_time", default: None, inner: OneOf }, "required";
     }
 
     /// Long-lived client connections. The policy selects a server per connection instead of per
@@ -369,13 +369,13 @@ impl WorkloadConfig {
         let has_keys = self.has_traced_keys();
         checker.check(keys.is_none() || !has_keys, "keys", &["arrivals"], message);
         let message = ErrorMessage::new("the trace states service times, and clients know none")
-            .help("leave `service` out of the trace: the servers' distributions decide then");
+            .help("leave `service_time` out of the trace: the servers' distributions decide then");
         let is_open_loop = closed_loop.is_none();
         let is_valid = is_open_loop || !self.has_traced_service_times();
         checker.check(
             is_valid,
             "arrivals.closed_loop",
-            &["arrivals.trace.service"],
+            &["arrivals.trace.service_time"],
             message,
         );
         let message = ErrorMessage::new("are for the tokens of answers, and there are none")

@@ -94,7 +94,7 @@ fn shard(scenario: &Scenario, setup: &RunParams, first: u32, len: u32) -> ShardB
     let means_ns = scenario
         .servers
         .iter()
-        .map(|group| group.service.mean_ns() / group.speed);
+        .map(|group| group.service_time.mean_ns() / group.speed);
     let service_ns = means_ns.fold(0.0, f64::max) as Nanos;
     let network_ns = 2 * scenario.network.server_node.mean_ns() as Nanos;
     let horizon = setup.ticks.tick_of(8 * service_ns + network_ns).min(4_096);

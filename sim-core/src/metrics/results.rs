@@ -21,7 +21,7 @@ use crate::util::time::seconds;
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
 /// outcomes, latencies and time to first token.
-const KIND_METRICS: usize = MetricId::FirstTokenMsP99 as usize + 1;
+const KIND_METRICS: usize = MetricId::TtftMsP99 as usize + 1;
 /// The mean latency is a lower bound if unfinished requests contribute more than this share of it.
 const MAX_UNFINISHED_CONTRIBUTION: f64 = 0.01;
 
@@ -212,7 +212,7 @@ pub struct MetricIndex {
 }
 
 impl MetricIndex {
-    /// Locates a metric that a user named, such as `utilisation`, `database.utilisation` or
+    /// Locates a metric that a user named, such as `utilization`, `database.utilization` or
     /// `export.success_rate`.
     pub fn from_name(scenario: &Scenario, name: &str) -> Option<Self> {
         Self::resolve(scenario, MetricRef::parse(name)?)

@@ -4,7 +4,7 @@
 //!
 //! 1. `overloaded`: less than 99% of the requests succeeded, and the servers could not do more.
 //!    Either the requests alone were too much work (`offered_load >= 1`), or retries and other
-//!    additional work saturated the servers (`utilisation > 0.95`).
+//!    additional work saturated the servers (`utilization > 0.95`).
 //! 2. `backlogged`: work piled up, so the latencies depend on the length of the run. One of three
 //!    quantities is more than 1.5 times as high in the last tenth of the measurement window as in
 //!    the first tenth, and the increase exceeds an allowance for noise:
@@ -147,7 +147,7 @@ pub fn classify(replications: &[&RunMetrics]) -> Verdict {
             .collect();
         values.iter().sum::<f64>() / values.len() as f64
     };
-    let (load, utilisation) = (mean(MetricId::OfferedLoad), mean(MetricId::Utilization));
+    let (load, utilization) = (mean(MetricId::OfferedLoad), mean(MetricId::Utilization));
     let sum = |metric: MetricId| {
         replications
             .iter()
@@ -155,7 +155,7 @@ pub fn classify(replications: &[&RunMetrics]) -> Verdict {
             .sum::<f64>()
     };
     let (arrived, ok) = (sum(MetricId::Arrived), sum(MetricId::Ok));
-    if (load >= 1.0 || utilisation > SATURATED_UTILIZATION) && ok / arrived < MIN_SUCCESS_RATE {
+    if (load >= 1.0 || utilization > SATURATED_UTILIZATION) && ok / arrived < MIN_SUCCESS_RATE {
         Verdict::Overloaded
     } else if has_piled_up(replications, load >= 1.0) {
         Verdict::Backlogged

@@ -178,7 +178,7 @@ impl Percentiles {
         let given = self.given();
         let message = ErrorMessage::new("two of them make one log-normal distribution")
             .allowed("exactly two of mean, p50, p90, p95, p99, p999")
-            .help("for more of them write service.empirical");
+            .help("for more of them write service_time.empirical");
         let count = given.len() + usize::from(self.mean_ns.is_some());
         checker.check(count == 2, "", &[], message);
         let message = ErrorMessage::new("no log-normal distribution has both")

@@ -31,7 +31,7 @@ settings! {
     /// One cacheable part of every key.
     #[derive(Copy, Eq)]
     pub struct KeyPart {
-        /// Size of the part, in the units of `servers.N.memory.size`.
+        /// Size of the part, in the units of `servers.N.cache.size`.
         "size" => size: u32 = 1, whole(1..), "required";
         /// Number of consecutive keys that share this part.
         "shared_by" => shared_by: u64 = 1, WithRangeText("1 or more", whole(1..).with_unit("keys"));

@@ -23,7 +23,7 @@ settings! {
         /// Factor by which the arrival rate is multiplied.
         "scale_rate" => scale_rate: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
         /// Factor by which recorded service times are multiplied.
-        "scale_service" => scale_service: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
+        "scale_service_time" => scale_service_time: f64 = 1.0, WithRangeText("1e-9 to 1e9", at_least(1e-9).to(1e9)), "1";
         /// Largest acceptable fraction of malformed lines. They are counted, reported and skipped.
         "bad_lines_max" => bad_lines_max: f64 = 0.01, at_least(0.0).to(1.0), "0.01";
         /// Arrival rate of the file, which `lbsim check` uses. It does not affect results.
@@ -100,9 +100,9 @@ settings! {
         /// Unit of the arrival times in a CSV file.
         "time_unit" => time_unit_ns: Nanos = MICROSECOND, UNIT;
         /// CSV column with the service time. Without it, the servers' distributions are used.
-        "service" => service: Option<String> = None, optional(NonEmptyText("a column"));
+        "service_time" => service_time: Option<String> = None, optional(NonEmptyText("a column"));
         /// Unit of the service times in a CSV file.
-        "service_unit" => service_unit_ns: Nanos = MICROSECOND, UNIT;
+        "service_time_unit" => service_time_unit_ns: Nanos = MICROSECOND, UNIT;
         /// CSV column with the request key.
         "key" => key: Option<String> = None, optional(NonEmptyText("a column"));
         /// CSV column with the number of prompt tokens, for LLM servers.
@@ -194,7 +194,7 @@ impl TraceConfig {
     /// used.
     pub const fn has_service_times(&self) -> bool {
         match &self.format {
-            TraceFormat::Csv(columns) => columns.service.is_some(),
+            TraceFormat::Csv(columns) => columns.service_time.is_some(),
             TraceFormat::AccessLog {
                 request_time_unit_ns,
                 ..

@@ -81,7 +81,7 @@ impl ActualState {
                 };
                 state.hangs = matches!(
                     planned.change,
-                    ServerChange::Crash(CrashMode::Hanging | CrashMode::Unreachable)
+                    ServerChange::Crash(CrashMode::Hang | CrashMode::Unreachable)
                 );
                 self.publish_change(ServerId(server), planned.quantum);
             }

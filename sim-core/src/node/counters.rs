@@ -180,8 +180,8 @@ impl TokenCounters {
             self.token_gap.record(gap_ns);
         }
         let TokenGoals {
-            first_token_ns: first_token_goal_ns,
-            token_gap_ns: gap_goal_ns,
+            ttft_ns: first_token_goal_ns,
+            tpot_ns: gap_goal_ns,
         } = setup.workload.goals.unwrap_or_default();
         let is_late = first_token_goal_ns.is_some_and(|goal_ns| first_token_ns > goal_ns)
             || gap_goal_ns

@@ -23,7 +23,7 @@ fn observed_changes(setup: &RunParams) -> (&[Planned<ServerChange>], u64) {
 /// Returns the lifecycle state to announce for a change, or `None` if it is not announced.
 fn announced_lifecycle(setup: &RunParams, change: ServerChange) -> Option<Lifecycle> {
     match change {
-        ServerChange::Crash(CrashMode::Refusing) if setup.health.discovery.reports_crashes => {
+        ServerChange::Crash(CrashMode::Exit) if setup.health.discovery.reports_crashes => {
             Some(Lifecycle::Draining)
         }
         ServerChange::Recover if setup.health.discovery.reports_crashes => Some(Lifecycle::Serving),

@@ -34,7 +34,7 @@ pub struct PolicyContext {
     pub max_loads: Arc<[u32]>,
     /// The configured weight of each server (`servers.N.weight`).
     pub weights: Arc<[f64]>,
-    /// The cache size of each server (`servers.N.memory.size`), or `u64::MAX` if it has no cache.
+    /// The cache size of each server (`servers.N.cache.size`), or `u64::MAX` if it has no cache.
     pub cache_sizes: Arc<[u64]>,
     /// Decodes the prompts that are passed to [`super::Policy::set_prompt`].
     pub parts: KeyParts,

@@ -110,8 +110,8 @@ mod tests {
     fn scenarios_use_a_custom_policy_like_a_built_in_one() {
         let rest = "name = \"x\"\nduration = \"1s\"\nexpect = { \"mine.success_rate\" = \"> 0\" }\n\
                     workload.arrivals.poisson.rate = \"1/s\"\n\
-                    [[servers]]\ncount = 4\ncapacity = 1\nbacklog = 0\n\
-                    service.constant.mean = \"1ms\"\n";
+                    [[servers]]\ncount = 4\nconcurrency = 1\nbacklog = 0\n\
+                    service_time.constant.mean = \"1ms\"\n";
         for (policy, overridden, expected) in [
             ("\"mine\"", "", "mine samples=2"),
             (

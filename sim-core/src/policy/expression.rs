@@ -25,7 +25,7 @@ const VARIABLES: [&str; 7] = [
     "latency_ms",
     "age_ms",
     "weight",
-    "capacity",
+    "concurrency",
     "same_zone",
 ];
 /// The variables that need heartbeats.
@@ -38,7 +38,7 @@ settings! {
         /// Expression to evaluate for each server; the lowest value gets the request. Variables:
         /// `active` (this load balancer's in-flight requests), `load` (all requests, based on
         /// heartbeats), `latency_ms` (as reported), `age_ms` (age of the last heartbeat), `weight`,
-        /// `capacity` and `same_zone` (1 or 0). A [policy.NAME] table with this key can have any
+        /// `concurrency` and `same_zone` (1 or 0). A [policy.NAME] table with this key can have any
         /// name.
         "lowest" => lowest: Expression = Expression::new("(active + 1) / weight").expect("it is valid"),
             CustomType {
@@ -145,7 +145,7 @@ impl StaticInputs {
                 candidates.at_ns().saturating_sub(sent_ns) as f64 / 1e6
             }
             "weight" => self.weights[server as usize],
-            "capacity" => state.capacity.into(),
+            "concurrency" => state.capacity.into(),
             "same_zone" => self
                 .zones
                 .as_ref()
@@ -435,7 +435,7 @@ mod tests {
             ("(active + 1) * latency_ms / weight", 6.0),
             ("same_zone || load < 5 ? 1 : -active ^ 3 % 5", -3.0),
             (
-                "min(load, 7, 6) + max(abs(-1), floor(2.5)) + sqrt(capacity) + ln(exp(0))",
+                "min(load, 7, 6) + max(abs(-1), floor(2.5)) + sqrt(concurrency) + ln(exp(0))",
                 10.0,
             ),
             ("1 / same_zone", f64::INFINITY),

@@ -184,7 +184,7 @@ mod tests {
 
     const PROMPTS: &str = "duration = '1s'
         nodes.count = 1
-        servers = [{ count = 2, capacity = 8, memory.size = 5000, tokens = { prefill = '10000/s', step = '10ms' } }]
+        servers = [{ count = 2, concurrency = 8, cache.size = 5000, tokens = { prefill = '10000/s', step = '10ms' } }]
         workload = { arrivals.poisson.rate = '1/s', tokens = { prompt = 200, output = 50 }, keys = { uniform.count = 9, parts = [{ size = 1000 }] } }";
 
     /// Two questions of 200 tokens share a document of 1,000 tokens.

@@ -24,8 +24,8 @@ use crate::util::time_grid::TimeGrid;
 /// Returns the context of a scenario with `servers` identical servers.
 pub fn fleet(servers: u32, capacity: u16) -> PolicyContext {
     let text = format!(
-        "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\ncapacity = {capacity}\n\
-         service.constant.mean = \"1ms\"\n[workload]\narrivals.poisson.rate = \"1/s\"\n"
+        "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\nconcurrency = {capacity}\n\
+         service_time.constant.mean = \"1ms\"\n[workload]\narrivals.poisson.rate = \"1/s\"\n"
     );
     let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("valid");
     RunParams::new(&scenario, 0, 0).fleet

@@ -13,11 +13,11 @@ use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
 const CALLS: &[&str] = &[
     "calls = 'FLEET'",
-    "calls = { fleet = 'FLEET', each = 0.5 }",
-    "calls = { fleet = 'FLEET', each = 2, passes_errors = true }",
-    "calls = { fleet = 'FLEET', limit = 2, passes_errors = true }",
-    "calls = { fleet = 'FLEET', each = 1.5, limit = 1 }",
-    "calls = { fleet = 'FLEET', limit = 3, when_full = 'fail' }",
+    "calls = { to = 'FLEET', each = 0.5 }",
+    "calls = { to = 'FLEET', each = 2, passes_errors = true }",
+    "calls = { to = 'FLEET', limit = 2, passes_errors = true }",
+    "calls = { to = 'FLEET', each = 1.5, limit = 1 }",
+    "calls = { to = 'FLEET', limit = 3, when_full = 'fail' }",
 ];
 
 /// Makes one or both server groups of a random scenario call the dependency named `fleet`.
@@ -55,7 +55,7 @@ fn random_fleets(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
         let lines = dependency
             .lines()
             .filter(|line| !(line.is_empty() || is_client_side && line.starts_with("nodes")));
-        text.extend(lines.map(|line| format!("fleet.{}.{line}\n", names[tier])));
+        text.extend(lines.map(|line| format!("dependency.{}.{line}\n", names[tier])));
     }
     loop {
         let keys = match parse(&text) {

@@ -102,7 +102,7 @@ impl<'a> Server<'a> {
             down: None,
             connecting: PendingConnections::default(),
             stage: Lifecycle::Serving,
-            slots: group.capacity,
+            slots: group.concurrency,
             slowdown: None,
             fail_probability: 0.0,
             passes_checks: false,
@@ -145,7 +145,7 @@ impl<'a> Server<'a> {
         if self.down.is_some() || self.is_absent {
             self.result.arrived_dead += 1;
             // A server that hangs never responds.
-            let mut hangs = matches!(self.down, Some(CrashMode::Hanging | CrashMode::Unreachable));
+            let mut hangs = matches!(self.down, Some(CrashMode::Hang | CrashMode::Unreachable));
             let end = self.down.unwrap_or_default();
             if let Some(wait_ns) = self.connecting.wait_ns(setup, end, attempt.node, at_ns) {
                 attempt.response_delay_ns = wait_ns.max(attempt.response_delay_ns);
@@ -177,7 +177,7 @@ impl<'a> Server<'a> {
     pub fn check(&mut self, check: Check, events: &mut Events) {
         let checks = self.setup.health.health_checks.as_ref();
         let are_requests = checks.is_some_and(HealthChecks::are_requests);
-        let is_accepted = self.down == Some(CrashMode::Hanging) && !self.is_absent;
+        let is_accepted = self.down == Some(CrashMode::Hang) && !self.is_absent;
         if is_accepted && checks.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(check, Status::Ok, events);
         }
@@ -195,7 +195,7 @@ impl<'a> Server<'a> {
             self.checks.push((self.result.admitted, check));
             return self.respond_to_queued_checks(events);
         };
-        if self.down.is_none_or(|end| end == CrashMode::Refusing) {
+        if self.down.is_none_or(|end| end == CrashMode::Exit) {
             self.respond_to_check(check, status, events);
         }
     }
@@ -333,8 +333,8 @@ impl<'a> Server<'a> {
                 (self.fail_probability, self.passes_checks) = (share, passes_checks);
             }
             ServerChange::EndFailFast => self.fail_probability = 0.0,
-            ServerChange::SetCapacity(slots) => self.slots = slots,
-            ServerChange::RestoreCapacity => self.slots = self.group.capacity,
+            ServerChange::SetConcurrency(slots) => self.slots = slots,
+            ServerChange::RestoreConcurrency => self.slots = self.group.concurrency,
             ServerChange::Join => {
                 (self.is_absent, self.down, self.stage) = (false, None, Lifecycle::Serving);
                 (self.is_stopping, self.latency) = (false, LatencyEwma::default());
@@ -349,7 +349,7 @@ impl<'a> Server<'a> {
                 self.is_stopping = false;
             }
             ServerChange::Crash(end) => {
-                let silent = end != CrashMode::Refusing;
+                let silent = end != CrashMode::Exit;
                 self.down = Some(end);
                 self.is_absent |= self.stage == Lifecycle::Leaving;
                 self.latency = LatencyEwma::default();

@@ -40,26 +40,26 @@ const OPTIONAL_SETTINGS: &[&[&str]] = &[
     &["", "workload.fixed_service = 0.5", "workload.fixed_service = 1"],
     &["", "", "", "", "", "", "heartbeat = 'off'", "heartbeat = 'off'\ndiscovery = { delay = '12ms', crashes = true }"],
     &["heartbeat.interval = '2ms'", "heartbeat.interval = '10ms'", "heartbeat.interval = '33ms'", "heartbeat.interval = '100ms'"],
-    &["", "", "heartbeat.jitter = 0.3", "heartbeat.synchronised = true"],
+    &["", "", "heartbeat.jitter = 0.3", "heartbeat.synchronized = true"],
     &["", "", "heartbeat.loss = 0.2"],
     &["", "", "heartbeat.fanout.random = 1", "heartbeat.fanout.home = 2"],
     &["", "heartbeat.latency_decay = '20ms'"],
     &["", "", "gossip = { interval = '5ms' }", "gossip = { interval = '7ms', jitter = 0.4, mode = 'push', loss = 0.2 }", "gossip = { interval = '3ms', rounds = 'poisson', fanout = 2, mode = 'pull' }", "gossip = { interval = '20ms', payload = 'full', mtu_bytes = 200 }"],
     &["", "", "", "discovery = { initial = 'empty', slow_start = { window = '50ms', aggression = 2 } }", "discovery = { tombstone_ttl = '20ms', slow_start = { window = '30ms', steps = 4 } }"],
     &["", "", "", "health_checks = { interval = '10ms', timeout = '5ms', fall = 1, rise = 2, together = true }", "health_checks = { kind = 'request', interval = '5ms', timeout = '15ms', fall = 2, rise = 1, new_servers = 'out' }", "health_checks = { kind = 'request', next = 'beat', interval = '12ms', fall_on_errors = 1 }", "health_checks = { next = 'rounds', interval = '20ms', timeout = '3ms', fall = 1, rise = 1, end_ejections = false }", "health_checks = { kind = 'request', interval = '20ms', timeout = '5ms', fast_interval = '4ms', down_interval = '9ms' }", "health_checks = { next = { reconnect = { base = '3ms', growth = 1.5 } }, timeout = '4ms' }"],
-    &["", "", "", "outlier_ejection = { client_errors = true, consecutive_failures = 2, success_rate = { factor = 0.5, min_hosts = 2, min_requests = 3 }, interval = '10ms', base_time = '20ms', max_ejected = 0.5 }", "outlier_ejection = { consecutive_failures = 2, success_rate = 'off', base_time = '7ms', max_ejected = 1, ends = 'trial', growth = 'double', jitter = 0.3 }", "outlier_ejection = { consecutive_failures = 1, failure_share = { share = 0.3, min_hosts = 1, min_requests = 2 }, interval = '15ms', base_time = '10ms', cap = 'but_one' }", "outlier_ejection = { consecutive_failures = 2, success_rate = 'off', max_ejected = 0.7, ends = 'checks', interval = '11ms', base_time = '13ms' }"],
+    &["", "", "", "outlier_detection = { client_errors = true, consecutive_failures = 2, success_rate = { factor = 0.5, min_hosts = 2, min_requests = 3 }, interval = '10ms', base_time = '20ms', max_ejected = 0.5 }", "outlier_detection = { consecutive_failures = 2, success_rate = 'off', base_time = '7ms', max_ejected = 1, ends = 'trial', growth = 'double', jitter = 0.3 }", "outlier_detection = { consecutive_failures = 1, failure_share = { share = 0.3, min_hosts = 1, min_requests = 2 }, interval = '15ms', base_time = '10ms', cap = 'but_one' }", "outlier_detection = { consecutive_failures = 2, success_rate = 'off', max_ejected = 0.7, ends = 'checks', interval = '11ms', base_time = '13ms' }"],
     &["", "", "discovery.merge_window = '12ms'"],
-    &["", "", "", "trust = { factor = 1.1, min_answers = 2, strikes = 1 }"],
+    &["", "", "", "trust = { factor = 1.1, min_responses = 2, strikes = 1 }"],
     &["", "panic_threshold = 0", "panic_threshold = 0.9"],
     &["", "", "", "", "", "max_requests = 9", "max_connections = 6", "max_connections = 4\nmax_pending = 3\nmax_requests = 5"],
     &["", "on_no_server = 'least_bad'", "on_no_server.queue = { limit = 20, timeout = '15ms' }", "on_no_server.queue = { paced = false, only_full = true }"],
-    &["", "", "chaos = { rate = '30/s', for = '30ms', kinds = ['crash', 'slow', 'fail_fast', 'flap', 'capacity', 'drain'] }", "chaos = { rate = '50/s', for = '40ms', kinds = ['heartbeat_loss', 'heartbeat_delay', 'lie', 'inconsistent'] }", "chaos = { rate = '20/s', for = '25ms', seed = 7, kinds = ['node_crash', 'node_leave', 'partition', 'crash'] }"],
-    &["", "", "faults = [{ at = '40ms', partition = { a = { nodes = '0..1' }, b = { servers = '50%' } }, for = '50ms' }]", "faults = [{ at = '50ms', crash = { servers = '100%', silent = true }, for = '30ms' }]", "faults = [{ at = '50ms', crash = { servers = '50%', vanish = true }, for = '40ms' }]", "faults = [{ at = '40ms', add = { group = 'a', count = 2 } }, { at = '90ms', remove = { servers = '0..1' } }, { at = '60ms', node_join = { nodes = '1..2' } }]", "faults = [{ at = '40ms', restart = { servers = '0..2', every = '15ms', down = '10ms' } }]", "faults = [{ at = '40ms', restart = { servers = '50%', every = '9ms', grace = '0s', down = '25ms' } }]", "faults = [{ at = '30ms', flap = { servers = '0..1', period = '20ms', up = 0.3, silent = true } , for = '90ms' }, { at = '70ms', slow = { servers = '1..2', service = '11ms' } }]", "faults = [{ at = '50ms', add = { name = 'c', capacity = 2, speed = 2.0, weight = 2.0, service.constant.mean = '4ms' } }, { at = '90ms', remove = { servers = '0..1', grace = '2ms' } }, { at = '100ms', node_leave = { nodes = '0..1' } }]", "faults = [{ at = '40ms', heartbeat_loss = { servers = '50%', share = 0.5 } }, { at = '60ms', lie = { servers = '0..1', load = 0.5 } }]", "faults = [{ at = '40ms', fail_fast = { servers = '100%', checks = 'pass' }, for = '40ms' }]"],
+    &["", "", "chaos = { rate = '30/s', for = '30ms', kinds = ['crash', 'slow', 'fail_fast', 'flap', 'concurrency', 'drain'] }", "chaos = { rate = '50/s', for = '40ms', kinds = ['heartbeat_loss', 'heartbeat_delay', 'lie', 'inconsistent'] }", "chaos = { rate = '20/s', for = '25ms', seed = 7, kinds = ['node_crash', 'node_leave', 'partition', 'crash'] }"],
+    &["", "", "faults = [{ at = '40ms', partition = { a = { nodes = '0..1' }, b = { servers = '50%' } }, for = '50ms' }]", "faults = [{ at = '50ms', crash = { servers = '100%', mode = 'hang' }, for = '30ms' }]", "faults = [{ at = '50ms', crash = { servers = '50%', mode = 'unreachable' }, for = '40ms' }]", "faults = [{ at = '40ms', add = { group = 'a', count = 2 } }, { at = '90ms', remove = { servers = '0..1' } }, { at = '60ms', node_join = { nodes = '1..2' } }]", "faults = [{ at = '40ms', restart = { servers = '0..2', every = '15ms', down = '10ms' } }]", "faults = [{ at = '40ms', restart = { servers = '50%', every = '9ms', grace = '0s', down = '25ms' } }]", "faults = [{ at = '30ms', flap = { servers = '0..1', period = '20ms', up = 0.3, mode = 'hang' } , for = '90ms' }, { at = '70ms', slow = { servers = '1..2', service_time = '11ms' } }]", "faults = [{ at = '50ms', add = { name = 'c', concurrency = 2, speed = 2.0, weight = 2.0, service_time.constant.mean = '4ms' } }, { at = '90ms', remove = { servers = '0..1', grace = '2ms' } }, { at = '100ms', node_leave = { nodes = '0..1' } }]", "faults = [{ at = '40ms', heartbeat_loss = { servers = '50%', share = 0.5 } }, { at = '60ms', lie = { servers = '0..1', load = 0.5 } }]", "faults = [{ at = '40ms', fail_fast = { servers = '100%', checks = 'pass' }, for = '40ms' }]"],
     &["", "", "", "workload.sessions = { count = 8 }", "workload.sessions = { count = 30, requests = 5 }"],
     &["", "sticky.by = 'cookie'", "sticky = { by = 'table', idle = '30ms' }", "sticky = { by = 'cookie', life = '40ms', when_full = 'move', draining = 'move' }"],
     &["", "", "", "workload.connections = { per_node = 1 }", "workload.connections = { per_node = 4, max_age = '40ms' }"],
     &["", "", "faults = [{ at = '60ms', reconnect = { clients = 40, within = '10ms' } }, { at = '120ms', reconnect.clients = 0 }, { at = '30ms', bad_requests.servers = '50%' }]"],
-    &["", "", "", "requests = [{ name = 'slow', share = 0.1, service.exponential.mean = '20ms' }, { name = 'quick', share = 0.5, service.constant.mean = '1ms' }]"],
+    &["", "", "", "requests = [{ name = 'slow', share = 0.1, service_time.exponential.mean = '20ms' }, { name = 'quick', share = 0.5, service_time.constant.mean = '1ms' }]"],
 ];
 
 /// Zone settings, used in one quarter of the scenarios.
@@ -112,7 +112,7 @@ const SERVICES: &[&str] = &[
 
 const ARRIVALS: &[&str] = &[
     "trace.file = 'memory'",
-    "trace = { file = 'memory', service = 'service' }",
+    "trace = { file = 'memory', service_time = 'service' }",
     "constant.rate = '2000/s'",
     "burst = { rate = '40%', peak = '200%', at = '50ms', for = '30ms' }",
     "ramp = { from = '30%', to = '150%', over = '100ms' }",
@@ -153,7 +153,7 @@ pub fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
         let (count, capacity) = (pick(&["1", "3", "10"]), pick(&["1", "4", "13"]));
         let (backlog, speed) = (pick(&["0", "2", "'unbounded'"]), pick(&["1", "0.5"]));
         format!(
-            "{{ name = '{name}', count = {count}, capacity = {capacity}, backlog = {backlog}, \
+            "{{ name = '{name}', count = {count}, concurrency = {capacity}, backlog = {backlog}, \
              speed = {speed}, weight = {speed}, service.{} }}",
             pick(SERVICES)
         )

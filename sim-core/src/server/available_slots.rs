@@ -34,8 +34,8 @@ impl Availability {
         match change {
             ServerChange::Crash(_) => self.is_down = true,
             ServerChange::Recover => self.is_down = false,
-            ServerChange::SetCapacity(slots) => self.slots = slots,
-            ServerChange::RestoreCapacity => self.slots = capacity,
+            ServerChange::SetConcurrency(slots) => self.slots = slots,
+            ServerChange::RestoreConcurrency => self.slots = capacity,
             ServerChange::Join => self.is_present = true,
             ServerChange::Leave => self.is_present = false,
             ServerChange::Drain => self.is_draining = true,

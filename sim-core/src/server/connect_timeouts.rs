@@ -77,7 +77,7 @@ mod tests {
                 0,
             );
             let mut connecting = PendingConnections::default();
-            assert_eq!(connecting.wait_ns(&setup, CrashMode::Hanging, 7, 0), None);
+            assert_eq!(connecting.wait_ns(&setup, CrashMode::Hang, 7, 0), None);
             let waits = [0, 30, 60, 110, 120, 170]
                 .map(|at_ns| connecting.wait_ns(&setup, CrashMode::Unreachable, 7, at_ns));
             assert_eq!(waits, expected.map(Some));

@@ -157,7 +157,7 @@ impl FifoServers {
     pub fn snapshot(&mut self, setup: &RunParams, index: u32, at_ns: Nanos) -> ServerSnapshot {
         let server = &mut self.servers[index as usize];
         server.complete_before(at_ns);
-        let capacity = setup.groups[server.group as usize].capacity;
+        let capacity = setup.groups[server.group as usize].concurrency;
         let in_server = server.attempts.in_system().len() as u32;
         let active = in_server.min(capacity);
         ServerSnapshot {
@@ -266,7 +266,7 @@ impl FifoServer {
             if self.attempts.earliest_below_ns(group.max_in_system, at_ns) > at_ns {
                 status = Status::Full;
             } else {
-                done_ns = self.attempts.earliest_below_ns(group.capacity, at_ns);
+                done_ns = self.attempts.earliest_below_ns(group.concurrency, at_ns);
             }
         }
         context
@@ -297,7 +297,7 @@ impl FifoServer {
             self.full += 1;
             return (Status::Full, at_ns, 0);
         }
-        let begin_ns = self.attempts.earliest_below_ns(group.capacity, at_ns);
+        let begin_ns = self.attempts.earliest_below_ns(group.concurrency, at_ns);
         let finish_ns = begin_ns + group.service_ns(demand, setup.demand_is_service, None);
         let spent_ns = if meters.record(setup, at_ns, begin_ns, finish_ns) {
             finish_ns - begin_ns

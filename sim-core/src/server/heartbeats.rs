@@ -73,7 +73,7 @@ impl Heartbeats {
 /// Returns the time of a server's first heartbeat.
 pub fn first_due_ns(setup: &RunParams, stream: &mut SimRng) -> Nanos {
     let interval_ns = setup.heartbeat.interval_ns;
-    if setup.heartbeat.synchronised {
+    if setup.heartbeat.synchronized {
         interval_ns
     } else {
         (stream.random::<f64>() * interval_ns as f64) as Nanos

@@ -74,7 +74,7 @@ impl ErrorMessage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{key}{}{problem}", if key.is_empty() { "" } else { ": " })]
 pub struct ConfigError {
-    /// Dotted path of the key, with list elements by index: `servers.0.capacity`.
+    /// Dotted path of the key, with list elements by index: `servers.0.concurrency`.
     pub key: String,
     /// The category of the error.
     pub kind: ErrorKind,

@@ -23,7 +23,7 @@ pub mod units;
 pub mod value_types;
 pub mod values;
 
-pub use overrides::{Overlay, resolve_policy_alias, split_key};
+pub use overrides::{Overlay, split_key};
 pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_covers};
 pub use schema::KeyDeclaration;
 pub use suggest::{did_you_mean, nearest};

@@ -1,18 +1,15 @@
-//! Applies sweep values and command-line overrides, such as `servers.0.capacity=8`, to a parsed
+//! Applies sweep values and command-line overrides, such as `servers.0.concurrency=8`, to a parsed
 //! scenario file before it is read.
 
 use super::error::{ConfigError, Origin};
-use super::reader::{join, path_covers};
+use super::reader::join;
 use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value, parse_override};
 
 /// Maximum number of segments in an override's key.
 const MAX_SEGMENTS: usize = 12;
 
-/// An alias of the `policy` key.
-pub const SYSTEM: &str = "system";
-
 /// Pairs of an outer and an inner key for which `outer = "x"` is short for `outer.inner = "x"`.
-const SHORT_FORMS: [(&str, &str); 1] = [("calls", "fleet")];
+const SHORT_FORMS: [(&str, &str); 1] = [("calls", "to")];
 
 /// Returns the inner key that a string at `key` is shorthand for, if `key` has a shorthand.
 pub fn shorthand_key(key: &str) -> Option<&'static str> {
@@ -22,7 +19,7 @@ pub fn shorthand_key(key: &str) -> Option<&'static str> {
         .map(|(_, long)| *long)
 }
 
-/// Expands a shorthand such as `calls = "db"` to the table `calls = { fleet = "db" }`.
+/// Expands a shorthand such as `calls = "db"` to the table `calls = { to = "db" }`.
 pub fn expand_shorthand(Entry { key, node, .. }: &mut Entry) {
     if let (Value::Text(_), Some(long)) = (&node.value, shorthand_key(key)) {
         let (key, key_place) = (long.to_owned(), node.location.clone());
@@ -31,15 +28,6 @@ pub fn expand_shorthand(Entry { key, node, .. }: &mut Entry) {
             key_location: key_place,
             node: node.clone(),
         }]);
-    }
-}
-
-/// Returns the dotted `key` with a leading [`SYSTEM`] replaced by `policy`.
-pub fn resolve_policy_alias(key: &str) -> String {
-    if path_covers(SYSTEM, key) {
-        key.replacen(SYSTEM, "policy", 1)
-    } else {
-        key.to_owned()
     }
 }
 
@@ -192,8 +180,8 @@ pub(crate) fn set(
         span,
         ..ConfigError::new(key, problem)
     };
-    let Some(segments) = split_key(&resolve_policy_alias(key)) else {
-        let allowed = "names and numbers joined by dots: servers.0.capacity";
+    let Some(segments) = split_key(key) else {
+        let allowed = "names and numbers joined by dots: servers.0.concurrency";
         return Some(error("not a key").allowed(allowed));
     };
     let table = || TomlNode {

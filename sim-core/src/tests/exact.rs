@@ -68,7 +68,7 @@ fn only_the_ratios_of_times_matter() {
         network = { node_server.constant.mean = '0.5ms' }
         heartbeat = { interval = '100ms', latency_decay = 'never' }
         drain = '10000ms'
-        servers.0.service.exponential.mean = '10ms'";
+        servers.0.service_time.exponential.mean = '10ms'";
     for policy in ["random", "round_robin", "two_choices"] {
         let run_with = |times: &str| {
             run(&base_scenario_with(&format!(
@@ -93,7 +93,7 @@ fn only_the_ratios_of_times_matter() {
 fn service_models_without_effect_are_a_plain_queue() {
     let queue = "policy = 'random'
         duration = '80s'
-        servers.0 = { capacity = 3, backlog = 'unbounded', service.exponential.mean = '10ms' }
+        servers.0 = { concurrency = 3, backlog = 'unbounded', service_time.exponential.mean = '10ms' }
         workload.arrivals.poisson.rate = '240/s'";
     let plain = run(&base_scenario_with(queue));
     for change in [
@@ -115,7 +115,7 @@ fn service_models_without_effect_are_a_plain_queue() {
 /// server.
 #[test]
 fn requests_are_the_same_for_every_policy_and_fleet() {
-    let ample_capacity = "servers.0.capacity = 10000\nworkload.arrivals.poisson.rate = '5000/s'";
+    let ample_capacity = "servers.0.concurrency = 10000\nworkload.arrivals.poisson.rate = '5000/s'";
     let expected = run(&base_scenario_with(ample_capacity));
     for change in [
         "policy = 'two_choices'",
@@ -135,7 +135,7 @@ fn replay(from_ns: Nanos, rows: &[Result<(Nanos, Nanos), String>]) -> Result<Run
     let mut scenario = base_scenario_with(
         "policy = 'round_robin'
          nodes.count = 3
-         workload.arrivals = { trace = { file = 'memory', service = 'service' } }",
+         workload.arrivals = { trace = { file = 'memory', service_time = 'service' } }",
     );
     scenario.warmup_ns = from_ns;
     let record = |(at_ns, ns)| TraceRecord {
@@ -239,7 +239,7 @@ fn recording_frames_does_not_change_the_result() {
     for changes in [
         "policy = 'round_robin'",
         "policy = 'peak_ewma'\nworkload.timeout = '300ms'\nnodes.count = 3",
-        "policy = 'prequal'\nfaults = [{ at = '1s', for = '1s', crash = { servers = '0..1', silent = true } }]",
+        "policy = 'prequal'\nfaults = [{ at = '1s', for = '1s', crash = { servers = '0..1', mode = 'hang' } }]",
     ] {
         let scenario = base_scenario_with(changes);
         for threads in [1, 3] {
@@ -269,7 +269,7 @@ fn frames_show_hung_servers_and_waiting_requests() {
          servers.0.count = 2
          heartbeat.failure_timeout = '1h'
          workload.arrivals.poisson.rate = '100/s'
-         faults = [{ at = '1s', for = '2s', crash = { servers = '0..1', silent = true } }, { at = '4s', crash = { servers = '0..1' } }, { at = '5s', add = { count = 1, capacity = 4, service.constant.mean = '1ms' } }]",
+         faults = [{ at = '1s', for = '2s', crash = { servers = '0..1', mode = 'hang' } }, { at = '4s', crash = { servers = '0..1' } }, { at = '5s', add = { count = 1, concurrency = 4, service_time.constant.mean = '1ms' } }]",
     );
     let options = Options {
         frame_ns: Some(SECOND / 2),

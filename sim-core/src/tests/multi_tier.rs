@@ -61,19 +61,19 @@ type Case = (
 const CASES: &[Case] = &[
     // a(p) * a(p^3) * a(p^9), where a(p) = 1 + p + p^2 and p is the database's error rate.
     ("retries-three-layers", &[("duration", "20s")], QUERIES, 2.000, 0.06),
-    ("retries-three-layers", &[("duration", "8s"), ("fleet.database.faults.0.fail_fast.share", "1.0")], QUERIES, 27.0, 0.2),
+    ("retries-three-layers", &[("duration", "8s"), ("dependency.database.faults.0.fail_fast.share", "1.0")], QUERIES, 27.0, 0.2),
     // exp(-t / m), where the database has t = 96.5 ms to respond and takes m = 50 ms on average.
     ("outer-timeout-shorter", &[("duration", "20s")], TIMED_OUT, 0.1451, 0.006),
     ("outer-timeout-shorter", &[("duration", "20s")], SLOTS, 100.0, 2.5),
-    ("outer-timeout-shorter", &[("duration", "20s"), ("workload.cancel_on_timeout", "true"), ("fleet.database.workload.cancel_on_timeout", "true")], SLOTS, 86.33, 2.5),
+    ("outer-timeout-shorter", &[("duration", "20s"), ("workload.cancel_on_timeout", "true"), ("dependency.database.workload.cancel_on_timeout", "true")], SLOTS, 86.33, 2.5),
     // Erlang's loss formula for 32 slots.
     ("slow-database", &[], SUCCESS_RATE, 0.3029, 0.01),
     ("limited-calls", &[], SUCCESS_RATE, 0.5000, 0.01),
-    ("limited-calls", &[("fleet.database.servers.0.service", "{ constant.mean = '200ms' }")], SUCCESS_RATE, 0.829, 0.01),
+    ("limited-calls", &[("dependency.database.servers.0.service_time", "{ constant.mean = '200ms' }")], SUCCESS_RATE, 0.829, 0.01),
     // A request that is blocked on the database uses no CPU.
-    ("slow-database", &[("servers.0.discipline", "processor_sharing"), ("servers.0.capacity", "1"), ("servers.0.backlog", "unbounded")], SUCCESS_RATE, 0.5, 0.01),
-    ("slow-database", &[("servers.0.slowdown", "{ knee = 8, slope = 1 }"), ("servers.0.capacity", "1000")], SUCCESS_RATE, 0.5, 0.01),
-    ("slow-database", &[("servers.0.autoscale", "{ target = '40%', min = 10, max = 30, start = '1s' }"), ("servers.0.capacity", "64")], SERVERS, 10.0, 0.0),
+    ("slow-database", &[("servers.0.discipline", "processor_sharing"), ("servers.0.concurrency", "1"), ("servers.0.backlog", "unbounded")], SUCCESS_RATE, 0.5, 0.01),
+    ("slow-database", &[("servers.0.slowdown", "{ knee = 8, slope = 1 }"), ("servers.0.concurrency", "1000")], SUCCESS_RATE, 0.5, 0.01),
+    ("slow-database", &[("servers.0.autoscale", "{ target = '40%', min = 10, max = 30, start = '1s' }"), ("servers.0.concurrency", "64")], SERVERS, 10.0, 0.0),
     // M/M/4 plus the network delays.
     ("alb-ingress-pods", &[("duration", "40s")], MEAN_MS, 37.61, 2.5),
     // M/M/8 in the pool.
@@ -92,14 +92,14 @@ const CASES: &[Case] = &[
 
 /// Overrides that reduce the database's capacity to 500 req/s.
 const SMALL: [(&str, &str); 3] = [
-    ("fleet.database.servers.0.count", "2"),
-    ("fleet.database.servers.0.capacity", "5"),
+    ("dependency.database.servers.0.count", "2"),
+    ("dependency.database.servers.0.concurrency", "5"),
     ("duration", "65s"),
 ];
 /// Overrides that leave retries enabled only in the front tier.
 const ONE_TIER: [(&str, &str); 2] = [
-    ("fleet.service.workload.retries.max", "0"),
-    ("fleet.database.workload.retries.max", "0"),
+    ("dependency.service.workload.retries.max", "0"),
+    ("dependency.database.workload.retries.max", "0"),
 ];
 
 /// Slow cases that run only in a campaign. NGINX retries every request successfully, but the ALB

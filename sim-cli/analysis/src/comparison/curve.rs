@@ -36,7 +36,7 @@ impl CapacityAxis {
             .find(|declared| declared.path == key)
             .map_or("", |declared| declared.unit);
         match key.split('.').collect::<Vec<_>>()[..] {
-            ["servers", _, "count" | "capacity"] => Some(Self::Servers),
+            ["servers", _, "count" | "concurrency"] => Some(Self::Servers),
             [TRAFFIC_KEY] | ["requests", _, "closed_loop", "clients"] => Some(Self::Load),
             ["workload", "arrivals", .., last]
                 if last == "scale_rate" || unit == "clients" || unit.starts_with("requests/") =>

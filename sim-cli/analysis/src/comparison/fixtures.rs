@@ -8,7 +8,7 @@ use sim_core::metrics::{MetricId, Point, Results};
 
 /// One server at half load for one second, without faults.
 const SCENARIO: &str = "name = 'example'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
-                        servers = [{ capacity = 1, service.constant.mean = '10ms' }]";
+                        servers = [{ concurrency = 1, service_time.constant.mean = '10ms' }]";
 
 /// Builds results from CSV text with one row per run.
 ///
@@ -70,6 +70,6 @@ pub fn add_latency_goal(results: &mut Results) {
         let scenario = Arc::make_mut(&mut point.scenario);
         scenario.warmup_ns = 0;
         let goals = scenario.workload.goals.get_or_insert_default();
-        goals.first_token_ns = Some(500_000_000);
+        goals.ttft_ns = Some(500_000_000);
     }
 }

@@ -12,8 +12,8 @@ use sim_core::util::statistics::ranking::Direction;
 pub fn default_latency_metric(scenario: &Scenario) -> MetricRef<'static> {
     match (scenario.workload.tokens, scenario.requests.is_empty()) {
         (None, _) => MetricId::LatencyMsP99.into(),
-        (_, true) => MetricId::FirstTokenMsP99.into(),
-        (_, false) => MetricId::FirstTokenMsP99.in_scope(DEFAULT_KIND),
+        (_, true) => MetricId::TtftMsP99.into(),
+        (_, false) => MetricId::TtftMsP99.in_scope(DEFAULT_KIND),
     }
 }
 
@@ -65,9 +65,9 @@ mod tests {
     fn the_first_metric_with_a_direction_is_used() {
         for (requested, expected) in [
             ("", "latency_ms_p99"),
-            ("utilisation", "latency_ms_p99"),
+            ("utilization", "latency_ms_p99"),
             (
-                "utilisation detection_ms_mean success_rate",
+                "utilization detection_ms_mean success_rate",
                 "detection_ms_mean",
             ),
         ] {

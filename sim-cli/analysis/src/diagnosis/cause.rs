@@ -182,7 +182,7 @@ type Mean<'a> = &'a dyn Fn(MetricId) -> f64;
 fn classify(verdict: Verdict, context: Context, mean: Mean<'_>) -> Option<Cause> {
     let cache_misses = context.has_costly_misses.then_some(Cause::CacheMisses);
     let load = mean(MetricId::OfferedLoad);
-    let has_overload_crashes = mean(MetricId::BreakdownsTotal) > 0.0;
+    let has_overload_crashes = mean(MetricId::OverloadCrashesTotal) > 0.0;
     Some(match verdict {
         Verdict::Stable => return cache_misses,
         _ if has_overload_crashes && (load < 1.0 || context.has_enough_capacity) => {
@@ -239,7 +239,7 @@ fn classify_refusals(context: Context, mean: Mean<'_>) -> Cause {
     let is_uneven = mean(MetricId::ImbalanceMaxOverMean) > MAX_EVEN_IMBALANCE;
     // The time for which all requests would have to be refused to reach the observed number.
     let refusing_s = full.max(rejected) / mean(MetricId::Arrived) * context.window_s;
-    let lacks_servers = mean(MetricId::ShortOfServersS) > MIN_COVERAGE * refusing_s;
+    let lacks_servers = mean(MetricId::OverloadedS) > MIN_COVERAGE * refusing_s;
     if is_uneven && mean(MetricId::ZoneUtilizationMax) > SATURATED_UTILIZATION {
         Cause::FullZone
     } else if full <= rejected {
@@ -284,10 +284,10 @@ fn hit_balancer_limit(mean: Mean<'_>) -> bool {
 /// Returns `None` unless those misses cost a significant part of the latency or the server time.
 pub(super) fn costly_miss_share(point: &Point) -> Option<f64> {
     let scenario = &point.scenario;
-    let miss_share = scenario.best_hit_ratio()? - point.mean(MetricId::HitShare)?;
+    let miss_share = scenario.best_hit_ratio()? - point.mean(MetricId::CacheHitRatio)?;
     let penalty_ns = miss_share * scenario.full_miss_ns();
     let latency_ms = point
-        .mean(MetricId::FirstTokenMsP50)
+        .mean(MetricId::TtftMsP50)
         .or_else(|| point.mean(MetricId::LatencyMsMean))?;
     let added_utilization =
         penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.miss_concurrency();

@@ -273,7 +273,7 @@ fn restrictive_server_limit(scenario: &Scenario) -> Option<u32> {
     scenario.servers.iter().find_map(|group| {
         group
             .limit
-            .filter(|limit| limit.saturating_mul(scenario.nodes.count) < group.capacity)
+            .filter(|limit| limit.saturating_mul(scenario.nodes.count) < group.concurrency)
     })
 }
 
@@ -285,12 +285,12 @@ fn check_autoscaler(point: &Point) -> Option<Diagnosis> {
     }
     let servers = point.mean(MetricId::ServersMax)?;
     let limit = ScalingLimit::from_peak(scenario, servers);
-    if point.mean(MetricId::BreakdownsTotal) > Some(0.0) {
+    if point.mean(MetricId::OverloadCrashesTotal) > Some(0.0) {
         return Some(Diagnosis::CrashesWhileScaling(limit));
     }
     let window = scenario.window();
     let window_s = seconds(window.end - window.start);
-    (point.mean(MetricId::ShortOfServersS)? > window_s / 2.0)
+    (point.mean(MetricId::OverloadedS)? > window_s / 2.0)
         .then_some(Diagnosis::Underscaled { servers, limit })
 }
 

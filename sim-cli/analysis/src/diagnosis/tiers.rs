@@ -196,7 +196,7 @@ fn check_pool_exhaustion(tier: &Tier) -> Option<TierProblem> {
         .any(|fault| matches!(fault.kind, FaultKind::FailFast { .. }));
     (tier.mostly_fails_with(MetricId::Failed) && !injects_errors).then(|| {
         TierProblem::PoolExhausted {
-            dependency: calls.fleet.clone(),
+            dependency: calls.to.clone(),
             limit,
         }
     })
@@ -267,7 +267,7 @@ fn check_blocking(tiers: &[Tier], index: usize) -> Option<TierProblem> {
     let tier = &tiers[index];
     let callee = callees(tiers, index).next()?;
     let group = &tier.point.scenario.servers[0];
-    let work_ns = group.service.mean_ns() / group.speed;
+    let work_ns = group.service_time.mean_ns() / group.speed;
     let calls = group.behavior.calls.as_ref();
     let normal_wait_ns = calls.map_or(0.0, |calls| calls.each * calls.latency_ns);
     let held_ns = tier.mean(MetricId::ServiceMsMean) * MILLISECOND as f64;

@@ -44,7 +44,7 @@ impl AffinityLoss {
                 .map(|moves| moves - baseline_moves)
                 .filter(|extra_moves| is_sticky && *extra_moves >= MIN_NOTABLE_CHANGE),
             lower_cache_hit_ratio: point
-                .mean(MetricId::HitShare)
+                .mean(MetricId::CacheHitRatio)
                 .filter(|hit_ratio| *hit_ratio <= max_hit_ratio),
             is_new_server_idle: adds_server
                 && point
@@ -57,7 +57,7 @@ impl AffinityLoss {
 
 /// Returns the cache hit ratio at `baseline`, or 0 if the servers have no cache.
 pub fn baseline_cache_hit_ratio(baseline: &Measurement) -> f64 {
-    baseline.point.mean(MetricId::HitShare).unwrap_or(0.0)
+    baseline.point.mean(MetricId::CacheHitRatio).unwrap_or(0.0)
 }
 
 #[cfg(test)]

@@ -190,7 +190,7 @@ fn instantiate_all(
         let servers = dependency.scenario.configured_count();
         // Only the front tier can be doubled, so that test needs a dependency which it calls.
         let doubled_callers = front_calls
-            .filter(|calls| calls.fleet == dependency.name)
+            .filter(|calls| calls.to == dependency.name)
             .map(|_| (2 * front_group.count).to_string());
         let restart_interval = (servers > 1).then(|| restart_interval(builder, servers));
         let dependency_variables = [

@@ -21,7 +21,7 @@ use crate::scenario::{Overrides, parse};
 /// Ten servers that can handle 1,000 req/s together and receive 500, measured for 10 s.
 const FLEET: &str = "name = 'app'\nduration = '10s'\nwarmup = '0s'\npolicy = 'haproxy_leastconn'\n\
                      workload.arrivals.poisson.rate = '500/s'\n\
-                     servers = [{ count = 10, capacity = 10, service.constant.mean = '100ms' }]";
+                     servers = [{ count = 10, concurrency = 10, service_time.constant.mean = '100ms' }]";
 /// The number of requests in each invented run.
 const REQUESTS: u64 = 10_000;
 
@@ -31,8 +31,8 @@ pub const RATE: &str = "workload.arrivals.poisson.rate";
 pub const AUTOSCALER: (&str, &str) = ("servers.0.autoscale", "{ target = '70%', max = 20 }");
 /// An override that marks the concurrency of the servers as assumed.
 pub const ASSUMED_CONCURRENCY: (&str, &str) = (
-    "guessed",
-    "[{ key = 'servers.0.capacity', value = 10, ask = 'How many?' }]",
+    "assumptions",
+    "[{ key = 'servers.0.concurrency', value = 10, hint = 'How many?' }]",
 );
 
 /// Scenario keys and their values in TOML syntax.
@@ -148,6 +148,7 @@ impl Metrics {
         let success_rate = 1.0 - self.error_rate;
         let values = [
             (MetricId::SuccessRate, success_rate),
+            (MetricId::ErrorRate, self.error_rate),
             (MetricId::Arrived, REQUESTS as f64),
             (MetricId::Ok, success_rate * REQUESTS as f64),
             (MetricId::LatencyMsP99, self.p99_ms),
@@ -157,7 +158,7 @@ impl Metrics {
         ];
         let hit_ratio = self
             .cache_hit_ratio
-            .map(|ratio| (MetricId::HitShare, ratio));
+            .map(|ratio| (MetricId::CacheHitRatio, ratio));
         RunMetrics::from_values(values.into_iter().chain(hit_ratio))
     }
 

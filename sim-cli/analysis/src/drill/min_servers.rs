@@ -16,7 +16,7 @@ use super::headroom::MAX_UTILIZATION;
 use super::measurement::{Measurement, TestResult};
 use super::runner::{Runner, SINGLE_RUN};
 use super::scenario_builder::zone_table;
-use super::slo::{Slo, adjusted_mean, bounds_success_rate};
+use super::slo::{Slo, adjusted_mean, error_budget};
 use super::suite::Suite;
 use super::target::DrillTarget;
 use crate::assertions::meets;
@@ -215,7 +215,7 @@ fn obstacle(scenario: &Scenario, group: usize) -> Option<SizingUnavailable> {
     } else if utilization < MIN_PLAUSIBLE_UTILIZATION {
         Some(SizingUnavailable::UtilizationTooLow {
             utilization,
-            concurrency: group.capacity,
+            concurrency: group.concurrency,
         })
     } else if utilization >= 1.0 && scenario.workload.closed_loop.is_none() {
         Some(SizingUnavailable::BaselineUnhealthy)
@@ -549,8 +549,7 @@ fn keeps_up_on_bound(
         let tolerance = SLO_MARGIN_TOLERANCE * (budget + unavoidable);
         slack(resized) >= (SLO_MARGIN * budget).min(slack(rival) - tolerance)
     };
-    if bounds_success_rate(bound) {
-        let error_budget = 1.0 - bound.bound;
+    if let Some(error_budget) = error_budget(bound) {
         if slack(current) >= 0.0 {
             keeps_margin(error_budget, resized.unavoidable_error_rate)
         } else {

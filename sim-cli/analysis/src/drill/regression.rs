@@ -297,7 +297,7 @@ mod tests {
         let new = [
             ("servers.0.count", "{ c = 5, d = 5 }"),
             ("nodes.count", "{ c = 1, d = 1 }"),
-            ("objective.latency_ms_p99", "'<= 99'"),
+            ("slo.latency_ms_p99", "'<= 99'"),
             ("drill.required", "['zone-down']"),
         ];
         let model = |_: &_, _| Metrics::default();

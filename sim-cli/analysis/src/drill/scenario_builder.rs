@@ -36,7 +36,7 @@ const MIN_REQUESTS: f64 = 1_000.0;
 const MAX_TIME_SCALE: u64 = 1_000;
 
 /// The scenario key under which dependencies are declared.
-pub const DEPENDENCIES_KEY: &str = "fleet";
+pub const DEPENDENCIES_KEY: &str = "dependency";
 /// The system name for lbsim's generic policies, which model no particular proxy.
 pub const GENERIC_SYSTEM: &str = "lbsim";
 

@@ -6,6 +6,7 @@
 
 use bench_harness::simulate::is_without_failures;
 use serde::Serialize;
+use sim_core::config::fault_schedule::CrashMode;
 use sim_core::config::{Arrivals, Fault, FaultKind, Scenario};
 use sim_core::policy::view::sets::ZoneRule;
 use sim_core::settings::units::format_duration;
@@ -83,10 +84,10 @@ impl Assumption {
                 is_service_time: true,
                 ..
             } => {
-                let concurrency = scenario.servers[0].capacity.saturating_mul(2);
+                let concurrency = scenario.servers[0].concurrency.saturating_mul(2);
                 vec![
                     ("servers.0.speed", "0.5".to_owned()),
-                    ("servers.0.capacity", concurrency.to_string()),
+                    ("servers.0.concurrency", concurrency.to_string()),
                 ]
             }
             Self::NetworkDelay { .. } => {
@@ -146,7 +147,7 @@ impl Assumption {
 /// the more requests it attracts. That cannot change the status if no request fails or many do.
 fn may_black_hole_more(current: &Measurement) -> bool {
     let fails_immediately = |fault: &Fault| match fault.kind {
-        FaultKind::Crash { silent, vanish, .. } => !silent && !vanish,
+        FaultKind::Crash { mode, .. } => mode == CrashMode::Exit,
         FaultKind::FailFast { .. } | FaultKind::Restart { .. } => true,
         _ => false,
     };
@@ -175,7 +176,7 @@ pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
             key: assumed.key.clone(),
             value: assumed.value.clone(),
             hint: assumed.hint.clone(),
-            is_service_time: assumed.key.starts_with("servers.0.service."),
+            is_service_time: assumed.key.starts_with("servers.0.service_time."),
         })
         .collect();
     if !scenario.is_fault_free() {
@@ -353,7 +354,7 @@ mod tests {
             ("crash = { servers = '0..1' }", 0.049, true),
             ("crash = { servers = '0..1' }", 0.051, false),
             ("crash = { servers = '0..1' }", 0.0, false),
-            ("crash = { servers = '0..1', silent = true }", 0.02, false),
+            ("crash = { servers = '0..1', mode = 'hang' }", 0.02, false),
             ("fail_fast = { servers = '0..1' }", 0.02, true),
         ] {
             let faults = format!("[{{ at = '1s', for = '1s', {fault} }}]");

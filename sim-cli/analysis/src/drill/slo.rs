@@ -31,7 +31,7 @@ const RECOVERY_DETECTION_NS: Nanos = SECOND;
 /// Where the bounds of an [`Slo`] come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum SloSource {
-    /// The `[objective]` table of the scenario.
+    /// The `[slo]` table of the scenario.
     Configured,
     /// The default error rate, and the scenario's goal for the time to first token.
     FirstTokenGoal,
@@ -71,11 +71,7 @@ impl Slo {
                 bound,
             };
             vec![
-                bound(
-                    MetricId::SuccessRate.into(),
-                    ">=",
-                    1.0 - DEFAULT_MAX_ERROR_RATE,
-                ),
+                bound(MetricId::ErrorRate.into(), "<=", DEFAULT_MAX_ERROR_RATE),
                 bound(latency_metric, "<=", max_p99_ms),
             ]
         };
@@ -96,8 +92,7 @@ impl Slo {
         Self {
             max_p99_ms: limit(latency_metric).unwrap_or(f64::INFINITY),
             interval_limits: RecoveryThresholds {
-                error_rate: limit(MetricId::SuccessRate.into())
-                    .map_or(1.0, |success_rate| 1.0 - success_rate),
+                error_rate: bounds.iter().find_map(error_budget).unwrap_or(1.0),
                 // The time series has the latency of whole responses, but no time to first token.
                 p99_ns: limit(MetricId::LatencyMsP99.into())
                     .map_or(f64::INFINITY, |ms| ms * MILLISECOND as f64),
@@ -209,9 +204,17 @@ pub fn is_outage(unavoidable_error_rate: f64) -> bool {
     unavoidable_error_rate > OUTAGE_ERROR_RATE
 }
 
-/// Returns whether `bound` applies to the success rate.
-pub fn bounds_success_rate(bound: &Expectation) -> bool {
-    MetricRef::parse(&bound.metric) == Some(MetricId::SuccessRate.into())
+/// Returns the error rate that `bound` allows, if it applies to the error rate or the success rate.
+pub fn error_budget(bound: &Expectation) -> Option<f64> {
+    if applies_to(bound, MetricId::ErrorRate) {
+        Some(bound.bound)
+    } else {
+        applies_to(bound, MetricId::SuccessRate).then_some(1.0 - bound.bound)
+    }
+}
+
+fn applies_to(bound: &Expectation, metric: MetricId) -> bool {
+    MetricRef::parse(&bound.metric) == Some(metric.into())
 }
 
 /// Returns the mean of the metric that `bound` applies to. Unavoidable errors count as successes.
@@ -221,7 +224,9 @@ pub fn adjusted_mean(
     unavoidable_error_rate: f64,
 ) -> Option<f64> {
     let mean = assertions::mean(bound, point)?;
-    Some(if bounds_success_rate(bound) {
+    Some(if applies_to(bound, MetricId::ErrorRate) {
+        mean - unavoidable_error_rate
+    } else if applies_to(bound, MetricId::SuccessRate) {
         mean + unavoidable_error_rate
     } else {
         mean
@@ -234,7 +239,7 @@ fn is_near_bound(bound: &Expectation, point: &Point, unavoidable: f64) -> bool {
     let Some(estimate) = assertions::estimate(bound, point) else {
         return false;
     };
-    let (threshold, single_run_width) = if bounds_success_rate(bound) {
+    let single_run_width = if let Some(error_budget) = error_budget(bound) {
         let unavoidable_width = if is_outage(unavoidable) {
             // Injected errors are binomial, so three standard deviations cover them.
             let requests = point.mean(MetricId::Arrived).unwrap_or(1.0);
@@ -243,15 +248,12 @@ fn is_near_bound(bound: &Expectation, point: &Point, unavoidable: f64) -> bool {
             // A low rate may be mostly detection time, which is only roughly known.
             SINGLE_RUN_UNCERTAINTY * unavoidable
         };
-        let error_budget = 1.0 - bound.bound;
-        (
-            bound.bound - unavoidable,
-            SINGLE_RUN_UNCERTAINTY * error_budget + unavoidable_width,
-        )
+        SINGLE_RUN_UNCERTAINTY * error_budget + unavoidable_width
     } else {
-        (bound.bound, SINGLE_RUN_UNCERTAINTY * bound.bound.abs())
+        SINGLE_RUN_UNCERTAINTY * bound.bound.abs()
     };
-    (estimate.mean - threshold).abs() < estimate.half_width.unwrap_or(single_run_width)
+    let width = estimate.half_width.unwrap_or(single_run_width);
+    adjusted_mean(bound, point, unavoidable).is_some_and(|mean| (mean - bound.bound).abs() < width)
 }
 
 fn round_up_to_two_digits(value: f64) -> f64 {
@@ -260,7 +262,7 @@ fn round_up_to_two_digits(value: f64) -> f64 {
 }
 
 fn first_token_goal_ms(scenario: &Scenario) -> Option<f64> {
-    Some(scenario.workload.goals?.first_token_ns? as f64 / MILLISECOND as f64)
+    Some(scenario.workload.goals?.ttft_ns? as f64 / MILLISECOND as f64)
 }
 
 /// Returns the fraction of client requests that fail because a fault hits all servers of a tier.

@@ -9,7 +9,7 @@ use super::*;
 use crate::test_points::{point, results, scenario};
 
 /// Turns the base scenario into one with LLM servers.
-const LLM: &str = "servers = [{ count = 4, capacity = 8, memory.size = 100000, tokens = { prefill = '10000/s', step = '10ms' } }]
+const LLM: &str = "servers = [{ count = 4, concurrency = 8, cache.size = 100000, tokens = { prefill = '10000/s', step = '10ms' } }]
     workload.tokens = { prompt = 100, output = 10 }";
 
 fn with_details(mut point: Point, details: RunResult) -> Point {
@@ -22,7 +22,7 @@ fn goals_are_met_if_less_than_one_percent_is_late() {
     for (goodput_per_s, is_met) in [(9.91, true), (9.89, false)] {
         let values = [(MetricId::GoodputPerS, goodput_per_s)];
         let goal = GoalResult::for_point(&point(
-            &format!("{LLM}\nworkload.goals.first_token = '1s'"),
+            &format!("{LLM}\nworkload.goals.ttft = '1s'"),
             &values,
         ));
         assert_eq!(goal.map(|goal| goal.is_met), Some(is_met));
@@ -70,7 +70,7 @@ fn any_shortage_counts_against_an_autoscaler() {
     ] {
         let values = [
             (MetricId::ServersMax, 5.0),
-            (MetricId::ShortOfServersS, shortage_s),
+            (MetricId::OverloadedS, shortage_s),
             (MetricId::ZoneUtilizationMax, busiest_zone),
         ];
         let point = point("servers.0.autoscale = { target = '60%', max = 8 }", &values);

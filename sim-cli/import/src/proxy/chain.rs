@@ -232,7 +232,7 @@ fn move_to_top_level(dependency: &mut Table, top_level: &mut Table, name: &str) 
         take(top_level, "workload.arrivals");
         set(top_level, "workload.arrivals", &arrivals.to_string());
         // The logged service times belong to the dependency, whose distribution was fitted to them.
-        take(top_level, "workload.arrivals.trace.service");
+        take(top_level, "workload.arrivals.trace.service_time");
     }
     let tests = |settings: &mut Table| match take(settings, "drill.tests") {
         Some(Value::Array(tests)) => tests,
@@ -297,7 +297,7 @@ impl ImportedScenario {
         warnings.append(&mut self.warnings);
         assumptions.append(&mut self.assumptions);
         let behind = Table::from_iter([(name, self.settings.into())]);
-        settings.insert("fleet".to_owned(), behind.into());
+        settings.insert("dependency".to_owned(), behind.into());
         Self {
             settings,
             notes,
@@ -314,7 +314,7 @@ impl ImportedScenario {
         let dependency = dependency.filter(|_| key.starts_with("servers.N."));
         dependency.map_or_else(
             || key.to_owned(),
-            |upstream| format!("fleet.{upstream}.{key}"),
+            |upstream| format!("dependency.{upstream}.{key}"),
         )
     }
 }

@@ -27,7 +27,7 @@ const PREREQUISITES: [(&str, &str); 6] = [
     ("max_pending", "max_connections"),
     ("sticky", "sticky.by"),
     ("health_checks", "health_checks.new_servers"),
-    ("outlier_ejection", "outlier_ejection.max_ejected"),
+    ("outlier_detection", "outlier_detection.max_ejected"),
     ("on_no_server", "capacity_gate"),
     (RETRIES, "workload.retries.max"),
 ];
@@ -36,7 +36,7 @@ const RETRIES: &str = "workload.retries";
 /// Values for the settings that no configuration provides.
 const ASSUMED_SETTINGS: &str = "duration = '60s'\nworkload.arrivals.poisson.rate = '60%'";
 const ASSUMED_SERVER_SETTINGS: &str =
-    "capacity = 16\nbacklog = 'unbounded'\nservice.exponential.mean = '50ms'";
+    "concurrency = 16\nbacklog = 'unbounded'\nservice_time.exponential.mean = '50ms'";
 /// The keys that every import of a configuration assumes, each with its hint.
 const ASSUMPTIONS: [(&str, &str); 4] = [
     (
@@ -348,7 +348,7 @@ fn add_policy(system: &System, balancer: &mut Table, settings: &mut Table) -> St
         .and_then(|name| name.as_str().map(str::to_owned));
     let standard = defaults(system, Defaults::Standard, None);
     let lacks = |table: &&str| standard.contains_key(*table) && !balancer.contains_key(*table);
-    let is_plain = ["health_checks", "outlier_ejection"].iter().any(lacks);
+    let is_plain = ["health_checks", "outlier_detection"].iter().any(lacks);
     let parameters = named
         .as_deref()
         .unwrap_or(system.settings(&system.default_variant()).0);
@@ -460,9 +460,9 @@ fn groups(servers: &[(&ServerEntry, Vec<Effect>)], settings: &[Table]) -> Vec<Ta
         // assumed utilization would be an overload.
         if let Some(limit) = group
             .get("limit")
-            .filter(|limit| limit.as_integer() < group["capacity"].as_integer())
+            .filter(|limit| limit.as_integer() < group["concurrency"].as_integer())
         {
-            group.insert("capacity".to_owned(), limit.clone());
+            group.insert("concurrency".to_owned(), limit.clone());
         }
         group.extend([count(&counts)]);
         if has_names {

@@ -43,11 +43,15 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
         TraceFormat::Csv(columns) => {
             let CsvColumns {
                 time_unit_ns,
-                service_unit_ns,
+                service_time_unit_ns,
                 ..
             } = *columns;
             let stated = [
-                (Part::Service, &columns.service, Some(service_unit_ns)),
+                (
+                    Part::Service,
+                    &columns.service_time,
+                    Some(service_time_unit_ns),
+                ),
                 (Part::Key, &columns.key, None),
                 (Part::Prompt, &columns.prompt, None),
                 (Part::Output, &columns.output, None),
@@ -112,8 +116,9 @@ pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
         };
         return Vec::from_iter(log.has(Part::Latency).then(note));
     };
-    let is_used = columns.service.is_some() && columns.key.is_some();
-    let unused = "not all of its columns are used: write service = \"service_us\", key = \"key\"";
+    let is_used = columns.service_time.is_some() && columns.key.is_some();
+    let unused =
+        "not all of its columns are used: write service_time = \"service_us\", key = \"key\"";
     let times: Vec<(i64, Nanos)> = head
         .lines()
         .take(1_000)

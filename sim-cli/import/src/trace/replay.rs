@@ -87,7 +87,7 @@ impl Replay {
             let TraceConfig {
                 file,
                 scale_rate,
-                scale_service,
+                scale_service_time,
                 ..
             } = &self.file.config;
             let at_ns = scale(self.start_ns.saturating_add(at_ns), 1.0 / scale_rate);
@@ -100,7 +100,9 @@ impl Replay {
             }
             return Ok(Some(TraceRecord {
                 at_ns,
-                service_ns: self.service_ns.map(|ns| scale(ns, *scale_service).max(1)),
+                service_ns: self
+                    .service_ns
+                    .map(|ns| scale(ns, *scale_service_time).max(1)),
                 ..record
             }));
         }

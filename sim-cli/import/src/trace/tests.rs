@@ -21,7 +21,7 @@ fn csv() -> TraceConfig {
         time: "at".into(),
         time_unit_ns: SECOND,
         service: Some("work".into()),
-        service_unit_ns: MILLISECOND,
+        service_time_unit_ns: MILLISECOND,
         key: Some("user".into()),
         ..CsvColumns::default()
     };

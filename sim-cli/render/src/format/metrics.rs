@@ -72,18 +72,18 @@ const FEATURES: [(UsesFeature, &[MetricId]); 16] = [
         &[
             MetricId::ServersMean,
             MetricId::ServersMax,
-            MetricId::ShortOfServersS,
+            MetricId::OverloadedS,
         ],
     ),
     (|s| s.subset.is_some(), &[MetricId::ConnectionsCv]),
     (|s| s.workload.sessions.is_some(), &[MetricId::MovedShare]),
-    (Scenario::has_cache, &[MetricId::HitShare]),
+    (Scenario::has_cache, &[MetricId::CacheHitRatio]),
     (
         |s| s.workload.tokens.is_some(),
         &[
-            MetricId::FirstTokenMsP50,
-            MetricId::FirstTokenMsP99,
-            MetricId::TokenGapMsP50,
+            MetricId::TtftMsP50,
+            MetricId::TtftMsP99,
+            MetricId::TpotMsP50,
             MetricId::OutputTokensPerS,
         ],
     ),
@@ -133,8 +133,8 @@ pub fn for_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric
     let per_kind = match scenario.workload.tokens {
         Some(_) => [
             MetricId::GoodputPerS,
-            MetricId::FirstTokenMsP50,
-            MetricId::FirstTokenMsP99,
+            MetricId::TtftMsP50,
+            MetricId::TtftMsP99,
         ],
         None => [
             MetricId::SuccessRate,
@@ -182,11 +182,11 @@ mod tests {
 
     #[test]
     fn tables_show_the_metrics_of_the_features_in_use() {
-        let plain = "name = 'x'\nduration = '1s'\nservers = [{ capacity = 1, service.constant = { mean = '1ms' } }]\n\
+        let plain = "name = 'x'\nduration = '1s'\nservers = [{ concurrency = 1, service_time.constant = { mean = '1ms' } }]\n\
                      workload.arrivals.poisson = { rate = '50%' }\n";
         for (feature, expected) in [
             ("", ""),
-            ("outlier_ejection = {}\n", "ejections_total"),
+            ("outlier_detection = {}\n", "ejections_total"),
             (
                 "workload.retries = { max = 1 }\n",
                 "retried_total retries_denied_total amplification",

@@ -604,9 +604,7 @@ fn missed_goals(alternatives: &[&Alternative<'_>]) -> Option<String> {
     // The goal is quoted only if it is a single time that all of them share.
     let goals_ns = unique(missing.map(|other| {
         let goals = other.point.scenario.workload.goals?;
-        goals
-            .first_token_ns
-            .filter(|_| goals.token_gap_ns.is_none())
+        goals.ttft_ns.filter(|_| goals.tpot_ns.is_none())
     }));
     let goal = match goals_ns[..] {
         [] => return None,

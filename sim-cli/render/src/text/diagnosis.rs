@@ -154,7 +154,7 @@ pub fn describe(diagnosis: &Diagnosis) -> String {
         }
         Diagnosis::OutlierDetectionOnly => {
             "it sends to failed servers until it ejects them, and ejects at most \
-             `outlier_ejection.max_ejected` (`max_ejection_percent`) of them: active health \
+             `outlier_detection.max_ejected` (`max_ejection_percent`) of them: active health \
              checks help"
         }
         Diagnosis::PrefersFailingServers => {

@@ -215,7 +215,7 @@ fn describe_request_kind(kind: &RequestKind) -> String {
         name,
         share_ppm,
         closed_loop,
-        service,
+        service_time,
         tokens,
         priority,
     } = kind;
@@ -235,7 +235,11 @@ fn describe_request_kind(kind: &RequestKind) -> String {
         ),
         None => format!(
             "service {} on average",
-            format_rounded_duration(service.as_ref().map_or(0.0, ServiceDistribution::mean_ns))
+            format_rounded_duration(
+                service_time
+                    .as_ref()
+                    .map_or(0.0, ServiceDistribution::mean_ns)
+            )
         ),
     };
     format!("{name}: {sources}, {work}")
@@ -246,10 +250,13 @@ fn describe_cache(group: &ServerGroup) -> String {
     let Some(memory) = &group.behavior.cache else {
         return String::new();
     };
-    let miss = memory.miss.as_ref().map_or_else(String::new, |miss| {
-        let longer = format_rounded_duration(miss.mean_ns());
-        format!(", and takes {longer} longer for others")
-    });
+    let miss = memory
+        .miss_penalty
+        .as_ref()
+        .map_or_else(String::new, |miss| {
+            let longer = format_rounded_duration(miss.mean_ns());
+            format!(", and takes {longer} longer for others")
+        });
     format!(
         "; remembers {}{miss} (capacity: if any server gets any request)",
         memory.size
@@ -261,9 +268,9 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [St
     let ServerGroup {
         name,
         count,
-        capacity,
+        concurrency,
         backlog,
-        service,
+        service_time,
         speed,
         ..
     } = group;
@@ -295,14 +302,14 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [St
             ))
         ),
         (Some(p50), Some(p99)) => {
-            let mean = format_rounded_duration(service.mean_ns() / speed);
+            let mean = format_rounded_duration(service_time.mean_ns() / speed);
             format!("service {mean} on average; latency without any queue p50 {p50}, p99 {p99}")
         }
         _ => "service times as recorded in the trace".to_owned(),
     };
     let (servers, slots) = (
         pluralize((*count).into(), "server"),
-        pluralize((*capacity).into(), "slot"),
+        pluralize((*concurrency).into(), "slot"),
     );
     let autoscaling = group.autoscale.map_or_else(String::new, |autoscale| {
         let what = if group.behavior.tokens.is_some() {
@@ -474,11 +481,11 @@ fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     )];
     let HealthConfig {
         health_checks,
-        outlier_detection: outlier_ejection,
+        outlier_detection: outlier_detection,
         ..
     } = &scenario.health;
     // Missing heartbeats alone never trigger panic mode.
-    let can_panic = health_checks.is_some() || outlier_ejection.is_some();
+    let can_panic = health_checks.is_some() || outlier_detection.is_some();
     let panic = scenario.health.panic_threshold;
     if panic > 0.0 && can_panic {
         let percent = 100.0 * panic;

@@ -63,7 +63,7 @@ fn describe_oversubscription(pools: &PoolOversubscription) -> String {
         safe_pool_size,
         ..
     } = pools;
-    let prefix = |dependency: &str| format!("fleet.{}.", quote_key(dependency));
+    let prefix = |dependency: &str| format!("dependency.{}.", quote_key(dependency));
     let caller = pools.caller.as_deref().map(prefix).unwrap_or_default();
     let limit_keys: Vec<String> = (pools.caller_groups.iter())
         .map(|group| format!("{caller}servers.{group}.calls.limit"))

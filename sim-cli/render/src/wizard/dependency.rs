@@ -60,7 +60,7 @@ pub(super) fn to_toml(answer: &str) -> Result<DependencyToml, String> {
     let pool = get("pool").unwrap_or_else(|| toml_value("unlimited"));
     let queries = get("queries").unwrap_or_else(|| "1".to_owned());
     let calls = format!(
-        "calls = {{ fleet = {}, each = {queries}, limit = {pool} }} # after its own work; each: calls of a request; limit: the pool of a server\n",
+        "calls = {{ to = {}, each = {queries}, limit = {pool} }} # after its own work; each: calls of a request; limit: the pool of a server\n",
         toml_tree::quoted(name)
     );
     let table = toml_tree::format_key(name).into_owned();

@@ -145,7 +145,7 @@ mod tests {
         let concurrency = |rate: &str, utilization: &str| {
             let answers = ["istio", "3", "24", rate, "60ms", utilization, "nothing"];
             FORM.scenario("web", &answers.map(str::to_owned))
-                .map(|scenario| scenario.servers[0].capacity)
+                .map(|scenario| scenario.servers[0].concurrency)
         };
         // 1,500 req/s * 0.06 s / 24 servers / 0.55 = 6.8
         assert_eq!(concurrency("1500/s", "55%"), Ok(7));

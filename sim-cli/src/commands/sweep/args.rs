@@ -13,7 +13,7 @@ pub struct SweepArgs {
     #[arg(value_name = "SWEEP",
           value_parser = PathBufValueParser::new().try_map(|path| find(path, &[SWEEPS])))]
     pub file: PathBuf,
-    /// Override a scenario key in every point: duration=5s, servers.0.capacity=8
+    /// Override a scenario key in every point: duration=5s, servers.0.concurrency=8
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub set: Vec<(String, String)>,
     /// Override the seed of the sweep

@@ -101,7 +101,7 @@ fn proxies_behave_as_simulated() {
         policy = 'round_robin'
         workload.arrivals.poisson.rate = '100/s'
         faults = [{ at = '500ms', fail_fast = { servers = '0..1', checks = 'pass' } }]
-        servers = [{ count = 10, capacity = 9, service.constant.mean = '20ms' }]";
+        servers = [{ count = 10, concurrency = 9, service_time.constant.mean = '20ms' }]";
     let scenario = Scenario::parse(scenario, &[], &|_| Err(String::new())).expect("a scenario");
     let prove = |(name, text, place, line)| {
         let (fleet, lines) = sample((text, place, line));

@@ -12,12 +12,11 @@ use lbsim_render::text::drill::table::Cell;
 use lbsim_render::text::drill::{page, steps, summary};
 use serde::Serialize;
 use sim_core::config::FailureTest;
-use sim_core::settings::overrides::SYSTEM;
 use sim_core::util::time::seconds;
 
-/// The scenario keys that conflict with the overrides of a test: an alias of `policy`, random
-/// faults, and assertions that may name policies which the animation does not show.
-const CONFLICTING_KEYS: [&str; 3] = [SYSTEM, "chaos", "expect"];
+/// The scenario keys that conflict with the overrides of a test: random faults, and assertions that
+/// may name policies which the animation does not show.
+const CONFLICTING_KEYS: [&str; 2] = ["chaos", "expect"];
 /// The number of simulated requests between two early updates. A browser needs about two seconds
 /// for them.
 const REQUESTS_PER_UPDATE: f64 = 1.5e6;

@@ -1,7 +1,7 @@
 //! Applies the page's edits to the text of a scenario, keeping its layout and comments.
 
 use serde::Deserialize;
-use sim_core::settings::overrides::{SYSTEM, shorthand_key, split_key};
+use sim_core::settings::overrides::{shorthand_key, split_key};
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 
 /// One change to a scenario.
@@ -106,12 +106,7 @@ fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
             }
         }
         Edit::Compare { policy } => {
-            let key = if root.get(SYSTEM).is_some() {
-                SYSTEM
-            } else {
-                "policy"
-            };
-            add_policy(root.get_mut(key)?, policy)?;
+            add_policy(root.get_mut("policy")?, policy)?;
         }
     }
     Some(())

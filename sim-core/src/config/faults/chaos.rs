@@ -5,6 +5,7 @@
 //! random numbers are drawn, so that later faults are unaffected.
 
 use super::{Fault, FaultKind, Inconsistency, Side, Slowdown};
+use crate::config::fault_schedule::CrashMode;
 use crate::config::{Scenario, Targets};
 use crate::settings::prelude::*;
 use crate::util::rng::{Purpose, stream, uniform_below};
@@ -119,8 +120,7 @@ fn with_single_target(
     Some(match kind {
         FaultKind::Crash { .. } => FaultKind::Crash {
             servers,
-            silent: false,
-            vanish: false,
+            mode: CrashMode::Exit,
         },
         FaultKind::Slow { .. } => FaultKind::Slow {
             servers,
@@ -140,10 +140,10 @@ fn with_single_target(
                 servers,
                 period_ns,
                 up: 0.5,
-                silent: false,
+                mode: CrashMode::Exit,
             }
         }
-        FaultKind::Capacity { .. } => FaultKind::Capacity { servers, slots: 1 },
+        FaultKind::Concurrency { .. } => FaultKind::Concurrency { servers, limit: 1 },
         FaultKind::Drain { .. } => FaultKind::Drain { servers },
         FaultKind::HeartbeatLoss { .. } => FaultKind::HeartbeatLoss {
             servers,

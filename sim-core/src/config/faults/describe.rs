@@ -177,7 +177,7 @@ impl FaultKind {
             Self::FailFast { .. } => "answer with errors at once",
             Self::BadRequests { .. } => "refuse bad requests",
             Self::Flap { .. } => "flap",
-            Self::Capacity { .. } => "get another number of slots",
+            Self::Concurrency { .. } => "get another number of slots",
             Self::Add { .. } => "are added",
             Self::Drain { .. } => "drain",
             Self::Remove { .. } => "are removed",

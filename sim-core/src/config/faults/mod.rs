@@ -15,11 +15,18 @@ pub use selector::Targets;
 use std::ops::Range;
 
 use self::selector::{NODES, SERVERS};
+use crate::config::fault_schedule::CrashMode;
 use crate::config::topology::MAX_SERVERS;
 use crate::config::zones::{TotalCount, ZoneCounts};
 use crate::config::{ByZone, Scenario, ServerGroup};
 use crate::settings::prelude::*;
 use crate::util::time::{MILLISECOND, Nanos, SECOND};
+
+const CRASH_MODE: Words<CrashMode> = Words(&[
+    ("exit", CrashMode::Exit),
+    ("hang", CrashMode::Hang),
+    ("unreachable", CrashMode::Unreachable),
+]);
 
 settings! {
     /// A failure or change that starts at a fixed time.
@@ -30,7 +37,7 @@ settings! {
         "for" => for_ns: Option<Nanos> = None, optional(INTERVAL), "to the end";
         /// What happens, and to which targets.
         kind: FaultKind =
-            FaultKind::Crash { servers: Targets::Ids(0..5), silent: false, vanish: false };
+            FaultKind::Crash { servers: Targets::Ids(0..5), mode: CrashMode::Exit };
     }
 
     /// What a fault does, and to which servers or load balancers.
@@ -38,12 +45,10 @@ settings! {
         /// Servers crash. They lose all their requests and recover empty.
         "crash" => Crash {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Whether connections hang instead of being reset. Only timeouts and missing
-            /// heartbeats then reveal the crash.
-            "silent" => silent: bool = false, Flag;
-            /// Whether the host becomes unreachable. Load balancers then wait for their connect
-            /// timeout.
-            "vanish" => vanish: bool = false, Flag;
+            /// How the crash appears to load balancers. `exit`: connections are reset and refused.
+            /// `hang`: connections are accepted, but get no response. `unreachable`: the host is
+            /// down, so connection attempts time out.
+            "mode" => mode: CrashMode = CrashMode::Exit, CRASH_MODE;
         };
         /// Servers slow down. Requests that start service during the fault take longer.
         "slow" => Slow {
@@ -63,7 +68,7 @@ settings! {
         };
         /// Servers reject bad requests. A client repeatedly sends a prompt that is too long and
         /// gets status 400. These requests are not counted in any metric. See
-        /// `outlier_ejection.client_errors`.
+        /// `outlier_detection.client_errors`.
         "bad_requests" => BadRequests {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
             /// Number of consecutive bad requests sent through each load balancer.
@@ -77,16 +82,17 @@ settings! {
                 WithRangeText("up and down for a quantum at least", POSITIVE_TIME), "required";
             /// Fraction of each period for which the server is up.
             "up" => up: f64 = 0.5, above(0.0).below(1.0);
-            /// Whether connections hang instead of being reset. Only timeouts and missing
-            /// heartbeats then reveal the crash.
-            "silent" => silent: bool = false, Flag;
+            /// How the crash appears to load balancers. `exit`: connections are reset and refused.
+            /// `hang`: connections are accepted, but get no response. `unreachable`: the host is
+            /// down, so connection attempts time out.
+            "mode" => mode: CrashMode = CrashMode::Exit, CRASH_MODE;
         };
-        /// Servers change their capacity.
-        "capacity" => Capacity {
+        /// Servers change their concurrency.
+        "concurrency" => Concurrency {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
             /// Number of requests that a server can serve concurrently during the fault. Requests
             /// already in service continue.
-            "slots" => slots: u32 = 1, count(1..=65_535).with_unit("requests"), "required";
+            "limit" => limit: u32 = 1, count(1..=65_535).with_unit("requests"), "required";
         };
         /// Servers are added. Their IDs follow all existing ones.
         "add" => Add {
@@ -193,10 +199,10 @@ settings! {
     /// How a `slow` fault changes service times.
     #[derive(Copy)]
     pub enum Slowdown {
-        /// Factor by which service times are multiplied. Set either this or `service`.
+        /// Factor by which service times are multiplied. Set either this or `service_time`.
         "factor" => Factor(factor: f64 = 10.0, above(0.0).to(1e6), "none");
         /// Fixed service time for every request. Set either this or `factor`.
-        "service" => Fixed(service_ns: Nanos = 2 * SECOND, POSITIVE_TIME, "none");
+        "service_time" => Fixed(service_ns: Nanos = 2 * SECOND, POSITIVE_TIME, "none");
     }
 
     /// The way in which the heartbeats of an `inconsistent` fault are wrong.
@@ -219,7 +225,7 @@ enum Aspect {
     Speed,
     Responses,
     BadRequests,
-    Capacity,
+    Concurrency,
     /// Whether the server is serving, draining or stopped.
     Lifecycle,
     HeartbeatLoss,
@@ -438,7 +444,7 @@ impl FaultKind {
             Self::Slow { servers, .. } => (Aspect::Speed, servers),
             Self::FailFast { servers, .. } => (Aspect::Responses, servers),
             Self::BadRequests { servers, .. } => (Aspect::BadRequests, servers),
-            Self::Capacity { servers, .. } => (Aspect::Capacity, servers),
+            Self::Concurrency { servers, .. } => (Aspect::Concurrency, servers),
             Self::Drain { servers }
             | Self::Remove { servers, .. }
             | Self::Restart { servers, .. } => (Aspect::Lifecycle, servers),

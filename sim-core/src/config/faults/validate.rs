@@ -120,7 +120,7 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             let counts_tokens = scenario
                 .all_groups()
                 .any(|group| group.behavior.tokens.is_some());
-            checker.check(!counts_tokens, "service", &["servers"], message);
+            checker.check(!counts_tokens, "service_time", &["servers"], message);
         }
         FaultKind::Lie { load, latency, .. } => {
             let message = ErrorMessage::new("says the truth")

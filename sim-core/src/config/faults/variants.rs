@@ -1,6 +1,7 @@
 //! Sensitivity checks: variants of a scenario in which a fault behaves differently, which may
 //! change the ranking of the policies.
 
+use crate::config::fault_schedule::CrashMode;
 use crate::config::{FaultKind, Scenario};
 use crate::util::time::SECOND;
 
@@ -13,13 +14,10 @@ impl Scenario {
     pub fn fault_variants(&self) -> Vec<(&'static str, Self)> {
         let mut unreachable = self.clone();
         for fault in &mut unreachable.faults {
-            if let FaultKind::Crash {
-                silent: false,
-                vanish,
-                ..
-            } = &mut fault.kind
+            if let FaultKind::Crash { mode, .. } = &mut fault.kind
+                && *mode == CrashMode::Exit
             {
-                *vanish = true;
+                *mode = CrashMode::Unreachable;
             }
         }
         let mut notified = self.clone();
@@ -41,10 +39,10 @@ impl Scenario {
             )
         });
         let has_process_crashes = unreachable.faults != self.faults;
-        let vanish = "if the machines vanish, not only the processes (vanish = true)";
-        let drain = "if somebody drains the servers first (discovery.delay = \"1s\")";
+        let host_down = "if crashed hosts become unreachable (crash.mode = \"unreachable\")";
+        let drain = "if servers are drained first (discovery.delay = \"1s\")";
         [
-            has_process_crashes.then_some((vanish, unreachable)),
+            has_process_crashes.then_some((host_down, unreachable)),
             (has_graceful_stops && has_static_list).then_some((drain, notified)),
         ]
         .into_iter()

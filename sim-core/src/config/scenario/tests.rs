@@ -13,8 +13,8 @@ name = "least"
 duration = "10s"
 [[servers]]
 count = 10
-capacity = 4
-service.exponential = { mean = "10ms" }
+concurrency = 4
+service_time.exponential = { mean = "10ms" }
 [workload]
 arrivals.poisson = { rate = "50%" }
 "#;
@@ -190,7 +190,7 @@ fn real_systems_choose_their_rule_for_zones() {
     };
     let ejecting = [
         ("policy", "istio"),
-        ("outlier_ejection", "{}"),
+        ("outlier_detection", "{}"),
         ("zones", "own"),
     ];
     for (changes, expected) in [
@@ -301,7 +301,7 @@ proptest! {
         overrides in prop::collection::vec(
             (
                 prop::collection::vec(prop::sample::select(vec![
-                    "servers", "0", "1", "9", "service", "lognormal", "median", "policy", "expect",
+                    "servers", "0", "1", "9", "service_time", "lognormal", "median", "policy", "expect",
                     "two_choices", "heartbeat", "fanout", "home", "faults", "at", "x", "", "\"", "ö",
                 ]), 1..5),
                 prop::sample::select(vec![

@@ -141,11 +141,11 @@ pub struct GroupParams {
     /// Number of servers.
     pub count: u32,
     /// Number of requests that each server can serve concurrently.
-    pub capacity: u32,
+    pub concurrency: u32,
     /// Maximum number of requests in service or waiting at one server. `u32::MAX` means unbounded.
     pub max_in_system: u32,
     /// Service time at speed 1.
-    pub service: ServiceSampler,
+    pub service_time: ServiceSampler,
     /// The factor applied to service times: 1 divided by the group's speed.
     pub inverse_speed: f64,
     handshake_ns: Nanos,
@@ -165,7 +165,7 @@ impl GroupParams {
         if self.max_in_system == u32::MAX {
             u32::MAX
         } else {
-            (self.max_in_system - self.capacity).saturating_add(slots)
+            (self.max_in_system - self.concurrency).saturating_add(slots)
         }
     }
 
@@ -181,7 +181,7 @@ impl GroupParams {
         let at_speed_1 = if demand_is_service {
             demand as f64
         } else {
-            self.service.sample_ns(demand)
+            self.service_time.sample_ns(demand)
         };
         let healthy = at_speed_1 * self.inverse_speed;
         let service = match slow {
@@ -243,11 +243,11 @@ impl RunParams {
         let groups = scenario.groups_by_id().map(|(ids, group)| GroupParams {
             first: ids.start,
             count: ids.end - ids.start,
-            capacity: group.capacity,
-            max_in_system: group
-                .backlog
-                .map_or(u32::MAX, |backlog| group.capacity.saturating_add(backlog)),
-            service: group.service.sampler(),
+            concurrency: group.concurrency,
+            max_in_system: group.backlog.map_or(u32::MAX, |backlog| {
+                group.concurrency.saturating_add(backlog)
+            }),
+            service_time: group.service_time.sampler(),
             inverse_speed: 1.0 / group.speed,
             handshake_ns: group.handshake_ns.unwrap_or(0),
             behavior: BehaviorParams::new(group),
@@ -277,9 +277,9 @@ impl RunParams {
             planned_servers: scenario.planned_count(),
             initial_servers: scenario.configured_count(),
             nodes: scenario.nodes.count,
-            capacities: by_server().map(|group| group.capacity as u16).collect(),
+            capacities: by_server().map(|group| group.concurrency as u16).collect(),
             assumed_capacities: by_server()
-                .map(|group| group.limit.unwrap_or(group.capacity) as u16)
+                .map(|group| group.limit.unwrap_or(group.concurrency) as u16)
                 .collect(),
             max_loads: groups
                 .iter()

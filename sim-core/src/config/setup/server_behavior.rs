@@ -101,7 +101,7 @@ impl BehaviorParams {
             cache: behavior.cache.as_ref().map(
                 |CacheConfig {
                      size,
-                     miss,
+                     miss_penalty,
                      ttl_ns: keep_ns,
                  }| {
                     CacheParams {
@@ -109,7 +109,7 @@ impl BehaviorParams {
                             size: *size,
                             ttl_ns: *keep_ns,
                         },
-                        miss: miss.as_ref().map(ServiceDistribution::sampler),
+                        miss: miss_penalty.as_ref().map(ServiceDistribution::sampler),
                     }
                 },
             ),

@@ -34,7 +34,7 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindParams> {
             clients_end = clients_end
                 .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
             let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
-            let service = kind.and_then(|kind| Some(kind.service.as_ref()?.sampler()));
+            let service = kind.and_then(|kind| Some(kind.service_time.as_ref()?.sampler()));
             KindParams {
                 shares_ppm,
                 clients_end,
@@ -98,7 +98,10 @@ impl RunParams {
     #[cold]
     fn work_ns(&self, kind: usize, demand: u64, server: ServerId, opens_connection: bool) -> Nanos {
         let group = &self.groups[self.group_of(server)];
-        let service = self.kinds[kind].service.as_ref().unwrap_or(&group.service);
+        let service = self.kinds[kind]
+            .service
+            .as_ref()
+            .unwrap_or(&group.service_time);
         let is_from_trace = self.workload.has_traced_service_times();
         let service_ns = if is_from_trace {
             demand

@@ -19,11 +19,11 @@ columns! {
     /// Number of the server's zone, from 0 in file order; unknown without zones.
     zone: "id" = s.zone_of_server(i as u32);
     /// Number of the server's service slots.
-    capacity: "slots" = group(s, i)?.1.capacity;
+    concurrency: "requests" = group(s, i)?.1.concurrency;
     /// Speed of the server.
     speed: "ratio" = group(s, i)?.1.speed;
     /// Busy slot-time divided by the slot-time that the server offered in the window.
-    utilisation: "share" = utilization(server);
+    utilization: "share" = utilization(server);
     /// Share of the window in which an antagonist slowed the server.
     slowed_share: "share" = ratio(server.slowed_ns, window_ns(s));
     /// Share of the window that the server spent in pauses.
@@ -33,7 +33,7 @@ columns! {
     /// The server's share of the `picks` of all servers.
     picks_share: "share" = ratio(server.picks, r.picks);
     /// Share of what requests needed that the server had cached.
-    hit_share: "share" = ratio(server.cache_hits, server.cache_requested);
+    cache_hit_ratio: "share" = ratio(server.cache_hits, server.cache_requested);
     /// Nodes that have the server in their subset when the run ends; unknown without `[subset]`.
     connections: "nodes" = s.subset.map(|_| server.connections);
     /// Attempts admitted in the whole run.

@@ -14,13 +14,13 @@ pub fn scenario() -> Scenario {
         "duration = '10s'
          engine.quantum = '1ms'
          servers.0.count = 2
-         servers.0.capacity = 2
+         servers.0.concurrency = 2
          servers.0.backlog = 4
          workload.arrivals.poisson.rate = '100/s'",
     );
     let fast = ServerGroup {
         count: 1,
-        capacity: 4,
+        concurrency: 4,
         speed: 2.0,
         ..scenario.servers[0].clone()
     };

@@ -51,7 +51,7 @@ pub struct Metric {
     pub id: MetricId,
     /// The dependency or request kind that is measured, or `None` for the front tier.
     pub scope: Option<&'static str>,
-    /// The name that users type and see, including the scope: `database.utilisation`.
+    /// The name that users type and see, including the scope: `database.utilization`.
     pub name: &'static str,
     /// The unit that users see, such as `ms` or `share`.
     pub unit: &'static str,
@@ -99,10 +99,7 @@ impl MetricId {
 
     /// Returns whether this is a percentile of the time to the first token.
     pub fn is_time_to_first_token(self) -> bool {
-        matches!(
-            self,
-            Self::FirstTokenMsP50 | Self::FirstTokenMsP90 | Self::FirstTokenMsP99
-        )
+        matches!(self, Self::TtftMsP50 | Self::TtftMsP90 | Self::TtftMsP99)
     }
 
     /// Returns whether the value depends on the length of a run that has no steady state.
@@ -136,7 +133,7 @@ pub struct MetricRef<'a> {
 }
 
 impl<'a> MetricRef<'a> {
-    /// Parses a name that a user typed, such as `utilisation` or `database.utilisation`. Returns
+    /// Parses a name that a user typed, such as `utilization` or `database.utilization`. Returns
     /// `None` if there is no such metric. The scope is not checked.
     pub fn parse(name: &'a str) -> Option<Self> {
         match name.rsplit_once('.') {
@@ -349,7 +346,7 @@ const REPLICATION_KEY: KeyColumn = key(
     "Number of the replication, from 0; equal numbers share their random draws.",
 );
 
-/// Returns the metric that a user named, such as `utilisation` or `database.utilisation`. Code
+/// Returns the metric that a user named, such as `utilization` or `database.utilization`. Code
 /// that knows its metric uses [`MetricId`] instead.
 pub fn metric(name: &str) -> Option<&'static Metric> {
     MetricRef::parse(name).map(MetricRef::metric)

@@ -42,6 +42,9 @@ metrics! {
     "in_flight" => InFlight: "requests" = r.measured.count(Outcome::InFlight);
     /// `ok` divided by `arrived`.
     "success_rate" => SuccessRate: "share", more = ratio(r.measured.count(Outcome::Ok), r.measured.arrived);
+    /// Fraction of requests that did not succeed, for any reason: 1 - `success_rate`.
+    "error_rate" => ErrorRate: "share", less =
+        ratio(r.measured.arrived - r.measured.count(Outcome::Ok), r.measured.arrived);
     /// `ok` divided by the length of the measurement window. A request counts if it arrived in the
     /// window, even if it finished later. Responses that missed one of the `workload.goals` do not
     /// count.
@@ -67,15 +70,15 @@ metrics! {
     "unfinished_ms_min" => UnfinishedMsMin: "ms" = r.unfinished_ns.map(milliseconds);
     /// Median time to first token. `timed_out` and `in_flight` requests count with their latency.
     /// Token metrics are known only for LLM servers.
-    "first_token_ms_p50" => FirstTokenMsP50: "ms", less = quantile_ms(&r.first_token, 0.5);
+    "ttft_ms_p50" => TtftMsP50: "ms", less = quantile_ms(&r.first_token, 0.5);
     /// 90th percentile of the time to first token.
-    "first_token_ms_p90" => FirstTokenMsP90: "ms", less = quantile_ms(&r.first_token, 0.9);
+    "ttft_ms_p90" => TtftMsP90: "ms", less = quantile_ms(&r.first_token, 0.9);
     /// 99th percentile of the time to first token.
-    "first_token_ms_p99" => FirstTokenMsP99: "ms", less = quantile_ms(&r.first_token, 0.99);
+    "ttft_ms_p99" => TtftMsP99: "ms", less = quantile_ms(&r.first_token, 0.99);
     /// Median of a response's mean time between two tokens.
-    "token_gap_ms_p50" => TokenGapMsP50: "ms", less = quantile_ms(&r.token_gap, 0.5);
+    "tpot_ms_p50" => TpotMsP50: "ms", less = quantile_ms(&r.token_gap, 0.5);
     /// 99th percentile of a response's mean time between two tokens.
-    "token_gap_ms_p99" => TokenGapMsP99: "ms", less = quantile_ms(&r.token_gap, 0.99);
+    "tpot_ms_p99" => TpotMsP99: "ms", less = quantile_ms(&r.token_gap, 0.99);
     /// Tokens in `ok` responses, divided by the length of the measurement window.
     "output_tokens_per_s" => OutputTokensPerS: "tokens/s", more =
         s.workload.tokens.map(|_| r.output_tokens as f64 / seconds(window_ns(s)));
@@ -100,7 +103,7 @@ metrics! {
     "offered_load" => OfferedLoad: "ratio" = offered_load(r);
     /// Busy slot-time divided by the slot-time that the servers offered in the window. A server
     /// offers its slots while it is up and accepts requests.
-    "utilisation" => Utilization: "share" =
+    "utilization" => Utilization: "share" =
         ratio(servers(r, |server| server.busy_ns), servers(r, |server| server.slot_ns));
     /// Mean number of servers that accepted requests, sampled in the window.
     "servers_mean" => ServersMean: "servers" = {
@@ -111,7 +114,7 @@ metrics! {
     "servers_max" => ServersMax: "servers" = window_bins(s, r).iter().map(|bin| bin.servers).max();
     /// Time in the window in which significantly more work arrived than the available servers could
     /// do.
-    "short_of_servers_s" => ShortOfServersS: "s", less = short_of_servers_s(s, r);
+    "overloaded_s" => OverloadedS: "s", less = overloaded_s(s, r);
     /// Highest server utilization divided by the mean; 1 is perfect balance.
     "imbalance_max_over_mean" => ImbalanceMaxOverMean: "ratio", less = statistics::max_over_mean(&utilizations(r));
     /// Gini coefficient of the servers' utilizations; 0 is perfect balance.
@@ -120,8 +123,8 @@ metrics! {
     "idle_servers" => IdleServers: "servers", less =
         r.servers.iter().filter(|server| server.slot_ns > 0 && server.picks == 0).count();
     /// Cache hit ratio: the share of what requests needed that their server had cached. Known only
-    /// if servers have a `memory`.
-    "hit_share" => HitShare: "share", more = ratio(servers(r, |server| server.cache_hits), servers(r, |server| server.cache_requested));
+    /// if servers have a `cache`.
+    "cache_hit_ratio" => CacheHitRatio: "share", more = ratio(servers(r, |server| server.cache_hits), servers(r, |server| server.cache_requested));
     /// Requests at the most loaded server divided by the mean of all servers, averaged over the
     /// samples of the window; 1 is perfect balance at every moment.
     "load_max_over_mean" => LoadMaxOverMean: "ratio", less =
@@ -169,7 +172,7 @@ metrics! {
         Some(price / 1e6 * 30.0 * 86_400.0 * per_s(r, |node| node.cross_zone)?)
     };
     /// Utilization of the servers in the busiest zone.
-    "zone_utilisation_max" => ZoneUtilizationMax: "share", less =
+    "zone_utilization_max" => ZoneUtilizationMax: "share", less =
         zones(s, r).iter().filter_map(|zone| zone.utilization).reduce(f64::max);
     /// Highest mean latency of any zone, counting each request in the zone where it entered.
     "zone_latency_ms_max" => ZoneLatencyMsMax: "ms", less =
@@ -216,10 +219,10 @@ metrics! {
     "amplification" => Amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived << s.prefill_servers.min(1));
     /// Successful responses in the whole run that arrived when they were no longer needed. Known
     /// only if clients do more than wait and retry immediately.
-    "unawaited_total" => UnawaitedTotal: "responses", less =
+    "late_responses_total" => LateResponsesTotal: "responses", less =
         tracks_waste(s, r).then(|| nodes(r, |node| node.extra_attempts.unawaited));
     /// Share of the window's service time that was spent on responses that were no longer needed,
-    /// or on canceled attempts. Known whenever `unawaited_total` is.
+    /// or on canceled attempts. Known whenever `late_responses_total` is.
     "wasted_share" => WastedShare: "share", less = {
         let unawaited = nodes(r, |node| node.extra_attempts.wasted_ns);
         let cancelled = servers(r, |server| u128::from(server.cancelled_ns));
@@ -235,12 +238,12 @@ metrics! {
     /// Attempts of the whole run that a partition kept from reaching their server.
     "dispatched_cut_total" => DispatchedCutTotal: "attempts" = r.cut_off;
     /// Awaited responses of the whole run that a partition kept from reaching their node.
-    "answers_cut_total" => AnswersCutTotal: "responses" = nodes(r, |node| node.answers_cut);
+    "responses_cut_total" => ResponsesCutTotal: "responses" = nodes(r, |node| node.answers_cut);
     /// Server crashes caused by too many requests.
-    "breakdowns_total" => BreakdownsTotal: "crashes", less = servers(r, |server| server.breakdowns);
+    "overload_crashes_total" => OverloadCrashesTotal: "crashes", less = servers(r, |server| server.breakdowns);
     /// Responses that were preempted because their server's memory was full. The server processes
     /// the prompt again later.
-    "put_back_total" => PutBackTotal: "attempts", less = servers(r, |server| server.put_back);
+    "preemptions_total" => PreemptionsTotal: "attempts", less = servers(r, |server| server.put_back);
     /// Attempts of the whole run that a server admitted and then shed.
     "shed_total" => ShedTotal: "attempts", less = servers(r, |server| server.shed);
     /// Attempts of the whole run that were canceled at their server.
@@ -296,7 +299,7 @@ metrics! {
     "panics_total" => PanicsTotal: "panics" = nodes(r, |node| node.detection.panics);
     /// Reports that were rejected because they stated no service slots. Flawed reports are counted
     /// only if `[trust]` is set.
-    "reports_no_slots_total" => ReportsNoSlotsTotal: "reports" = nodes(r, |node| node.detection.flaws[0]);
+    "reports_zero_concurrency_total" => ReportsZeroConcurrencyTotal: "reports" = nodes(r, |node| node.detection.flaws[0]);
     /// Reports with an impossible latency. The node keeps the previous latency.
     "reports_bad_latency_total" => ReportsBadLatencyTotal: "reports" = nodes(r, |node| node.detection.flaws[1]);
     /// Reports with more requests in service than slots.
@@ -306,9 +309,9 @@ metrics! {
     /// Reports older than the one that the node held.
     "reports_late_total" => ReportsLateTotal: "reports" = nodes(r, |node| node.detection.flaws[4]);
     /// Reports with the same version as the one that the node held, but different contents.
-    "reports_two_faced_total" => ReportsTwoFacedTotal: "reports" = nodes(r, |node| node.detection.flaws[5]);
+    "reports_conflicting_total" => ReportsConflictingTotal: "reports" = nodes(r, |node| node.detection.flaws[5]);
     /// Reports with a latency far from what the node measured.
-    "reports_far_off_total" => ReportsFarOffTotal: "reports" = nodes(r, |node| node.detection.flaws[6]);
+    "reports_implausible_total" => ReportsImplausibleTotal: "reports" = nodes(r, |node| node.detection.flaws[6]);
     /// Times that a node began to trust its own measurement instead of a server's reports.
     "quarantines_total" => QuarantinesTotal: "quarantines" = nodes(r, |node| node.detection.quarantines);
     /// Requests of the whole run that waited at a node for an eligible server, or for a connection.
@@ -362,15 +365,15 @@ metrics! {
     /// Traffic between nodes, including headers.
     "peer_bytes_per_s" => PeerBytesPerS: "bytes/s", less = per_s(r, |node| node.peer_bytes);
     /// Probes sent by nodes plus unsolicited load signals from servers, per second.
-    "notes_per_s" => NotesPerS: "1/s", less = notes_per_s(r);
-    /// Sum of `reports_per_s`, `notes_per_s` and `peer_messages_per_s`.
+    "load_signals_per_s" => LoadSignalsPerS: "1/s", less = load_signals_per_s(r);
+    /// Sum of `reports_per_s`, `load_signals_per_s` and `peer_messages_per_s`.
     "control_messages_per_s" => ControlMessagesPerS: "1/s", less =
-        Some(per_s(r, |node| node.reports)? + notes_per_s(r)? + per_s(r, |node| node.peer_messages)?);
+        Some(per_s(r, |node| node.reports)? + load_signals_per_s(r)? + per_s(r, |node| node.peer_messages)?);
     /// Sum of `peer_bytes_per_s`, `reports_per_s` at 72 bytes per heartbeat (44 of payload and 28
-    /// of IPv4 and UDP headers) and `notes_per_s` at 48 bytes each.
+    /// of IPv4 and UDP headers) and `load_signals_per_s` at 48 bytes each.
     "control_bytes_per_s" => ControlBytesPerS: "bytes/s", less = {
         let reports = per_s(r, |node| node.reports)? * HEARTBEAT_BYTES as f64;
-        let notes = notes_per_s(r)? * SIGNAL_BYTES as f64;
+        let notes = load_signals_per_s(r)? * SIGNAL_BYTES as f64;
         Some(reports + notes + per_s(r, |node| node.peer_bytes)?)
     };
     /// Server selections per second of simulated time, summed over nodes.
@@ -392,7 +395,7 @@ fn per_s(result: &RunResult, get: impl Fn(&NodeResult) -> u64) -> Option<f64> {
     ratio(nodes(result, get), seconds(result.end_ns))
 }
 
-fn notes_per_s(result: &RunResult) -> Option<f64> {
+fn load_signals_per_s(result: &RunResult) -> Option<f64> {
     per_s(result, |node| node.probes + node.notes)
 }
 
@@ -472,7 +475,7 @@ fn offered_load(result: &RunResult) -> Option<f64> {
     ratio(work_ns, servers(result, |server| server.slot_ns))
 }
 
-fn short_of_servers_s(scenario: &Scenario, result: &RunResult) -> Option<f64> {
+fn overloaded_s(scenario: &Scenario, result: &RunResult) -> Option<f64> {
     let service_ns = ratio(result.service_sum_ns, result.served)?;
     let interval_ns = scenario.engine.sample_interval_ns;
     let is_short = |bin: &&SeriesBin| {

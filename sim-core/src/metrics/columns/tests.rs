@@ -30,6 +30,7 @@ fn check(change: impl Fn(&mut Scenario, &mut RunResult), expected: &[(&str, f64)
 fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
     let expected = [
         ("success_rate", 0.99),
+        ("error_rate", 0.01),
         ("goodput_per_s", 99.0),
         ("latency_ms_mean", 490_545.0 / 993.0),
         ("latency_ms_max", 990.0),
@@ -41,7 +42,7 @@ fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
         // 100 req/s of 10 ms each on 8 slots.
         ("offered_load", 0.125),
         // 25 s of 80 s of slot-time.
-        ("utilisation", 0.3125),
+        ("utilization", 0.3125),
         ("imbalance_max_over_mean", 1.5),
         // Of the 9 ordered pairs, 4 differ by 0.25. Half the mean difference (1/9), divided by the
         // mean (1/3), is 1/6.
@@ -62,10 +63,10 @@ fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
         ("decisions_per_s", 1100.0 / 12.0),
         ("server[1].group", 0.0),
         ("server[2].group", 1.0),
-        ("server[1].capacity", 2.0),
-        ("server[2].capacity", 4.0),
-        ("server[0].utilisation", 0.5),
-        ("server[2].utilisation", 0.25),
+        ("server[1].concurrency", 2.0),
+        ("server[2].concurrency", 4.0),
+        ("server[0].utilization", 0.5),
+        ("server[2].utilization", 0.25),
         ("server[2].picks_share", 0.5),
     ];
     check(|_, _| {}, &expected);
@@ -85,7 +86,7 @@ fn shortage_is_the_time_in_which_arrivals_exceed_capacity() {
         result.series[99].servers = 13;
     };
     let expected = [
-        ("short_of_servers_s", 1.5),
+        ("overloaded_s", 1.5),
         ("servers_mean", 3.1),
         ("servers_max", 13.0),
     ];
@@ -194,8 +195,8 @@ fn what_was_not_measured_is_unknown_and_not_zero() {
             .for_each(|server| server.slot_ns = 0);
         (result.measured, result.latency) = (Counts::default(), LatencyHistogram::default());
     };
-    let names = "success_rate goodput_per_s latency_ms_mean latency_ms_p50 latency_ms_max wait_ms_mean \
-                 offered_load utilisation imbalance_gini reports_per_s decisions_per_s";
+    let names = "success_rate error_rate goodput_per_s latency_ms_mean latency_ms_p50 latency_ms_max wait_ms_mean \
+                 offered_load utilization imbalance_gini reports_per_s decisions_per_s";
     check(
         empty,
         &names

@@ -323,7 +323,7 @@ mod tests {
     /// Returns a detector for ten servers that sweeps every 100 ns.
     fn detector(settings: &str) -> OutlierDetector {
         let text = format!(
-            "outlier_ejection = {{ success_rate = {{ min_requests = 10 }}, max_ejected = 0.2 }}\n{settings}"
+            "outlier_detection = {{ success_rate = {{ min_requests = 10 }}, max_ejected = 0.2 }}\n{settings}"
         );
         let setup = RunParams::new(&base_scenario_with(text.trim()), 0, 0);
         let config = OutlierDetection {
@@ -360,7 +360,7 @@ mod tests {
         ] {
             for (servers, expected) in cases {
                 let mut detector = detector(&format!(
-                    "servers.0.count = 20\noutlier_ejection.max_ejected = 0.1\noutlier_ejection.cap = '{cap}'"
+                    "servers.0.count = 20\noutlier_detection.max_ejected = 0.1\noutlier_detection.cap = '{cap}'"
                 ));
                 let ejected = (0..servers)
                     .filter(|&s| fail(&mut detector, s, 7, servers))
@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn consecutive_failures_eject_and_a_success_resets_the_count() {
-        let mut detector = detector("outlier_ejection.consecutive_failures = 3");
+        let mut detector = detector("outlier_detection.consecutive_failures = 3");
         for (server, outcomes, expected) in [
             (0, "--+---", "     x"),
             (1, "---", "  x"), // This reaches the cap of two in ten.
@@ -402,7 +402,7 @@ mod tests {
             ("double", [200, 300, 400, 400]),
             ("none", [200; 4]),
         ] {
-            let mut detector = detector(&format!("outlier_ejection.growth = '{growth}'"));
+            let mut detector = detector(&format!("outlier_detection.growth = '{growth}'"));
             let mut now_ns = 0;
             for expected_ns in expected_ns.into_iter().chain([200]) {
                 if expected_ns == 200 {
@@ -425,7 +425,7 @@ mod tests {
     /// decides whether it returns.
     #[test]
     fn a_trial_request_decides_whether_an_ejected_server_returns() {
-        let mut detector = detector("outlier_ejection.ends = 'trial'");
+        let mut detector = detector("outlier_detection.ends = 'trial'");
         let server = ServerId(4);
         assert!(fail(&mut detector, 4, 0, 10));
         assert_eq!(detector.sweep(149, 10).readmitted, []);
@@ -460,14 +460,14 @@ mod tests {
     #[test]
     fn a_low_success_rate_ejects_a_server() {
         for (settings, is_out) in [
-            ("outlier_ejection.consecutive_failures = 0", true),
-            ("outlier_ejection.success_rate = 'off'", false),
+            ("outlier_detection.consecutive_failures = 0", true),
+            ("outlier_detection.success_rate = 'off'", false),
             (
-                "outlier_ejection = { success_rate = 'off', failure_share = { share = 0.5, min_requests = 10 } }",
+                "outlier_detection = { success_rate = 'off', failure_share = { share = 0.5, min_requests = 10 } }",
                 true,
             ),
             (
-                "outlier_ejection = { success_rate = 'off', failure_share = { share = 0.51, min_requests = 10 } }",
+                "outlier_detection = { success_rate = 'off', failure_share = { share = 0.51, min_requests = 10 } }",
                 false,
             ),
         ] {

@@ -8,7 +8,7 @@
 //! measured response time minus the mean network delay, and the reported load with its own
 //! in-flight count.
 //!
-//! Latencies are compared only after `min_answers` responses, and at most once per response,
+//! Latencies are compared only after `min_responses` responses, and at most once per response,
 //! because old measurements say nothing about a server that has been idle. The measured latency
 //! decays like a reported one (`heartbeat.latency_decay`), so that a quarantined server is tried
 //! again and can be released.
@@ -33,7 +33,7 @@ settings! {
         "factor" => factor: f64 = 4.0, above(1.0).to(1_000_000.0), "4";
         /// Responses that a load balancer must receive from a server before it checks the reported
         /// latency. A higher value detects false reports later but raises fewer false alarms.
-        "min_answers" => min_answers: u32 = 10, count(1..).with_unit("responses");
+        "min_responses" => min_responses: u32 = 10, count(1..).with_unit("responses");
         /// Number of strikes at which a server is quarantined. Each implausible heartbeat adds a
         /// strike, and each plausible one removes a strike.
         "strikes" => strikes: u32 = 3, count(1..=255).with_unit("reports");
@@ -176,13 +176,15 @@ impl PlausibilityChecker {
     fn check_latency(&mut self, heartbeat: &Heartbeat) {
         let TrustConfig {
             factor,
-            min_answers,
+            min_responses,
             strikes,
             ..
         } = self.config;
         let record = &mut self.servers[heartbeat.server as usize];
         // A latency of 0 means that the server has not completed a request yet.
-        if record.responses < min_answers || !record.has_new_response || heartbeat.latency_ns == 0.0
+        if record.responses < min_responses
+            || !record.has_new_response
+            || heartbeat.latency_ns == 0.0
         {
             return;
         }

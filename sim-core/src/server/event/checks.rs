@@ -23,7 +23,7 @@ impl EventServer {
         };
         let Dispatch { node, attempt, .. } = *dispatch;
         // The kernel of a hanging server still accepts connections.
-        let is_accepted = self.is_down && self.crash_mode == CrashMode::Hanging && !self.is_absent;
+        let is_accepted = self.is_down && self.crash_mode == CrashMode::Hang && !self.is_absent;
         if is_accepted && config.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(cx, job, Status::Ok);
         }

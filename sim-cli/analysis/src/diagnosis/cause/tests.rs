@@ -39,8 +39,8 @@ fn refusals_by_full_servers_are_classified() {
         &[
             (&[], Cause::FullServers),
             (&[(WaitMsMean, 9.9)], Cause::ShortQueues),
-            (&[(ShortOfServersS, 10.0)], Cause::FullServers),
-            (&[(ShortOfServersS, 10.1)], Cause::TooFewServers),
+            (&[(OverloadedS, 10.0)], Cause::FullServers),
+            (&[(OverloadedS, 10.1)], Cause::TooFewServers),
             (&[(ImbalanceMaxOverMean, 1.25)], Cause::FullServers),
             (&[(ImbalanceMaxOverMean, 1.26)], Cause::UnevenLoad),
             (
@@ -84,7 +84,7 @@ fn rejections_by_load_balancers_are_classified() {
             (&[(FalseFailureShare, 0.1)], Cause::ReportedFull),
             (&[(FalseFailureShare, 0.101)], Cause::FalseFailures),
             (&[(EjectionsTotal, 1.0)], Cause::TooManyEjections),
-            (&[(ShortOfServersS, 10.1)], Cause::NoServerAvailable),
+            (&[(OverloadedS, 10.1)], Cause::NoServerAvailable),
             (&[(ImbalanceMaxOverMean, 1.26)], Cause::NoServerAvailable),
             (&[(Ok, 0.0)], Cause::NoServerAvailable),
         ],
@@ -174,7 +174,7 @@ fn overloads_are_classified() {
 
 #[test]
 fn crashes_cascade_only_if_the_fleet_could_carry_the_load() {
-    let common = [(BreakdownsTotal, 1.0), (OfferedLoad, 1.0)];
+    let common = [(OverloadCrashesTotal, 1.0), (OfferedLoad, 1.0)];
     check(
         Verdict::Overloaded,
         CONTEXT,
@@ -228,13 +228,13 @@ fn cache_misses_must_be_frequent_and_costly() {
         (161, 0.5, 1000.0, true),
     ] {
         let changes = format!(
-            "servers.0.memory = {{ size = 1000, miss.constant.mean = '100ms' }}
+            "servers.0.cache = {{ size = 1000, miss_penalty.constant.mean = '100ms' }}
              workload.keys.uniform.count = 100
              workload.arrivals.poisson.rate = '{rate}/s'"
         );
         let point = point(
             &changes,
-            &[(HitShare, hit_ratio), (LatencyMsMean, latency_ms)],
+            &[(CacheHitRatio, hit_ratio), (LatencyMsMean, latency_ms)],
         );
         let share = costly_miss_share(&point);
         assert_eq!(

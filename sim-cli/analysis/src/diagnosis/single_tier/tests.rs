@@ -16,7 +16,7 @@ const ALL_BALANCERS: &str = "faults = [{ at = '1s', node_crash.nodes = '100%' }]
 const NGINX: &str = "policy = 'nginx'";
 const LEAST_CONNECTIONS: &str = "policy = 'least_connections'";
 const NO_HEARTBEATS: &str = "heartbeat = 'off'";
-const EJECTION: &str = "outlier_ejection = {}";
+const EJECTION: &str = "outlier_detection = {}";
 
 /// Returns the outcomes of 1,000 requests, of which `count` end with `outcome`.
 fn counts(outcome: Outcome, count: u64) -> Counts {
@@ -184,8 +184,8 @@ fn an_autoscaler_is_blamed_for_a_shortage_of_more_than_half_the_window() {
     ] {
         let values = [
             (MetricId::ServersMax, servers),
-            (MetricId::ShortOfServersS, shortage_s),
-            (MetricId::BreakdownsTotal, crashes),
+            (MetricId::OverloadedS, shortage_s),
+            (MetricId::OverloadCrashesTotal, crashes),
         ];
         let autoscaled = "servers.0.autoscale = { target = '60%', max = 8 }";
         assert_eq!(check_autoscaler(&point(autoscaled, &values)), expected);
@@ -281,7 +281,7 @@ fn the_reason_for_cache_misses_depends_on_what_the_policy_knows() {
         ),
     ] {
         let changes = format!(
-            "servers.0.memory = {{ size = 100, miss.constant.mean = '10ms' }}
+            "servers.0.cache = {{ size = 100, miss_penalty.constant.mean = '10ms' }}
              workload.keys.uniform.count = 100
              nodes.count = {balancers}
              policy = {policy}"

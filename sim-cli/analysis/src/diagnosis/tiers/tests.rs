@@ -13,9 +13,9 @@ use crate::test_points::{Values, failures, metrics, point_with};
 /// Returns a point whose front tier calls `db`, which accepts 20 connections.
 fn system(changes: &str, front: Values<'_>, database: Values<'_>) -> Point {
     let changes = format!(
-        "servers.0.calls = {{ fleet = 'db' }}
-         fleet.db.policy = 'random'
-         fleet.db.servers = [{{ count = 2, capacity = 4, backlog = 6, service.constant.mean = '5ms' }}]
+        "servers.0.calls = {{ to = 'db' }}
+         dependency.db.policy = 'random'
+         dependency.db.servers = [{{ count = 2, concurrency = 4, backlog = 6, service_time.constant.mean = '5ms' }}]
          {changes}"
     );
     point_with(
@@ -89,8 +89,8 @@ fn a_lost_sidecar_needs_one_load_balancer_per_caller() {
         [(4, "0..1", true), (3, "0..1", false), (4, "100%", false)]
     {
         let changes = format!(
-            "fleet.db.nodes.count = {balancers}
-             fleet.db.faults = [{{ at = '1s', node_crash.nodes = '{crashed}' }}]"
+            "dependency.db.nodes.count = {balancers}
+             dependency.db.faults = [{{ at = '1s', node_crash.nodes = '{crashed}' }}]"
         );
         let expected = is_sidecar.then(|| TierProblem::LostSidecar {
             caller: FRONT.to_owned(),
@@ -141,7 +141,7 @@ fn a_timeout_must_exceed_the_timeout_and_the_p99_of_a_dependency() {
     ] {
         let changes = format!(
             "workload.timeout = '100ms'
-             fleet.db.workload.retries = {{ max = 1, attempt_timeout = '{database_timeout_ms}ms' }}"
+             dependency.db.workload.retries = {{ max = 1, attempt_timeout = '{database_timeout_ms}ms' }}"
         );
         let database = [(RetriedTotal, retries), (LatencyMsP99, p99_ms)];
         assert_eq!(

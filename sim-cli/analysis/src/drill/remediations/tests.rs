@@ -314,7 +314,7 @@ fn every_change_is_tried_for_some_fleet() {
         format!(
             "name = 'shop'\nduration = '9s'\nnodes.count = {nodes}\nworkload.arrivals.poisson.rate = '50%'\nworkload.keys.uniform.count = 9\n\
              max_connections = 50\n\
-             servers = [{{ count = {servers}, capacity = 4, service.constant.mean = '9ms', liveness.interval = '9s', autoscale = {{ target = '70%', max = 8, up.servers = 1 }} }}]\n"
+             servers = [{{ count = {servers}, concurrency = 4, service_time.constant.mean = '9ms', liveness.interval = '9s', autoscale = {{ target = '70%', max = 8, up.servers = 1 }} }}]\n"
         )
     };
     let [plain, zones] = [
@@ -336,8 +336,9 @@ fn every_change_is_tried_for_some_fleet() {
             format!("{plain}policy.{policy}.plain = true"),
             format!("{plain}policy.{policy}.health_checks = {{ interval = '9s' }}"),
         ];
-        let tried = variants
-            .map(|fleet| change_names(&fleet.replace("capacity", &format!("{hook}capacity"))));
+        let tried = variants.map(|fleet| {
+            change_names(&fleet.replace("concurrency", &format!("{hook}concurrency")))
+        });
         let tried = tried.concat();
         let mut all = entries(system);
         all.retain(|entry| !entry.needs.contains(&Condition::Dependencies));
@@ -368,7 +369,7 @@ fn a_policy_that_hashes_request_keys_is_not_replaced() {
         let toml = format!(
             "name = 'shop'\nduration = '9s'\npolicy = '{policy}'\n\
              workload = {{ arrivals.poisson.rate = '50%', keys.uniform.count = 9 }}\n\
-             servers = [{{ count = 6, capacity = 4, service.constant.mean = '9ms' }}]"
+             servers = [{{ count = 6, concurrency = 4, service_time.constant.mean = '9ms' }}]"
         );
         let changes = with_scenario(&toml, |target| target.candidates());
         changes.iter().any(|change| change.new_policy().is_some())
@@ -383,7 +384,7 @@ fn connection_limits_and_handshakes_add_a_change_and_a_test() {
         let toml = format!(
             "name = 'shop'\nduration = '9s'\npolicy = '{policy}'\n\
              workload.arrivals.poisson.rate = '50%'\n\
-             servers = [{{ count = 6, capacity = 4, service.constant.mean = '9ms'{ending}"
+             servers = [{{ count = 6, concurrency = 4, service_time.constant.mean = '9ms'{ending}"
         );
         [change_names(&toml), test_ids(&toml)].concat().join("\n")
     };

@@ -189,7 +189,7 @@ fn an_existing_health_check_keeps_its_path() {
 fn no_change_lets_outlier_detection_eject_most_servers() {
     let systems: Table = include_str!("../changes.toml").parse().expect("TOML");
     for entry in systems.keys().flat_map(|system| catalog(system, &[])) {
-        let Some(detection) = entry.change.settings.get("outlier_ejection") else {
+        let Some(detection) = entry.change.settings.get("outlier_detection") else {
             continue;
         };
         let is_off = detection.get("consecutive_failures") == Some(&0.into());
@@ -321,7 +321,7 @@ fn settings_that_the_file_relies_on_are_not_changed() {
 fn assess_change(current: &str, change: &str, guard: Option<&str>) -> Result<Vec<Risk>, Hazard> {
     let fleet = format!(
         "name = 'app'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
-         servers = [{{ count = 4, capacity = 4, service.constant.mean = '9ms' }}]\n{current}"
+         servers = [{{ count = 4, concurrency = 4, service_time.constant.mean = '9ms' }}]\n{current}"
     );
     let tier = Scenario::parse(&fleet, &[], &|_| Err(String::new())).expect("a scenario");
     assess(&change.parse().expect("TOML"), guard, None, &tier)
@@ -368,7 +368,7 @@ fn only_retries_of_requests_that_reached_a_server_need_a_guard() {
 fn detection_that_can_eject_most_servers_gets_no_more_failures_to_count() {
     let current = |fraction: f64| {
         format!(
-            "outlier_ejection.max_ejected = {fraction}\n\
+            "outlier_detection.max_ejected = {fraction}\n\
              workload.retries = {{ max = 0, attempt_timeout = '5s' }}"
         )
     };

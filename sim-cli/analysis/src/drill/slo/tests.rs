@@ -30,7 +30,7 @@ fn the_default_latency_bound_is_twice_the_baseline_rounded_up_to_two_digits() {
 
 #[test]
 fn a_configured_slo_replaces_both_default_bounds() {
-    let slo = configured_slo("objective.latency_ms_mean", "'<= 60'", Metrics::default());
+    let slo = configured_slo("slo.latency_ms_mean", "'<= 60'", Metrics::default());
     let status = |metrics: Metrics| slo.evaluate(metrics.point_in(&[])).status;
     assert_eq!(status(Metrics::new(0.5, 900.0)), SloStatus::Met);
     let slow = Metrics {
@@ -76,7 +76,7 @@ fn a_steady_state_is_required_only_if_the_baseline_has_none() {
         (overloaded, overloaded, SloStatus::Violated),
         (overloaded, Metrics::errors(0.02), SloStatus::Met),
     ] {
-        let slo = configured_slo("objective.success_rate", "'>= 0.9'", baseline);
+        let slo = configured_slo("slo.success_rate", "'>= 0.9'", baseline);
         assert_eq!(slo.evaluate(result.point_in(&[])).status, expected);
     }
 }
@@ -184,6 +184,6 @@ fn a_test_is_unfixable_if_the_load_balancers_saw_no_failure_and_no_slowness() {
     assert!(slo.is_unfixable_by_proxy(&lost_with_balancer(200.0)));
     assert!(!slo.is_unfixable_by_proxy(&lost_with_balancer(201.0)));
     assert!(!slo.is_unfixable_by_proxy(&measured(0.3, 100.0)));
-    let configured = configured_slo("objective.success_rate", "'>= 0.99'", Metrics::default());
+    let configured = configured_slo("slo.success_rate", "'>= 0.99'", Metrics::default());
     assert!(!configured.is_unfixable_by_proxy(&lost_with_balancer(100.0)));
 }

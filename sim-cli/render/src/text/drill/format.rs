@@ -45,7 +45,7 @@ pub fn p99(measurement: &Measurement) -> String {
 
 /// Returns whether the p99 of `measurement` is that of the time to first token.
 pub fn is_first_token_latency(measurement: &Measurement) -> bool {
-    default_latency_metric(&measurement.point.scenario).id == MetricId::FirstTokenMsP99
+    default_latency_metric(&measurement.point.scenario).id == MetricId::TtftMsP99
 }
 
 /// Formats the error rate and the p99 latency: `30 % fail, p99 403 ms`.
@@ -76,13 +76,11 @@ pub const fn status_word(status: SloStatus) -> &'static str {
 pub fn slo_bounds(slo: &Slo) -> String {
     let describe = |expectation: &Expectation| {
         let (metric, bound) = (&expectation.metric, expectation.bound);
-        if metric == MetricId::SuccessRate.name() {
-            format!("at most {} of the requests fail", percent(1.0 - bound))
+        if metric == MetricId::ErrorRate.name() {
+            format!("at most {} of the requests fail", percent(bound))
         } else if metric == MetricId::LatencyMsP99.name() {
             format!("p99 at most {}", millis(bound))
-        } else if metric.strip_prefix("usual.").unwrap_or(metric)
-            == MetricId::FirstTokenMsP99.name()
-        {
+        } else if metric.strip_prefix("default.").unwrap_or(metric) == MetricId::TtftMsP99.name() {
             format!("p99 to the first token at most {}", millis(bound))
         } else {
             format!("{metric} {} {bound}", expectation.comparison)

@@ -80,8 +80,8 @@ pub(super) fn aligned_cell(measurement: &Measurement) -> String {
 pub fn legend(slo: &Slo, baseline: &Measurement) -> String {
     let slo_source = match slo.source {
         SloSource::Configured => "",
-        SloSource::FirstTokenGoal => " (the goal of the file; `[objective]` sets another)",
-        SloSource::Baseline => " (twice that of the calm fleet; `[objective]` sets another)",
+        SloSource::FirstTokenGoal => " (the goal of the file; `[slo]` sets another)",
+        SloSource::Baseline => " (twice that of the calm fleet; `[slo]` sets another)",
     };
     let latency = if is_first_token_latency(baseline) {
         "to the first token"
