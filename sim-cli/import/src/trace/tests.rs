@@ -20,7 +20,7 @@ fn csv() -> TraceConfig {
     let columns = CsvColumns {
         time: "at".into(),
         time_unit_ns: SECOND,
-        service: Some("work".into()),
+        service_time: Some("work".into()),
         service_time_unit_ns: MILLISECOND,
         key: Some("user".into()),
         ..CsvColumns::default()

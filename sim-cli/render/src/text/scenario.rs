@@ -481,7 +481,7 @@ fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     )];
     let HealthConfig {
         health_checks,
-        outlier_detection: outlier_detection,
+        outlier_detection,
         ..
     } = &scenario.health;
     // Missing heartbeats alone never trigger panic mode.

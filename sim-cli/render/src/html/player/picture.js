@@ -11,7 +11,7 @@ const FAULT_EFFECTS = {
   slow: 'slow',
   fail_fast: 'returning errors',
   flap: 'flapping',
-  capacity: 'resized',
+  concurrency: 'resized',
   add: 'added',
   drain: 'draining',
   remove: 'removed',
