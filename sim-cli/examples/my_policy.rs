@@ -38,12 +38,12 @@ struct Memory {
 
 impl Policy for Memory {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        let remembered = self
+        let previous = self
             .runner_up
             .filter(|&server| candidates.is_eligible(server, false));
         let drawn =
             (0..self.config.samples).filter_map(|_| candidates.draw_eligible(false, stream));
-        let mut servers: Vec<u32> = drawn.chain(remembered).collect();
+        let mut servers: Vec<u32> = drawn.chain(previous).collect();
         let is_avoided = |server: u32| candidates.at_ns() < self.avoided_until_ns[server as usize];
         // The sort is stable, so the server drawn first wins a tie.
         servers.sort_by_key(|&server| (is_avoided(server), candidates.load(server)));

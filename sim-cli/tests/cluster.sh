@@ -93,7 +93,7 @@ run_parallel() {
             -o "SetEnv=PATH=$PATH" &
     done < hosts
     second=$!
-    script Machines > sweep.sh
+    script GNU > sweep.sh
     machine sh sweep.sh &
     after 5 kill -KILL $!
     sh sweep.sh &

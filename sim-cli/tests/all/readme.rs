@@ -1,134 +1,223 @@
 //! Checks that the commands in the README and `docs/` work and print the output shown there.
 
-use crate::sandbox::{ROOT, lbsim};
+use std::path::{Path, PathBuf};
 
-/// Each document, with its minimum number of commands and its exact number of example outputs.
-const DOCUMENTS: [(&str, usize, usize); 12] = [
-    ("README.md", 8, 1),
-    ("docs/README.md", 0, 0),
-    ("docs/explanation/adaptive.md", 1, 0),
-    ("docs/tutorial/first-drill.md", 1, 0),
-    ("docs/explanation/policies.md", 0, 0),
-    ("docs/guides/sweeps.md", 2, 0),
-    ("docs/explanation/performance.md", 1, 0),
-    ("docs/explanation/consistency.md", 2, 0),
-    ("docs/guides/capacity.md", 1, 0),
-    ("docs/guides/distributed-sweeps.md", 3, 0),
-    ("docs/guides/zones.md", 0, 0),
-    // Its commands run the `my_policy` example, not `lbsim`.
-    ("docs/guides/custom-policy.md", 0, 0),
-];
+use rayon::prelude::*;
 
-fn text(name: &str) -> String {
-    std::fs::read_to_string(format!("{ROOT}/{name}")).unwrap_or_else(|e| panic!("{name}: {e}"))
+use crate::sandbox::{ROOT, Sandbox, files, lbsim};
+
+/// Overrides that make a simulation take milliseconds.
+const SHORTEN: &str = "--set duration=300ms --set warmup=50ms";
+
+/// A line of an excerpt that stands for omitted output.
+const OMISSION: &str = "...";
+
+/// Something that a page tells its reader to do.
+#[derive(Debug, PartialEq)]
+enum Step<'p> {
+    /// Save a code block whose first line is a comment with a file name.
+    Save { name: &'p str, contents: &'p str },
+    /// Run `lbsim`. The excerpt is the `text` block that directly follows the command.
+    Run {
+        arguments: &'p str,
+        excerpt: Option<&'p str>,
+    },
 }
 
-/// Returns the `lbsim` commands in a document's code blocks and tables, each with its example
-/// output, if any. An example output is a `text` block that follows a `console` block starting with
-/// the command.
-fn commands(document: &str) -> Vec<(&str, Option<&str>)> {
-    let in_block = |offset: usize| {
-        let line = document[offset..].lines().nth(1)?.strip_prefix("$ ")?;
-        let installed = line.strip_prefix("lbsim ");
-        let command = installed.or(line.strip_prefix("cargo run --release -- "))?;
-        let is_first = document[..offset].ends_with("```console");
-        let shown = document[offset..].split("```").nth(2).filter(|_| is_first);
-        let shown = shown.and_then(|text| text.trim_start().strip_prefix("text\n"));
-        Some((command.split(" #").next()?.trim(), shown))
-    };
-    let blocks = document
-        .match_indices("\n$ ")
-        .filter_map(|(offset, _)| in_block(offset));
-    let cells = document
-        .lines()
-        .filter_map(|line| line.strip_suffix("` |")?.split("| `lbsim ").nth(1));
-    blocks.chain(cells.map(|command| (command, None))).collect()
+/// Returns the Markdown files in `directory` and its subdirectories.
+fn pages(directory: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for path in files(directory) {
+        if path.is_dir() {
+            found.extend(pages(&path));
+        } else if path.extension() == Some("md".as_ref()) {
+            found.push(path);
+        }
+    }
+    found
 }
 
-/// The longest simulation that is run in full, in single-core seconds as estimated by `lbsim
-/// check`.
-const MAX_FULL_RUN_S: f64 = 2.0;
-
-/// Returns true if `command` is a `run` that is fast enough not to be shortened.
-fn is_cheap(command: &str) -> bool {
-    let Some(file) = command
-        .strip_prefix("run ")
-        .and_then(|rest| rest.split(' ').next())
-    else {
-        return false;
-    };
-    let (_, summary, _) = lbsim(ROOT, &format!("check {file} --json"));
-    let summary: serde_json::Value = serde_json::from_str(&summary).unwrap_or_default();
-    summary["time_s"]
-        .as_f64()
-        .is_some_and(|time_s| time_s <= MAX_FULL_RUN_S)
+/// Returns the arguments of an `lbsim` command line, without its comment and redirection.
+fn lbsim_arguments(command: &str) -> Option<&str> {
+    let installed = command.strip_prefix("lbsim ");
+    let arguments = installed.or(command.strip_prefix("cargo run --release -- "))?;
+    let arguments = arguments.split(" #").next()?.split(" > ").next()?;
+    Some(arguments.trim())
 }
 
-/// Long runs and sweeps are shortened with overrides, and then only the start of each output line
-/// is compared. A campaign runs commands that have an example output in full.
-#[test]
-fn commands_of_the_documents_work() {
-    let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
-    // Later commands read what earlier ones have written.
-    let folder = tempfile::tempdir().expect("a folder");
-    std::os::unix::fs::symlink(format!("{ROOT}/data"), folder.path().join("data")).expect("a link");
-    let run = |arguments: &str| {
-        let (code, stdout, stderr) = lbsim(&folder, arguments);
-        assert_eq!(code, 0, "{arguments}\n{stdout}{stderr}");
-        stdout
-    };
-    for (name, min_commands, outputs) in DOCUMENTS {
-        let document = text(name);
-        let commands = commands(&document);
-        assert!(
-            commands.len() >= min_commands,
-            "{name} has lost its commands: {commands:?}"
-        );
-        assert_eq!(
-            commands.iter().filter(|(_, shown)| shown.is_some()).count(),
-            outputs,
-            "{name}"
-        );
-        for (command, shown) in commands {
-            let shorter = "--set duration=300ms --set warmup=50ms --replications";
-            let is_full_run = shown.is_some() && (is_campaign || is_cheap(command));
-            let printed = match command.split_whitespace().collect::<Vec<_>>()[..] {
-                // The browser tests cover `ui`, and the importer's tests have the log files.
-                ["ui" | "import", ..] | ["drill", "access.log", ..] => continue,
-                // A drill takes a minute in a test build. Other tests drill small fleets.
-                ["drill", ..] if !is_campaign => continue,
-                _ if is_full_run => run(command),
-                [
-                    "sweep",
-                    name @ ("systems" | "scale" | "state-sharing" | "failover"),
-                ] => run(&format!("check {name}")),
-                ["run", ..] => run(&format!(
-                    "{command} {shorter} 1 --set faults=[] --set expect={{}}"
-                )),
-                ["compare", "fleet.toml", ..] => {
-                    // With `--json`, `compare` skips the drill.
-                    let short = command.replace("fleet", "short") + " --json";
-                    run(&short.replace("at=\"10s\",for=\"5s\"", "at=\"100ms\",for=\"50ms\""))
-                }
-                ["sweep", ..] => run(&format!("{command} {shorter} 2")),
-                _ => run(command),
+/// Returns the steps in a page's code blocks and table cells, in order.
+fn steps(page: &str) -> Vec<Step<'_>> {
+    // Prose and code blocks alternate.
+    let parts: Vec<&str> = page.split("```").collect();
+    let mut steps = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        if index % 2 == 0 {
+            let cells = part.split('|').skip(1);
+            let commands = cells.filter_map(|cell| cell.strip_prefix(" `")?.strip_suffix("` "));
+            steps.extend(
+                commands
+                    .filter_map(lbsim_arguments)
+                    .map(|arguments| Step::Run {
+                        arguments,
+                        excerpt: None,
+                    }),
+            );
+        } else if let Some(block) = part.strip_prefix("console\n") {
+            let excerpt = match parts[index + 1..] {
+                ["\n\n", next, ..] => next.strip_prefix("text\n"),
+                _ => None,
             };
-            for line in shown.unwrap_or_default().lines() {
-                let start = line.split_inclusive(": ").next().unwrap_or_default();
-                let expected = if is_full_run { line } else { start };
-                assert!(
-                    printed.contains(expected),
-                    "{name} shows `{expected}`, not\n{printed}"
+            let mut commands = block
+                .lines()
+                .filter_map(|line| line.strip_prefix("$ "))
+                .peekable();
+            while let Some(command) = commands.next() {
+                let excerpt = excerpt.filter(|_| commands.peek().is_none());
+                steps.extend(
+                    lbsim_arguments(command).map(|arguments| Step::Run { arguments, excerpt }),
                 );
             }
-            if command.starts_with("new") {
-                let fleet = std::fs::read_to_string(folder.path().join("fleet.toml"));
-                let short = fleet
-                    .expect("a file")
-                    .replace("\"30s\"", "\"300ms\"\nreplications = 2");
-                let short = short.replace("warmup = \"2s\"", "warmup = \"50ms\"");
-                std::fs::write(folder.path().join("short.toml"), short).expect("written");
+        } else if let Some((_, contents)) = part.split_once('\n')
+            && let Some(name) = contents
+                .lines()
+                .next()
+                .and_then(|line| line.strip_prefix("# "))
+            && name.contains('.')
+            && !name.contains(' ')
+        {
+            steps.push(Step::Save { name, contents });
+        }
+    }
+    steps
+}
+
+/// Returns a fast command that exercises as much of `arguments` as possible, or `None` if only
+/// their syntax can be checked.
+fn shorten(arguments: &str, sandbox: &Sandbox) -> Option<String> {
+    let words: Vec<&str> = arguments.split_whitespace().collect();
+    // The reader supplies files that the page does not create, such as an access log.
+    let is_missing = |input: &str| input.contains('.') && !sandbox.path(input).exists();
+    let overrides = words.windows(2).filter(|pair| pair[0] == "--set");
+    let overrides = overrides
+        .map(|pair| pair.join(" "))
+        .collect::<Vec<_>>()
+        .join(" ");
+    match words[..] {
+        // This form asks questions.
+        ["new", .., "--llm"] => None,
+        ["new" | "list", ..] | ["import", "--queries", _] => Some(arguments.to_owned()),
+        [_, input, ..] if is_missing(input) => None,
+        ["check", ..] => Some(arguments.to_owned()),
+        // Later commands read the results of these two sweeps.
+        ["sweep", "quickstart" | "my-sweep.toml", ..] => {
+            Some(format!("{arguments} {SHORTEN} --replications 2"))
+        }
+        ["compare", input, ..] if sandbox.path(input).is_dir() => Some(arguments.to_owned()),
+        // With `--json`, `compare` skips the drill.
+        ["compare", "fleet.toml", ..] => {
+            Some(format!("{arguments} {SHORTEN} --set replications=2 --json"))
+        }
+        ["compare", input, ..] if input.starts_with("out/") => None,
+        ["run", "herd", ..] => Some(format!(
+            "{arguments} {SHORTEN} --replications 1 --set faults=[] --set expect={{}}"
+        )),
+        // The faults of other scenarios do not fit into a short run.
+        ["run" | "sweep" | "compare", input, ..] => Some(format!("check {input} {overrides}")),
+        _ => None,
+    }
+}
+
+/// Asserts that `output` has the lines of `excerpt`, in the same order.
+fn assert_excerpt(output: &str, excerpt: &str, context: &str) {
+    let mut printed = output.lines();
+    for line in excerpt.lines().filter(|line| *line != OMISSION) {
+        assert!(
+            printed.any(|printed| printed.trim_end() == line),
+            "{context} does not print `{line}`:\n{output}"
+        );
+    }
+}
+
+/// Follows the steps of one page in a new sandbox, and returns the number of commands.
+fn follow(path: &Path, is_campaign: bool) -> usize {
+    let page = std::fs::read_to_string(path).expect("a page");
+    let sandbox = Sandbox::with_files(&[]);
+    std::os::unix::fs::symlink(format!("{ROOT}/data"), sandbox.path("data")).expect("a link");
+    let run = |arguments: &str| {
+        let (code, stdout, stderr) = lbsim(sandbox.path(""), arguments);
+        assert_eq!(
+            code,
+            0,
+            "{}: lbsim {arguments}\n{stdout}{stderr}",
+            path.display()
+        );
+        stdout
+    };
+    let mut commands = 0;
+    for step in steps(&page) {
+        match step {
+            Step::Save { name, contents } => sandbox.write(name, contents),
+            Step::Run { arguments, excerpt } => {
+                commands += 1;
+                if let Some(excerpt) = excerpt.filter(|_| is_campaign) {
+                    let context = format!("{}: lbsim {arguments}", path.display());
+                    assert_excerpt(&run(arguments), excerpt, &context);
+                    continue;
+                }
+                // An invalid argument is reported before the parser reaches `--help`.
+                run(&format!("{arguments} --help"));
+                if let Some(shortened) = shorten(arguments, &sandbox) {
+                    run(&shortened);
+                }
             }
+        }
+    }
+    commands
+}
+
+/// A campaign also runs each command that has an excerpt in full, and compares its output.
+#[test]
+fn documented_commands_work() {
+    let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
+    let root = Path::new(ROOT);
+    let mut paths = pages(&root.join("docs"));
+    // The generated reference shows placeholders such as `<FILE>`, and has its own tests.
+    paths.retain(|path| !path.starts_with(root.join("docs/reference")));
+    paths.push(root.join("README.md"));
+    let commands: usize = paths.par_iter().map(|path| follow(path, is_campaign)).sum();
+    assert!(commands >= 60, "only {commands} commands were found");
+}
+
+#[test]
+fn steps_are_found_in_code_blocks_and_tables() {
+    let page = "```toml\n# a.toml\nseed = 1\n```\n\n```toml\n# Not a file.\n```\n\n\
+                | Run | `lbsim list keys` | `cargo bench` |\n\n\
+                ```console\n$ lbsim import a.cfg > b.toml  # comment\n\
+                $ cargo run --release -- run b.toml\n```\n\n```text\nResult\n```\n";
+    let run = |arguments, excerpt| Step::Run { arguments, excerpt };
+    let expected = [
+        Step::Save {
+            name: "a.toml",
+            contents: "# a.toml\nseed = 1\n",
+        },
+        run("list keys", None),
+        run("import a.cfg", None),
+        run("run b.toml", Some("Result\n")),
+    ];
+    assert_eq!(steps(page), expected);
+}
+
+#[test]
+fn the_index_and_the_sidebar_list_every_page() {
+    let docs = Path::new(ROOT).join("docs");
+    for index in ["README.md", "SUMMARY.md"] {
+        let text = std::fs::read_to_string(docs.join(index)).expect("an index");
+        for page in pages(&docs)
+            .iter()
+            .filter(|page| page.parent() != Some(&docs))
+        {
+            let link = format!("]({})", page.strip_prefix(&docs).expect("a page").display());
+            assert!(text.contains(&link), "docs/{index} lacks {link}");
         }
     }
 }

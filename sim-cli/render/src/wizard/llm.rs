@@ -104,9 +104,7 @@ impl<'a> ServerProfile<'a> {
             let last = values.iter().rfind(|(name, _)| *name == key);
             let value = last.map(|(_, value)| *value).or(default);
             value.filter(|value| !value.is_empty()).ok_or_else(|| {
-                format!(
-                    "{key}= is missing: docs/guides/sessions-and-caches.md says how to measure it"
-                )
+                format!("{key}= is missing: docs/guides/llm-serving.md says how to measure it")
             })
         };
         Ok(Self {
