@@ -90,7 +90,7 @@ impl ServerHandler for Server {
         context: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
         let Some(tool) = TOOLS.iter().find(|tool| tool.name == request.name) else {
-            let problem = format!("there is no tool `{}`", request.name);
+            let problem = format!("unknown tool `{}`", request.name);
             return Err(ErrorData::invalid_params(problem, None));
         };
         let result = self.call(tool, request, &context).await;
@@ -165,7 +165,7 @@ impl Server {
             return Ok(error_result(match read(&error_file) {
                 Ok(message) => message,
                 Err(_) if status.code() == Some(EXIT_USAGE) => errors,
-                Err(_) => format!("{errors}lbsim ended: {status}"),
+                Err(_) => format!("{errors}lbsim failed with {status}"),
             }));
         }
         let texts = tool.has_notes.then_some(errors).into_iter().chain([output]);

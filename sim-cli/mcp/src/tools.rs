@@ -9,11 +9,14 @@ use serde::Serialize;
 use serde_json::Value;
 
 /// The instructions that the server gives to an AI agent when it connects.
-pub const INSTRUCTIONS: &str = "lbsim simulates a fleet of servers behind its load balancer, breaks it in all usual ways, and names \
-    the line of configuration that helps. Before you change a file of HAProxy, NGINX, Envoy, Traefik, Caddy, Kubernetes or Istio, \
-    call drill_against with the old and the new one, and tell the user what becomes worse. No such file says how many requests come \
-    and how busy the servers are: give an access log or `rate`, and `slots`. Ask the user for them, do not guess. Pass on what an \
-    answer calls a guess or says it has not read.";
+pub const INSTRUCTIONS: &str = "\
+    lbsim simulates load balancers and their servers. It runs failure tests in the simulation and \
+    recommends configuration changes. It sends no traffic to real systems. Before you edit a \
+    configuration of HAProxy, NGINX, Envoy, Traefik, Caddy, Kubernetes or Istio, call drill_against \
+    with the old and the new version, and tell the user about every regression. A configuration \
+    does not state the load, so also pass an access log or `rate`, and `utilization` or \
+    `concurrency`. Ask the user for these values instead of inventing them. Tell the user about the \
+    assumptions and the warnings in each result.";
 
 /// An lbsim command that is offered as a tool.
 pub struct Tool {
@@ -34,37 +37,67 @@ pub struct Tool {
 pub const TOOLS: [Tool; 4] = [
     Tool {
         name: "drill",
-        description: "What breaks a fleet, and which line of its load balancer's configuration helps. Begins with the worst accident and \
-            the line to change, how much traffic the fleet carries, and how few servers do; then all accidents. Takes 10 to 60 seconds.",
+        description: "Simulates failure tests against a load balancer configuration or a scenario. \
+            Returns the tests that violate the SLO, a recommended change, the traffic headroom and \
+            the minimum number of servers. Usually takes 10 to 60 seconds.",
         command: &["drill"],
-        parameters: &["files", "text", "rate", "slots", "backend", "set"],
+        parameters: &[
+            "files",
+            "text",
+            "rate",
+            "utilization",
+            "concurrency",
+            "backend",
+            "set",
+        ],
         required: &[&["files", "text"]],
         has_notes: false,
     },
     Tool {
         name: "drill_against",
-        description: "Whether a change of a load balancer's configuration, or of a scenario, makes a fleet fragile: the same accidents \
-            before and after it, and which become worse or better. A line that begins with FAIL names those that the fleet survives \
-            only before. Call it before you write the change.",
+        description: "Checks a change for regressions. Simulates the same failure tests with the old \
+            and the new configuration or scenario, and returns the tests that get worse or better. \
+            The result starts with FAIL if a test that passed before now fails. Call it before you \
+            write the change to a file.",
         command: &["drill"],
         parameters: &[
-            "files", "old", "old_text", "new", "new_text", "rate", "slots", "backend", "set",
+            "files",
+            "old",
+            "old_text",
+            "new",
+            "new_text",
+            "rate",
+            "utilization",
+            "concurrency",
+            "backend",
+            "set",
         ],
         required: &[&["old", "old_text"], &["new", "new_text"]],
         has_notes: false,
     },
     Tool {
         name: "import",
-        description: "What lbsim reads in access logs and configurations, what it does not read and what it guesses; then the fleet as a \
-            scenario (TOML), to edit and to drill. The requests of logs are written to a CSV file, which the scenario names.",
+        description: "Converts proxy configurations and access logs into a scenario (TOML) that you \
+            can edit and pass to drill. Also reports what was imported, what is not simulated and \
+            what was assumed. The requests in logs are written to a CSV file that the scenario \
+            replays.",
         command: &["import"],
-        parameters: &["files", "text", "rate", "slots", "backend", "requests"],
+        parameters: &[
+            "files",
+            "text",
+            "rate",
+            "utilization",
+            "concurrency",
+            "backend",
+            "requests",
+        ],
         required: &[&["files", "text"]],
         has_notes: true,
     },
     Tool {
         name: "keys",
-        description: "The keys of a scenario, which `set` takes too: default, range and meaning.",
+        description: "Looks up scenario keys, with their defaults, ranges and descriptions. \
+            The `set` argument of the other tools accepts these keys.",
         command: &["list", "keys"],
         parameters: &["word"],
         required: &[&["word"]],
@@ -89,19 +122,20 @@ enum Kind {
 
 /// The name, the kind and the description of every tool argument.
 #[rustfmt::skip] // One row per argument.
-const ARGUMENTS: [(&str, Kind, &str); 12] = [
-    ("files", Kind::Positionals, "Absolute paths of access logs and configurations, which are recognised, or of one scenario. With old and new: what both have, such as logs."),
-    ("text", Kind::Text("the text"), "The whole text of a configuration or scenario that is in no file."),
+const ARGUMENTS: [(&str, Kind, &str); 13] = [
+    ("files", Kind::Positionals, "Absolute paths of proxy configurations and access logs, or of one scenario. Formats are detected. For drill_against, list only the files that both versions share, such as logs."),
+    ("text", Kind::Text("inline"), "The full text of a configuration or scenario, instead of a path."),
     ("old", Kind::Positional, "Absolute path of the configuration or scenario before the change."),
-    ("old_text", Kind::Text("the old text"), "Its whole text, instead of a path."),
+    ("old_text", Kind::Text("old"), "The full text before the change, instead of `old`."),
     ("new", Kind::Positional, "Absolute path of the configuration or scenario after the change."),
-    ("new_text", Kind::Text("the new text"), "Its whole text, instead of a path: nothing has to be written yet."),
-    ("rate", Kind::Option, "Requests of all clients together, where there is no log: \"1200/s\"."),
-    ("slots", Kind::Option, "How busy the servers are today: \"45%\". Or the requests that one works on at once, such as its workers: \"8\"."),
-    ("backend", Kind::Option, "The backend, upstream, cluster or Deployment, where files have several."),
-    ("requests", Kind::Option, "Absolute path for the CSV file of requests; otherwise it is in the folder in which lbsim was started."),
-    ("set", Kind::KeyValues, "Values that replace those of the scenario, as TOML writes them: {\"nodes.count\": 3, \"workload.timeout\": \"2s\"}. With old and new: of the new one."),
-    ("word", Kind::Positional, "Only keys with this in their name, or else in their meaning: \"retries\"."),
+    ("new_text", Kind::Text("new"), "The full text after the change, instead of `new`."),
+    ("rate", Kind::Option, "Total request rate, such as \"1200/s\". Omit it if there is an access log."),
+    ("utilization", Kind::Option, "Mean CPU utilization of the servers, such as \"45%\". Pass either this or `concurrency`."),
+    ("concurrency", Kind::Option, "Requests that one server processes concurrently (its workers or threads), such as \"8\"."),
+    ("backend", Kind::Option, "The backend, upstream, cluster or Deployment to use if the files have several."),
+    ("requests", Kind::Option, "Absolute path of the CSV file for the logged requests. By default it is written to the working directory of lbsim."),
+    ("set", Kind::KeyValues, "Overrides of scenario keys, such as {\"nodes.count\": 3, \"workload.timeout\": \"2s\"}. For drill_against, they apply only to the new version."),
+    ("word", Kind::Positional, "A search term, such as \"retries\". It is matched against key names first, then against descriptions."),
 ];
 
 /// Formats a scalar as a command-line argument. Returns `None` for any other value.
@@ -268,7 +302,7 @@ impl Tool {
             if count == 0 || (count > 1 && !alternatives.contains(&"files")) {
                 let both = if count > 1 { ", not both" } else { "" };
                 return Err(invalid(format!(
-                    "give `{}`{both}",
+                    "pass `{}`{both}",
                     alternatives.join("` or `")
                 )));
             }

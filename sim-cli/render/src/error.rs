@@ -9,6 +9,8 @@ use bench_harness::error::StoreError;
 use lbsim_analysis::drill::DrillError;
 use sim_core::config::ConfigError;
 
+use crate::format::{wrap, wrap_after};
+
 /// Exit code if a test failed: a required failure test, a comparison with `--against`, an
 /// `[expect]` assertion or a selftest. lbsim itself worked correctly.
 pub const EXIT_TEST_FAILED: u8 = 1;
@@ -55,12 +57,17 @@ pub struct CliError {
 }
 
 impl CliError {
-    /// Creates an error with the message `error: {error}`.
+    /// Creates an error with the message `error: {error}`, wrapped to the width of a terminal.
+    ///
+    /// Further lines of `error` keep their indentation. By convention they start with `  note: ` or
+    /// `  help: `.
     pub fn new(code: u8, error: &dyn Display) -> Self {
-        Self {
-            code,
-            text: format!("error: {error}\n"),
-        }
+        let message = error.to_string();
+        let text = match message.trim_end().split_once('\n') {
+            Some((problem, details)) => wrap_after("error: ", problem) + &wrap(details),
+            None => wrap_after("error: ", &message),
+        };
+        Self { code, text }
     }
 }
 

@@ -24,7 +24,6 @@ pub fn record_error(error: &CliError) {
 /// Fails with a message that says how to get a build with the `mcp` feature.
 #[cfg(not(feature = "mcp"))]
 pub fn mcp() -> Result<ExitCode, CliError> {
-    let help =
-        "`pip install lbsim` has it, and so has `cargo install --path sim-cli --features mcp`";
-    Err(format!("this lbsim was built without `mcp`: {help}").into())
+    let help = "in a clone of lbsim, run `cargo install --path sim-cli --features mcp`";
+    Err(format!("this build of lbsim does not include the MCP server\n  help: {help}").into())
 }

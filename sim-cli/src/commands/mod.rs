@@ -15,6 +15,7 @@ mod ui;
 mod verify;
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
@@ -24,33 +25,33 @@ use serde::Deserialize;
 
 use crate::terminal::report_error;
 
-/// A simulator of distributed load balancers, each of which selects servers from its own stale view
+/// A simulator of distributed load balancers: compare policies, sweep parameters, test failures
 #[derive(Parser)]
 #[command(name = "lbsim", version, max_term_width = 100)]
 enum Command {
-    /// Simulate failure tests on your fleet and recommend a load balancer configuration change
-    Drill(drill::DrillArgs),
-    /// Write a scenario file from your access logs and proxy configuration
-    Import(import::ImportArgs),
-    /// Write a scenario file from a few questions about your fleet
-    New(new::NewArgs),
-    /// Simulate a scenario with all its policies and replications
-    Run(run::RunArgs),
-    /// Run a failure test on your real proxy and its configuration, and compare with the simulation
-    Verify(verify::VerifyArgs),
-    /// Animate a scenario in the browser: change the load, fail a server, compare policies
-    Ui(ui::UiArgs),
-    /// Simulate many variants of a scenario, or resume a stopped sweep
+    /// Simulate a scenario over a grid of parameters and write the results as CSV
     Sweep(sweep::args::SweepArgs),
-    /// Validate a scenario or sweep file and print what it simulates, without running it
-    Check(check::CheckArgs),
-    /// Compare policies and print the best one, with confidence intervals
+    /// Simulate one scenario and print its metrics
+    Run(run::RunArgs),
+    /// Rank policies or parameter values, with confidence intervals
     Compare(compare::CompareArgs),
-    /// Compare simulation results with known results
-    Selftest(selftest::SelftestArgs),
-    /// List what a scenario or sweep file may contain
+    /// Explore a scenario in the browser: change the load, crash a server
+    Ui(ui::UiArgs),
+    /// Simulate failure tests and recommend a configuration change
+    Drill(drill::DrillArgs),
+    /// Repeat a failure test on a local copy of your proxy, with emulated servers
+    Verify(verify::VerifyArgs),
+    /// Create a scenario file from a few questions
+    New(new::NewArgs),
+    /// Create a scenario file from proxy configurations, access logs or metrics
+    Import(import::ImportArgs),
+    /// Check a scenario or sweep file without running it
+    Check(check::CheckArgs),
+    /// List the examples, failure tests, scenario keys, policies, faults or metrics
     List(list::ListArgs),
-    /// Serve the drill to AI agents as Model Context Protocol tools, over standard input and output
+    /// Check the simulator against queueing theory and published results
+    Selftest(selftest::SelftestArgs),
+    /// Start a Model Context Protocol server for AI agents, on standard input and output
     Mcp,
     /// Print a shell completion script
     Completions(completions::CompletionsArgs),
@@ -91,30 +92,60 @@ fn dispatch() -> ExitCode {
     result.unwrap_or_else(report_error)
 }
 
-/// The text below the options in `--help`: the content of `help.toml`.
+/// The content of `help.toml`.
 #[derive(Deserialize)]
-struct HelpFooter {
+struct HelpTexts {
+    groups: Vec<CommandGroup>,
     /// Example command lines, by the name of the command.
     examples: BTreeMap<String, String>,
 }
 
+/// Commands that `lbsim --help` lists under one heading.
+#[derive(Deserialize)]
+struct CommandGroup {
+    title: String,
+    commands: Vec<String>,
+}
+
 /// Builds the command-line parser, with examples and exit codes in the help of every command.
 fn command() -> clap::Command {
-    let footer = toml::from_str(include_str!("help.toml")).expect("help.toml is valid");
-    with_footer(Command::command(), &footer)
+    let texts: HelpTexts = toml::from_str(include_str!("help.toml")).expect("help.toml is valid");
+    let command = with_footer(Command::command(), &texts);
+    let template = grouped_help_template(&command, &texts.groups);
+    command.help_template(template)
+}
+
+/// Builds a help template that lists the commands in groups, which clap cannot do by itself.
+fn grouped_help_template(command: &clap::Command, groups: &[CommandGroup]) -> String {
+    let styles = command.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for CommandGroup { title, commands } in groups {
+        let _ = writeln!(template, "\n{header}{title}:{header:#}");
+        for name in commands {
+            let about = command
+                .find_subcommand(name)
+                .and_then(clap::Command::get_about);
+            let about = about.expect("help.toml lists only documented commands");
+            let _ = writeln!(template, "  {literal}{name:<13}{literal:#}{about}");
+        }
+    }
+    format!(
+        "{template}\nRun `lbsim COMMAND --help` for the options of a command.\n\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    )
 }
 
 /// Adds the examples and the exit codes to the help of a command and of its subcommands.
-fn with_footer(command: clap::Command, footer: &HelpFooter) -> clap::Command {
-    let command = command.mut_subcommands(|subcommand| with_footer(subcommand, footer));
+fn with_footer(command: clap::Command, texts: &HelpTexts) -> clap::Command {
+    let command = command.mut_subcommands(|subcommand| with_footer(subcommand, texts));
     let style = *command.get_styles().get_header();
     let section = |title: &str, lines: &str| {
-        format!(
-            "{style}{title}:{style:#}\n  {}\n",
-            lines.trim_end().replace('\n', "\n  ")
-        )
+        let indent = |line| format!("  {line}").trim_end().to_owned() + "\n";
+        let lines: String = lines.lines().map(indent).collect();
+        format!("{style}{title}:{style:#}\n{lines}")
     };
-    let examples = footer.examples.get(command.get_name());
+    let examples = texts.examples.get(command.get_name());
     let examples = examples
         .map(|lines| section("Examples", lines) + "\n")
         .unwrap_or_default();
@@ -137,7 +168,22 @@ fn print_usage(usage: &clap::Error) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    use lbsim_render::format::{MAX_WIDTH, style};
+
     use super::*;
+
+    #[test]
+    fn the_groups_list_every_command_in_order() {
+        let texts: HelpTexts = toml::from_str(include_str!("help.toml")).expect("valid");
+        let grouped = texts.groups.iter().flat_map(|group| &group.commands);
+        let command = Command::command();
+        assert!(
+            command
+                .get_subcommands()
+                .map(clap::Command::get_name)
+                .eq(grouped)
+        );
+    }
 
     /// Returns the example lines in the help of a command and of its subcommands.
     fn examples(command: &clap::Command) -> Vec<String> {
@@ -145,6 +191,8 @@ mod tests {
             .get_after_help()
             .map(ToString::to_string)
             .unwrap_or_default();
+        let is_wrapped = |line: &&str| style::width(line) > MAX_WIDTH;
+        assert_eq!(help.lines().find(is_wrapped), None);
         let lines: Vec<String> = help
             .lines()
             .filter(|line| line.starts_with("  lbsim "))

@@ -9,11 +9,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bench_harness::digest::digest;
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::record::{TargetResult, read, write};
-use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE, misses_allowed};
 use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_render::error::{CliError, test_exit_code};
-use lbsim_render::format::table;
+use lbsim_render::json::selftest::Selftest;
+use lbsim_render::json::versioned_line;
+use lbsim_render::text;
 use rayon::prelude::*;
 
 use crate::terminal::{self, print_status, signals};
@@ -24,23 +25,27 @@ const MAX_EVENTS: f64 = 4e8;
 /// The maximum number of requests per case with `--quick`, whose cases need far fewer.
 const MAX_EVENTS_QUICK: f64 = 2e7;
 
+/// The arguments of `lbsim selftest`.
 #[derive(clap::Args)]
 pub struct SelftestArgs {
-    /// Run only a few rows of each table, which takes less than a minute
+    /// Run a sample of the cases, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
-    /// Run only the table with this name, or the cases whose name contains this text
+    /// Run only the group with this name, or the cases whose name contains this text
     #[arg(long, value_name = "PATTERN")]
     pub only: Option<String>,
-    /// Directory for validation.csv; the same command resumes after an interruption
+    /// Write validation.csv to this directory. After an interruption, the same command resumes
     #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
-    /// Seed; a different one gives an independent sample of every case
+    /// Random seed. Another seed gives an independent sample of every case
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Show no progress, and list only the targets that do not agree
+    /// Show no progress, and list only the checks that fail
     #[arg(short, long)]
     pub quiet: bool,
+    /// Print the results as one JSON object
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Runs `lbsim selftest`. Exits with 1 if the simulator disagrees with the known results.
@@ -51,7 +56,9 @@ pub fn selftest(args: &SelftestArgs) -> Result<ExitCode, CliError> {
             args.only.as_deref().unwrap_or_default(),
             table_names().join(", "),
         );
-        return Err(format!("no case contains `{only}`; tables: {tables}").into());
+        return Err(
+            format!("--only {only} matches no case\n  help: the groups are {tables}").into(),
+        );
     }
     let stop = Arc::default();
     let interruption = signals::install_handlers(&stop)?;
@@ -59,7 +66,7 @@ pub fn selftest(args: &SelftestArgs) -> Result<ExitCode, CliError> {
         return show(args, &results);
     }
     if args.out.is_some() {
-        print_status("stopped: the same command continues from here");
+        print_status("Interrupted. Run the same command again to resume.");
     }
     Err(interruption())
 }
@@ -131,74 +138,13 @@ fn measure(
         .map(|results| results.concat()))
 }
 
-/// Prints the table and the overall verdict, and returns the exit code.
+/// Prints the results and returns the exit code.
 fn show(args: &SelftestArgs, results: &[TargetResult]) -> Result<ExitCode, CliError> {
-    let shown = results
-        .iter()
-        .filter(|result| !args.quiet || result.verdict != Agreement::Pass);
-    let rows = shown.map(|result| {
-        let deviation = format!("{:+.2} %", 100.0 * (result.simulated / result.theory - 1.0));
-        let verdict = match result.verdict {
-            Agreement::Pass => "pass",
-            Agreement::Miss => "miss",
-            Agreement::TooWide => "too wide",
-            Agreement::NoValue => "no value",
-        };
-        [
-            result.case.clone(),
-            result.metric.clone(),
-            format!("{:.5}", result.theory),
-            format!("{:.5}", result.simulated),
-            format!("{:.5}", result.half_width),
-            if result.theory == 0.0 {
-                "-".to_owned()
-            } else {
-                deviation
-            },
-            result.rule.clone(),
-            format!(
-                "{verdict}{}",
-                if result.round > 1 {
-                    " (measured again)"
-                } else {
-                    ""
-                }
-            ),
-        ]
-    });
-    let mut table = table(rows, 2..6);
-    table.set_header([
-        "case",
-        "metric",
-        "known",
-        "simulated",
-        "+-",
-        "off",
-        "rule",
-        "verdict",
-    ]);
-    let count = |predicate: fn(&TargetResult) -> bool| {
-        results.iter().filter(|result| predicate(result)).count()
-    };
-    let (targets, passed) = (
-        results.len(),
-        count(|result| result.verdict == Agreement::Pass),
-    );
-    let (missed, repeated) = (
-        count(|r| r.first == Agreement::Miss),
-        count(|r| r.round > 1),
-    );
-    let is_valid = passed == targets && missed <= misses_allowed(targets);
-    let text = format!(
-        "{table}\n\n{}: {passed} of {targets} targets agree, {} do not; {missed} missed \
-         at first and {repeated} were measured again.\nEach interval holds the true value with \
-         {} %; a correct simulator misses at most {} of {targets} targets at first with {} %.\n",
-        if is_valid { "valid" } else { "NOT VALID" },
-        targets - passed,
-        100.0 * CONFIDENCE,
-        misses_allowed(targets),
-        100.0 * OVERALL_CONFIDENCE,
-    );
-    terminal::print(&text)?;
-    Ok(test_exit_code(is_valid))
+    let selftest = Selftest::new(results);
+    terminal::print(&if args.json {
+        versioned_line(&selftest)
+    } else {
+        text::selftest::screen(&selftest, args.quiet)
+    })?;
+    Ok(test_exit_code(selftest.passed))
 }

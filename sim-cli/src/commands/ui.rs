@@ -18,13 +18,14 @@ use crate::terminal::{self, print_status};
 /// How long the redirect file is kept, which gives the browser time to start and read it.
 const REDIRECT_FILE_LIFETIME: Duration = Duration::from_secs(30);
 
+/// The arguments of `lbsim ui`.
 #[derive(clap::Args)]
 pub struct UiArgs {
-    /// The scenario to open; the file is never modified [default: a guided tour]
+    /// The scenario to open. The file is never modified [default: a guided tour]
     #[arg(value_name = "SCENARIO",
           value_parser = PathBufValueParser::new().try_map(|path| find(path, &[SCENARIOS])))]
     file: Option<PathBuf>,
-    /// Print the address without opening a browser
+    /// Print the URL without opening a browser
     #[arg(long)]
     no_open: bool,
     /// The port to listen on, for example one that `ssh -L` forwards [default: any free port]
@@ -37,13 +38,13 @@ pub fn ui(args: &UiArgs) -> Result<ExitCode, CliError> {
     let opened = Session::new(args.file.as_deref())?;
     let server = Server::new(opened, args.port)?;
     let address = server.address();
-    let text = format!("{address}\n\nThe page is for this computer only. Ctrl-C ends it.\n");
+    let text = format!("{address}\n\nOnly this machine can open the page. Press Ctrl-C to stop.\n");
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
     if !args.no_open
         && let Err(error) = open_page(&address)
     {
         print_status(format_args!(
-            "no browser was found, open the address yourself: {error}"
+            "warning: cannot start a browser: {error}\n  help: open the URL above yourself"
         ));
     }
     server.run();

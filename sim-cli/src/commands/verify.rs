@@ -12,16 +12,18 @@ use std::thread;
 use bench_harness::execute::Progress;
 use bench_harness::files::{self, SCENARIOS, read_error_message};
 use bench_harness::simulate::RunCache;
-use comfy_table::{LineStyle, Table, TableStyle};
 use lbsim_analysis::drill::{
     self, Change, DrillReport, DrillTarget, Placeholder, TestResult, p99_ms,
 };
 use lbsim_analysis::scenario::{Overrides, display_name, parse_override};
 use lbsim_import::proxy::{self, select_upstream};
 use lbsim_render::error::CliError;
-use lbsim_render::text::drill::changes::short_name;
-use lbsim_render::text::drill::format::{millis, percent};
-use lbsim_render::text::drill::steps::labeled_steps;
+use lbsim_render::json::verify::{
+    Comparison, ConfigCopy, FleetSize, Metrics, ScaledDown, SkippedTest, Spread, Tolerance,
+    Verification, VerifiedTest,
+};
+use lbsim_render::json::versioned_line;
+use lbsim_render::text;
 use lbsim_verify::{
     AddedDirective, Experiment, Proxy, ProxyKind, SourceConfig, Trial, TrialResult,
     check_supported, system, version,
@@ -48,37 +50,42 @@ const MAX_NODES: u32 = 4;
 const MAX_PROCESSES: usize = 16;
 /// If requests are sent later than this, the machine was too busy for accurate timing.
 const MAX_LATENESS_MS: f64 = 3.0;
-/// The real and the simulated error rate disagree if they differ by more than this, plus
-/// [`RELATIVE_TOLERANCE`] times the simulated rate. Smaller differences can be due to chance.
-const ABSOLUTE_TOLERANCE: f64 = 5e-3;
-/// The part of the tolerance that grows with the simulated error rate.
-const RELATIVE_TOLERANCE: f64 = 0.15;
+/// Smaller differences between the real and the simulated error rate can be due to chance.
+const TOLERANCE: Tolerance = Tolerance {
+    absolute: 5e-3,
+    relative: 0.15,
+};
 /// The network delay to an emulated server. It affects the result: the sooner a crashed server
 /// refuses a connection, the less loaded it appears.
 const LOOPBACK_DELAY: &str = "{ constant.mean = '50us' }";
 /// The resolution of the progress bar.
 const PROGRESS_STEPS: u64 = 1_000_000;
 
+/// The arguments of `lbsim verify`.
 #[derive(clap::Args)]
 pub struct VerifyArgs {
-    /// The scenario: a file, one of `lbsim list samples`, or - for standard input
+    /// A scenario file, a name from `lbsim list examples`, or - for standard input
     #[arg(value_name = "SCENARIO")]
     scenario: PathBuf,
-    /// The proxy configuration, such as haproxy.cfg; copies of it run on this machine only
+    /// A configuration of HAProxy, NGINX, Envoy, Traefik or Caddy. lbsim starts the proxy with a
+    /// copy that points to emulated servers on localhost, and never contacts the servers in it
     #[arg(value_name = "CONFIG")]
     configuration: PathBuf,
-    /// The failure test to run, as `lbsim drill` names it [default: the one with the worst impact]
-    #[arg(long, value_name = "NAME")]
+    /// The failure test to run, from `lbsim list tests` [default: the one with the worst impact]
+    #[arg(long, value_name = "ID")]
     test: Option<String>,
     /// Run every failure test that can be emulated, once each
     #[arg(long, conflicts_with = "test")]
     all: bool,
-    /// Path of the proxy binary [default: the installed one]
+    /// The proxy executable [default: found in PATH]
     #[arg(long, value_name = "PATH")]
     proxy_bin: Option<PathBuf>,
-    /// Override a scenario key: nodes.count=16, servers.0.concurrency=8
+    /// Override a scenario key, such as nodes.count=16
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
+    /// Print the results as one JSON object
+    #[arg(long)]
+    json: bool,
 }
 
 /// The user's proxy configuration file, and the fleet in it that the scenario describes.
@@ -106,20 +113,21 @@ pub fn verify(args: &VerifyArgs) -> Result<ExitCode, CliError> {
         .map_err(|errors| given.error(&errors))?;
     let configuration = Configuration::new(&args.configuration, &scenario.name)?;
     let version = version(configuration.system, args.proxy_bin.as_deref())?;
-    let (set, scaling_note) = scale_down(&scenario, &args.set);
+    let (set, scaled_down) = scale_down(&scenario, &args.set);
     let context = DrillContext {
         given,
         threads: None,
         is_quiet: false,
         earlier: RunCache::default(),
     };
-    let text = context.with_target(&set, |target| {
-        configuration.check_matches(target)?;
+    let verification = context.with_target(&set, |target| {
+        configuration.check_matches(&args.scenario, target)?;
         let current = &target.builder.current;
         let baseline = target.builder.build(target.baseline(), current);
         let baseline = baseline.map_err(|errors| context.given.error(&errors))?;
-        check_supported(&baseline)
-            .map_err(|reason| format!("this fleet can only be simulated: {reason}"))?;
+        check_supported(&baseline).map_err(|reason| {
+            format!("this scenario cannot be run on a real proxy\n  note: {reason}")
+        })?;
         let named = args
             .test
             .as_deref()
@@ -133,13 +141,32 @@ pub fn verify(args: &VerifyArgs) -> Result<ExitCode, CliError> {
             None => select_tests(&report, args.all),
         };
         let mut cases = simulate_cases(target, &tests, &changes)?;
-        let left_out = configuration.prove(args.proxy_bin.as_deref(), &mut cases)?;
-        Ok(format_comparison(&cases, &version)
-            + &configuration.describe_copies(recommended, &left_out)
-            + &scaling_note
-            + &explain_skipped_tests(&report, args.all))
+        let omitted = configuration.run_cases(args.proxy_bin.as_deref(), &mut cases)?;
+        let lags = cases.iter().flat_map(|case| &case.real);
+        let lag_ms = lags.map(TrialResult::send_lag_p99_ms).fold(0.0, f64::max);
+        let directives = recommended.iter().flat_map(|change| &change.directives);
+        Ok(Verification {
+            proxy: version.clone(),
+            config: ConfigCopy {
+                file: configuration.name.clone(),
+                kind: configuration.fleet.kind.clone(),
+                name: configuration.fleet.name.clone(),
+                omitted,
+            },
+            change: directives.map(|directive| directive.text.clone()).collect(),
+            runs: cases[0].real.len(),
+            tolerance: TOLERANCE,
+            tests: cases.chunks(changes.len()).map(verified_test).collect(),
+            skipped: skipped_tests(&report, args.all),
+            scaled_down,
+            send_lag_ms: Some(lag_ms).filter(|lag_ms| *lag_ms > MAX_LATENESS_MS),
+        })
     })?;
-    terminal::print(&text)
+    terminal::print(&if args.json {
+        versioned_line(&verification)
+    } else {
+        text::verify::screen(&verification)
+    })
 }
 
 impl Configuration {
@@ -148,14 +175,20 @@ impl Configuration {
         let name = display_name(path);
         let text = files::read(path).map_err(|error| read_error_message(path, &error))?;
         let fleets = proxy::read(&text);
-        let fleets = fleets.ok_or_else(|| format!("{name} configures no load balancer"))?;
-        let fleets = fleets.map_err(|error| format!("{name}, {error}"))?;
+        let fleets = fleets.ok_or_else(|| {
+            format!("{name} is not a configuration of HAProxy, NGINX, Envoy, Traefik or Caddy")
+        })?;
+        let fleets = fleets.map_err(|error| format!("{name}: {error}"))?;
         let selected =
             select_upstream(&fleets, Some(fleet)).filter(|selected| !selected.servers.is_empty());
         let selected = selected.ok_or_else(|| format!("{name} lists no servers"))?;
         let system = system(selected.system);
-        let system =
-            system.ok_or_else(|| format!("{name}: lbsim cannot start {} yet", selected.system))?;
+        let system = system.ok_or_else(|| {
+            format!(
+                "{name}: `lbsim verify` does not support {}",
+                selected.system
+            )
+        })?;
         Ok(Self {
             name,
             fleet: selected.clone(),
@@ -164,27 +197,29 @@ impl Configuration {
         })
     }
 
-    /// Checks that the scenario models the same proxy as this configuration.
-    fn check_matches(&self, target: &DrillTarget<'_>) -> Result<(), String> {
+    /// Checks that the scenario in the file `scenario` models the same proxy as this configuration.
+    fn check_matches(&self, scenario: &Path, target: &DrillTarget<'_>) -> Result<(), String> {
         let Self { name, system, .. } = self;
         if target.builder.system == system.name {
             return Ok(());
         }
-        let other = target.builder.base.policies[0].name();
         Err(format!(
-            "{name} is of {}, and the scenario has {other}; `lbsim import access.log {name} > fleet.toml` writes one that fits",
+            "{} uses the policy `{}`, but {name} configures {}\n  \
+             help: create a matching scenario with `lbsim import {name} > fleet.toml`",
+            display_name(scenario),
+            target.builder.base.policies[0].name(),
             system.title
         ))
     }
 
     /// Runs all cases on the real proxy, with the same requests as in the simulation. Returns the
     /// parts of the configuration that its copies omit.
-    fn prove(
+    fn run_cases(
         &self,
         program: Option<&Path>,
         cases: &mut [Case<'_>],
     ) -> Result<Vec<String>, CliError> {
-        let (mut left_out, file) = (
+        let (mut omitted, file) = (
             Vec::new(),
             SourceConfig {
                 text: &self.text,
@@ -207,7 +242,7 @@ impl Configuration {
             progress.runs.store(trials.len() as u64, Relaxed);
             progress.running.store(trials.len() as u64, Relaxed);
             progress.cost_ns.store(PROGRESS_STEPS, Relaxed);
-            let proof = Experiment {
+            let experiment = Experiment {
                 programs: &[Proxy {
                     system: self.system,
                     path: program,
@@ -221,39 +256,42 @@ impl Configuration {
                         .store((share * PROGRESS_STEPS as f64) as u64, Relaxed);
                 },
             };
-            let proved = while_running(&progress, false, || lbsim_verify::run(&proof));
+            let finished = while_running(&progress, false, || lbsim_verify::run(&experiment));
             if stop.load(Relaxed) {
                 return Err(interruption());
             }
-            let proved = proved.map_err(|problem| format!("{}: {problem}", self.name))?;
-            let mut runs = proved.runs.into_iter();
+            let finished = finished.map_err(|problem| format!("{}: {problem}", self.name))?;
+            let mut runs = finished.runs.into_iter();
             for case in cases {
                 case.real = runs.by_ref().take(case.simulated.runs.len()).collect();
             }
-            left_out = proved.omitted;
+            omitted = finished.omitted;
         }
-        Ok(left_out)
-    }
-
-    /// Describes what was run: the recommended lines, and what the copies of the file omit.
-    fn describe_copies(&self, recommended: Option<&Change>, left_out: &[String]) -> String {
-        let lines = recommended.map_or_else(
-            || "`lbsim drill` advises no line.\n".to_owned(),
-            |change| labeled_steps(0, change, None),
-        );
-        let lacks = match left_out {
-            [] => String::new(),
-            all => format!("; the copy lacks {}", all.join(", ")),
-        };
-        let proxy::Upstream { kind, name, .. } = &self.fleet;
-        format!(
-            "\n{lines}\nOf {} only {kind} {name} was copied{lacks}.\n",
-            self.name
-        )
+        Ok(omitted)
     }
 }
 
 impl Case<'_> {
+    /// Compares the real runs with the simulation.
+    fn comparison(&self) -> Comparison {
+        let spread = |metric: fn(&TrialResult) -> f64| Spread::new(self.real.iter().map(metric));
+        let has_responses = self.real.iter().any(|run| !run.latencies_ns.is_empty());
+        let real = Metrics {
+            error_rate: spread(TrialResult::error_rate),
+            latency_ms_p99: has_responses.then(|| spread(TrialResult::p99_ms)),
+        };
+        let simulated = Metrics {
+            error_rate: drill::error_rate(&self.simulated),
+            latency_ms_p99: p99_ms(&self.simulated),
+        };
+        let allowed = TOLERANCE.absolute + TOLERANCE.relative * simulated.error_rate;
+        Comparison {
+            agrees: (real.error_rate.mean - simulated.error_rate).abs() <= allowed,
+            real,
+            simulated,
+        }
+    }
+
     /// Returns one real run for each simulated replication.
     fn trials(&self) -> impl Iterator<Item = Trial> {
         let lines = self.change.directives.iter();
@@ -282,14 +320,13 @@ fn max_total_rate() -> f64 {
 
 /// Scales the fleet down, at the same utilization, if this machine cannot emulate all of it.
 ///
-/// Returns `set` with the necessary overrides appended, and a note for the user. The note is empty
-/// if the fleet is unchanged.
-fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, String) {
+/// Returns `set` with the necessary overrides appended, and both sizes if the fleet was changed.
+fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, Option<ScaledDown>) {
     let (mut set, mut smaller) = (set.to_vec(), scenario.clone());
     let rate = scenario.offered_per_s().unwrap_or(0.0);
     let share = (max_total_rate() / f64::from(2 * RUNS) / rate).min(1.0);
     if share >= 1.0 && scenario.nodes.count <= MAX_NODES {
-        return (set, String::new());
+        return (set, None);
     }
     let servers = scenario.configured_count();
     let share_of_servers = share
@@ -335,25 +372,30 @@ fn scale_down(scenario: &Scenario, set: &Overrides) -> (Vec<(String, String)>, S
         "workload.arrivals".to_owned(),
         smaller.scaled_arrivals_toml(1.0, 0, 0),
     );
-    let text = format!(
-        "\nThe fleet is too large for this computer. Both real and simulated are {nodes} of {} load balancers and {} of {servers} servers, with {} of the slots and of the {rate:.0} requests/s.\n",
-        scenario.nodes.count,
-        smaller.configured_count(),
-        percent(remaining),
-    );
-    (set, text)
+    let scaled_down = ScaledDown {
+        from: FleetSize {
+            load_balancers: scenario.nodes.count,
+            servers,
+            requests_per_s: rate,
+        },
+        to: FleetSize {
+            load_balancers: nodes,
+            servers: smaller.configured_count(),
+            requests_per_s: rate * remaining,
+        },
+    };
+    (set, Some(scaled_down))
 }
 
-/// Finds the failure test with this name, and checks that it can be emulated.
-fn find_test<'a>(target: &'a DrillTarget<'_>, name: &str) -> Result<&'a FailureTest, String> {
-    let names: Vec<&str> = target.tests().map(|test| test.id.as_str()).collect();
-    let matching = target.tests().find(|test| test.id == name);
-    let test = matching.ok_or_else(|| match nearest(name, &names) {
-        Some(suggestion) => format!("there is no accident `{name}`: did you mean `{suggestion}`?"),
-        None => format!(
-            "there is no accident `{name}`; there are: {}",
-            names.join("; ")
-        ),
+/// Finds the failure test with this ID, and checks that it can be emulated.
+fn find_test<'a>(target: &'a DrillTarget<'_>, id: &str) -> Result<&'a FailureTest, String> {
+    let ids: Vec<&str> = target.tests().map(|test| test.id.as_str()).collect();
+    let test = target.tests().find(|test| test.id == id).ok_or_else(|| {
+        let help = match nearest(id, &ids) {
+            Some(suggestion) => format!("did you mean `{suggestion}`?"),
+            None => format!("the tests of this scenario are {}", ids.join(", ")),
+        };
+        format!("unknown failure test `{id}`\n  help: {help}")
     })?;
     emulated_scenario(target, test, &target.builder.current).map(|_| test)
 }
@@ -371,30 +413,34 @@ fn select_tests(report: &DrillReport, all: bool) -> Vec<&FailureTest> {
     Vec::from_iter(worst.map(|result| &result.test))
 }
 
-/// Explains why tests cannot be emulated. Without `all`, it covers only tests that violate the SLO.
-fn explain_skipped_tests(report: &DrillReport, all: bool) -> String {
+/// Lists the tests that cannot be emulated. Without `all`, it covers only those that violate the
+/// SLO.
+fn skipped_tests(report: &DrillReport, all: bool) -> Vec<SkippedTest> {
     let results = report.tests.iter().filter(|result| all || result.fails());
-    let reasons = results.filter_map(|result| check_result(result).err());
-    reasons.map(|reason| reason + ".\n").collect()
+    let skipped = results.filter_map(|result| {
+        let reason = check_result(result).err()?;
+        let id = result.test.id.clone();
+        Some(SkippedTest { id, reason })
+    });
+    skipped.collect()
 }
 
 /// Applies [`check_emulable`] to a test that the drill has simulated.
-fn check_result(result: &TestResult) -> Result<(), String> {
+fn check_result(result: &TestResult) -> Result<(), &'static str> {
     check_emulable(&result.test, &result.current.point.scenario)
 }
 
 /// Checks that the emulated clients and servers can reproduce a failure test.
-fn check_emulable(test: &FailureTest, scenario: &Scenario) -> Result<(), String> {
+fn check_emulable(test: &FailureTest, scenario: &Scenario) -> Result<(), &'static str> {
     let has_client_retries = test
         .settings
         .iter()
         .any(|(key, _)| key.starts_with("workload.retries"));
-    let reason = if has_client_retries {
-        Err("emulated clients ask once")
+    if has_client_retries {
+        Err("emulated clients do not retry")
     } else {
         check_supported(scenario)
-    };
-    reason.map_err(|reason| format!("`{}` can only be simulated: {reason}", test.id))
+    }
 }
 
 /// Builds the scenario of a failure test under the conditions of the emulation.
@@ -410,7 +456,12 @@ fn emulated_scenario(
         .extend(hops.map(|key| (key.to_owned(), LOOPBACK_DELAY.to_owned())));
     let scenario = target.builder.build(&emulated, change);
     let mut scenario = scenario.map_err(|errors| errors[0].to_string())?;
-    check_emulable(test, &scenario)?;
+    check_emulable(test, &scenario).map_err(|reason| {
+        format!(
+            "the test `{}` cannot be run on a real proxy\n  note: {reason}",
+            test.id
+        )
+    })?;
     // Emulated clients do not keep cookies.
     (scenario.sticky, scenario.workload.sessions) = (None, None);
     Ok(scenario)
@@ -441,107 +492,12 @@ fn simulate_cases<'a>(
     Ok(cases.zip(points).map(case).collect())
 }
 
-/// Formats the comparison: a conclusion, a warning if the timing was inaccurate, and a table.
-fn format_comparison(cases: &[Case<'_>], version: &str) -> String {
-    let mut table = Table::new();
-    table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
-    table.set_header(["", "real\nfail", "\np99", "simulated\nfail", "\np99", ""]);
-    let mut sentences = Vec::new();
-    let mut disagreements = 0;
-    for case in cases {
-        let is_current = case.change.directives.is_empty();
-        if is_current {
-            table.add_row([&case.test.id]);
-        }
-        let FormattedMean {
-            plain: mean,
-            with_range: failed,
-        } = format_mean(case.real.iter().map(TrialResult::error_rate), percent);
-        let p99 = format_mean(case.real.iter().map(TrialResult::p99_ms), millis).with_range;
-        let p99 = if case.real.iter().all(|run| run.latencies_ns.is_empty()) {
-            String::new()
-        } else {
-            p99
-        };
-        let simulated = drill::error_rate(&case.simulated);
-        let real =
-            case.real.iter().map(TrialResult::error_rate).sum::<f64>() / case.real.len() as f64;
-        let differs =
-            (real - simulated).abs() > ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * simulated;
-        disagreements += usize::from(differs);
-        let simulated_p99 = p99_ms(&case.simulated).map_or_else(String::new, millis);
-        let title = if is_current { "  today" } else { "  with A" };
-        table.add_row([
-            title,
-            &failed,
-            &p99,
-            &percent(simulated),
-            &simulated_p99,
-            if differs { "≠" } else { "" },
-        ]);
-        sentences.push(if is_current {
-            format!("{mean} of the requests really fail")
-        } else {
-            format!("{mean} with `{}`", short_name(case.change))
-        });
-    }
-    let sentence = if cases[0].real.len() > 1 {
-        let warning = "\nThe simulation says otherwise (≠). Is the scenario that of this file? `lbsim import` writes one that is.";
-        let warning = if disagreements > 0 { warning } else { "" };
-        format!(
-            "{}: {}.{warning}",
-            cases[0].test.id,
-            sentences.join(", and ")
-        )
-    } else {
-        format!(
-            "In {} of {} cases as many requests really fail as simulated.",
-            cases.len() - disagreements,
-            cases.len()
-        )
-    };
-    let late_ms = cases
-        .iter()
-        .flat_map(|case| &case.real)
-        .map(TrialResult::send_lag_p99_ms)
-        .fold(0.0, f64::max);
-    let late = if late_ms > MAX_LATENESS_MS {
-        format!(
-            "This computer was busy: requests came up to {} late. Try again when it is quiet.\n",
-            millis(late_ms)
-        )
-    } else {
-        String::new()
-    };
-    format!(
-        "{sentence}\n{late}\n{}\n{version}, with the requests of the simulation\n",
-        table.trim_fmt()
-    )
-}
-
-/// A formatted mean over the real runs.
-struct FormattedMean {
-    /// The mean alone: `24 %`.
-    plain: String,
-    /// The mean and the range, unless both ends print the same: `24 % (22 to 25 %)`.
-    with_range: String,
-}
-
-fn format_mean(values: impl Iterator<Item = f64>, format: fn(f64) -> String) -> FormattedMean {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    let mean = format(values.iter().sum::<f64>() / values.len() as f64);
-    let [min, max] = [values[0], values[values.len() - 1]].map(format);
-    let unit = max.find(' ').map_or("", |at| &max[at..]);
-    let min = min.strip_suffix(unit).unwrap_or(&min);
-    let is_single_value = max.strip_suffix(unit) == Some(min);
-    let with_range = if is_single_value {
-        mean.clone()
-    } else {
-        format!("{mean} ({min} to {max})")
-    };
-    FormattedMean {
-        plain: mean,
-        with_range,
+/// Combines the cases of one test: the current configuration, then the recommended change if any.
+fn verified_test(cases: &[Case<'_>]) -> VerifiedTest {
+    VerifiedTest {
+        id: cases[0].test.id.clone(),
+        description: cases[0].test.description.clone(),
+        current: cases[0].comparison(),
+        with_change: cases.get(1).map(Case::comparison),
     }
 }

@@ -120,5 +120,5 @@ macro_rules! subcommands {
 }
 
 subcommands!(
-    check, compare, drill, help, import, list, new, run, sweep, verify
+    check, compare, drill, help, import, list, new, run, selftest, sweep, verify
 );

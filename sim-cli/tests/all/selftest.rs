@@ -27,5 +27,11 @@ fn finished_cases_are_not_measured_again() {
     fs::write(&file, &marked).expect("written");
     assert_eq!(run_and_read(&single_case), marked);
     assert!(!run_and_read(&format!("{single_case} --seed 2")).contains("0.999999999"));
-    assert_eq!(selftest("--only nothing").0, 2);
+    let (_, json, _) = selftest(&format!("{single_case} --seed 2 --json"));
+    let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+    assert_eq!(
+        (&json["schema_version"], &json["passed"]),
+        (&1.into(), &true.into())
+    );
+    assert_eq!(json["checks"][0]["verdict"], "pass");
 }

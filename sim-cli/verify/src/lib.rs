@@ -158,35 +158,35 @@ pub fn check_supported(scenario: &Scenario) -> Result<(), &'static str> {
     let reasons = [
         (
             !scenario.dependencies.is_empty(),
-            "emulated servers call no other fleet",
+            "emulated servers cannot call dependencies",
         ),
         (
             setup.groups.iter().any(|group| group.behavior.is_some()),
-            "emulated servers have slots and a queue, and nothing else",
+            "emulated servers support only a concurrency limit and a queue",
         ),
         (
             scenario.workload.closed_loop.is_some(),
-            "emulated clients do not wait for each other",
+            "closed-loop clients are not emulated",
         ),
         (
             matches!(scenario.workload.arrivals, Arrivals::Trace(_)),
-            "emulated clients need a rate, not a trace",
+            "emulated clients cannot replay a log; import with --rate instead",
         ),
         (
             scenario.nodes_compute_service_time(),
-            "emulated servers know neither kinds of requests nor handshakes",
+            "emulated servers support neither request classes nor handshake costs",
         ),
         (
             scenario.resolved_for(0).zones != ZoneRule::All,
-            "a copy of the file knows no zones",
+            "zone-aware routing is not emulated",
         ),
         (
             !setup.plan.nodes.is_empty(),
-            "a copy has the file of a load balancer, not what sends clients to another one",
+            "failover between load balancers is not emulated",
         ),
         (
             setup.plan.servers.iter().any(changes_membership),
-            "a copy has the file of a load balancer, not what tells it that servers come and go",
+            "service discovery (adding and removing servers) is not emulated",
         ),
     ];
     reasons

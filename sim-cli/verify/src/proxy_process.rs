@@ -69,7 +69,8 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
     } = experiment;
     raise_descriptor_limit();
     let temp_dir = tempfile::Builder::new().prefix("lbsim-verify-").tempdir();
-    let temp_dir = temp_dir.map_err(|error| format!("cannot make a folder for copies: {error}"))?;
+    let temp_dir =
+        temp_dir.map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     let failed = |error: io::Error| format!("cannot emulate the servers: {error}");
     let (mut testbeds, mut running, mut balancers) = (Vec::new(), Vec::new(), Vec::new());
     let mut result = ExperimentResult::default();
@@ -208,7 +209,7 @@ fn start<'a>(
     copied: RewrittenConfig,
     trial: usize,
 ) -> Result<ProxyProcess<'a>, String> {
-    let failed = |error| format!("cannot write a copy of the file: {error}");
+    let failed = |error| format!("cannot write a copy of the configuration: {error}");
     fs::create_dir(folder).map_err(failed)?;
     fs::write(folder.join(system.file), &copied.text).map_err(failed)?;
     let (reader, writer) = io::pipe().map_err(failed)?;
@@ -238,12 +239,12 @@ fn describe_spawn_error(system: &ProxyKind, program: Option<&Path>, error: &io::
     match program {
         None if error.kind() == ErrorKind::NotFound => {
             format!(
-                "no {} was found here: --proxy-bin PATH names one",
+                "cannot find {} in PATH\n  help: install it, or pass --proxy-bin PATH",
                 system.title
             )
         }
         _ => format!(
-            "{} does not start: {error}",
+            "cannot start {}: {error}",
             program.unwrap_or(Path::new(system.name)).display()
         ),
     }
@@ -277,7 +278,7 @@ fn wait_until_ready(
         if ended.is_some() || begin.elapsed() > STARTUP_TIMEOUT {
             let process = &mut running[ended.unwrap_or(0)];
             return Err(format!(
-                "{} does not run with a copy of it: {}",
+                "{} fails with a copy of this configuration: {}",
                 process.system.title,
                 describe_startup_failure(process)
             ));
@@ -315,5 +316,5 @@ fn describe_startup_failure(running: &mut ProxyProcess<'_>) -> String {
     };
     let last = log.iter().rfind(|text| !text.trim().is_empty()).cloned();
     let message = log.iter().find_map(|text| line(text)).or(last);
-    message.unwrap_or_else(|| "it passes no request on".to_owned())
+    message.unwrap_or_else(|| "it forwards no requests".to_owned())
 }

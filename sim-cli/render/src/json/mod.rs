@@ -6,6 +6,8 @@ pub mod drill;
 pub mod errors;
 pub mod point;
 pub mod run;
+pub mod selftest;
+pub mod verify;
 
 use serde::Serialize;
 use serde_json::Value;

@@ -4,13 +4,9 @@ use bench_harness::validate::record::TargetResult;
 use bench_harness::validate::rule::{Agreement, misses_allowed};
 use serde::Serialize;
 
-use super::SCHEMA_VERSION;
-
 /// The comparison of simulated values with known ones.
 #[derive(Debug, Serialize)]
 pub struct Selftest<'a> {
-    /// The version of this format.
-    pub schema_version: u32,
     /// Whether every check passed, and `first_misses` is at most `first_misses_allowed`.
     pub passed: bool,
     /// The number of checks that disagreed with their known value before they were repeated.
@@ -28,7 +24,6 @@ impl<'a> Selftest<'a> {
         let (first_misses, first_misses_allowed) = (misses.count(), misses_allowed(checks.len()));
         let all_agree = checks.iter().all(|check| check.verdict == Agreement::Pass);
         Self {
-            schema_version: SCHEMA_VERSION,
             passed: all_agree && first_misses <= first_misses_allowed,
             first_misses,
             first_misses_allowed,

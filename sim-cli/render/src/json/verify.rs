@@ -5,8 +5,6 @@ use serde::Serialize;
 /// The results of failure tests on a real proxy, next to the simulated ones.
 #[derive(Debug, Serialize)]
 pub struct Verification {
-    /// The version of this format.
-    pub schema_version: u32,
     /// The name and the version of the proxy, such as `HAProxy 2.6.12`.
     pub proxy: String,
     /// The part of the user's configuration that the proxy ran with.

@@ -7,4 +7,6 @@ pub mod drill;
 mod limits;
 pub mod run;
 pub mod scenario;
+pub mod selftest;
 pub mod tiers;
+pub mod verify;

@@ -23,7 +23,14 @@ pub fn screen(selftest: &Selftest<'_>, only_failures: bool) -> String {
 }
 
 fn table(checks: &[&TargetResult]) -> String {
-    let header = ["CASE AND METRIC", "EXPECTED", "SIMULATED", "±", "DEVIATION", "STATUS"];
+    let header = [
+        "CASE AND METRIC",
+        "EXPECTED",
+        "SIMULATED",
+        "±",
+        "DEVIATION",
+        "STATUS",
+    ];
     let mut table = Table::new(header).numbers(1..5);
     for case in checks.chunk_by(|a, b| a.case == b.case) {
         table.push_line(&case[0].case);

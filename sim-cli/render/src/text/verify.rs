@@ -28,9 +28,21 @@ fn summary(verification: &Verification) -> Facts {
     } = &verification.config;
     let proxy = &verification.proxy;
     let mut facts = Facts::new()
-        .row("Proxy", format!("{proxy}, started with a copy of {kind} \"{name}\" from {file}"))
-        .row("Setup", "Clients and servers are emulated. All traffic stays on localhost.")
-        .row("Scale", verification.scaled_down.as_ref().map_or_else(String::new, scale));
+        .row(
+            "Proxy",
+            format!("{proxy}, started with a copy of {kind} \"{name}\" from {file}"),
+        )
+        .row(
+            "Setup",
+            "Clients and servers are emulated. All traffic stays on localhost.",
+        )
+        .row(
+            "Scale",
+            verification
+                .scaled_down
+                .as_ref()
+                .map_or_else(String::new, scale),
+        );
     if let [test] = &verification.tests[..] {
         facts.push("Test", format!("{}: {}", test.id, test.description));
         facts.push("Result", real_error_rates(test));
@@ -38,7 +50,8 @@ fn summary(verification: &Verification) -> Facts {
     facts.push("Accuracy", accuracy(verification));
     if let Some(lag) = verification.send_lag_ms.map(millis) {
         let advice = "Run the command again when it is idle.";
-        let warning = format!("This machine was busy and sent requests up to {lag} late.\n{advice}");
+        let warning =
+            format!("This machine was busy and sent requests up to {lag} late.\n{advice}");
         facts.push(&style::warn("Warning"), warning);
     }
     facts
@@ -79,8 +92,7 @@ fn comparisons(test: &VerifiedTest) -> impl Iterator<Item = (&'static str, &Comp
 
 fn accuracy(verification: &Verification) -> String {
     let all = verification.tests.iter().flat_map(comparisons);
-    let total = all.count();
-    let all = verification.tests.iter().flat_map(comparisons);
+    let total = all.clone().count();
     let agreeing = all.filter(|(_, comparison)| comparison.agrees).count();
     let text = format!(
         "The simulated error rate matches the real one in {agreeing} of {}.",
@@ -90,7 +102,8 @@ fn accuracy(verification: &Verification) -> String {
         return text;
     }
     let file = &verification.config.file;
-    let advice = format!("Check that the scenario describes {file}. `lbsim import` creates one that does.");
+    let advice =
+        format!("Check that the scenario describes {file}. `lbsim import` creates one that does.");
     format!("{}\n{advice}", style::warn(text))
 }
 
@@ -108,20 +121,41 @@ fn change(directives: &[String]) -> String {
 fn table(verification: &Verification) -> String {
     let has_several = verification.tests.len() > 1;
     let first = if has_several { "TEST" } else { "" };
-    let mut table = Table::new([first, "CONFIG", "REAL ERRORS", "SIMULATED", "REAL P99", "SIMULATED", ""])
-        .numbers(2..6);
+    let mut table = Table::new([
+        first,
+        "CONFIG",
+        "REAL ERRORS",
+        "SIMULATED",
+        "REAL P99",
+        "SIMULATED",
+        "",
+    ])
+    .numbers(2..6);
     for test in &verification.tests {
         let mut id = if has_several { &*test.id } else { "" };
-        for (config, Comparison { real, simulated, agrees }) in comparisons(test) {
+        for (
+            config,
+            Comparison {
+                real,
+                simulated,
+                agrees,
+            },
+        ) in comparisons(test)
+        {
             let none = || "-".to_owned();
             table.push([
                 std::mem::take(&mut id).to_owned(),
                 config.to_owned(),
                 with_range(real.error_rate, percentage),
                 percentage(simulated.error_rate),
-                real.latency_ms_p99.map_or_else(none, |p99| with_range(p99, millis)),
+                real.latency_ms_p99
+                    .map_or_else(none, |p99| with_range(p99, millis)),
                 simulated.latency_ms_p99.map_or_else(none, millis),
-                if *agrees { String::new() } else { style::warn("MISMATCH") },
+                if *agrees {
+                    String::new()
+                } else {
+                    style::warn("MISMATCH")
+                },
             ]);
         }
     }
@@ -156,7 +190,10 @@ fn limits(verification: &Verification) -> Facts {
     let skipped = verification.skipped.iter();
     Facts::new()
         .row("Not copied", verification.config.omitted.join(", "))
-        .rows("Not run", skipped.map(|test| format!("{}: {}", test.id, test.reason)))
+        .rows(
+            "Not run",
+            skipped.map(|test| format!("{}: {}", test.id, test.reason)),
+        )
 }
 
 #[cfg(test)]
@@ -186,7 +223,6 @@ mod tests {
             requests_per_s,
         };
         let verification = Verification {
-            schema_version: 1,
             proxy: "HAProxy 2.6.12".to_owned(),
             config: ConfigCopy {
                 file: "haproxy.cfg".to_owned(),

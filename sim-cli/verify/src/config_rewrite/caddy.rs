@@ -31,8 +31,10 @@ pub fn rewrite(
     for Directive { line, text } in &file.upstream.directives {
         match name_of(text) {
             "dynamic" => {
-                let help = "name the servers instead";
-                return Err(format!("line {line}: `dynamic` looks up servers: {help}"));
+                let help = "list the servers in the file instead";
+                return Err(format!(
+                    "line {line}: `dynamic` upstreams cannot be emulated\n  help: {help}"
+                ));
             }
             "lb_policy"
                 if text

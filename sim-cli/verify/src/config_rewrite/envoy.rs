@@ -126,7 +126,7 @@ fn format_health_check(check: Node<'_>) -> Result<String, String> {
     ];
     if let Some(key) = others.into_iter().find(|key| check.get(key).is_some()) {
         return Err(format!(
-            "line {}: emulated servers cannot answer `{key}`: try a file with a plain `http_health_check`",
+            "line {}: emulated servers do not support `{key}`\n  help: use a plain `http_health_check`",
             check.line()
         ));
     }

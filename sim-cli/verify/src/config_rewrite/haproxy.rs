@@ -51,7 +51,7 @@ pub fn rewrite(
         match words[0] {
             first if first.starts_with('.') => {
                 return Err(format!(
-                    "line {line}: `{first}` asks where HAProxy runs: write what holds, without it"
+                    "line {line}: `{first}` depends on the environment of HAProxy\n  help: replace the conditional block with the branch that applies"
                 ));
             }
             "default-server" => {
@@ -90,7 +90,7 @@ pub fn rewrite(
     });
     let servers: Vec<(usize, String)> = servers.collect();
     if servers.is_empty() {
-        return Err("none of its servers is in use".to_owned());
+        return Err("the backend has no active servers".to_owned());
     }
     // Added lines come after the copied ones to override them, and before the servers so that
     // `default-server` applies.

@@ -67,7 +67,7 @@ pub fn rewrite(
         }
     }
     if servers.is_empty() {
-        return Err("none of its servers is in use".to_owned());
+        return Err("the upstream has no active servers".to_owned());
     }
     copied.add(0, HEAD);
     copied.replace(method, &new_method, "");
