@@ -85,7 +85,7 @@ fn real_error_rates(test: &VerifiedTest) -> String {
 }
 
 /// Lists the results of a test, each with the name of its configuration.
-fn comparisons(test: &VerifiedTest) -> impl Iterator<Item = (&'static str, &Comparison)> {
+fn comparisons(test: &VerifiedTest) -> impl Iterator<Item = (&'static str, &Comparison)> + Clone {
     let changed = test.with_change.iter().map(|it| ("with change", it));
     std::iter::once(("current", &test.current)).chain(changed)
 }
