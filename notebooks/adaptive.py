@@ -89,7 +89,7 @@ def ratio_chart(cells, title):
 
 
 # %% [markdown]
-# ## Why the literal rule herds
+# ## Why `lowest_latency` herds
 #
 # A single node counts its own requests, so it sees the best server fill up and moves on. With many nodes, each one
 # sees only its own share. All of them send to the server that looked best until its next heartbeat arrives.
@@ -193,10 +193,10 @@ assert errors.filter(policy="adaptive")["high"].max() < 2
 assert errors.filter(policy="no_count_failures", nodes=1)["low"].min() > 2 * 8.3
 
 # %% [markdown]
-# ## Error rates in the fault samples
+# ## Error rates in the example scenarios
 #
-# Every sample in `data/scenarios` that has faults, with five replications. The table shows the error rates, in percent, of
-# those with any errors. Only in `connections-last` is that of `adaptive` above the interval of `round_robin`.
+# Every scenario in `data/scenarios` that has faults runs with five replications. The table shows the error rates, in percent, of
+# those with any errors. `adaptive` is above the confidence interval of `round_robin` only in `connections-last`.
 
 # %%
 def error_rates(sample):
@@ -227,7 +227,7 @@ assert faults.filter(sample="fast-errors")["adaptive"].item() < 0.5
 # ## Where it loses
 #
 # * With constant service times and few nodes, `round_robin` is almost a perfect schedule.
-# * With one or two nodes, local counts are almost complete. Policies that scan all servers then find a free slot that
+# * With one or two nodes, local counts are almost complete. Policies that scan all servers then find spare capacity that
 #   the four candidates of `adaptive` miss.
 
 # %%

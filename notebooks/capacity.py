@@ -7,13 +7,13 @@
 # ---
 
 # %% [markdown]
-# # How many servers must I buy?
+# # How many servers do I need?
 #
-# `data/sweeps/capacity-planning.toml`: 26 600 requests a second, a p99 of 60 ms, a fleet of which every
-# fifth server is a quarter slower, a heartbeat every two service times. From 75 to 150 servers, four
-# policies.
+# The sweep `data/sweeps/capacity-planning.toml` looks for the smallest fleet that serves 26,600 req/s
+# with a p99 of at most 60 ms. It tries 75 to 150 servers with four policies. Every fifth server is 25%
+# slower, and the heartbeat interval is twice the mean service time.
 #
-# Every claim is asserted in the cell below it. `LBSIM_SWEEP` names another folder to read.
+# Assertions check the conclusions. To plot other results, set `LBSIM_SWEEP` to their directory.
 
 # %%
 import altair as alt
@@ -36,31 +36,32 @@ chart = charts.curves(points, x, "latency_ms_p99", title="p99 [ms]", scale=scale
 (chart + goal).properties(width=620, height=300)
 
 # %% [markdown]
-# The dashed rule is the goal. What runs off the top grows without end: there the slower servers are sent
-# more than they can serve, because `random` and `round_robin` send all the same.
+# The dashed line is the p99 target. Curves that leave the top of the chart have no steady state.
+# `random` and `round_robin` send the same traffic to every server, which overloads the slower ones.
 #
-# ## The answer
+# ## Result
 #
-# The fewest servers from which on the whole 95 % interval of the p99 is below the goal.
+# The table shows the smallest fleet for which the whole 95% confidence interval of the p99 is below
+# the target.
 
 # %%
 good = points.with_columns(met=pl.col("latency_ms_p99_ci_high") <= GOAL_MS)
-answer = good.group_by("series", maintain_order=True).agg(
+smallest = good.group_by("series", maintain_order=True).agg(
     servers=pl.col("servers").filter(pl.col("met")).min(),
     lowest_p99=pl.col("latency_ms_p99").min().round(1),
 )
-answer.sort("servers", nulls_last=True)
+smallest.sort("servers", nulls_last=True)
 
 # %% [markdown]
-# `two_choices` needs 80 servers, at 88 % of what they can carry; `round_robin` needs 105 and `random` 130.
-# Under `lowest_latency` no number of servers is enough: its p99 comes from the herd and not from the
-# load, and further servers are further places to rush to.
+# `two_choices` needs 80 servers, which then run at 88% utilization. `round_robin` needs 105, and
+# `random` needs 130. `lowest_latency` misses the target at every size. Its p99 is caused by herding,
+# which more servers do not reduce.
 
 # %%
 if is_sample:
-    found = dict(answer.select("series", "servers").iter_rows())
+    found = dict(smallest.select("series", "servers").iter_rows())
     assert found == {"two_choices": 80, "round_robin": 105, "random": 130, "lowest_latency": None}
-    # Once met, met with all larger fleets too.
+    # Every larger fleet meets the target too.
     for _, rows in good.sort("servers").group_by("series"):
         assert rows["met"].to_list() == sorted(rows["met"].to_list())
     level = points.filter(pl.col("series") == "lowest_latency").sort("servers")["latency_ms_p99"]

@@ -1,7 +1,7 @@
-"""What the figures of the notebooks have in common: their look, and the reading of sweeps.
+"""Helpers that the notebooks share: the chart theme, and functions that read and plot sweeps.
 
-Series differ by colour, dash and shape, so that a figure reads in grey too; bands are 95 % confidence
-intervals of the mean over replications.
+Series differ in color, dash pattern and shape, so that figures also work in grayscale. Bands are 95%
+confidence intervals of the mean over replications.
 """
 
 import json
@@ -13,7 +13,7 @@ import altair as alt
 import lbsim
 import polars as pl
 
-COLOURS = ["#0072B2", "#D55E00", "#009E73", "#A0528A", "#B8860B", "#333333"]
+COLORS = ["#0072B2", "#D55E00", "#009E73", "#A0528A", "#B8860B", "#333333"]
 DASHES = [[1, 0], [7, 3], [2, 2], [9, 3, 2, 3], [14, 4], [4, 1]]
 SHAPES = ["circle", "square", "triangle-up", "diamond", "triangle-down", "cross"]
 UNITS_MS = {"ns": 1e-6, "us": 1e-3, "ms": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6}
@@ -30,7 +30,7 @@ def look():
             "title": {"fontSize": 13, "anchor": "start", "fontWeight": 600},
             "view": {"stroke": "#ccc"},
             "background": "white",
-            # Fonts of some readers are wider than those the labels were measured with.
+            # A reader's fonts may be wider than those that the labels were measured with.
             "padding": {"left": 8, "right": 20, "top": 6, "bottom": 6},
         }
     )
@@ -40,9 +40,10 @@ alt.renderers.enable("svg")
 
 
 def folder(sample, variable="LBSIM_SWEEP", simulate=lbsim.sweep, settings={}):
-    """The folder to read, and whether it is that of the sample, whose missing runs are simulated.
+    """Returns the results directory, and whether it holds the example named `sample`.
 
-    `variable` names the environment variable that takes the place of the sample.
+    If the environment variable `variable` is set, it names the directory. Otherwise this simulates
+    the runs of the example that are missing.
     """
     if variable in os.environ:
         return Path(os.environ[variable]), False
@@ -52,19 +53,19 @@ def folder(sample, variable="LBSIM_SWEEP", simulate=lbsim.sweep, settings={}):
 
 
 def points(of):
-    """The points of a sweep: a row each, with a column `series` that says which policy it is."""
+    """Reads `points.csv` from a results directory, and adds a `series` column that labels the policy."""
     table = pl.read_csv(of / "points.csv", infer_schema_length=None)
     return table.with_columns(series=series(table))
 
 
 def compared(of):
-    """What `lbsim compare` finds in a folder, or None if nothing in it can be compared."""
+    """Returns the result of `lbsim compare` for a directory, or None if there is nothing to compare."""
     found = subprocess.run([lbsim.PROGRAM, "compare", of, "--json"], capture_output=True, text=True)
     return None if found.returncode else json.loads(found.stdout)["metrics"][0]
 
 
 def series(table):
-    """The policy of a row, with what distinguishes it from others of its kind in the table."""
+    """Labels each row with its policy, and with the parameters that differ between its variants."""
     names = []
     rows = list(table.select("policy_params", kind=pl.col("policy").str.replace(r"-\d+$", "")).iter_rows())
     seen = {}
@@ -78,28 +79,28 @@ def series(table):
 
 
 def in_ms(column):
-    """The milliseconds of a column of durations such as `20ms`."""
+    """Converts a column of durations such as `20ms` to milliseconds."""
     text = pl.col(column).cast(pl.String)
     number = text.str.extract(r"^([\d.]+)").cast(pl.Float64)
     return number * text.str.extract(r"([a-z]+)$").replace_strict(UNITS_MS, return_dtype=pl.Float64)
 
 
 def scale_of(kind, order):
-    """The scale of a channel for these series, always in the same order."""
-    values = {"color": COLOURS, "strokeDash": DASHES, "shape": SHAPES}[kind]
+    """Returns the scale that assigns colors, dash patterns or shapes to the series in `order`."""
+    values = {"color": COLORS, "strokeDash": DASHES, "shape": SHAPES}[kind]
     return alt.Scale(domain=order, range=values[: len(order)])
 
 
 def log_scale(*columns):
-    """A logarithmic scale that ends a little beyond the values of these columns."""
+    """Returns a logarithmic scale that ends a little beyond the values of these columns."""
     values = pl.concat([column.drop_nulls() for column in columns])
     return alt.Scale(type="log", domain=[values.min() / 1.08, values.max() * 1.08], nice=False)
 
 
 def curves(data, x, metric, order=None, **y):
-    """A line, points and the band of the interval of `metric` for each `series`.
+    """Plots `metric` for each series as a line with points and a confidence band.
 
-    `x` is an axis of altair, `y` what the vertical one is to have; `order` is that of the legend.
+    `x` is the Altair x-axis, `y` holds options for the y-axis, and `order` is the legend order.
     """
     order = order or data["series"].unique(maintain_order=True).to_list()
     base = alt.Chart(data).encode(x=x)

@@ -1,10 +1,11 @@
-"""Executes every notebook: the cells must run, and their assertions hold.
+"""Executes every notebook, and fails if a cell or an assertion does.
 
-    python3 notebooks/execute.py            # also checks that each .ipynb is made from its .py
-    python3 notebooks/execute.py --write    # writes them
-    python3 notebooks/execute.py DIR        # the notebook of your own sweep or run, in DIR-notebook
+    python3 notebooks/execute.py            # also checks that each .ipynb matches its .py
+    python3 notebooks/execute.py --write    # rewrites each .ipynb
+    python3 notebooks/execute.py DIR        # plots your own sweep or run into DIR-notebook
 
-Installs lbsim and the packages of requirements.lock into `target/notebooks-venv`. Notebooks simulate what `out/` lacks.
+Installs lbsim and the packages of requirements.lock into `target/notebooks-venv`. Notebooks simulate any results
+that are missing from `out/`.
 """
 
 import base64
@@ -21,7 +22,7 @@ ENVIRONMENT = ROOT / "target/notebooks-venv"
 
 
 def enter_environment():
-    """Continues in an environment that holds exactly what the lock names."""
+    """Restarts this script in a virtual environment with the packages of the lock file."""
     if Path(sys.prefix) == ENVIRONMENT:
         return
     python = ENVIRONMENT / ("Scripts/python.exe" if os.name == "nt" else "bin/python")
@@ -37,7 +38,7 @@ def enter_environment():
 
 
 def shrink(notebook):
-    """Leaves out the progress of simulations, and replaces each figure with a small image."""
+    """Removes progress output, and replaces each figure with a small image."""
     import vl_convert
     from PIL import Image
 
@@ -55,7 +56,7 @@ def shrink(notebook):
 
 
 def execute(source, to=None, write=False):
-    """What is wrong with the notebook of this source, or None."""
+    """Executes the notebook defined by `source`. Returns an error message, or None."""
     import jupytext
     import nbformat
     from nbclient import NotebookClient
@@ -73,7 +74,7 @@ def execute(source, to=None, write=False):
             for one in (nbformat.read(target, as_version=4), notebook)
         ]
         if cells[0] != cells[1]:
-            return f"{target.name} is not made from {source.name}: run execute.py --write"
+            return f"{target.name} does not match {source.name}: run execute.py --write"
     client = NotebookClient(
         notebook, timeout=None, record_timing=False, resources={"metadata": {"path": str(FOLDER)}}
     )
@@ -100,14 +101,14 @@ def main():
     if sys.argv[1:] and sys.argv[1] != "--write":
         results = Path(sys.argv[1]).resolve()
         if not (results / "points.csv").exists():
-            sys.exit(f"{results} holds no finished run or sweep: there is no points.csv")
-        # A run also says what happened when.
+            sys.exit(f"{results} has no points.csv, so it is not a finished run or sweep")
+        # Only a run has a time series.
         is_run = (results / "timeseries.csv").exists()
         name, variable = ("reading_a_run", "LBSIM_RUN") if is_run else ("reading_a_sweep", "LBSIM_SWEEP")
         os.environ[variable] = str(results)
         sys.exit(execute(FOLDER / f"{name}.py", to=Path(f"{results}-notebook")))
     wrong = 0
-    # Modules that notebooks import have no header of jupytext.
+    # Modules that notebooks import have no jupytext header.
     for source in sorted(FOLDER.glob("*.py")):
         if source.read_text().startswith("# ---\n"):
             print(source.name, end=": ", flush=True)

@@ -7,16 +7,17 @@
 # ---
 
 # %% [markdown]
-# # What happens when something fails, and when is it over?
+# # What happens during a failure, and how long does it last?
 #
-# Two runs, interval by interval as `lbsim run --out` writes them (`timeseries.csv`):
+# This notebook plots the file `timeseries.csv` that `lbsim run --out` writes, for two scenarios:
 #
-# * `data/scenarios/servers-crash.toml`: a fifth of 100 servers dies silently from second 6 to 11. Nothing
-#   is reset; a node finds out by the silence of the heartbeats (every 100 ms, failed after 350 ms).
-# * `data/scenarios/node-crash.toml`: one of five load balancers is down from second 4 to 8. Its requests
-#   are lost until the others take them over, 500 ms later.
+# * `data/scenarios/servers-crash.toml`: 20 of 100 servers hang from 6 s to 11 s. They do not reset
+#   their connections. Servers send a heartbeat every 100 ms, and a load balancer (node) marks a server
+#   as failed after 350 ms without one.
+# * `data/scenarios/node-crash.toml`: one of five nodes is down from 4 s to 8 s. Its clients fail over
+#   to the other nodes after 500 ms.
 #
-# Every claim is asserted in the cell below it.
+# Assertions check the conclusions.
 
 # %%
 import altair as alt
@@ -34,7 +35,7 @@ DOWN, UP = 6.0, 11.0
 
 
 def over_time(data, column, title, unit, down, up, **y):
-    """A line a policy, and a grey field for the time of the failure."""
+    """Plots one line per policy, and shades the period of the fault."""
     x = alt.X("time_s:Q", title="time [s]", scale=alt.Scale(nice=False))
     field = alt.Chart(pl.DataFrame({"from": [down], "to": [up]})).mark_rect(color="#ddd", opacity=0.6)
     series = data.with_columns(series="policy")
@@ -54,16 +55,17 @@ def over_time(data, column, title, unit, down, up, **y):
 
 
 # %% [markdown]
-# ## Servers that die silently: how soon do the nodes know?
+# ## Servers hang: time to detection
 #
-# The share of servers that the nodes take for up. The grey field is the truth: 20 % are down.
+# The chart shows the fraction of servers that the nodes consider available. During the gray period,
+# 20% of the servers are down.
 
 # %%
 over_time(
     crash,
     "view_available_share",
-    "Servers taken for up",
-    "share",
+    "Servers considered available",
+    "fraction",
     DOWN,
     UP,
     axis=alt.Axis(format="%"),
@@ -75,8 +77,9 @@ runs = pl.read_csv(servers / "runs.csv", infer_schema_length=None)
 runs.select("policy", "detection_ms_mean", "detection_ms_max", "recovery_ms_mean", "recovery_ms_max", "timed_out", "rejected")
 
 # %% [markdown]
-# Detection takes the 350 ms less the age of the last report, 300 ms on average and 350 at most, under
-# every policy. Recovery takes until the first report, 50 ms on average.
+# Detection takes 300 ms on average and at most 350 ms, with every policy. That is the failure timeout
+# minus the age of the last heartbeat. A recovered server is noticed with its first heartbeat, after
+# 50 ms on average.
 
 # %%
 if is_sample:
@@ -89,26 +92,26 @@ if is_sample:
     assert (after == 1.0).all()
 
 # %% [markdown]
-# ## What does that cost, and when is it over?
+# ## Servers hang: effect on requests
 #
-# Requests that ended otherwise than `ok`, an interval of 200 ms each. What a node sends to a dead server ends
-# half a second later with the client's patience.
+# The first chart counts the unsuccessful requests in each 200 ms interval. A request to a hung server
+# fails 500 ms after it was sent, when the client times out.
 
 # %%
 bad = crash.with_columns(bad=pl.sum_horizontal("rejected", "full", "refused", "timed_out", "failed", "lost"))
 alt.vconcat(
-    over_time(bad, "bad", "Requests not answered", "requests", DOWN, UP, scale=alt.Scale(type="symlog")),
-    over_time(crash, "latency_ms_p99", "99th percentile of latency", "ms", DOWN, UP, scale=alt.Scale(zero=False)),
+    over_time(bad, "bad", "Unsuccessful requests", "requests", DOWN, UP, scale=alt.Scale(type="symlog")),
+    over_time(crash, "latency_ms_p99", "p99 latency", "ms", DOWN, UP, scale=alt.Scale(zero=False)),
     over_time(crash, "waiting", "Requests waiting at servers", "requests", DOWN, UP),
 )
 
 # %% [markdown]
-# * `random` sends a fifth of its requests into the void until it knows.
-# * `two_choices` loses less than half of that: unanswered requests pile up in each node's own count of a
-#   dead server, so it soon looks busy. The count is a failure detector that needs no heartbeat.
-# * `lowest_latency` loses fewest at first, for the same reason, but then rejects requests for as long as the
-#   servers are down: with four fifths of the fleet left, every slot it believes in is soon taken.
-# * When the servers are back, all is as before within half a second.
+# * `random` sends 20% of its requests to hung servers until it detects the failure.
+# * `two_choices` has less than half as many timeouts. In-flight requests accumulate on a hung server,
+#   so it soon looks busy. This count reveals the failure before the missing heartbeats do.
+# * `lowest_latency` has the fewest timeouts, for the same reason. But it rejects requests for as long as
+#   the servers are down, because the remaining servers often all appear full.
+# * All policies return to normal about half a second after the servers recover.
 
 # %%
 if is_sample:
@@ -117,8 +120,8 @@ if is_sample:
     assert timed_out["two_choices"] < 0.5 * timed_out["random"]
     assert timed_out["lowest_latency"] < 0.5 * timed_out["two_choices"]
     assert rejected["lowest_latency"] > 5 * timed_out["random"] and rejected["random"] == 0
-    calm = bad.filter(pl.col("time_s").is_between(UP + 0.6, 19))
-    assert calm["bad"].sum() < 1e-3 * calm["arrived"].sum()
+    recovered = bad.filter(pl.col("time_s").is_between(UP + 0.6, 19))
+    assert recovered["bad"].sum() < 1e-3 * recovered["arrived"].sum()
     p99 = crash.group_by("policy", late=pl.col("time_s") > UP + 0.6).agg(pl.col("latency_ms_p99").mean())
     before = crash.filter(pl.col("time_s").is_between(2, DOWN - 0.1)).group_by("policy").agg(
         pl.col("latency_ms_p99").mean().alias("before")
@@ -127,19 +130,19 @@ if is_sample:
     assert ((both["latency_ms_p99"] / both["before"] - 1).abs() < 0.1).all()
 
 # %% [markdown]
-# ## A load balancer that dies
+# ## A load balancer crashes
 #
-# Nothing here depends on another node: the four that are left serve on. What was in the dead node, and what
-# comes to it in the first 500 ms, is lost; then its clients turn to the others. Membership tells the
-# others in between: the lower figure is how many live members a node knows.
+# The other four nodes keep routing. The crashed node loses its in-flight requests, and those that it
+# receives in the 500 ms before its clients fail over. The membership protocol informs the other nodes.
+# The last chart shows how many nodes they consider alive.
 
 # %%
 node = pl.read_csv(nodes / "timeseries.csv", infer_schema_length=None).filter(pl.col("replication") == 0)
 NODE_DOWN, NODE_UP = 4.0, 8.0
 alt.vconcat(
     over_time(node, "lost", "Requests lost", "requests", NODE_DOWN, NODE_UP),
-    over_time(node, "latency_ms_p99", "99th percentile of latency", "ms", NODE_DOWN, NODE_UP, scale=alt.Scale(domain=[0, 100])),
-    over_time(node, "members_known", "Live members that a live node knows, on average", "nodes", NODE_DOWN, NODE_UP, scale=alt.Scale(domain=[3.8, 5.1])),
+    over_time(node, "latency_ms_p99", "p99 latency", "ms", NODE_DOWN, NODE_UP, scale=alt.Scale(domain=[0, 100])),
+    over_time(node, "members_known", "Nodes considered alive, mean over the running nodes", "nodes", NODE_DOWN, NODE_UP, scale=alt.Scale(domain=[3.8, 5.1])),
 )
 
 # %%

@@ -7,14 +7,16 @@
 # ---
 
 # %% [markdown]
-# # How many load balancers before counting one's own requests stops helping?
+# # With how many load balancers does counting local requests stop helping?
 #
-# Between two heartbeats a node can correct what a server reported by what it has sent there itself
-# since. With one node that is everything; with N nodes it is one Nth of the traffic.
-# `data/sweeps/nodes.toml` raises the number of nodes at the same total load: 20 servers of 8 slots, 70 %
-# load, a heartbeat every two service times.
+# Between two heartbeats, a load balancer (node) can add its own requests to the load that a server
+# reported. A single node sees all the traffic, but each of N nodes sees only 1/N of it.
 #
-# Every claim is asserted in the cell below it. `LBSIM_SWEEP` names another folder to read.
+# The sweep `data/sweeps/nodes.toml` raises the number of nodes at a constant total load. It has 20
+# servers with a concurrency of 8, at 70% utilization. The heartbeat interval is twice the mean service
+# time.
+#
+# Assertions check the conclusions. To plot other results, set `LBSIM_SWEEP` to their directory.
 
 # %%
 import altair as alt
@@ -26,7 +28,7 @@ folder, is_sample = charts.folder("nodes")
 points = charts.points(folder)
 x = alt.X(
     "nodes\\.count:Q",
-    title="load-balancer nodes",
+    title="load balancers",
     scale=charts.log_scale(points["nodes.count"]),
     axis=alt.Axis(values=sorted(points["nodes.count"].unique()), format="d"),
 )
@@ -40,14 +42,14 @@ def against_nodes(kind, metric, title, unit, scale=None):
 
 
 # %% [markdown]
-# ## `lowest_latency`: a matter of survival
+# ## `lowest_latency` depends on local counts
 #
-# One node that counts its own requests is as good as can be. Two nodes still match drawing blindly;
-# from four on each node is blind to so much of the traffic that the correction no longer keeps the herd
-# together. At 64 nodes next to nothing of it is left.
+# With `own_sends = true`, a node counts its own requests. One such node beats random selection, and two
+# nodes match it. With four or more, each node misses too much of the traffic to prevent herding. With
+# 64 nodes, counting makes almost no difference.
 
 # %%
-against_nodes("lowest_latency", "latency_ms_p99", "99th percentile of latency, lowest_latency", "ms")
+against_nodes("lowest_latency", "latency_ms_p99", "p99 latency, lowest_latency", "ms")
 
 # %%
 if is_sample:
@@ -67,18 +69,24 @@ if is_sample:
     assert max(without) < 1.05 * min(without)
 
 # %% [markdown]
-# ## `two_choices`: a matter of degree
+# ## `two_choices` gains only milliseconds
 #
-# Drawing two servers at random keeps any herd small, so here the correction decides about milliseconds.
-# `combined` (reported, plus own requests since) fades to `reported` at about 16 nodes. `own`, the node's
-# own requests and nothing else, fades too, but has the lowest mean of the three from two nodes on: at two
-# service times between heartbeats, reports do more harm than good.
+# Selecting between two random servers already limits herding. The `signal` setting decides which load
+# the policy compares:
+#
+# | Signal | Load | Result |
+# |---|---|---|
+# | `reported` | From the last heartbeat | The reference for the other two |
+# | `combined` | The reported load, adjusted for the node's own requests since then | Its advantage is almost gone at 16 nodes. |
+# | `own` | Only the node's own in-flight requests | It has the lowest mean latency with two or more nodes. |
+#
+# At this heartbeat interval, reports therefore raise the mean latency as soon as there are two nodes.
 
 # %%
 against_nodes(
     "two_choices",
     "latency_ms_p99",
-    "99th percentile of latency, two_choices",
+    "p99 latency, two_choices",
     "ms",
     alt.Scale(zero=False, nice=False, padding=6),
 )
@@ -93,19 +101,19 @@ if is_sample:
         assert value(own, nodes, "latency_ms_mean") < value(reported, nodes, "latency_ms_mean")
 
 # %% [markdown]
-# ## Why: what a node believes
+# ## The cause: errors in the load estimates
 #
-# `view_error_mean` is the distance between the load that a node estimates for a server and the true one,
-# in requests, of the 8 that fit.
+# `view_error_mean` is the mean difference between a node's estimate of a server's load and the true
+# load, in requests. For comparison, a server processes 8 requests concurrently.
 
 # %%
 ERROR = alt.Scale(domain=[0, 11], nice=False)
 alt.vconcat(
-    against_nodes("lowest_latency", "view_error_mean", "Error of the view, lowest_latency", "requests", ERROR),
+    against_nodes("lowest_latency", "view_error_mean", "View error, lowest_latency", "requests", ERROR),
     against_nodes(
         "two_choices",
         "view_error_mean",
-        "Error of the view, two_choices",
+        "View error, two_choices",
         "requests",
         alt.Scale(domain=[0, 4], nice=False),
     ),

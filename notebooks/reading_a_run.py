@@ -7,19 +7,18 @@
 # ---
 
 # %% [markdown]
-# # What does one run tell me?
+# # How do I read the results of a run?
 #
-# `lbsim run SCENARIO --out DIR` leaves a folder of CSV files. This notebook reads one such folder
-# from the outside in: did it work, when was it slow, and who did the work. Every claim in the text
-# is asserted in the cell below it.
+# `lbsim run SCENARIO --out DIR` writes a directory of CSV files. This notebook uses them to check
+# that the run is valid, to see when it was slow, and to see which servers got the requests.
 #
-# The sample is the *herd* scenario: 4 load balancers, 20 servers of 8 slots, load 0.7, and a
-# heartbeat from each server once a mean service time (10 ms). `lowest_latency` here does not count
-# what it has sent since the last heartbeat, so between two heartbeats every load balancer believes
-# the same server to be the best.
+# The example is the scenario `herd`. It has 4 load balancers (nodes) and 20 servers with a concurrency
+# of 8, at 70% utilization. The heartbeat interval and the mean service time are both 10 ms. In this
+# scenario, `lowest_latency` does not count its own requests. Between two heartbeats, all nodes
+# therefore select the same server.
 #
-# To read a run of your own, set the environment variable `LBSIM_RUN` to its folder, as a full path.
-# The figures then show your run; what is asserted about the sample is left out.
+# To plot your own run, set the environment variable `LBSIM_RUN` to the absolute path of its directory.
+# The text describes the example, and its assertions are skipped for other runs.
 
 # %%
 import json
@@ -43,16 +42,16 @@ runs = pl.read_csv(folder / "runs.csv")
 series = pl.read_csv(folder / "timeseries.csv")
 servers = pl.read_csv(folder / "servers.csv")
 policies = manifest["policies"]
-colour = alt.Color("policy:N", sort=policies, scale=alt.Scale(scheme="tableau10"), title=None, legend=alt.Legend(orient="top"))
+color = alt.Color("policy:N", sort=policies, scale=alt.Scale(scheme="tableau10"), title=None, legend=alt.Legend(orient="top"))
 
 print(f"{manifest['name']}: {', '.join(policies)}; {manifest['replications']} replications")
 
 # %% [markdown]
-# ## Did it work, and is it comparable?
+# ## Is the run valid?
 #
-# Every request ends in exactly one outcome, so the outcomes must add up to the arrivals. And equal
-# replications share their random draws whatever the policy: all policies were sent the very same
-# requests, so a difference between two rows of a replication is the policy's doing.
+# Every request has exactly one outcome, so the outcomes must add up to the arrivals. Within a
+# replication, all policies receive the same requests. Differences between them are therefore due to
+# the policy.
 
 # %%
 outcomes = ["ok", "rejected", "full", "refused", "timed_out", "failed", "lost", "in_flight"]
@@ -74,9 +73,9 @@ means = runs.group_by("policy", maintain_order=True).agg(
 means
 
 # %% [markdown]
-# `utilization` is the same for all: the work is the same, only its place differs. Yet the median
-# request waits several times longer under `lowest_latency`, although nearly a third of all
-# slots is free at any time.
+# All policies have the same `utilization`, because the total work is the same. About 30% of the
+# servers' concurrency is unused. Even so, the median latency of `lowest_latency` is several times that
+# of `two_choices`.
 
 # %%
 if is_sample:
@@ -90,8 +89,8 @@ if is_sample:
 # %% [markdown]
 # ## When was it slow?
 #
-# Latency over time, replication 0, each line a policy, on a logarithmic scale. The vertical rule is
-# the end of the warm-up: whatever is left of it counts in no figure above.
+# The charts show latency over time in the first replication, on a logarithmic scale. The dashed line
+# marks the end of the warm-up. The table above excludes the warm-up.
 
 
 # %%
@@ -102,13 +101,13 @@ def over_time(column, title):
         .encode(
             x=alt.X("time_s:Q", title="time [s]"),
             y=alt.Y(f"{column}:Q", title="ms", scale=alt.Scale(type="log", nice=False)),
-            color=colour,
+            color=color,
         )
         .properties(width=620, height=170, title=title)
     )
 
 
-# The window starts where the first counted request does.
+# The measured period starts with the first counted request.
 counted = runs.filter(pl.col("replication") == 0)["arrived"][0]
 one = series.filter((pl.col("replication") == 0) & (pl.col("policy") == policies[0]))
 from_the_end = one["arrived"].reverse().cum_sum().reverse()
@@ -119,34 +118,34 @@ rule = (
     .encode(x="time_s:Q")
 )
 alt.vconcat(
-    over_time("latency_ms_mean", "Mean latency of an interval") + rule,
-    over_time("latency_ms_p99", "99th percentile of an interval") + rule,
+    over_time("latency_ms_mean", "Mean latency per interval") + rule,
+    over_time("latency_ms_p99", "p99 latency per interval") + rule,
 )
 
 # %%
 if is_sample:
-    # The figure of the README.
+    # The documentation shows this figure.
     figure = over_time("latency_ms_p99", "99th percentile of latency, herd scenario") + rule
     figure.save("../docs/figures/herd.svg")
 
 # %% [markdown]
-# The herd is no phase that passes: after the warm-up, hardly an interval of `lowest_latency` is as
-# good as the same interval of `two_choices`.
+# The herding does not fade. After the warm-up, `lowest_latency` has a higher mean latency than
+# `two_choices` in more than 95% of the intervals.
 
 # %%
 if is_sample:
     wide = series.filter(pl.col("time_s") >= window_starts).pivot(
         on="policy", index=["replication", "time_s"], values="latency_ms_mean"
     )
-    # Intervals after the last arrival have answered nothing under some policy.
+    # Intervals after the last arrival have no responses for some policies.
     wide = wide.drop_nulls(["lowest_latency", "two_choices"])
     assert (wide["lowest_latency"] > wide["two_choices"]).mean() > 0.95
 
 # %% [markdown]
-# ## Who did the work?
+# ## Which servers got the requests?
 #
-# Over the whole run the servers look almost evenly used, because the magnet moves from server to
-# server. First, what each server was sent in all. The rule is an equal share.
+# Over the whole run, the distribution looks almost even, because the preferred server keeps changing.
+# The dashed line marks an even distribution.
 
 # %%
 share = servers.group_by("policy", "server", maintain_order=True).agg(pl.col("picks_share").mean())
@@ -156,7 +155,7 @@ alt.layer(
     .mark_bar()
     .encode(
         x=alt.X("server:O", title="server", axis=alt.Axis(labelAngle=0, labelOverlap=True)),
-        y=alt.Y("picks_share:Q", title="share of picks", axis=alt.Axis(format="%")),
+        y=alt.Y("picks_share:Q", title="fraction of requests", axis=alt.Axis(format="%")),
         color=alt.Color(
             "policy:N", sort=policies, scale=alt.Scale(scheme="tableau10"), legend=None
         ),
@@ -166,11 +165,12 @@ alt.layer(
 ).properties(width=190, height=150).facet(column=alt.Column("policy:N", sort=policies, title=None))
 
 # %% [markdown]
-# The herd shows when one looks at a heartbeat interval at a time: `herd_index` is the share of all
-# picks of an interval that went to its most picked server, averaged over the intervals of a run.
-# Among 20 servers an equal share is 5 % (the rule); chance alone makes it 9 %. Under
-# `lowest_latency` more than half of everything goes to one server out of twenty, heartbeat after
-# heartbeat. A dot is a replication.
+# Herding is visible only over short periods. `herd_index` is the fraction of the requests in one
+# heartbeat interval that go to the most selected server, averaged over the run.
+#
+# With 20 servers, an even distribution gives 5% (the dashed line), and random selection gives 9%.
+# `lowest_latency` sends more than half of the requests in an interval to a single server. Each dot is
+# one replication.
 
 # %%
 alt.layer(
@@ -179,7 +179,7 @@ alt.layer(
     .encode(
         x=alt.X(
             "herd_index:Q",
-            title="share of the most picked server",
+            title="fraction of requests to the most selected server",
             axis=alt.Axis(format="%"),
             scale=alt.Scale(domain=[0, 1]),
         ),
@@ -192,24 +192,24 @@ alt.layer(
 ).properties(width=560, height=90)
 
 # %% [markdown]
-# What that does to the fleet: requests wait in the backlog of the server that looked best, while
-# slots stand idle elsewhere. Below, both at the end of every interval of replication 0.
+# As a result, requests wait at one server while other servers have spare capacity. The chart shows
+# both quantities for the first replication.
 
 # %%
-slots = servers.filter((pl.col("replication") == 0) & (pl.col("policy") == policies[0]))
-slots = slots["concurrency"].sum()
+concurrency = servers.filter((pl.col("replication") == 0) & (pl.col("policy") == policies[0]))
+concurrency = concurrency["concurrency"].sum()
 waste = series.filter(pl.col("replication") == 0).select(
     "policy",
     "time_s",
     pl.col("waiting").alias("waiting requests"),
-    (slots - pl.col("active")).alias("idle slots"),
+    (concurrency - pl.col("active")).alias("spare capacity"),
 )
 (
     alt.Chart(waste.unpivot(index=["policy", "time_s"], variable_name="what", value_name="count"))
     .mark_line(strokeWidth=1.2)
     .encode(
         x=alt.X("time_s:Q", title="time [s]"),
-        y=alt.Y("count:Q", title="count"),
+        y=alt.Y("count:Q", title="requests"),
         color=alt.Color(
             "what:N", scale=alt.Scale(range=["#1b9e77", "#d95f02"]), title=None
         ),
@@ -222,24 +222,24 @@ waste = series.filter(pl.col("replication") == 0).select(
 if is_sample:
     assert herd["herd_index"] > 0.5
     assert herd["herd_index"] > 4 * two["herd_index"]
-    # The magnet moves: no server got more than twice its equal share of the whole run.
+    # Over the whole run, no server gets twice as many requests as in an even distribution.
     assert share["picks_share"].max() < 2 / 20
-    waiting = waste.group_by("policy").agg(pl.col("waiting requests", "idle slots").mean())
+    waiting = waste.group_by("policy").agg(pl.col("waiting requests", "spare capacity").mean())
     waiting = {row["policy"]: row for row in waiting.iter_rows(named=True)}
     assert waiting["lowest_latency"]["waiting requests"] > 100
     assert waiting["two_choices"]["waiting requests"] < 20
-    # Idle slots are what the load leaves over, whoever chooses.
-    assert all(30 < row["idle slots"] < 65 for row in waiting.values())
+    # The spare capacity depends on the load, not on the policy.
+    assert all(30 < row["spare capacity"] < 65 for row in waiting.values())
 
 # %% [markdown]
-# ## Why?
+# ## Why does it herd?
 #
-# Not because of older data: views were equally old under every policy. What differs is what the
-# nodes do with an old view. `view_error_mean` is the distance between the load
-# a node believes in and the true one: a policy that sends everything to whoever looks best makes its
-# own view wrong. Drawing two servers at random and taking the better one (`two_choices`) uses the
-# same stale data, but no single server can be the best of all draws (Mitzenmacher 2000, *How useful
-# is old information?*).
+# The views are equally old with every policy. The difference is how a policy uses them.
+# `view_error_mean` is the mean difference between a node's estimate of a server's load and the true
+# load. Sending all requests to the server that looks best makes that estimate wrong.
+#
+# `two_choices` uses the same stale data, but compares only two random servers per request. No single
+# server can then attract most of the traffic. See Mitzenmacher, *How useful is old information?* (2000).
 
 # %%
 if is_sample:

@@ -7,18 +7,24 @@
 # ---
 
 # %% [markdown]
-# # What does a sweep tell me?
+# # How do I read the results of a sweep?
 #
-# `lbsim sweep FILE --out DIR` runs every combination of the axes in FILE and leaves three tables:
-# `points.csv` (a row a point: means and 95 % intervals), `paired.csv` (each point against the
-# baseline on the same requests) and `runs.csv` (a row a run). This notebook reads the first two.
+# `lbsim sweep FILE --out DIR` simulates every combination of the parameter values in FILE. Each
+# combination is a *point*. This notebook reads the first two of the three tables that a sweep writes:
 #
-# The sample is `data/sweeps/quickstart.toml`: which policy, and how often must servers report, for a
-# fleet of two generations? 80 servers, 20 that are a quarter slower, 4 load balancers, 70 % load.
+# | File | Contents |
+# |---|---|
+# | `points.csv` | One row per point, with means and 95% confidence intervals |
+# | `paired.csv` | The difference between each point and its baseline, on the same requests |
+# | `runs.csv` | One row per run |
 #
-# To read a sweep of your own, set the environment variable `LBSIM_SWEEP` to its folder, as a full
-# path. The longest axis of numbers or times becomes the horizontal one, policies are curves, and each
-# combination of the other axes has a panel; what is asserted about the sample is left out.
+# The example is `data/sweeps/quickstart.toml`, which varies the policy and the heartbeat interval. It
+# has 4 load balancers and 100 servers at 70% utilization. Of these, 20 are 25% slower.
+#
+# To plot your own sweep, set the environment variable `LBSIM_SWEEP` to the absolute path of its
+# directory. The numeric parameter with the most values becomes the x-axis, and each policy becomes a
+# curve. Each combination of the other parameters gets its own panel. The text describes the example,
+# and its assertions are skipped for other sweeps.
 
 # %%
 import altair as alt
@@ -36,13 +42,13 @@ metrics = [m.removesuffix("_ci_low") for m in points.columns if m.endswith("_ci_
 comparison = charts.compared(folder)
 METRIC = comparison["metric"] if comparison and comparison["metric"] in metrics else metrics[0]
 print(f"{points['name'][0]}: {len(points)} points, {points['replications'].min()} replications at least")
-print("axes:", ", ".join(axes) or "none but the policy")
+print("axes:", ", ".join(axes) or "only the policy")
 
 # %% [markdown]
-# ## Is there anything not to be trusted?
+# ## Are the results valid?
 #
-# A run that failed is missing from its point's mean, and where a verdict is neither *stable* nor *failing* queues grew
-# without end: there the figure depends on how long one looked.
+# A run that failed is missing from the mean of its point. The verdicts `backlogged` and `overloaded`
+# mean that queues kept growing. The metrics of such a point depend on the length of the run.
 
 # %%
 points.group_by("verdict").agg(points=pl.len(), failed_runs=pl.col("replications_failed").sum()).sort("verdict")
@@ -53,15 +59,15 @@ if is_sample:
     assert (points["success_rate"] > 0.9999).all()
 
 # %% [markdown]
-# ## The picture
+# ## Plot
 #
-# Means with a band for the 95 % interval over replications. Where bands are not to be seen they are
-# narrower than the line.
+# Lines are means, and bands are 95% confidence intervals over the replications. Some bands are too
+# narrow to see.
 
 
 # %%
 def as_number(key):
-    """The key as a number (times in ms) with its unit, or None if it is neither."""
+    """Returns a column as numbers, with their unit, or None if it is not numeric. Times are in ms."""
     text = points[key].cast(pl.String)
     if text.str.contains(r"^[\d.]+(ns|us|ms|s|min|h)$").all():
         return charts.in_ms(key), "ms"
@@ -71,7 +77,7 @@ def as_number(key):
 
 
 def independent(keys):
-    """The keys without those that move along with an earlier one (a [[zip]])."""
+    """Drops the keys that change together with an earlier one, as those of a `[[zip]]` do."""
     kept = []
     for key in keys:
         if all(points.group_by(other).agg(pl.col(key).n_unique())[key].max() > 1 for other in kept):
@@ -80,7 +86,7 @@ def independent(keys):
 
 
 def picture(metric, unit):
-    """One panel for each combination of the axes but one, which is the horizontal one."""
+    """Plots `metric` against one axis, with a panel for each combination of the other axes."""
     own = independent(axes)
     numbers = [key for key in own if as_number(key)]
     if not numbers:
@@ -121,18 +127,20 @@ picture(METRIC, "[ms]" if "_ms_" in METRIC else "")
 
 # %%
 if is_sample:
-    # The figure of the README.
+    # The README shows this figure.
     figure = picture("latency_ms_p99", "[ms]").properties(
         title="99th percentile of latency against the heartbeat interval", width=620, height=280
     )
     figure.save("../docs/figures/quickstart.svg")
 
 # %% [markdown]
-# ## Who wins where, and how sure is that?
+# ## Which policy is best?
 #
-# For each place on the other axes the best policy, as `lbsim compare DIR` finds it, and the means of all:
-# the lowest is not the best if it answers fewer requests. Then the difference of each point to its
-# baseline, replication by replication. All policies of a replication were sent the very same requests.
+# The first table shows the best policy for each setting, according to `lbsim compare DIR`, and the mean
+# of every policy. The lowest latency does not win if that policy has more errors.
+#
+# The second table shows the difference between each point and its baseline, with a 95% confidence
+# interval. The differences are paired: both sides received the same requests.
 
 # %%
 ranked = pl.DataFrame(
@@ -153,15 +161,15 @@ if paired is not None:
     display(shown)
 
 # %% [markdown]
-# `variance_reduction` says how many times more replications it would have taken to get the same interval
-# had the two sides not been sent the same requests; at 1 that did not help. The sample's answers, each
-# asserted below:
+# `variance_reduction` is the benefit of pairing. Without it, the same confidence interval would need
+# this many times more replications.
 #
-# * `adaptive` has the lowest p99 at every interval, and the interval hardly changes it.
-# * Up to a report every 50 ms, `two_choices` beats `round_robin`, which looks at no report. From 250 ms on it loses.
-# * `lowest_latency`, which sends to whoever looks fastest, is never first, and from 250 ms on it is worse
-#   than drawing servers blindly.
-# * Old news is what hurts: up to 10 ms `lowest_latency` beats both policies that look at nothing.
+# Conclusions for the example:
+#
+# * `adaptive` has the lowest p99 at every heartbeat interval, and its p99 barely depends on the interval.
+# * `two_choices` beats `round_robin` at intervals up to 50 ms, and loses at 250 ms or more.
+# * `lowest_latency` beats `round_robin` at intervals up to 10 ms. At 250 ms or more, it is worse than
+#   random selection.
 
 # %%
 if is_sample:
@@ -178,7 +186,7 @@ if is_sample:
     lowest = paired.with_columns(ms=ms).filter(pl.col("policy") == "lowest_latency")
     assert (lowest.filter(pl.col("ms") <= 10)["latency_ms_p99_diff_ci_high"] < 0).all()
     for interval in (250, 1000):
-        low, blind = table["lowest_latency", interval], table["random", interval]
-        assert low["latency_ms_p99_ci_low"] > blind["latency_ms_p99_ci_high"]
+        low, random = table["lowest_latency", interval], table["random", interval]
+        assert low["latency_ms_p99_ci_low"] > random["latency_ms_p99_ci_high"]
     two = paired.with_columns(ms=ms).filter((pl.col("policy") == "two_choices") & (pl.col("ms") <= 50))
     assert (two["latency_ms_p99_diff_ci_high"] < 0).all() and len(two) == 3

@@ -194,8 +194,7 @@ if is_recorded:
         }
         for servers in cells["servers"].unique(maintain_order=True)
     ]
-    for page in (PAGE, "../docs/README.md"):
-        charts.update_table(page, "simulator", rows)
+    charts.update_table(PAGE, "simulator", rows)
     figure = panels(baseline, "servers", "ns_per_request", "time per request (ns)", by="nodes")
     figure.save("../docs/figures/scalability.svg")
 

@@ -7,14 +7,17 @@
 # ---
 
 # %% [markdown]
-# # How old may news be before a policy that trusts them does harm?
+# # How stale can heartbeats be before they make routing worse?
 #
-# `data/sweeps/staleness.toml`: 20 servers of 8 slots at 70 % load behind 4 load balancers. The heartbeat
-# interval goes from a fortieth of a mean service time to a hundred of them, for services of 10 and of
-# 40 ms. Six policies; two of them with and without what a node knows of its own requests (`own_sends`,
-# `signal = combined`).
+# The sweep `data/sweeps/staleness.toml` varies the heartbeat interval from 0.025 to 100 times the mean
+# service time. It does so for mean service times of 10 ms and 40 ms. There are 4 load balancers (nodes)
+# and 20 servers with a concurrency of 8, at 70% utilization.
 #
-# Every claim is asserted in the cell below it. `LBSIM_SWEEP` names another folder to read.
+# It compares `random`, `round_robin`, `lowest_latency` and `two_choices`. The last two run with and
+# without counting the node's own requests since the last heartbeat. `own_sends = true` and
+# `signal = combined` turn this counting on.
+#
+# Assertions check the conclusions. To plot other results, set `LBSIM_SWEEP` to their directory.
 
 # %%
 import altair as alt
@@ -45,33 +48,32 @@ def age(data):
 
 
 # %% [markdown]
-# ## Mean and p99 against the age of news
+# ## Latency by heartbeat interval
 #
-# Latencies are in mean service times, so the ideal of an idle fleet is 1 for the mean and 4.6 for the
-# p99 (services are exponential). Services of 40 ms; bands are 95 % intervals.
+# Latencies are multiples of the mean service time, which is 40 ms here. Service times are exponential,
+# so an idle fleet would have a mean of 1 and a p99 of 4.6. Bands are 95% confidence intervals.
 
 
 # %%
 def against_age(metric, title, data):
     scale = charts.log_scale(data[metric], data[f"{metric}_ci_high"])
-    chart = charts.curves(data, age(data), metric, title="service times", scale=scale)
+    chart = charts.curves(data, age(data), metric, title="latency / mean service time", scale=scale)
     return chart.properties(width=620, height=230, title=title)
 
 
 alt.vconcat(
     against_age("latency_mean", "Mean latency", slow),
-    against_age("latency_p99", "99th percentile of latency", slow),
+    against_age("latency_p99", "p99 latency", slow),
 )
 
 # %% [markdown]
-# * `lowest_latency` that ignores its own requests herds even on the freshest news that are worth their
-#   bytes, and its latency grows in proportion to the interval: for a whole interval all nodes send to
-#   the same server.
-# * Counting its own requests takes an order of magnitude off that, but never makes it better than
-#   drawing blindly.
-# * `two_choices` beats drawing blindly up to an interval of two service times and loses from five on.
-#   Which of the two signals it uses matters only with old news, and then by a factor.
-# * `round_robin` and `random` look at no news: their lines are level.
+# * Without its own counts, `lowest_latency` herds even at short intervals. Its latency grows in
+#   proportion to the interval, because all nodes select the same server for a whole interval.
+# * Its own counts lower that latency by up to an order of magnitude, but it still does not beat random
+#   selection.
+# * `two_choices` beats random selection at intervals of up to two service times, and loses at five or
+#   more. Its own counts matter only at long intervals.
+# * `round_robin` and `random` ignore the reported load, so their curves are flat.
 
 # %%
 if is_sample:
@@ -87,10 +89,10 @@ if is_sample:
     combined, reported = "two_choices, signal = combined", "two_choices, signal = reported"
     for ms in (10, 40):
         for metric in ("latency_ms_mean", "latency_ms_p99"):
-            blind = value("random", 5, metric, ms)
-            assert value(combined, 0.5, metric, ms) < blind < value(combined, 5, metric, ms)
-            assert value(reported, 0.5, metric, ms) < blind < value(reported, 5, metric, ms)
-        # In proportion to the interval.
+            random = value("random", 5, metric, ms)
+            assert value(combined, 0.5, metric, ms) < random < value(combined, 5, metric, ms)
+            assert value(reported, 0.5, metric, ms) < random < value(reported, 5, metric, ms)
+        # The latency grows in proportion to the interval.
         far = {10: 20, 40: 25}[ms]
         growth = value(herd, far, "latency_ms_mean", ms) / value(herd, 5, "latency_ms_mean", ms)
         assert 0.9 < growth / (far / 5) < 1.1
@@ -104,39 +106,38 @@ if is_sample:
     assert min(value(lowest, r) for r in (0.25, 1.25)) > value("random", 0.25)
 
 # %% [markdown]
-# ## It is the ratio that counts
+# ## What matters is the interval relative to the service time
 #
-# The same for services of 10 and of 40 ms: at equal ratios of interval to service time, latencies in
-# service times are nearly equal. So measure your service times first: a heartbeat every 20 ms is fresh
-# for services of 40 ms and stale for services of 4 ms.
+# The curves for service times of 10 ms and 40 ms nearly coincide. Choose the heartbeat interval from
+# your service time: 20 ms is fresh for requests that take 40 ms, but stale for requests that take 4 ms.
 
 # %%
 two = points.filter(pl.col("series") == "two_choices, signal = combined").with_columns(
-    series=pl.format("services of {} ms", pl.col("service_ms").cast(pl.Int64))
+    series=pl.format("service time {} ms", pl.col("service_ms").cast(pl.Int64))
 )
-against_age("latency_mean", "two_choices: mean latency, two service times", two)
+against_age("latency_mean", "two_choices: mean latency for two service times", two)
 
 # %%
 if is_sample:
     for ratio in (0.5, 5):
         a = value(combined, ratio, "latency_mean", 10)
         b = value(combined, ratio, "latency_mean", 40)
-        # 1 ms of network there and back is a tenth of the short service and a fortieth of the long one.
+        # Subtract the 1 ms round trip, which is 0.1 short service times or 0.025 long ones.
         assert abs((a - 0.1) / (b - 0.025) - 1) < 0.06, (ratio, a, b)
 
 # %% [markdown]
-# ## The herd made visible
+# ## Herding
 #
-# `herd_index` is the share of all picks of a heartbeat interval that its most picked server got. With a
-# service time or more between heartbeats chance alone gives 5 to 10 % of 20 servers. (At the left end a
-# heartbeat interval holds a handful of picks, so some server always gets many of them.)
+# `herd_index` is the fraction of the requests in one heartbeat interval that go to the most selected
+# server. With 20 servers and an interval of at least one service time, chance alone gives 5% to 10%.
+# Shorter intervals contain only a few requests, so the index is high for every policy.
 
 # %%
 charts.curves(
     slow,
     age(slow),
     "herd_index",
-    title="share of the most picked server",
+    title="fraction of requests to the most selected server",
     axis=alt.Axis(format="%"),
     scale=alt.Scale(domain=[0, 1]),
 ).properties(width=620, height=260)

@@ -7,16 +7,24 @@
 # ---
 
 # %% [markdown]
-# # Which real system's default balancer would you rather have?
+# # Which policy works best on which fleet?
 #
-# `data/sweeps/tournament.toml`: every preset with the exact defaults of its system (`lbsim list presets` has each
-# value and its source) and this project's own policies, on the same requests. Three fleets at 70 % load behind 4
-# load balancers: machines that are alike; two generations, the older a third as fast; machines that others' work
-# slows to a third of their speed, a fifth of the time. Each with and without a grey failure, in which a tenth of the
-# servers is ten times slower for three of the ten seconds. Four heartbeat intervals, from a fifth of a mean
-# service time (10 ms) to twenty of them.
+# The sweep `data/sweeps/tournament.toml` compares lbsim's own policies with those of real proxies, using
+# each proxy's default parameters. `lbsim list policies` shows these parameters and their sources. All
+# policies receive the same requests.
 #
-# Every claim is asserted in the cell below it. `LBSIM_SWEEP` names another folder to read.
+# There are three fleets, each with 4 load balancers (nodes) and 70% utilization:
+#
+# | Fleet | Servers |
+# |---|---|
+# | Identical servers | All have the same speed. |
+# | Two generations | Half of them run at a third of the speed. |
+# | Noisy neighbors | Other workloads slow each server to a third of its speed for 20% of the time. |
+#
+# Each fleet runs with and without a gray failure, and with heartbeat intervals from 2 to 200 ms. The
+# mean service time is 10 ms.
+#
+# Assertions check the conclusions. To plot other results, set `LBSIM_SWEEP` to their directory.
 
 # %%
 import altair as alt
@@ -26,7 +34,7 @@ from IPython.display import display
 import charts
 
 folder, is_sample = charts.folder("tournament")
-FLEETS = ["alike", "two generations", "antagonists"]
+FLEETS = ["identical servers", "two generations", "noisy neighbors"]
 points = charts.points(folder).with_columns(
     fleet=pl.when(pl.col("servers").str.contains("antagonist"))
     .then(pl.lit(FLEETS[2]))
@@ -37,26 +45,26 @@ points = charts.points(folder).with_columns(
     ratio=charts.in_ms("heartbeat.interval") / 10,
 )
 oracle, points = points.filter(pl.col("view.oracle")), points.filter(~pl.col("view.oracle"))
-# Policies that look at reports, whose figures depend on the heartbeat.
+# The policies whose results depend on the heartbeat interval.
 READERS = ["lowest_latency", "two_choices", "adaptive"]
-# What a policy goes by.
+# The information that each policy uses.
 KINDS = {
-    "nothing": ["random", "envoy_random", "aws_alb_random", *(f"{s}round_robin" for s in ("", "envoy_", "nginx_", "grpc_")), "haproxy_roundrobin"],
-    "the key": ["envoy_ring_hash", "envoy_maglev", "grpc_ring_hash"],
-    "idleness": ["join_idle_queue"],
-    "weights from reports": ["envoy_client_side_wrr", "grpc_wrr"],
-    "reports": READERS,
+    "no load data": ["random", "envoy_random", "aws_alb_random", *(f"{s}round_robin" for s in ("", "envoy_", "nginx_", "grpc_")), "haproxy_roundrobin"],
+    "request key": ["envoy_ring_hash", "envoy_maglev", "grpc_ring_hash"],
+    "idle signals": ["join_idle_queue"],
+    "reported weights": ["envoy_client_side_wrr", "grpc_wrr"],
+    "heartbeats": READERS,
     "probes": ["prequal_paper", "prequal_youtube"],
 }
 KIND = {policy: kind for kind, policies in KINDS.items() for policy in policies}
-COUNTING = "own requests and answers"
+COUNTING = "own requests"
 points = points.with_columns(kind=pl.col("policy").replace_strict(KIND, default=COUNTING))
 
 # %% [markdown]
 # ## p99 by policy
 #
-# A heartbeat every service time; bars are 95 % intervals over 2 replications. The scale is logarithmic, for
-# whoever draws blindly on two generations fills the older one.
+# The heartbeat interval is 10 ms. Colors show which information a policy uses. Bars are 95% confidence
+# intervals over 2 replications, and the scale is logarithmic.
 
 # %%
 def ranking(fleet, fails):
@@ -68,7 +76,7 @@ def ranking(fleet, fails):
     x = alt.X("latency_ms_p99:Q", scale=scale, title="p99 [ms]")
     low, high = pl.col("latency_ms_p99_ci_low").clip(scale.domain[0]), pl.col("latency_ms_p99_ci_high")
     base = alt.Chart(data.with_columns(low=low, high=high)).encode(
-        y=y, color=alt.Color("kind:N", sort=[COUNTING, *KINDS], title="goes by")
+        y=y, color=alt.Color("kind:N", sort=[COUNTING, *KINDS], title="information used")
     )
     bars = base.mark_rule(strokeWidth=3, opacity=0.35).encode(x=alt.X("low:Q", scale=scale, title="p99 [ms]"), x2="high:Q")
     return (bars + base.mark_point(filled=True, size=60).encode(x=x)).properties(width=560, title=fleet)
@@ -80,20 +88,32 @@ if is_sample:
     ranking(FLEETS[1], False).save("../docs/figures/tournament.svg")
 
 # %% [markdown]
-# * **Alike**: everybody who counts his own requests is within half a millisecond of the best; drawing blindly is less than
-#   two behind. Worse than blind are `lowest_latency`, which trusts reports, hashing by key, and Prequal: its pool of 16
-#   answers is made for hundreds of servers, and with 20 its formula lets an answer be used without limit; besides,
-#   latencies tell little where eight requests fit side by side.
-# * **Two generations**: whoever goes by nothing or by the key gives the older half more than it can carry, and so does
-#   join-idle-queue, for a server of eight slots is hardly ever idle: their p99 is in seconds, and grows with the run.
-#   Envoy's presets have a lower p99 than the others of this group, but they fail more than a quarter of the requests.
-#   Weights from reports come too late for the ten seconds of their blackout, and the p99 is of what those left. `adaptive` is the
-#   best of all, then Prequal, then `lowest_latency` on fresh reports, then `nginx_least_time`: latency tells slow machines apart.
-# * **Antagonists**: a machine that is slow now is not the one that was: own requests see it at once, and
-#   Prequal's latencies too late. `nginx_least_time`, which weighs latency with own requests, is the best of all.
+# **Identical servers**
+#
+# * The policies that count their own requests are within 0.5 ms of each other. Random selection and
+#   round robin are less than 2 ms behind.
+# * `lowest_latency`, hashing and Prequal are worse than random selection. Prequal's pool of 16 probe
+#   responses is designed for hundreds of servers. With 20 servers, it reuses a response without limit.
+#   Latency also says little about load when a server processes 8 requests concurrently.
+#
+# **Two generations**
+#
+# * Random selection, round robin and hashing overload the slow servers. So does `join_idle_queue`, because a
+#   server with a concurrency of 8 is rarely idle. Their p99 is several seconds, and grows with the length of
+#   the run.
+# * Envoy's policies have the lowest p99 in that group, but fail more than 25% of the requests.
+# * Policies that derive weights from load reports start to use them only after 10 s, which is too late here.
+# * The best policies use latency to recognize the slow servers. In order, they are `adaptive`, Prequal,
+#   `lowest_latency` and `nginx_least_time`.
+#
+# **Noisy neighbors**
+#
+# * The set of slow servers keeps changing. In-flight counts show this immediately, whereas Prequal's
+#   latency measurements lag behind.
+# * `nginx_least_time`, which combines latency with in-flight counts, is the best.
 
 # %%
-alike, old, noisy = FLEETS
+identical, old, noisy = FLEETS
 if is_sample:
 
     def value(policy, fleet, ratio=1, fails=False, metric="latency_ms_p99"):
@@ -111,56 +131,64 @@ if is_sample:
 
     counting = points.filter(pl.col("kind") == COUNTING)["policy"].unique().sort().to_list()
     assert len(counting) == 14
-    ideal = min(values(counting, alike))
-    assert max(values(counting, alike)) < ideal + 0.5
-    assert ideal < min(values(KINDS["nothing"], alike)) and max(values(KINDS["nothing"], alike)) < ideal + 2
-    for policy in ("lowest_latency", *KINDS["the key"], *KINDS["probes"]):
-        assert value(policy, alike) > max(values(KINDS["nothing"], alike)), policy
-    blind = [*KINDS["nothing"], *KINDS["the key"], *KINDS["idleness"]]
-    for policy in blind:
+    ideal = min(values(counting, identical))
+    assert max(values(counting, identical)) < ideal + 0.5
+    assert ideal < min(values(KINDS["no load data"], identical)) and max(values(KINDS["no load data"], identical)) < ideal + 2
+    for policy in ("lowest_latency", *KINDS["request key"], *KINDS["probes"]):
+        assert value(policy, identical) > max(values(KINDS["no load data"], identical)), policy
+    load_unaware = [*KINDS["no load data"], *KINDS["request key"], *KINDS["idle signals"]]
+    for policy in load_unaware:
         if policy.startswith("envoy_"):
             assert value(policy, old) > 1_000 and value(policy, old, metric="success_rate") < 0.75, policy
         else:
             assert value(policy, old) > 5_000, policy
-    assert all(500 < p99 < 5_000 for p99 in values(KINDS["weights from reports"], old))
+    assert all(500 < p99 < 5_000 for p99 in values(KINDS["reported weights"], old))
     assert max(values(counting, old)) < 150
     best = sorted(set(points["policy"]) - {"prequal_youtube"}, key=lambda p: value(p, old))
     assert best[:4] == ["adaptive", "prequal_paper", "lowest_latency", "nginx_least_time"]
-    assert min(values(blind, noisy)) > 5 * max(values(counting, noisy))
-    assert min(values(KINDS["probes"], noisy)) > max(values(KINDS["nothing"], noisy))
+    assert min(values(load_unaware, noisy)) > 5 * max(values(counting, noisy))
+    assert min(values(KINDS["probes"], noisy)) > max(values(KINDS["no load data"], noisy))
     assert min(set(points["policy"]), key=lambda p: value(p, noisy)) == "nginx_least_time"
 
 # %% [markdown]
-# ## A grey failure
+# ## A gray failure
 #
-# A tenth of the servers is ten times slower for three of the ten seconds, and nobody is told.
+# For 3 of the 10 seconds, 10% of the servers are 10 times slower. They still appear healthy.
 
 # %%
 alt.vconcat(*(ranking(fleet, True) for fleet in FLEETS))
 
 # %% [markdown]
-# Whoever counts his own requests does not send to where they pile up: on machines that are alike the failure costs at most a
-# sixth of the p99, and `nginx_least_time` and `linkerd_peak_ewma` hardly notice. Whoever goes by nothing or by the key
-# sends every tenth request into it, and the p99 is that of the slow servers' queues; weights from reports halve that.
+# On identical servers:
+#
+# * Policies that count their own requests avoid the slow servers. Their p99 rises by at most 17%, and by
+#   less than 6% for `nginx_least_time` and `linkerd_peak_ewma`.
+# * Random selection, round robin and hashing keep sending 10% of the requests to the slow servers. Their
+#   p99 exceeds 2 s.
+# * Weights from load reports roughly halve that.
 
 # %%
 if is_sample:
     for policy in counting:
-        assert value(policy, alike, fails=True) < 1.17 * value(policy, alike), policy
+        assert value(policy, identical, fails=True) < 1.17 * value(policy, identical), policy
     for policy in ("nginx_least_time", "linkerd_peak_ewma"):
-        assert value(policy, alike, fails=True) < 1.06 * value(policy, alike)
-    into_it = [*KINDS["nothing"], *KINDS["the key"]]
-    assert min(values(into_it, alike, fails=True)) > 2_000
-    assert max(values(KINDS["weights from reports"], alike, fails=True)) < 1_300
+        assert value(policy, identical, fails=True) < 1.06 * value(policy, identical)
+    affected = [*KINDS["no load data"], *KINDS["request key"]]
+    assert min(values(affected, identical, fails=True)) > 2_000
+    assert max(values(KINDS["reported weights"], identical, fails=True)) < 1_300
 
 # %% [markdown]
-# ## The age of news
+# ## Effect of the heartbeat interval
 #
-# Policies that look at reports against the best and the usual of those that do not (level lines). `adaptive` hardly depends
-# on the interval; the rest of this paragraph is about the other two. Where machines
-# differ, reports of the whole fleet's load and latency beat the usual of what one of four nodes knows by
-# itself up to a heartbeat every service time, and on two generations the best of it too; from five service
-# times on the best system beats them all, and at twenty the usual one does.
+# The charts compare the three policies that use heartbeats with two that do not. `envoy_least_request`
+# is typical of the policies that count their own requests, and `nginx_least_time` is the best of them.
+#
+# `adaptive` barely depends on the interval. On the two fleets whose servers differ in speed:
+#
+# * At an interval of one service time, `lowest_latency` and `two_choices` beat `envoy_least_request`. On
+#   two generations, `lowest_latency` also beats `nginx_least_time`.
+# * At five service times, `lowest_latency` loses to `nginx_least_time`.
+# * At 20 service times, both lose to `envoy_least_request`.
 
 # %%
 SHOWN = [*READERS, "envoy_least_request", "nginx_least_time"]
@@ -182,18 +210,18 @@ alt.vconcat(*(against_age(fleet) for fleet in FLEETS))
 
 # %%
 if is_sample:
-    level = points.filter(pl.col("kind").is_in([COUNTING, "nothing", "the key"]))
+    level = points.filter(pl.col("kind").is_in([COUNTING, "no load data", "request key"]))
     spread = level.group_by("policy", "fleet", "fails").agg(pl.col("latency_ms_p99").n_unique())
-    assert (spread["latency_ms_p99"] == 1).all()  # They hear no report that could be old.
+    assert (spread["latency_ms_p99"] == 1).all()  # They ignore the reported load.
     for fleet in (old, noisy):
         best_of_systems = min(value(p, fleet) for p in counting)
-        usual = value("envoy_least_request", fleet)
-        assert value("lowest_latency", fleet, 1) < usual < value("lowest_latency", fleet, 20)
+        typical = value("envoy_least_request", fleet)
+        assert value("lowest_latency", fleet, 1) < typical < value("lowest_latency", fleet, 20)
         assert value("lowest_latency", fleet, 5) > best_of_systems
-        assert value("two_choices", fleet, 20) > usual
-        assert value("two_choices", fleet, 1) < usual
+        assert value("two_choices", fleet, 20) > typical
+        assert value("two_choices", fleet, 1) < typical
     assert value("lowest_latency", old, 1) < min(value(p, old) for p in counting)
-    assert value("two_choices", alike, 20) > value("random", alike)
+    assert value("two_choices", identical, 20) > value("random", identical)
 
 # %% [markdown]
 # ## `adaptive` against extra messages and perfect information

@@ -7,10 +7,12 @@
 # ---
 
 # %% [markdown]
-# # Which rule between zones copes with the loss of one?
+# # Which zone routing rule copes best with a zone outage?
 #
-# `lbsim sweep zones`: 24 servers in three zones, half of the requests enter in zone a, and c is lost at peak. Every claim is
-# asserted in the last cell.
+# `lbsim sweep zones` simulates 24 servers in the zones a, b and c. Half of the requests enter in zone a.
+# Zone c fails at peak traffic. [The guide to zones](../docs/guides/zones.md) describes the rules.
+#
+# Assertions check the conclusions.
 
 # %%
 import altair as alt
@@ -25,24 +27,24 @@ points = pl.read_csv(sweep / "points.csv", infer_schema_length=None).with_column
 )
 
 
-def bars(metric, title, colour):
-    """A bar for each rule, with its value."""
+def bars(metric, title, color):
+    """Plots one labeled bar per rule."""
     room_for_text = alt.Scale(domain=[0, 1.2 * points[metric].max()])
     place = alt.Chart(points).encode(
         x=alt.X(f"{metric}:Q", title=None, axis=None, scale=room_for_text),
         y=alt.Y("rule:N", sort=None, title=None, axis=alt.Axis(ticks=False, domain=False)),
     )
     text = place.mark_text(align="left", dx=4).encode(text=alt.Text(f"{metric}:Q", format=".1%"))
-    return (place.mark_bar(color=colour) + text).properties(width=230, height=170, title=title)
+    return (place.mark_bar(color=color) + text).properties(width=230, height=170, title=title)
 
 
-figure = bars("lost", "requests lost", "#e45756") | bars("cross_zone_share", "requests that cross zones", "#4c78a8")
+figure = bars("lost", "error rate", "#e45756") | bars("cross_zone_share", "requests that cross zones", "#4c78a8")
 figure
 
 # %% [markdown]
-# * **Rules that look only at who is alive lose most.** `own` and `failover` keep all requests in the zone where they enter. Nobody
-#   there is unhealthy, only busy.
-# * **`proportional` loses no more than `all`**, and a third as much crosses.
+# * **Rules that consider only health have the most errors.** `own` and `failover` keep every request in
+#   the zone where it enters. The servers there are overloaded, but still healthy.
+# * **`proportional` has about the same error rate as `all`**, with a third of the cross-zone traffic.
 
 # %%
 if is_sample:
