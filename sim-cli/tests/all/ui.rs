@@ -9,6 +9,7 @@ use std::{env, thread};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use lbsim_render::format::number;
 use serde_json::{Value, json};
 
 use crate::sandbox::{SMALL, Sandbox, assert_contains, run};
@@ -48,7 +49,7 @@ impl Ui {
         let address = address
             .trim()
             .strip_prefix("http://127.0.0.1:")
-            .expect("this computer");
+            .expect("a loopback address");
         let (port, token) = address.split_once("/#").expect("a token");
         let (port, token) = (port.parse().expect("a port"), token.to_owned());
         Self {
@@ -281,8 +282,8 @@ fn invalid_requests_get_errors_and_the_server_keeps_running() {
         "empirical = { file = \"other.csv\" }",
     );
     for (body, part) in [
-        (animation("name = ", none(), none()), "not TOML"),
-        (animation(&"[".repeat(100_000), none(), none()), "not TOML"),
+        (animation("name = ", none(), none()), "TOML"),
+        (animation(&"[".repeat(100_000), none(), none()), "TOML"),
         (
             animation(&SMALL.replace("2s", "\u{1f980}"), none(), none()),
             "duration",
@@ -293,7 +294,7 @@ fn invalid_requests_get_errors_and_the_server_keeps_running() {
         ),
         (
             animation(SMALL, json!([{ "remove": "faults.7" }]), none()),
-            "cannot be changed",
+            "faults.7",
         ),
         (animation(SMALL, none(), json!(["randon"])), "random"),
         (
@@ -304,16 +305,19 @@ fn invalid_requests_get_errors_and_the_server_keeps_running() {
             animation(SMALL, none(), json!(["random", "random"])),
             "twice",
         ),
-        (animation(&long, none(), none()), "too long to be shown"),
+        (animation(&long, none(), none()), "duration"),
         (
             animation(&trace("own.csv"), none(), none()),
-            "not read here",
+            "cannot read `own.csv`",
         ),
         (
             animation(&trace("/etc/passwd"), none(), none()),
-            "not read here",
+            "cannot read `/etc/passwd`",
         ),
-        (animation(&quantiles, none(), none()), "not read here"),
+        (
+            animation(&quantiles, none(), none()),
+            "cannot read `other.csv`",
+        ),
     ] {
         let (status, errors) = ui.ask("POST /animation", &body);
         assert_eq!(status, 422, "{errors}");
@@ -387,12 +391,21 @@ fn an_animation_ends_with_the_metrics_of_lbsim_run() {
     let run = ui.room.stdout("run saved.toml --json");
     let run: Value = serde_json::from_str(&run).expect("JSON");
     let (status, shown) = ui.ask("POST /run", &scenario_body(toml));
-    assert_eq!((status, &shown["policies"]), (200, &run["policies"]));
-    let summary = ui.room.stdout("run saved.toml");
-    assert!(
-        summary.starts_with(shown["text"].as_str().expect("a text")),
-        "{summary}"
+    assert_eq!(status, 200);
+    let rows = shown["rows"].as_array().expect("a list");
+    assert_eq!(
+        Some(rows.len()),
+        run["policies"].as_object().map(serde_json::Map::len)
     );
+    for row in rows {
+        let metrics = &run["policies"][row["policy"].as_str().expect("a name")]["metrics"];
+        let mean = |name: &str| metrics[name]["mean"].as_f64().expect("a mean");
+        assert_eq!(row["p99"], number::millis(mean("latency_ms_p99")));
+        assert_eq!(
+            row["error_rate"],
+            number::percentage(1.0 - mean("success_rate"))
+        );
+    }
 }
 
 /// The page gets the results of the failure tests before the recommendation. It can animate a test
@@ -419,12 +432,9 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
         assert_eq!(header["events"][0]["from_s"], progress["begin_s"]);
         [0, 1].map(success_rate)
     };
-    let first = lines.next().expect("accidents");
-    assert_eq!(
-        first["tests"][0]["results"][0]["status"], "Violated",
-        "{first}"
-    );
-    assert!(matches!(played(&first), [Some(..0.99), None]) && first["steps"] == json!([]));
+    let first = lines.next().expect("a line");
+    assert_eq!(first["tests"][0]["results"][0]["status"], "fail", "{first}");
+    assert!(matches!(played(&first), [Some(..0.99), None]) && first["recommendation"].is_null());
     let advice = lines.next().expect("a line");
     let [current, changed] =
         played(&advice).map(|success_rate| 1.0 - success_rate.expect("a side"));
@@ -432,21 +442,14 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
         changed < current / 2.0,
         "{changed} fail instead of {current}"
     );
-    let [worst, step] = [&advice["tests"][0], &advice["steps"][0]];
-    let texts = [
-        &worst["title"],
-        &worst["outcome"],
-        &step["what"],
-        &step["lines"][0],
-    ];
-    let texts = texts.map(|text| text.as_str().expect("a text")).join(" ");
-    assert_contains(
-        &texts,
-        &[
-            "Your worst accident: ",
-            "With the change ",
-            "Write in `backend`",
-        ],
+    let (worst, recommendation) = (&advice["tests"][0], &advice["recommendation"]);
+    assert_eq!(worst["is_worst"], true);
+    assert_eq!(worst["results"].as_array().map(Vec::len), Some(2));
+    // Without a configuration file, there are directives but no patch.
+    assert!(
+        recommendation["directives"][0]["lines"][0].is_string()
+            && recommendation["patch"].is_null(),
+        "{recommendation}"
     );
     let (_, errors_body) = ui.ask("POST /drill", &scenario_body(""));
     assert!(errors_body["errors"].is_array(), "{errors_body}");
@@ -455,20 +458,30 @@ fn a_drill_streams_its_progress_while_animations_are_played() {
 #[test]
 fn a_scenario_is_created_from_a_form_or_imported() {
     let ui = Ui::new(SMALL);
-    let (status, new) = ui.ask(
-        "POST /new",
-        r#"["9", "100/s", "60ms", "", "db,cores=4,connections=9,time=5ms"]"#,
-    );
+    let mut form = json!({
+        "policy": "nginx", "balancers": 3, "servers": 9, "rate": 100, "concurrency": 12,
+        "service_time_ms": 60, "service_time_p99_ms": 300,
+        "dependency_cores": 4, "dependency_connections": 9, "dependency_time_ms": 5,
+    });
+    let (status, new) = ui.ask("POST /new", &form.to_string());
+    assert_eq!(status, 200, "{new}");
     let (header, ..) = ui.animation(&json!({ "toml": new["toml"] }));
+    let database = &header["sides"][1]["fleet"];
     assert_eq!(
-        (status, &header["servers"], &header["groups"][0]["slots"]),
-        (200, &json!(9), &json!(12))
+        [
+            &header["nodes"],
+            &header["servers"],
+            &header["groups"][0]["slots"],
+            &database["groups"][0]["slots"]
+        ],
+        [3, 9, 12, 4]
     );
-    let (status, errors_body) = ui.ask("POST /new", r#"["9", "100/s", "60", "2", ""]"#);
+    form["servers"] = 0.into();
+    let (status, invalid) = ui.ask("POST /new", &form.to_string());
     assert_eq!(
-        (status, &errors_body["errors"][0]["question"]),
-        (422, &json!(2)),
-        "{errors_body}"
+        (status, &invalid["errors"][0]["field"]),
+        (422, &json!("servers")),
+        "{invalid}"
     );
 
     let proxy = "backend app\n  balance leastconn\n  server a 10.0.0.1:80 check\n  server b 10.0.0.2:80 check\n";
@@ -478,6 +491,7 @@ fn a_scenario_is_created_from_a_form_or_imported() {
     let (_, imported) = import(json!({ "text": proxy, "rate": "90/s", "utilization": "45%" }));
     assert_eq!(imported["missing"], missing(false));
     let (header, ..) = ui.animation(&json!({ "toml": imported["toml"] }));
+    assert!(header["assumptions"][0]["key"].is_string(), "{header}");
     assert_eq!([&header["servers"], &header["requests_per_s"]], [2.0, 90.0]);
     assert!(
         header["load"]
@@ -551,7 +565,7 @@ fn a_half_closed_connection_gets_its_response() {
     );
     stream.shutdown(Shutdown::Write).expect("open");
     let mut text = String::new();
-    stream.read_to_string(&mut text).expect("an answer");
+    stream.read_to_string(&mut text).expect("a response");
     assert!(
         text.contains("HTTP/1.1 200 OK") && text.contains("\"policies\""),
         "{text}"
@@ -574,7 +588,7 @@ fn a_new_animation_stops_the_previous_one() {
         "{}",
         animation.len()
     );
-    assert!(animation.ends_with(b"{\"error\":\"a newer film has taken its place\"}\n"));
+    assert!(animation.ends_with(b"{\"error\":\"canceled by a newer animation\"}\n"));
     second.peek(&mut [0]).expect("it has begun");
     second.shutdown(Shutdown::Both).expect("open");
     let (_, _, last) = ui.animation(&json!({ "toml": SMALL }));

@@ -212,6 +212,19 @@ fn has(text: &Value, part: &str) {
     );
 }
 
+/// JavaScript that returns the numbers in the sentence above the animation, in order.
+const SENTENCE_NUMBERS: &str = r"($('.sentence').textContent.match(/\b\d+(,\d{3})*/g) ?? [])
+    .map(number => number.replaceAll(',', ''))";
+
+/// Waits until the first numbers in the sentence above the animation match `patterns`, which are
+/// regular expressions.
+fn wait_for_sentence(page: &mut Browser, patterns: &[&str]) {
+    let pattern = patterns.join(" ");
+    page.wait(&format!(
+        r"/^{pattern}\b/.test({SENTENCE_NUMBERS}.join(' '))"
+    ));
+}
+
 /// Starts `lbsim ui` with these arguments, and a browser that shows its page.
 fn open(folder: &Path, arguments: &[&Path]) -> (Process, Browser) {
     let mut page = Browser::start(&folder.join("profile"));
@@ -244,7 +257,7 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
     let (_server, mut page) = open(folder.path(), &[&file]);
     let pressed = "document.querySelector('#list [aria-pressed=true]')?.value";
     let worst = page.wait(pressed);
-    has(&worst, "a server answers errors");
+    has(&worst, "server-5xx");
     assert_eq!(page.run("player.isPlaying && player.t >= 2"), true);
 
     // Injecting a fault neither waits for the drill nor restarts it.
@@ -258,7 +271,7 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
     page.run("$('#list [value=\"restart-undrained\"]').click()");
     page.wait("player.animation.results && player.animation.events[0].kind === 'restart'");
     page.run("player.play(false); player.seek(20)");
-    page.wait("/^Servers 4 and 5 of 12 are restarting/.test($('.sentence').textContent)");
+    wait_for_sentence(&mut page, &["4", "5", "12"]);
 
     // A policy that is typed into the editor is shown immediately, in the same failure test.
     page.run(
@@ -291,22 +304,22 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
 /// Imports a pasted configuration, copies the recommended change, and opens the shared link.
 fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     let servers = (1..=4).map(|number| format!(" server s{number} 10.0.0.{number}:80 check\n"));
-    let text = "# secret\nbackend app\n mode http\n balance leastconn\n default-server inter 3s\n"
-        .to_owned()
-        + &servers.collect::<String>();
+    let text =
+        "# secret\nbackend app\n mode http # secret\n balance leastconn\n default-server inter 3s\n"
+            .to_owned() + &servers.collect::<String>();
     page.run(&format!(
         "$('#open-create').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
         json!(text)
     ));
-    page.wait("!$('fieldset').hidden");
+    page.wait("!$('#import fieldset').hidden");
     assert_eq!(
         page.run("$('#create').open && animation.name === 'twelve'"),
         true,
         "the dialog asks for the missing values instead of assuming them"
     );
-    page.run("$('fieldset').elements[0].value = 60; $('fieldset').elements[1].value = 45; $('#import .main').click()");
+    page.run("$('#import fieldset').elements[0].value = 60; $('#import fieldset').elements[1].value = 45; $('#import .main').click()");
     page.wait(
-        "current.test?.steps.length && animation.sides[1]?.name === 'with the change' && animation.results",
+        "current.test?.recommendation?.patch && animation.sides.length === 2 && animation.results",
     );
     assert_eq!(
         page.run("[animation.requests_per_s, Math.round(100 * animation.load)]"),
@@ -314,18 +327,28 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     );
     assert_eq!(
         page.run("$('#about p').textContent"),
-        "HAProxy: backend app has 4 servers under haproxy_leastconn"
+        page.run("current.fleet.imported.summary")
     );
-    let steps = page.run("$('#steps-to-do').textContent");
-    has(&steps, "Add after line 2 of haproxy.cfg:");
+    let added = "[...document.querySelectorAll('#recommendation .added')].map(line => line.textContent).join()";
+    has(&page.run(added), "retries 2");
+    has(&page.run("$('#recommendation').textContent"), "secret");
+    let test = page.run("current.test.id");
+    // Each test has a name, and a status, an error rate and a p99 without and with the change.
+    assert_eq!(page.run("$('#list button').children.length"), 7);
+    assert_eq!(
+        page.run("$('#list button .status').className"),
+        "status fail"
+    );
 
     // A notification does not shift the layout.
     page.run("navigator.clipboard.writeText = async text => { window.copied = text; }");
     let top = "$('#animation').offsetTop";
     let before = page.run(top);
-    page.run("[...$('#steps-to-do').querySelectorAll('button')].at(-1).click()");
+    page.run("[...$('#recommendation').querySelectorAll('button')].at(-1).click()");
     page.wait("$('#notice').textContent");
-    has(&page.run("copied"), " retries 2");
+    let patch = page.run("copied");
+    has(&patch, "--- haproxy.cfg\n");
+    has(&patch, "\n+ retries 2\n");
     assert_eq!(page.run(top), before);
 
     page.run("$('#share-it').click()");
@@ -344,11 +367,9 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     page.wait(
         "typeof animation === 'object' && animation.events.length && animation.sides.length === 2",
     );
-    assert_eq!(
-        page.run("[$('#steps-to-do').textContent, drill]"),
-        json!([steps, {}])
-    );
-    let overflows = "[document.documentElement, $('#steps-to-do pre')].some(box => box.scrollWidth > box.clientWidth)";
+    assert_eq!(page.run("[current.test.id, drill]"), json!([test, {}]));
+    has(&page.run(added), "retries 2");
+    let overflows = "[document.documentElement, $('#recommendation pre')].some(box => box.scrollWidth > box.clientWidth)";
     assert_eq!(page.run(overflows), false);
 }
 
@@ -357,9 +378,9 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
 fn the_tour_leads_to_a_drill_of_a_new_fleet() {
     let folder = tempfile::tempdir().expect("a folder");
     let (_server, mut page) = open(folder.path(), &[]);
-    page.wait(
-        "/leastconn [1-9].*, random with retries/.test(document.querySelector('.sentence')?.textContent)",
-    );
+    page.wait("typeof player === 'object' && player.animation?.sides[0].failed.some(Boolean)");
+    // The broken server, and the failed requests of the first policy.
+    wait_for_sentence(&mut page, &["17", r"[1-9]\d*"]);
     page.run("$('#begin a').click()");
     page.wait("location.hash === '#tour-1' && $('#title').textContent === tour[0].title");
     page.run("$('#next a').click()");
@@ -376,15 +397,30 @@ fn the_tour_leads_to_a_drill_of_a_new_fleet() {
         "animation.results && animation.sides.map(({ name }) => name).join() === 'front,service,database'",
     );
     page.run("player.play(false); player.seek(60)");
-    page.wait("/front 0 of .*, database 0 of /.test($('.sentence').textContent)");
+    // No request succeeds in any tier.
+    wait_for_sentence(&mut page, &["0", r"\d+", "0", r"\d+", "0"]);
     page.run("requestChange('side 0', () => changeForPolicy(0, 'random'))");
     page.wait("animation.results && animation.sides.map(({ policy }) => policy).join() === 'random,round_robin,round_robin'");
     page.run("player.seek(9)");
-    page.wait("/Servers 0 to 3 of database are 100 times slower/.test($('.sentence').textContent)");
+    // The slow servers of the database, and their slowdown.
+    wait_for_sentence(&mut page, &["0", "3", "100"]);
 
-    page.run("$('#open-create').click(); $('#new input').value = '0'; $('#new .main').click()");
-    page.wait("$('#create [role=alert]').textContent && $('#new input').ariaInvalid === 'true'");
-    page.run("$('#new input').value = '9'; $('#new').elements[3].value = '90/s'; $('#new select').value = 'haproxy_leastconn'; $('#new .main').click()");
+    // An error is shown at the field that causes it. Here the traffic is too low for the utilization.
+    page.run(
+        "$('#open-create').click();
+        window.submitFleet = values => {
+            for (const [name, value] of Object.entries(values)) $('#new').elements[name].value = value;
+            $('#new').onchange();
+            $('#new .main').click();
+        };
+        submitFleet({ policy: 'haproxy_leastconn', servers: 9, rate: 9, size: 'utilization' })",
+    );
+    page.wait("$('#create [role=alert]').textContent");
+    assert_eq!(
+        page.run("$('#new [aria-invalid=true]').name"),
+        "utilization_percent"
+    );
+    page.run("submitFleet({ rate: 90, size: 'concurrency' })");
     page.wait("current.test && animation.servers === 9");
     page.run("choosePolicy(0); $('#choose input').value = 'haproxy'; $('#choose input').oninput()");
     assert_eq!(page.run("$('#choose .list b').textContent"), "haproxy");
@@ -422,17 +458,24 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     );
     page.wait("document.querySelector('#servers').value === '3'");
     page.run("document.querySelector('#servers-faults button').click()");
-    page.wait("document.querySelector('.events').textContent === 'Down: server 3'");
+    page.wait("$('.events button') && animation.events[0]?.kind === 'crash'");
+    assert_eq!(page.run("animation.events[0].ids"), json!([[3, 3]]));
 
     // An error appears in the editor, with a button that fixes it.
     page.run("document.querySelector('[value=text]').click()");
     page.run("document.querySelector('#toml').focus()");
     page.call("Input.insertText", json!({ "text": "sed = 3 #" }));
-    page.wait("document.querySelector('#errors').textContent.includes('unknown key')");
+    page.wait("document.querySelector('#errors button')");
     page.run("document.querySelector('#errors button').click()");
     page.wait(&format!(
         "!document.querySelector('#errors button') && {toml}.includes('seed = 3')"
     ));
+
+    // The fix for a missing key adds it to its section.
+    page.run(r"setEditorText(editorText().replace(/^service_time.*\n/m, '')); submitEditorText()");
+    page.wait("scenarioErrors[0]?.quick_fixes?.[0].add_line");
+    page.run("$('#errors button').click()");
+    page.wait("!scenarioErrors.length");
 
     // After two seconds, the page shows the same results as `lbsim run`.
     let shown = page
@@ -454,7 +497,7 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
             .expect("a mean");
         let shown = shown.as_str().expect("text");
         assert!(
-            shown.contains(&format!("{p99:.1} ms")),
+            shown.contains(&lbsim_render::format::number::millis(p99)),
             "{policy}: {p99}, {shown}"
         );
     }
@@ -466,14 +509,19 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     std::fs::write(&file, &hangs).expect("written");
     page.run(&open(&hangs));
     let slider = |name| format!("SLIDERS.findIndex(({{ label }}) => label === '{name}')");
-    let shown = |name| format!("$('#sliders').children[{}].textContent", slider(name));
+    let shown = |name| {
+        format!(
+            "$('#sliders').children[{}].querySelector('small').textContent",
+            slider(name)
+        )
+    };
     page.wait(&format!(
-        "animation.results && {} === 'Retrieshaproxy: 3, round_robin: 0'",
+        "animation.results && {} === 'haproxy: 3, round_robin: 0'",
         shown("Retries")
     ));
     assert_eq!(
-        page.run(&shown("Servers report every")),
-        "Servers report everyhaproxy: never, round_robin: 100 ms"
+        page.run(&shown("Heartbeat interval")),
+        "haproxy: none, round_robin: 100 ms"
     );
 
     // While paused, the sentence and the metrics show the same moment.
@@ -486,11 +534,9 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
 
     // Hanging requests are reported during the run, and counted as by `lbsim run` at its end.
     page.run("player.seek(7)");
-    page.wait(
-        "/back to normal.*haproxy 0 failed and \\d{2,} more open/.test($('.sentence').textContent)",
-    );
+    // The server, then HAProxy's failed requests and its additional requests in flight.
+    wait_for_sentence(&mut page, &["3", "0", r"\d{2,}"]);
     page.run("player.seek(10)");
-    let end = page.wait("/^Failed of.*/.exec($('.sentence').textContent)?.[0]");
     let run = Command::new(LBSIM)
         .args(["run", "--json", "--replications=1"])
         .arg(&file)
@@ -500,16 +546,13 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     let unfinished = run["policies"]["haproxy"]["metrics"]["in_flight"]["mean"]
         .as_f64()
         .expect("a count");
-    let expected = format!("haproxy 0 and {unfinished} unfinished");
-    assert!(
-        unfinished > 10.0 && end.as_str().expect("text").contains(&expected),
-        "{end} {expected}"
-    );
+    assert!(unfinished > 10.0, "{unfinished}");
+    wait_for_sentence(&mut page, &[r"\d+", "0", &unfinished.to_string()]);
 
     page.run("requestChange('side', () => changeForPolicy(1, 'nginx'))");
     page.wait(&format!(
         "$('#sliders').children[{}].lastChild.disabled",
-        slider("Servers report every")
+        slider("Heartbeat interval")
     ));
     assert_eq!(page.console, [""; 0]);
 }

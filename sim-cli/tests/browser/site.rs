@@ -85,14 +85,18 @@ fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
         "{}",
         on_site[0]
     );
-    has(&on_site[1], "Your worst accident");
+    has(&on_site[1], "\"has_failing_test\":true");
     let _lbsim_ui = serve(&mut page, &[]);
     assert_eq!(on_site, responses(&mut page));
 
-    page.call(
-        "Page.navigate",
-        json!({ "url": format!("{address}below/docs/index.html") }),
-    );
-    page.wait("document.querySelector('h1')?.textContent === 'Documentation'");
+    // The sidebar marks the current page, and its links work from a subdirectory.
+    let guide = format!("{address}below/docs/guides/sweeps.html");
+    page.call("Page.navigate", json!({ "url": guide }));
+    let current = page.wait("document.querySelector('#contents [aria-current=page]')?.href");
+    assert_eq!(current, guide);
+    let links_work =
+        "Promise.all([...document.querySelectorAll('#contents a')].map(({ href }) => fetch(href)))
+        .then(responses => responses.every(({ ok }) => ok))";
+    assert_eq!(page.run(links_work), true);
     assert_eq!(page.console, [""; 0]);
 }
