@@ -1,6 +1,6 @@
 // Runs lbsim as WebAssembly on the static website. `engine()` takes the place of `fetch()`, and
-// returns the same bytes as the server of `lbsim ui`. `animation.js` and `xz.js` must be loaded
-// first.
+// its responses are byte-identical to those of `lbsim ui`. `animation.js` and `xz.js` must be
+// loaded first.
 'use strict';
 
 const engine = (() => {

@@ -75,7 +75,7 @@ struct Group {
     first: u32,
     count: usize,
     /// The concurrency of each server.
-    slots: u32,
+    concurrency: u32,
 }
 
 /// Servers with consecutive IDs in the same zone.
@@ -181,7 +181,7 @@ impl Tier {
             name: group.name.clone(),
             first: ids.start,
             count: ids.len(),
-            slots: group.concurrency,
+            concurrency: group.concurrency,
         });
         let (mut zones, mut first) = (Vec::new(), 0);
         for same_zone in scenario.server_zones().chunk_by(|a, b| a == b) {

@@ -471,8 +471,8 @@ fn a_scenario_is_created_from_a_form_or_imported() {
         [
             &header["nodes"],
             &header["servers"],
-            &header["groups"][0]["slots"],
-            &database["groups"][0]["slots"]
+            &header["groups"][0]["concurrency"],
+            &database["groups"][0]["concurrency"]
         ],
         [3, 9, 12, 4]
     );

@@ -146,8 +146,8 @@ class AnimationData {
     this.sides = header.sides.map(side => {
       const { servers, groups, zones, requests_per_s } = side.fleet ?? header,
         slots = new Uint16Array(servers);
-      for (const { first, count, slots: groupSlots } of groups)
-        slots.fill(groupSlots, first, first + count);
+      for (const { first, count, concurrency } of groups)
+        slots.fill(concurrency, first, first + count);
       return {
         ...side,
         name: side.fleet?.name ?? side.policy,

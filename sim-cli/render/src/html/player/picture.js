@@ -98,7 +98,7 @@ const isActive = (event, time_s) => event.from_s <= time_s && time_s < (event.to
  * name, which is omitted if there is only one side.
  */
 function listBySide(label, values) {
-  const items = values.flatMap((value, side) => (value === null ? [] : `${value} ({${side}})`));
+  const items = values.flatMap((value, side) => (value === null ? [] : `${value}\u00a0({${side}})`));
   return `${label}: ${values.length > 1 ? items.join(', ') : values[0]}.`;
 }
 
