@@ -1,4 +1,4 @@
-//! Collects the input of `lbsim drill --cluster` from Kubernetes and Prometheus.
+//! Collects the input of `lbsim drill --deployment` from Kubernetes and Prometheus.
 //!
 //! It runs `kubectl` and `curl`, so the user's kubeconfig and proxy settings apply. The queries are
 //! the ones that `lbsim import --queries` prints.
@@ -33,7 +33,9 @@ struct QueryResponse {
 /// Runs a program and returns its standard output. If it fails, the error is its standard error.
 fn run_program(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program).args(arguments).output();
-    let output = output.map_err(|error| format!("cannot start {program}: {error}; install it"))?;
+    let output = output.map_err(|error| {
+        format!("cannot start {program}: {error}\n  help: install {program} and add it to PATH")
+    })?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if output.status.success() {
         Ok(text(&output.stdout))
@@ -54,13 +56,14 @@ impl<'a> Cluster<'a> {
                 Ok(text) => objects.push(text),
                 // Not every cluster has a service mesh or the Gateway API.
                 Err(error) if error.contains("doesn't have a resource type") => {}
-                Err(error) => return Err(format!("kubectl get {kinds}: {error}")),
+                Err(error) => return Err(format!("`kubectl get {kinds}` failed: {error}")),
             }
         }
         let objects = objects.join("\n---\n");
         let fleets = proxy::read(&objects).and_then(Result::ok);
-        let fleets =
-            fleets.ok_or("kubectl finds no Deployment: name its namespace, --namespace shop")?;
+        let fleets = fleets.ok_or(
+            "the namespace has no Deployment\n  help: select another with --namespace NAME",
+        )?;
         let namespace = yaml::read(&objects, |lists| {
             let first = lists.iter().find_map(|list| list.items("items").next());
             first
@@ -89,7 +92,7 @@ impl<'a> Cluster<'a> {
             "--url",
             &url,
         ];
-        let message = |problem: &str| format!("--prometheus: {problem}");
+        let message = |problem: &str| format!("cannot query Prometheus: {problem}");
         let json = run_program("curl", &arguments).map_err(|error| message(&error))?;
         let response: Value = serde_json::from_str(&json).unwrap_or_default();
         match (
@@ -102,7 +105,8 @@ impl<'a> Cluster<'a> {
             }),
             (_, Some(error)) => Err(message(error)),
             _ => Err(message(&format!(
-                "the answer is none of Prometheus: `{:.60}`; write the address of its page, such as http://localhost:9090",
+                "unexpected response `{:.60}`\n  help: pass the base URL of Prometheus, such as \
+                 --prometheus http://localhost:9090",
                 json.lines().next().unwrap_or_default()
             ))),
         }
@@ -117,7 +121,9 @@ impl<'a> Cluster<'a> {
     pub fn files(&self, name: &str) -> Result<Result<Inputs, String>, String> {
         if self.deployments.iter().all(|deployment| deployment != name) {
             let (namespace, all) = (&self.namespace, join_truncated(&self.deployments));
-            return Err(format!("--cluster {name}: namespace {namespace} has {all}"));
+            return Err(format!(
+                "the namespace `{namespace}` has no Deployment `{name}`\n  help: its Deployments are {all}"
+            ));
         }
         let input = |name: &str, text: String| Input {
             name: name.to_owned(),
@@ -141,7 +147,8 @@ impl<'a> Cluster<'a> {
             return Ok(Ok(files));
         }
         Ok(Err(format!(
-            "Prometheus has no requests of it from {}; `lbsim import --queries http` prints queries to adapt",
+            "Prometheus has no request metrics for it\n  note: lbsim looked for the metrics of {}\n  \
+             help: `lbsim import --queries http` prints queries that you can adapt",
             exporter_names().join(", ")
         )))
     }

@@ -25,13 +25,16 @@ use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::number;
 use lbsim_render::html::{self, DrillPage};
-use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
-use lbsim_render::text::drill as text;
-use lbsim_render::text::drill::cli::{DeploymentReport, SkippedDeployment};
+use lbsim_render::json::drill::{DrillErrorJson, DrillJson, NamespaceJson, RegressionJson};
+use lbsim_render::json::versioned_line;
+use lbsim_render::text::drill::cli::{
+    DeploymentReport, NamespaceText, SkippedDeployment, VerifyHint,
+};
 use lbsim_render::text::drill::regression::RegressionText;
-use serde::Serialize;
+use lbsim_render::text::drill::{self as text, Detail, DrillText};
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::metrics::{self, Results};
+use sim_core::util::format::unique;
 use tempfile::TempDir;
 
 use super::import::{self, ImportFlags};
@@ -47,52 +50,85 @@ const REMAINING_TIME_FACTOR: f64 = 10.0;
 /// A file of this size or more is taken for a log, and is not read to look for a scenario.
 const MAX_SCENARIO_BYTES: u64 = 1 << 20;
 /// The name of an imported scenario in messages.
-const IMPORTED_NAME: &str = "what was imported";
+const IMPORTED_NAME: &str = "imported scenario";
 /// The name of the temporary file with the requests of imported logs.
 const TRACE_FILE: &str = "requests.csv";
 /// The heading of the Kubernetes options in `--help`.
-const KUBERNETES_HEADING: &str = "On Kubernetes";
+const KUBERNETES_HEADING: &str = "Options for Kubernetes";
 
 /// The arguments of `lbsim drill`.
 #[derive(clap::Args)]
 pub struct DrillArgs {
-    /// A scenario (a file, a name from `lbsim list samples`, or - for standard input), or the logs
-    /// and proxy configuration files that `lbsim import` accepts
+    /// A scenario (a file, a name from `lbsim list examples`, or - for standard input), or the
+    /// proxy configuration and access logs that `lbsim import` accepts
     #[arg(value_name = "FILE", default_value = "quickstart")]
     files: Vec<PathBuf>,
-    /// Override a value of the scenario: nodes.count=16, servers.0.concurrency=8, policy=random
+    /// Override a scenario key, such as nodes.count=16 or policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
+    /// Run only this test and the baseline; can be repeated. Skips the capacity estimates. See
+    /// `lbsim list tests`
+    #[arg(long = "test", value_name = "ID")]
+    tests: Vec<String>,
     /// Compare with an older scenario, or with an older version of the last configuration file.
-    /// Shows only the differences, and exits with 1 if a test newly fails or a test in `drill.required`
-    /// fails
+    /// Exits with 1 if a test fails only in the new version
     #[arg(long, value_name = "FILE")]
     against: Option<PathBuf>,
-    /// Number of threads; does not affect the results [default: all cores]
-    #[arg(long, value_name = "T")]
-    threads: Option<usize>,
-    /// Also write the results to a self-contained HTML report
+    /// Also show passing tests, other changes, all assumptions and the notes of the import
+    #[arg(long, short)]
+    verbose: bool,
+    /// Also write a self-contained HTML report
     #[arg(long, value_name = "FILE", conflicts_with = "against")]
     html: Option<PathBuf>,
-    /// Print one JSON object and nothing else
+    /// Print the results as one JSON object
     #[arg(long)]
     json: bool,
-    #[command(flatten, next_help_heading = "Of logs and configurations")]
+    /// Number of threads; does not affect the results [default: all cores]
+    #[arg(long, value_name = "N")]
+    threads: Option<usize>,
+    #[command(flatten, next_help_heading = "Options for configurations and logs")]
     reading: ImportFlags,
-    /// Import this Deployment through kubectl and Prometheus. Without a name, drill every
-    /// Deployment of the namespace and list the worst first
-    #[arg(long, value_name = "DEPLOYMENT", requires = "prometheus")]
+    /// Read this Deployment with kubectl, and its load from Prometheus. Without a name, drill every
+    /// Deployment in the namespace
+    #[arg(long, value_name = "NAME", requires = "prometheus")]
     #[arg(conflicts_with_all = ["files", "backend"], help_heading = KUBERNETES_HEADING)]
     #[arg(num_args = 0..=1, default_missing_value = "")]
-    cluster: Option<String>,
+    deployment: Option<String>,
     /// The URL of Prometheus, such as http://localhost:9090
-    #[arg(long, value_name = "URL", requires = "cluster")]
+    #[arg(long, value_name = "URL", requires = "deployment")]
     #[arg(help_heading = KUBERNETES_HEADING)]
     prometheus: Option<String>,
-    /// The namespace [default: the namespace of kubectl's current context]
-    #[arg(long, short, value_name = "NAME", requires = "cluster")]
+    /// The Kubernetes namespace [default: that of kubectl's current context]
+    #[arg(long, short, value_name = "NAME", requires = "deployment")]
     #[arg(help_heading = KUBERNETES_HEADING)]
     namespace: Option<String>,
+}
+
+impl DrillArgs {
+    const fn detail(&self) -> Detail {
+        if self.verbose {
+            Detail::Verbose
+        } else {
+            Detail::Brief
+        }
+    }
+
+    /// Returns whether `--test` selects only some of the tests.
+    const fn is_partial(&self) -> bool {
+        !self.tests.is_empty()
+    }
+
+    /// Checks that each `--test` is one of the `known` test IDs.
+    fn validate_tests(&self, known: &[&str]) -> Result<(), String> {
+        let Some(unknown) = self.tests.iter().find(|id| !known.contains(&id.as_str())) else {
+            return Ok(());
+        };
+        Err(text::cli::unknown_test(unknown, known))
+    }
+}
+
+fn test_ids<'a>(target: &'a DrillTarget<'_>) -> impl Iterator<Item = &'a str> {
+    target.tests().map(|test| test.id.as_str())
 }
 
 /// What the command prints, and whether it then exits with a failure.
@@ -103,22 +139,32 @@ struct Outcome {
 
 /// Runs `lbsim drill`. Exits with 1 if a required test fails, or if `--against` finds a regression.
 pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
+    let outcome = run(args).inspect_err(|error| {
+        if args.json {
+            // The error is reported on standard error even if this write fails.
+            let _ = terminal::write(&versioned_line(&DrillErrorJson::new(error)));
+        }
+    })?;
+    terminal::write(&outcome.output).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
+    Ok(test_exit_code(!outcome.has_failed))
+}
+
+/// Runs the kind of drill that the arguments ask for.
+fn run(args: &DrillArgs) -> Result<Outcome, CliError> {
     args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
-    let outcome = match args.cluster.as_deref().zip(args.prometheus.as_deref()) {
-        Some(("", prometheus)) => drill_namespace(args, prometheus)?,
+    match args.deployment.as_deref().zip(args.prometheus.as_deref()) {
+        Some(("", prometheus)) => drill_namespace(args, prometheus),
         Some((name, prometheus)) => {
             let cluster = Cluster::new(args.namespace.as_deref(), prometheus)?;
             let fleet = import_deployment(args, &cluster, name)?
-                .map_err(|problem| format!("--cluster {name}: {problem}"))?;
-            drill_or_compare(args, &fleet)?
+                .map_err(|problem| format!("cannot drill the Deployment `{name}`: {problem}"))?;
+            drill_or_compare(args, &fleet)
         }
         None => match args.against.as_deref() {
-            Some(old_config) if !is_scenario(old_config) => compare_configs(args, old_config)?,
-            _ => drill_or_compare(args, &load_files(args)?)?,
+            Some(old_config) if !is_scenario(old_config) => compare_configs(args, old_config),
+            _ => drill_or_compare(args, &load_files(args)?),
         },
-    };
-    terminal::write(&outcome.output).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
-    Ok(test_exit_code(!outcome.has_failed))
+    }
 }
 
 /// Compares `fleet` with the scenario that `--against` names, or drills it if there is none.
@@ -132,41 +178,54 @@ fn drill_or_compare(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, Cl
     }
 }
 
-/// Runs a complete drill of one fleet.
+/// Drills one fleet.
 fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliError> {
     let context = &fleet.context;
     context.with_timed_target(&args.set, |target| {
         context.validate_required_tests(target)?;
-        let report = drill::run(target, &|event| context.show_progress("", &event))?;
-        let failing_required = report.failing_required_tests(target);
+        args.validate_tests(&Vec::from_iter(test_ids(target)))?;
+        let target = &target.with_only(&args.tests);
+        let on_progress = |event: Progress<'_>| context.show_progress("", &event);
+        // The minimum server count is only valid for all tests together.
+        let report = if args.is_partial() {
+            drill::recommend(target, &on_progress)?
+        } else {
+            drill::run(target, &on_progress)?
+        };
+        let results = DrillText {
+            report: &report,
+            file: fleet.config_file(),
+            import: fleet.imported(),
+            failing_required: &report.failing_required_tests(target),
+            is_partial: args.is_partial(),
+            detail: args.detail(),
+        };
         if let Some(path) = &args.html {
             let page = DrillPage {
-                report: &report,
+                text: results,
                 builder: &target.builder,
                 scenario_toml: &context.given.text,
-                config_file: fleet.config_file(),
             };
             page.write(path, &|scenario| {
                 context.given.record_animation(scenario, args.threads)
             })?;
         }
         let output = if args.json {
-            json_line(&DrillJson::new(&report, fleet.config_file(), fleet.notes()))
+            versioned_line(&DrillJson::new(&results))
         } else {
-            text::report(&report, fleet.config_file())
-                + &text::cli::footer(&failing_required, args.html.as_deref())
-                + &prove_hint(fleet, target).unwrap_or_default()
-                + fleet.notes().unwrap_or_default()
+            let verify = verify_hint(fleet, target);
+            let footer = text::cli::footer(args.detail(), args.html.as_deref(), verify.as_ref());
+            format!("{results}{footer}")
         };
         Ok(Outcome {
             output,
-            has_failed: !failing_required.is_empty(),
+            has_failed: !results.failing_required.is_empty(),
         })
     })
 }
 
 /// Suggests `lbsim verify` if it can run the fleet's proxy with the user's files.
-fn prove_hint(fleet: &LoadedFleet, target: &DrillTarget<'_>) -> Option<String> {
+fn verify_hint<'a>(fleet: &'a LoadedFleet, target: &DrillTarget<'_>) -> Option<VerifyHint<'a>> {
     // Standard input cannot be read again, and the user has no file for an Ingress controller.
     let is_stdin = fleet.context.given.file == Path::new("-");
     let is_in_cluster = target.builder.base.servers[0].pre_stop_ns.is_some();
@@ -176,7 +235,11 @@ fn prove_hint(fleet: &LoadedFleet, target: &DrillTarget<'_>) -> Option<String> {
     let proxy = lbsim_verify::system(target.builder.system)?;
     let config_file = fleet.config_file().map_or(proxy.file, |file| &file.name);
     let scenario = fleet.import.is_none().then_some(fleet.name.as_str());
-    Some(text::cli::prove_hint(scenario, config_file, proxy.title))
+    Some(VerifyHint {
+        scenario,
+        config_file,
+        proxy_title: proxy.title,
+    })
 }
 
 /// Compares two fleets. `--set` applies only to the new one.
@@ -189,7 +252,12 @@ fn compare_fleets(
     let (report, assumptions) = old.context.with_target(&[], |old_target| {
         new.context.with_target(&args.set, |new_target| {
             new.context.validate_required_tests(new_target)?;
-            let report = drill::check_regressions(old_target, new_target)?;
+            let known = unique(test_ids(new_target).chain(test_ids(old_target)));
+            args.validate_tests(&known)?;
+            let report = drill::check_regressions(
+                &old_target.with_only(&args.tests),
+                &new_target.with_only(&args.tests),
+            )?;
             Ok((report, drill::assumptions(&new_target.builder)))
         })
     })?;
@@ -199,11 +267,13 @@ fn compare_fleets(
         new_name: &text::regression::name_with_overrides(&new.name, &args.set),
         unsimulated_lines,
         assumptions: &assumptions,
+        import: new.imported(),
+        detail: args.detail(),
     };
     let output = if args.json {
-        json_line(&RegressionJson::new(&comparison, new.notes()))
+        versioned_line(&RegressionJson::new(&comparison))
     } else {
-        comparison.full() + new.notes().unwrap_or_default()
+        comparison.to_string()
     };
     Ok(Outcome {
         output,
@@ -222,8 +292,8 @@ fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliEr
     };
     let Some((new_name, _)) = new_files.texts.last().cloned() else {
         return Err(CliError::from(format!(
-            "--against {old_name} is no scenario, and the other files have no configuration: \
-             compare two whole configurations or two scenarios"
+            "--against {old_name} is not a scenario, and there is no proxy configuration to \
+             compare it with\n  help: compare two scenarios, or two complete proxy configurations"
         )));
     };
     let mut old_paths = args.files.clone();
@@ -231,7 +301,10 @@ fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliEr
     old_paths.push(old_config.to_owned());
     let old_files = import::open_inputs(&old_paths)?;
     if old_files.texts.len() < new_files.texts.len() {
-        return Err(format!("--against {old_name} is no configuration that lbsim knows").into());
+        return Err(format!(
+            "--against {old_name} is neither a scenario nor a supported proxy configuration"
+        )
+        .into());
     }
 
     let (old_given, old_import) = Import::new(old_files, &args.reading.to_options())?;
@@ -252,38 +325,54 @@ fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliEr
 /// Finds the worst test and its fix for each Deployment of the namespace, and lists the worst first.
 fn drill_namespace(args: &DrillArgs, prometheus: &str) -> Result<Outcome, CliError> {
     if args.html.is_some() || args.against.is_some() {
-        let problem = "--html and --against are for one Deployment: --cluster NAME";
+        let problem =
+            "--html and --against need a single Deployment\n  help: use --deployment NAME";
         return Err(problem.to_owned().into());
     }
     let cluster = Cluster::new(args.namespace.as_deref(), prometheus)?;
     let (mut drilled, mut skipped) = (Vec::new(), Vec::new());
+    let mut known_tests = Vec::new();
     for name in &cluster.deployments {
         match import_deployment(args, &cluster, name)? {
             Ok(fleet) => {
                 let (context, prefix) = (&fleet.context, format!("{name}: "));
                 let on_progress = |event: Progress<'_>| context.show_progress(&prefix, &event);
                 let report = context.with_timed_target(&args.set, |target| {
-                    Ok(drill::recommend(target, &on_progress)?)
+                    known_tests.extend(test_ids(target).map(str::to_owned));
+                    Ok(drill::recommend(
+                        &target.with_only(&args.tests),
+                        &on_progress,
+                    )?)
                 })?;
-                drilled.push(DeploymentReport { name, report });
+                let import = fleet.import.map(|import| import.imported);
+                drilled.push(DeploymentReport {
+                    name,
+                    report,
+                    import,
+                });
             }
             Err(reason) => skipped.push(SkippedDeployment { name, reason }),
         }
     }
+    if !drilled.is_empty() {
+        args.validate_tests(&unique(known_tests.iter().map(String::as_str)))?;
+    }
     drilled.sort_by(|a, b| a.report.by_severity(&b.report));
+    let results = NamespaceText {
+        drilled: &drilled,
+        skipped: &skipped,
+        is_partial: args.is_partial(),
+        detail: args.detail(),
+    };
     let output = if args.json {
-        json_line(&NamespaceJson::new(&drilled, &skipped))
+        versioned_line(&NamespaceJson::new(&results))
     } else {
-        text::cli::namespace(&drilled, &skipped)
+        results.to_string()
     };
     Ok(Outcome {
         output,
         has_failed: false,
     })
-}
-
-fn json_line(document: &impl Serialize) -> String {
-    serde_json::to_string(document).expect("the document has only string keys") + "\n"
 }
 
 /// Imports one Deployment. The outer error affects the whole cluster, such as an unreachable
@@ -309,15 +398,21 @@ fn load_files(args: &DrillArgs) -> Result<LoadedFleet, String> {
     {
         let has_load = known.slots.is_some() || known.rate.is_some();
         if has_load || known.backend.is_some() || !known.fields.is_empty() {
-            let problem = "--concurrency, --utilization, --rate, --backend and --field are for logs and configurations";
-            return Err(format!("{problem}: in a scenario, --set replaces a value"));
+            let problem = "--concurrency, --utilization, --rate, --backend and --field do not apply \
+                           to a scenario";
+            return Err(format!(
+                "{problem}\n  help: override a scenario key with --set KEY=VALUE"
+            ));
         }
         let given = ScenarioInput::find(file, &[SCENARIOS, SWEEPS])?;
         return Ok(LoadedFleet::from_scenario(args, given));
     }
     if let Some(file) = find_scenario_file(&args.files) {
-        let hint = "drill it alone, or the logs and the configuration without it";
-        return Err(format!("{} is a scenario: {hint}", file.display()));
+        let hint = "pass either one scenario, or a proxy configuration and logs";
+        return Err(format!(
+            "the scenario {} cannot be combined with other files\n  help: {hint}",
+            file.display()
+        ));
     }
     LoadedFleet::from_import(args, import::open_inputs(&args.files)?, &known)
 }
@@ -331,7 +426,7 @@ fn find_scenario_file(paths: &[PathBuf]) -> Option<&PathBuf> {
 
 /// Returns whether `path` is a scenario, as opposed to a log or a proxy configuration.
 ///
-/// Anything but a regular file counts as a scenario: it may be the name of a sample, or a pipe,
+/// Anything but a regular file counts as a scenario: it may be the name of an example, or a pipe,
 /// which cannot be inspected without consuming it.
 fn is_scenario(path: &Path) -> bool {
     if !path.is_file() {
@@ -390,8 +485,8 @@ impl LoadedFleet {
         self.import.as_ref()?.config_file.as_ref()
     }
 
-    fn notes(&self) -> Option<&str> {
-        Some(&self.import.as_ref()?.notes)
+    fn imported(&self) -> Option<&ImportedScenario> {
+        Some(&self.import.as_ref()?.imported)
     }
 }
 
@@ -400,8 +495,6 @@ struct Import {
     imported: ImportedScenario,
     /// The proxy configuration that recommendations edit. `None` unless there is exactly one.
     config_file: Option<ConfigFile>,
-    /// What was read and what the user should check, ready to print.
-    notes: String,
     /// Holds the requests of the logs, and deletes them when it is dropped.
     _trace_dir: TempDir,
 }
@@ -409,8 +502,8 @@ struct Import {
 impl Import {
     /// Imports `files` without leaving anything on disk, and returns the scenario with the import.
     fn new(mut files: Inputs, known: &ImportOptions) -> Result<(ScenarioInput, Self), String> {
-        let trace_dir =
-            tempfile::tempdir().map_err(|error| format!("no temporary folder: {error}"))?;
+        let trace_dir = tempfile::tempdir()
+            .map_err(|error| format!("cannot create a temporary directory: {error}"))?;
         let mut config_texts = std::mem::take(&mut files.texts);
         let imported = files.import(
             known,
@@ -430,7 +523,6 @@ impl Import {
             traces: lbsim_analysis::traces(),
         };
         let import = Self {
-            notes: text::cli::import_notes(&imported),
             imported,
             config_file,
             _trace_dir: trace_dir,
@@ -482,7 +574,7 @@ impl DrillContext {
             let remaining_s = REMAINING_TIME_FACTOR * start.elapsed().as_secs_f64();
             if is_first_batch.replace(false) && !self.is_quiet && remaining_s > MIN_ANNOUNCED_S {
                 let remaining = number::rough_duration(remaining_s);
-                print_status(format_args!("this takes about {remaining} more"));
+                print_status(format_args!("About {remaining} remaining..."));
             }
             Ok(results)
         };

@@ -30,6 +30,7 @@ const CLIENT_TIMEOUT_FACTOR: u64 = 5;
 const P99_TO_MEAN_RATIO: f64 = 4.6;
 
 /// A test that applies to a fleet.
+#[derive(Clone)]
 pub struct SelectedTest {
     /// The test, with all variables expanded.
     pub test: FailureTest,

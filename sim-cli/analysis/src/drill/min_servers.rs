@@ -22,7 +22,7 @@ use super::target::DrillTarget;
 use crate::assertions::meets;
 
 /// The factor by which traffic is raised when a smaller fleet is tested.
-const TRAFFIC_MARGIN: f64 = 1.2;
+pub const TRAFFIC_MARGIN: f64 = 1.2;
 /// A lower utilization suggests that the scenario overstates the concurrency of the servers.
 const MIN_PLAUSIBLE_UTILIZATION: f64 = 0.25;
 /// The number of consecutive rounds, each with a new seed, that a count has to survive.
@@ -34,7 +34,7 @@ const STEPS_PER_FLEET: u32 = 50;
 const MIN_THROUGHPUT_RATIO: f64 = 0.95;
 /// A smaller fleet must stay this fraction of a bound away from it, because a few runs near a bound
 /// prove nothing.
-const SLO_MARGIN: f64 = 0.1;
+pub const SLO_MARGIN: f64 = 0.1;
 /// If the reference fleet is itself inside the margin, a smaller fleet may be closer to the bound
 /// by this fraction of it.
 const SLO_MARGIN_TOLERANCE: f64 = 0.05;

@@ -46,10 +46,11 @@ pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
 pub use change::{Change, Directive, Placeholder};
 pub use effects::{Direction, Effect, MainDifference, Recommendation};
 pub use error::DrillError;
-pub use headroom::{Curve, Headroom, Probe, Stress, StressAxis};
+pub use headroom::{Curve, Headroom, MAX_UTILIZATION, Probe, Stress, StressAxis};
 pub use measurement::{Measurement, SloStatus, TestResult};
 pub use min_servers::{
-    InsufficientFleet, MinServers, SizedFleet, Sizing, SizingUnavailable, min_servers_in_group,
+    InsufficientFleet, MinServers, SLO_MARGIN, SizedFleet, Sizing, SizingUnavailable,
+    TRAFFIC_MARGIN, min_servers_in_group,
 };
 pub use regression::{
     ChangedLine, FleetVersion, RegressionReport, TestComparison, Trend, check_regressions,

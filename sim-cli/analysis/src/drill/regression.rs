@@ -97,11 +97,15 @@ impl TestComparison {
         }
     }
 
+    /// Returns whether the new fleet has a significantly higher error rate or p99 latency.
+    pub fn has_worse_metric(&self) -> bool {
+        let both = self.new.as_ref().zip(self.old.as_ref());
+        both.is_some_and(|(new, old)| new.is_worse_than(old))
+    }
+
     /// Returns whether the test is worth reporting: it blocks the new fleet, or something differs.
     pub fn is_noteworthy(&self) -> bool {
-        let both = self.new.as_ref().zip(self.old.as_ref());
-        let has_worse_metric = both.is_some_and(|(new, old)| new.is_worse_than(old));
-        self.trend() != Trend::Neutral || has_worse_metric || self.blocks()
+        self.trend() != Trend::Neutral || self.has_worse_metric() || self.blocks()
     }
 }
 

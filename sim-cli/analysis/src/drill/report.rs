@@ -73,6 +73,12 @@ impl DrillReport {
         &self.tests.baseline.current
     }
 
+    /// Returns whether the drill went on to search for the headroom and the minimum server count,
+    /// and to check its assumptions.
+    pub const fn is_complete(&self) -> bool {
+        self.min_servers.is_some()
+    }
+
     /// Returns the best recommendation, if there is one.
     pub fn best(&self) -> Option<&Recommendation> {
         self.recommendations.first()

@@ -44,6 +44,7 @@ pub const GENERIC_SYSTEM: &str = "lbsim";
 pub type ReadScenario<'a> = dyn Fn(&Overrides) -> ConfigResult<Scenario> + 'a;
 
 /// Derives the scenarios of a drill from the user's scenario.
+#[derive(Clone)]
 pub struct ScenarioBuilder<'a> {
     /// The user's scenario, with the user's overrides.
     pub base: Scenario,

@@ -154,6 +154,12 @@ impl Slo {
             && !self.is_baseline_unstable
     }
 
+    /// Returns whether a result passes although its error rate is above the limit, because the
+    /// unavoidable errors do not count.
+    pub fn excuses_errors(&self, measurement: &Measurement) -> bool {
+        !measurement.fails() && measurement.error_rate > self.interval_limits.error_rate
+    }
+
     /// Returns a p99 latency as a multiple of its bound, or 0 if the latency is unknown.
     pub(super) fn p99_ratio(&self, p99_ms: Option<f64>) -> f64 {
         p99_ms.map_or(0.0, |ms| ms / self.max_p99_ms)

@@ -9,6 +9,11 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct TestId(usize);
 
+impl TestId {
+    /// The test that injects no fault.
+    pub const BASELINE: Self = Self(0);
+}
+
 /// One item for the baseline and one for each failure test. Iteration starts with the baseline.
 #[derive(Clone, Debug, Serialize)]
 pub struct Suite<T> {

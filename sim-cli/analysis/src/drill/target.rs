@@ -56,6 +56,22 @@ impl<'a> DrillTarget<'a> {
         self.suite.iter().map(|selected| &selected.test)
     }
 
+    /// Returns a target that has only the baseline and the tests with these IDs. If `ids` is empty,
+    /// it has all tests.
+    #[must_use]
+    pub fn with_only(&self, ids: &[String]) -> Self {
+        let mut suite = self.suite.clone();
+        let is_selected = |selected: &SelectedTest| ids.contains(&selected.test.id);
+        suite
+            .failure_tests
+            .retain(|selected| ids.is_empty() || is_selected(selected));
+        Self {
+            builder: self.builder.clone(),
+            suite,
+            simulate: self.simulate,
+        }
+    }
+
     /// Returns whether the scenario lists `test` under `drill.required`, the tests that have to pass.
     pub fn requires(&self, test: &FailureTest) -> bool {
         self.builder.base.drill.required.contains(&test.id)

@@ -19,6 +19,7 @@ const RETRY_GUARD: &str = "retriable_request_headers";
 pub struct ConfigFile {
     /// The file name as the user gave it.
     pub name: String,
+    text: String,
     lines: Vec<String>,
     upstream: Upstream,
 }
@@ -55,9 +56,16 @@ impl ConfigFile {
         let upstream = select_upstream(&upstreams, None)?.clone();
         Some(Self {
             name,
+            text: text.to_owned(),
             lines: text.lines().map(str::to_owned).collect(),
             upstream,
         })
+    }
+
+    /// Iterates over the lines exactly as they are in the file, as a diff needs them. They may hold
+    /// secrets, so show only those that an edit replaces.
+    pub fn lines_with_endings(&self) -> impl Iterator<Item = &str> {
+        self.text.split_inclusive('\n')
     }
 
     /// Returns the numbers of the lines that `other` does not have, counted from 1. Comments and

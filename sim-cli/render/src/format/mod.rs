@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use comfy_table::{CellAlignment, Row, Table, presets};
 pub use sim_core::util::format::join_truncated;
+pub(crate) use wrap::break_line;
 pub use wrap::{wrap, wrap_after};
 
 /// The width that terminal output must fit in, in columns.

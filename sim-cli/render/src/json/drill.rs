@@ -1,164 +1,264 @@
 //! The JSON documents of `lbsim drill`. The field names are part of the public format.
+//!
+//! [`versioned`](super::versioned) adds `schema_version` to each document.
 
-use std::collections::BTreeMap;
-
-use lbsim_analysis::comparison::default_latency_metric;
 use lbsim_analysis::drill::{
-    Assumption, Curve, Directive, DrillReport, Headroom, Measurement, MinServers, Placeholder,
-    Recommendation, Sensitivity, Slo, TestId, TestResult,
+    Assumption, ChangedLine, Curve, Directive, DrillReport, Headroom, Measurement, MinServers,
+    Placeholder, Recommendation, Sensitivity, Slo, SloStatus, Stress, TestComparison, TestResult,
+    Trend,
 };
-use lbsim_import::proxy::patch::{ConfigFile, Edit};
+use lbsim_import::ImportedScenario;
+use lbsim_import::proxy::patch::ConfigFile;
 use serde::Serialize;
+use sim_core::metrics::MetricId;
 use sim_core::util::time::seconds;
 
-use crate::text::drill::cli::{DeploymentReport, SkippedDeployment};
-use crate::text::drill::format::status_word;
+use crate::error::CliError;
+use crate::format::style::plain;
+use crate::text::drill::cli::NamespaceText;
+use crate::text::drill::format::{is_first_token_latency, test_ids};
 use crate::text::drill::regression::RegressionText;
-use crate::text::drill::{assumptions, changes, sections, steps, summary};
+use crate::text::drill::{DrillText, assumptions, changes, steps};
 
 /// The output of `lbsim drill --json`.
 #[derive(Serialize)]
 pub struct DrillJson<'a> {
-    /// The opening paragraphs of the text output.
+    /// The report that `lbsim drill` prints without `--json`. Its wording may change.
     text: String,
-    objective: Vec<BoundJson<'a>>,
-    /// All tests, worst first.
-    accidents: Vec<TestJson<'a>>,
-    /// The recommendations, best first.
-    changes: Vec<RecommendationJson<'a>>,
-    /// Why some changes were not tried.
-    not_recommended: Vec<&'static str>,
-    /// The minimum server count, with the best recommendation if there is one.
-    fewest_servers: Option<MinServersJson<'a>>,
-    reserves: Vec<HeadroomJson>,
-    assumed: Vec<AssumptionJson<'a>>,
-    /// What the import has read, if the drill started from logs or configuration files.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    notes: Option<&'a str>,
+    /// The limits that each test is checked against.
+    slo: Vec<BoundJson<'a>>,
+    /// All tests including the baseline, worst first.
+    tests: Vec<TestJson<'a>>,
+    /// The IDs of the tests in `drill.required` that fail. The exit code is 1 if there are any.
+    failed_required: Vec<&'a str>,
+    /// The configuration changes that help, best first.
+    recommendations: Vec<RecommendationJson<'a>>,
+    /// The changes that lbsim did not try because they are unsafe for this fleet, and why.
+    not_tried: Vec<&'static str>,
+    /// How much more traffic the fleet takes and how many servers it can lose. Empty if that was
+    /// not determined.
+    headroom: Vec<HeadroomJson>,
+    /// The minimum server count, with the best recommendation if there is one. `null` if it was not
+    /// determined.
+    min_servers: Option<MinServersJson<'a>>,
+    /// What the drill assumed because the input does not say it.
+    assumptions: Vec<AssumptionJson<'a>>,
+    /// What was read from logs and configuration files. `null` if the input was a scenario.
+    import: Option<ImportNotesJson>,
 }
 
 impl<'a> DrillJson<'a> {
-    /// Converts a report. `file` is the user's configuration, to which the `edits` of each change
-    /// refer.
-    pub fn new(
-        report: &'a DrillReport,
-        file: Option<&ConfigFile>,
-        import_notes: Option<&'a str>,
-    ) -> Self {
+    /// Converts the results of a drill.
+    pub fn new(text: &DrillText<'a>) -> Self {
+        let report = text.report;
         let sizing = report.min_servers.as_ref();
         let min_servers = sizing.and_then(|sizing| sizing.as_ref().ok());
+        let (required, hazards) = (text.failing_required.iter(), report.hazards.iter());
         Self {
-            text: summary::summary(report, file),
-            objective: BoundJson::list(&report.slo),
-            accidents: report
+            text: plain(&text.to_string()),
+            slo: BoundJson::list(&report.slo),
+            tests: report
                 .worst_first()
                 .map(|(_, result)| TestJson::new(result))
                 .collect(),
-            changes: report
+            failed_required: required.map(|result| &*result.test.id).collect(),
+            recommendations: report
                 .recommendations
                 .iter()
-                .map(|recommendation| RecommendationJson::new(report, recommendation, file))
+                .map(|recommendation| RecommendationJson::new(report, recommendation, text.file))
                 .collect(),
-            not_recommended: report
-                .hazards
-                .iter()
-                .copied()
-                .map(changes::hazard)
-                .collect(),
-            fewest_servers: min_servers.map(MinServersJson::new),
-            reserves: report.headroom.iter().map(HeadroomJson::new).collect(),
-            assumed: report
+            not_tried: hazards.copied().map(changes::hazard).collect(),
+            headroom: report.headroom.iter().map(HeadroomJson::new).collect(),
+            min_servers: min_servers.map(MinServersJson::new),
+            assumptions: report
                 .assumptions
                 .iter()
-                .map(|sensitivity| AssumptionJson::new(report, sensitivity))
+                .map(|sensitivity| AssumptionJson::checked(report, sensitivity))
                 .collect(),
-            notes: import_notes,
+            import: text.import.map(ImportNotesJson::new),
         }
     }
 }
 
-/// The output of `lbsim drill --against --json`.
+/// The output of `lbsim drill --against FILE --json`.
 #[derive(Serialize)]
 pub struct RegressionJson<'a> {
-    /// The text output without its table.
+    /// The report that is printed without `--json`. Its wording may change.
     text: String,
-    objective: Vec<BoundJson<'a>>,
-    /// The tests that differ between the fleets or that block the new one.
-    differences: Vec<ComparisonJson<'a>>,
-    /// What the import has read, if the new fleet came from logs or configuration files.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    notes: Option<&'a str>,
+    /// `false` if any test `blocks` the new version. The exit code is then 1.
+    passed: bool,
+    /// The limits that both versions are checked against.
+    slo: Vec<BoundJson<'a>>,
+    /// The tests of the new version, followed by those that only the old version has.
+    tests: Vec<TestComparisonJson<'a>>,
+    /// The changed configuration lines that lbsim does not simulate.
+    unsimulated_lines: Vec<ChangedLineJson<'a>>,
+    /// What the drill assumed about the new version.
+    assumptions: Vec<AssumptionJson<'a>>,
+    /// What was read from the files of the new version. `null` if it is a scenario.
+    import: Option<ImportNotesJson>,
 }
 
 impl<'a> RegressionJson<'a> {
     /// Converts a comparison of two fleets.
-    pub fn new(text: &RegressionText<'a>, import_notes: Option<&'a str>) -> Self {
-        let noteworthy = text.report.tests.iter().filter(|test| test.is_noteworthy());
-        let differences = noteworthy.map(|test| ComparisonJson {
-            name: &test.id,
-            old: test.old.as_ref().map(MeasurementJson::new),
-            new: test.new.as_ref().map(MeasurementJson::new),
-            fails: test.blocks(),
-        });
+    pub fn new(text: &RegressionText<'a>) -> Self {
+        let (report, lines) = (text.report, text.unsimulated_lines);
         Self {
-            text: text.summary(),
-            objective: BoundJson::list(&text.report.slo),
-            differences: differences.collect(),
-            notes: import_notes,
+            text: plain(&text.to_string()),
+            passed: !report.is_blocked(),
+            slo: BoundJson::list(&report.slo),
+            tests: report.tests.iter().map(TestComparisonJson::new).collect(),
+            unsimulated_lines: lines.iter().map(ChangedLineJson::new).collect(),
+            assumptions: text.assumptions.iter().map(AssumptionJson::new).collect(),
+            import: text.import.map(ImportNotesJson::new),
         }
     }
 }
 
-/// The output of `lbsim drill --cluster --json` for a whole namespace.
+/// The output of `lbsim drill --deployment --json` for a whole namespace.
 #[derive(Serialize)]
 pub struct NamespaceJson<'a> {
+    /// The Deployments that were drilled, worst first.
     deployments: Vec<DeploymentJson<'a>>,
-    left_out: Vec<SkippedJson<'a>>,
+    /// The Deployments that could not be drilled.
+    skipped: Vec<SkippedJson<'a>>,
 }
 
 impl<'a> NamespaceJson<'a> {
     /// Converts the drills of a namespace, keeping their order.
-    pub fn new(drilled: &'a [DeploymentReport<'_>], skipped: &'a [SkippedDeployment<'_>]) -> Self {
-        let deployments = drilled.iter().map(|deployment| DeploymentJson {
+    pub fn new(text: &NamespaceText<'a>) -> Self {
+        let deployments = text.drilled.iter().map(|deployment| DeploymentJson {
             name: deployment.name,
-            drill: DrillJson::new(&deployment.report, None, None),
+            drill: DrillJson::new(&text.for_deployment(deployment)),
         });
-        let left_out = skipped.iter().map(|deployment| SkippedJson {
+        let skipped = text.skipped.iter().map(|deployment| SkippedJson {
             name: deployment.name,
-            why: &deployment.reason,
+            reason: &deployment.reason,
         });
         Self {
             deployments: deployments.collect(),
-            left_out: left_out.collect(),
+            skipped: skipped.collect(),
         }
     }
 }
 
+/// The output of `lbsim drill --json` if the drill cannot run. The message also goes to standard
+/// error.
+#[derive(Serialize)]
+pub struct DrillErrorJson {
+    /// The error message, which may have several lines.
+    error: String,
+    /// The exit code of the command.
+    exit_code: u8,
+}
+
+impl DrillErrorJson {
+    /// Converts the error that ended a drill.
+    pub fn new(error: &CliError) -> Self {
+        Self {
+            error: plain(&error.to_string()),
+            exit_code: error.code,
+        }
+    }
+}
+
+/// A Deployment that was drilled.
 #[derive(Serialize)]
 struct DeploymentJson<'a> {
+    /// The name of the Deployment.
     name: &'a str,
+    /// Its results, without headroom and minimum server count.
     drill: DrillJson<'a>,
 }
 
+/// A Deployment that could not be drilled.
 #[derive(Serialize)]
 struct SkippedJson<'a> {
+    /// The name of the Deployment.
     name: &'a str,
-    why: &'a str,
+    /// Why it could not be imported.
+    reason: &'a str,
 }
 
+/// One test in the old and the new version.
 #[derive(Serialize)]
-struct ComparisonJson<'a> {
-    name: &'a str,
+struct TestComparisonJson<'a> {
+    /// The stable ID of the test.
+    id: &'a str,
+    /// What happens in the test.
+    description: &'a str,
+    /// The result of the old version. `null` if the test does not apply to it.
     old: Option<MeasurementJson>,
+    /// The result of the new version. `null` if the test does not apply to it.
     new: Option<MeasurementJson>,
-    /// Whether this test makes the command fail.
-    fails: bool,
+    /// How the new version compares with the old one.
+    trend: TrendJson,
+    /// Whether the test fails in the new version, and either is required or did not fail before.
+    blocks: bool,
 }
 
+impl<'a> TestComparisonJson<'a> {
+    fn new(test: &'a TestComparison) -> Self {
+        Self {
+            id: &test.id,
+            description: &test.description,
+            old: test.old.as_ref().map(MeasurementJson::new),
+            new: test.new.as_ref().map(MeasurementJson::new),
+            trend: match test.trend() {
+                Trend::Worse => TrendJson::Worse,
+                Trend::Neutral => TrendJson::Neutral,
+                Trend::Better => TrendJson::Better,
+                Trend::NotComparable => TrendJson::NotComparable,
+            },
+            blocks: test.blocks(),
+        }
+    }
+}
+
+/// How the new version compares with the old one in a test.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum TrendJson {
+    /// The new version does worse.
+    Worse,
+    /// Nothing differs significantly, or one metric is better and another is worse.
+    Neutral,
+    /// The new version does better.
+    Better,
+    /// The test applies to only one of the versions.
+    NotComparable,
+}
+
+/// A line that only one version of a configuration has. Its values are omitted, because they may be
+/// secrets.
+#[derive(Serialize)]
+struct ChangedLineJson<'a> {
+    /// The file that has the line.
+    file: &'a str,
+    /// The line number, starting at 1.
+    line: usize,
+    /// The name of the directive. `null` if lbsim does not know it.
+    directive: Option<&'a str>,
+}
+
+impl<'a> ChangedLineJson<'a> {
+    fn new(line: &'a ChangedLine) -> Self {
+        Self {
+            file: &line.file,
+            line: line.number,
+            directive: line.directive.as_deref(),
+        }
+    }
+}
+
+/// One limit of the SLO.
 #[derive(Serialize)]
 struct BoundJson<'a> {
+    /// The name of the metric, such as `latency_ms_p99`.
     metric: &'a str,
+    /// The operator, such as `<=`.
     comparison: &'static str,
+    /// The limit, in the unit of the metric.
     bound: f64,
 }
 
@@ -173,70 +273,102 @@ impl<'a> BoundJson<'a> {
     }
 }
 
+/// Whether a result meets the SLO.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum StatusJson {
+    /// The SLO is met throughout the test.
+    Pass,
+    /// The SLO is met overall, but violated for a few seconds. The test passes.
+    Warn,
+    /// The SLO is violated.
+    Fail,
+}
+
+/// The result of one configuration in one test.
 #[derive(Serialize)]
 struct MeasurementJson {
-    /// The SLO status.
-    objective: &'static str,
-    /// The error rate.
-    failed_share: f64,
-    /// One entry: the p99 latency under the name of its metric, which differs for an LLM.
-    #[serde(flatten)]
-    p99: BTreeMap<String, Option<f64>>,
-    /// The time in violation of the SLO.
-    trouble_s: f64,
+    /// Whether the result meets the SLO.
+    status: StatusJson,
+    /// The fraction of requests that failed, from 0 to 1.
+    error_rate: f64,
+    /// The error rate that the test causes by making all servers fail. It is subtracted from
+    /// `error_rate` before the SLO is checked.
+    unavoidable_error_rate: f64,
+    /// The p99 latency. `null` if no request completed.
+    latency_ms_p99: Option<f64>,
+    /// For LLM servers, the p99 time to first token. Otherwise `null`.
+    ttft_ms_p99: Option<f64>,
+    /// The time from the start of the fault to the end of the last SLO violation, or 0.
+    violation_s: f64,
 }
 
 impl MeasurementJson {
     fn new(measurement: &Measurement) -> Self {
-        let latency_metric = default_latency_metric(&measurement.point.scenario);
+        let is_llm = is_first_token_latency(measurement);
         Self {
-            objective: status_word(measurement.status),
-            failed_share: measurement.error_rate,
-            p99: BTreeMap::from([(latency_metric.to_string(), measurement.p99_ms)]),
-            trouble_s: seconds(measurement.violation_ns),
+            status: match measurement.status {
+                SloStatus::Met => StatusJson::Pass,
+                SloStatus::TransientViolation => StatusJson::Warn,
+                SloStatus::Violated => StatusJson::Fail,
+            },
+            error_rate: measurement.error_rate,
+            unavoidable_error_rate: measurement.unavoidable_error_rate,
+            latency_ms_p99: if is_llm {
+                measurement.point.mean(MetricId::LatencyMsP99)
+            } else {
+                measurement.p99_ms
+            },
+            ttft_ms_p99: measurement.p99_ms.filter(|_| is_llm),
+            violation_s: seconds(measurement.violation_ns),
         }
     }
 }
 
+/// One failure test and its results.
 #[derive(Serialize)]
 struct TestJson<'a> {
-    name: &'a str,
-    #[serde(rename = "today")]
+    /// The stable ID of the test, such as `server-5xx`.
+    id: &'a str,
+    /// What happens in the test.
+    description: &'a str,
+    /// The result with the current configuration.
     current: MeasurementJson,
-    /// One result for each item of [`DrillJson::changes`].
-    #[serde(rename = "with")]
+    /// The result with each item of `recommendations`, in the same order.
     with_changes: Vec<MeasurementJson>,
 }
 
 impl<'a> TestJson<'a> {
     fn new(result: &'a TestResult) -> Self {
+        let with_changes = result.with_changes.iter();
         Self {
-            name: &result.test.id,
+            id: &result.test.id,
+            description: &result.test.description,
             current: MeasurementJson::new(&result.current),
-            with_changes: result
-                .with_changes
-                .iter()
-                .map(MeasurementJson::new)
-                .collect(),
+            with_changes: with_changes.map(MeasurementJson::new).collect(),
         }
     }
 }
 
+/// A configuration change that fixes or improves a failing test.
 #[derive(Serialize)]
 struct RecommendationJson<'a> {
-    #[serde(rename = "line")]
-    name: &'a str,
-    #[serde(rename = "lines")]
+    /// The directives of the change, on one line.
+    summary: &'a str,
+    /// A unified diff against your configuration file, for `patch -p0`. `null` if there is no such
+    /// file, or if the change needs manual work; see `directives`.
+    diff: Option<String>,
+    /// The configuration lines to write.
     directives: Vec<DirectiveJson<'a>>,
-    /// The edits to the user's file. Empty if there is no file or the change needs manual work.
-    edits: Vec<EditJson>,
+    /// The scenario settings that simulate the change.
     settings: &'a toml::Table,
-    #[serde(rename = "cures")]
-    fixed: Vec<&'a str>,
-    #[serde(rename = "eases")]
-    improved: Vec<&'a str>,
-    #[serde(rename = "costs")]
-    regressed: Vec<&'a str>,
+    /// The IDs of the tests that fail now and pass with the change.
+    fixes: Vec<&'a str>,
+    /// The IDs of the tests that still fail, but with less than half of the impact.
+    improves: Vec<&'a str>,
+    /// The IDs of the tests whose error rate or p99 is significantly higher with the change.
+    regresses: Vec<&'a str>,
+    /// What to check before applying the change. Show these wherever you show the change.
     risks: Vec<String>,
 }
 
@@ -247,26 +379,28 @@ impl<'a> RecommendationJson<'a> {
         file: Option<&ConfigFile>,
     ) -> Self {
         let change = &recommendation.change;
-        let edits = file.and_then(|file| change.edits(file)).unwrap_or_default();
+        let diff = file.and_then(|file| steps::diff(change, file));
         Self {
-            name: &change.name,
+            summary: &change.name,
+            diff: diff.map(|lines| lines.iter().map(|line| line.to_string() + "\n").collect()),
             directives: change.directives.iter().map(DirectiveJson::new).collect(),
-            edits: edits.into_iter().map(EditJson::new).collect(),
             settings: &change.settings,
-            fixed: test_names(report, &recommendation.fixed),
-            improved: test_names(report, &recommendation.improved),
-            regressed: test_names(report, &recommendation.regressed),
+            fixes: test_ids(report, &recommendation.fixed),
+            improves: test_ids(report, &recommendation.improved),
+            regresses: test_ids(report, &recommendation.regressed),
             risks: change.risks.iter().map(changes::risk).collect(),
         }
     }
 }
 
+/// One line of a recommended change.
 #[derive(Serialize)]
 struct DirectiveJson<'a> {
+    /// The line, in the syntax of the proxy.
     text: &'a str,
-    #[serde(rename = "where")]
+    /// Where the line belongs, in words.
     location: String,
-    /// The parts of `text` that the user has to replace.
+    /// The parts of `text` that you have to replace with your own values.
     placeholders: Vec<&'static str>,
 }
 
@@ -280,34 +414,16 @@ impl<'a> DirectiveJson<'a> {
     }
 }
 
-#[derive(Serialize)]
-struct EditJson {
-    /// The number of the first line that is replaced, starting at 1.
-    line: usize,
-    /// The number of lines that are replaced. It is 0 for an insertion before `line`.
-    replaces: usize,
-    text: String,
-}
-
-impl EditJson {
-    fn new(edit: Edit) -> Self {
-        Self {
-            line: edit.lines.start,
-            replaces: edit.lines.len(),
-            text: edit.text,
-        }
-    }
-}
-
+/// The smallest fleet that passes the same tests as the current one, with 20% more traffic.
 #[derive(Serialize)]
 struct MinServersJson<'a> {
-    #[serde(rename = "own")]
+    /// The current number of servers.
     current: u32,
-    #[serde(rename = "enough")]
+    /// The number of servers that is needed. `null` if adding servers is not enough.
     required: Option<u32>,
-    /// The mean latency of the required fleet at baseline.
+    /// The mean latency of the required number of servers, without faults at the current traffic.
     latency_ms_mean: Option<f64>,
-    #[serde(rename = "too_few")]
+    /// The next smaller fleet. `null` if it was not tried.
     insufficient: Option<InsufficientJson<'a>>,
 }
 
@@ -322,59 +438,81 @@ impl<'a> MinServersJson<'a> {
             insufficient: insufficient.map(|insufficient| InsufficientJson {
                 servers: insufficient.fleet.count,
                 test: &insufficient.test,
-                measurement: MeasurementJson::new(&insufficient.fleet.measurement),
+                result: MeasurementJson::new(&insufficient.fleet.measurement),
             }),
         }
     }
 }
 
+/// A fleet that is too small.
 #[derive(Serialize)]
 struct InsufficientJson<'a> {
+    /// The number of servers.
     servers: u32,
-    #[serde(rename = "accident")]
+    /// The ID of the test that rules this number out.
     test: &'a str,
-    #[serde(rename = "figures")]
-    measurement: MeasurementJson,
+    /// The result of that test. It may meet the SLO, but by too small a margin.
+    result: MeasurementJson,
 }
 
+/// The quantity that a headroom search increases, which sets the unit of its levels.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum StressJson {
+    /// The number of servers that crash at the same time.
+    ServerLoss,
+    /// Additional lasting traffic, in percent.
+    Traffic,
+    /// Additional traffic until the autoscaler has added servers, in percent.
+    TrafficBeforeScaling,
+}
+
+/// How much of one kind of stress the fleet tolerates.
 #[derive(Serialize)]
 struct HeadroomJson {
-    #[serde(rename = "what")]
-    stress: &'static str,
-    unit: &'static str,
-    /// The level at which the servers reach 90% utilization, if that ended the search.
-    #[serde(rename = "most")]
+    /// The quantity that is increased.
+    kind: StressJson,
+    /// The level at which the servers reach 90% utilization, if the search ends there.
     utilization_cap: Option<f64>,
-    /// The curve for the current configuration, then the one with the best recommendation.
-    curves: Vec<CurveJson>,
+    /// The search with the current configuration.
+    current: CurveJson,
+    /// The search with the best recommendation. `null` if there is none.
+    with_change: Option<CurveJson>,
 }
 
 impl HeadroomJson {
     fn new(headroom: &Headroom) -> Self {
         let axis = &headroom.axis;
         Self {
-            stress: sections::stress_name(axis.stress),
-            unit: sections::stress_unit(axis.stress),
+            kind: match axis.stress {
+                Stress::ServerLoss => StressJson::ServerLoss,
+                Stress::SustainedTraffic => StressJson::Traffic,
+                Stress::TrafficBeforeScaling => StressJson::TrafficBeforeScaling,
+            },
             utilization_cap: axis.is_capped_by_utilization.then_some(axis.max_level),
-            curves: headroom.curves().map(CurveJson::new).collect(),
+            current: CurveJson::new(&headroom.current),
+            with_change: headroom.with_change.as_ref().map(CurveJson::new),
         }
     }
 }
 
+/// The headroom of one configuration.
 #[derive(Serialize)]
 struct CurveJson {
-    #[serde(rename = "holds")]
+    /// The highest level up to which the SLO is met.
     max_passing: f64,
-    #[serde(rename = "breaks")]
+    /// The lowest level that violates the SLO. `null` if all simulated levels pass.
     min_failing: Option<f64>,
-    /// Each simulated level with its result.
-    points: Vec<(f64, MeasurementJson)>,
+    /// The simulated levels, in ascending order.
+    points: Vec<ProbeJson>,
 }
 
 impl CurveJson {
     fn new(curve: &Curve) -> Self {
-        let probes = curve.probes.iter();
-        let points = probes.map(|probe| (probe.level, MeasurementJson::new(&probe.measurement)));
+        let points = curve.probes.iter().map(|probe| ProbeJson {
+            level: probe.level,
+            result: MeasurementJson::new(&probe.measurement),
+        });
         Self {
             max_passing: curve.max_passing,
             min_failing: curve.min_failing,
@@ -383,37 +521,71 @@ impl CurveJson {
     }
 }
 
+/// One run of a headroom search.
+#[derive(Serialize)]
+struct ProbeJson {
+    /// The number of crashed servers, or the additional traffic in percent.
+    level: f64,
+    /// The result at that level.
+    result: MeasurementJson,
+}
+
+/// Something that the drill assumed.
 #[derive(Serialize)]
 struct AssumptionJson<'a> {
+    /// The assumption, as a sentence.
     text: String,
-    /// The scenario key that overrides the assumption. Empty if `text` names it or there is none.
-    key: &'static str,
-    #[serde(rename = "ask")]
+    /// The scenario key that overrides it, if there is one.
+    key: Option<&'a str>,
+    /// How to find the real value. It is set only for assumptions that all results depend on.
     hint: Option<&'a str>,
-    #[serde(rename = "otherwise")]
+    /// Another value that was simulated too. `null` if none was.
     alternative: Option<String>,
-    /// The tests that go from passing to failing, or the reverse, with the alternative.
-    #[serde(rename = "changes")]
-    flipped: Vec<&'a str>,
+    /// The IDs of the tests that go from passing to failing, or the reverse, with the alternative.
+    affected_tests: Vec<&'a str>,
 }
 
 impl<'a> AssumptionJson<'a> {
-    fn new(report: &'a DrillReport, sensitivity: &'a Sensitivity) -> Self {
-        let text = assumptions::describe(&sensitivity.assumption);
+    /// Converts an assumption whose alternative was not simulated.
+    fn new(assumption: &'a Assumption) -> Self {
+        let text = assumptions::describe(assumption);
         Self {
             text: text.statement,
-            key: text.key.unwrap_or_default(),
-            hint: match &sensitivity.assumption {
+            key: text.key,
+            hint: match assumption {
                 Assumption::Load { hint, .. } => Some(hint),
                 _ => None,
             },
-            alternative: text.alternative,
-            flipped: test_names(report, &sensitivity.flipped),
+            alternative: None,
+            affected_tests: Vec::new(),
+        }
+    }
+
+    /// Converts an assumption of `report`, with the effect of its alternative if that is known.
+    fn checked(report: &'a DrillReport, sensitivity: &'a Sensitivity) -> Self {
+        let alternative = assumptions::describe(&sensitivity.assumption).alternative;
+        Self {
+            alternative: alternative.filter(|_| report.is_complete()),
+            affected_tests: test_ids(report, &sensitivity.flipped),
+            ..Self::new(&sensitivity.assumption)
         }
     }
 }
 
-fn test_names<'a>(report: &'a DrillReport, tests: &[TestId]) -> Vec<&'a str> {
-    let names = tests.iter().map(|id| report.tests[*id].test.id.as_str());
-    names.collect()
+/// The messages of the import.
+#[derive(Serialize)]
+struct ImportNotesJson {
+    /// What was read from the files.
+    notes: Vec<String>,
+    /// What lbsim does not simulate, or what looks wrong.
+    warnings: Vec<String>,
+}
+
+impl ImportNotesJson {
+    fn new(import: &ImportedScenario) -> Self {
+        Self {
+            notes: import.notes.iter().map(ToString::to_string).collect(),
+            warnings: import.warnings.iter().map(ToString::to_string).collect(),
+        }
+    }
 }

@@ -1,13 +1,13 @@
 //! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
 use lbsim_analysis::drill::{
-    self, Change, DrillReport, DrillTarget, Measurement, SloStatus, TestId,
+    self, Change, DrillReport, DrillTarget, Measurement, Slo, SloStatus, TestId,
 };
 use lbsim_analysis::scenario::has_any_key;
 use lbsim_import::proxy::patch::ConfigFile;
 use lbsim_render::error::CliError;
 use lbsim_render::html::animation_sides;
-use lbsim_render::text::drill::format::{rounds_to_zero_percent, slo_bounds};
+use lbsim_render::text::drill::format::slo_bounds;
 use lbsim_render::text::drill::table::Cell;
 use lbsim_render::text::drill::{page, steps, summary};
 use serde::Serialize;
@@ -92,12 +92,12 @@ struct ResultJson {
 }
 
 impl ResultJson {
-    fn new(measurement: &Measurement) -> Self {
-        let cell = Cell::new(measurement);
+    fn new(slo: &Slo, measurement: &Measurement) -> Self {
+        let cell = Cell::new(slo, measurement);
         Self {
             status: measurement.status,
-            symbol: cell.symbol,
-            has_errors: !rounds_to_zero_percent(measurement.error_rate),
+            symbol: cell.status,
+            has_errors: measurement.has_errors(),
             error_rate: cell.error_rate,
             p99: cell.p99,
         }
@@ -175,7 +175,7 @@ impl PageDrill<'_> {
         let steps = report.best().map(|best| steps::steps(&best.change, file));
         let steps = steps.into_iter().flatten().map(|step| StepJson {
             instruction: step.instruction,
-            lines: step.lines,
+            lines: step.lines.iter().map(ToString::to_string).collect(),
         });
         let status = match stage {
             Stage::SomeTests => {
@@ -213,7 +213,10 @@ impl PageDrill<'_> {
             name: result.test.id.clone(),
             title: page::test_title(report, result),
             outcome: has_outcome.then(|| page::test_outcome(report, id)),
-            results: result.measurements().map(ResultJson::new).collect(),
+            results: result
+                .measurements()
+                .map(|measurement| ResultJson::new(&report.slo, measurement))
+                .collect(),
             animations: animation_sides(report, &self.target.builder)
                 .iter()
                 .map(|sides| self.animation_json(&result.test, sides))

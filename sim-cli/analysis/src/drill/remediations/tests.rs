@@ -278,7 +278,8 @@ fn each_tier_gets_tests_and_changes_and_some_changes_span_tiers() {
     );
     // An existing limit on calls keeps its value.
     let lines = change_names(include_str!("../../../../../data/scenarios/database.toml"));
-    let pool = "shop: at most 10 calls at once, and others fail without waiting";
+    let pool =
+        "shop: a limit of 10 concurrent calls, with further calls rejected instead of queued";
     assert!(lines.iter().any(|line| line == pool), "{lines:#?}");
     let for_single_server = lines
         .iter()

@@ -1,88 +1,160 @@
 //! The wording for each assumption that a drill can make.
 
-use lbsim_analysis::drill::{Assumption, FAST_FAILOVER_NS, SHORT_DELAY_NS};
+use lbsim_analysis::drill::{
+    Assumption, DrillReport, FAST_FAILOVER_NS, SHORT_DELAY_NS, Sensitivity, TestId,
+};
 
-use crate::format::number::{count, format_rounded_duration, pluralize};
+use super::Detail;
+use super::format::{list_ids, test_ids};
+use crate::format::facts::Facts;
+use crate::format::number::{format_rounded_duration, pluralize, rate};
 
 /// An assumption in words.
-pub struct AssumptionText {
-    /// What is assumed.
+pub struct AssumptionText<'a> {
+    /// What the assumption is about, as the label of a row.
+    pub topic: &'static str,
+    /// What is assumed, as a sentence.
     pub statement: String,
-    /// The scenario key that overrides the assumption, unless the statement names it.
-    pub key: Option<&'static str>,
-    /// The alternative that the drill tries, as a phrase such as `with 200 µs`.
+    /// The scenario key that overrides the assumption.
+    pub key: Option<&'a str>,
+    /// The other value that the drill tries, such as `200 µs`.
     pub alternative: Option<String>,
 }
 
 /// Returns the wording for `assumption`.
-pub fn describe(assumption: &Assumption) -> AssumptionText {
-    let statement_only = |statement: &str| AssumptionText {
-        statement: statement.to_owned(),
-        key: None,
-        alternative: None,
-    };
-    match assumption {
+pub fn describe(assumption: &Assumption) -> AssumptionText<'_> {
+    let (topic, statement, key, alternative) = match assumption {
         Assumption::Load {
             key,
             value,
             is_service_time,
             ..
-        } => AssumptionText {
-            statement: format!("`{key}` = {value}"),
-            key: None,
-            alternative: is_service_time
-                .then(|| "with twice the time and twice the slots".to_owned()),
-        },
-        Assumption::FaultsIgnored => {
-            statement_only("the faults of the file are left out here: `[[drill.tests]]` takes them")
-        }
-        Assumption::CurrentPolicy { name } => AssumptionText {
-            statement: format!("today's policy is `{name}`"),
-            key: Some("policy"),
-            alternative: None,
-        },
-        Assumption::BurstIgnored => {
-            statement_only("the burst of requests in the file is left out here")
-        }
+        } => (
+            "Load",
+            format!("lbsim assumed `{key} = {value}`."),
+            Some(key.as_str()),
+            is_service_time.then(|| "twice the service time and twice the concurrency".to_owned()),
+        ),
+        Assumption::FaultsIgnored => (
+            "Faults",
+            "The drill ignores the scenario's own faults. To test them, add them under \
+             `[[drill.tests]]`."
+                .to_owned(),
+            None,
+            None,
+        ),
+        Assumption::CurrentPolicy { name } => (
+            "Policy",
+            format!("Your current policy is `{name}`."),
+            Some("policy"),
+            None,
+        ),
+        Assumption::BurstIgnored => (
+            "Traffic",
+            "The drill ignores the scenario's traffic burst.".to_owned(),
+            None,
+            None,
+        ),
         Assumption::TraceAveraged { rate_per_s } => {
-            let rate = rate_per_s.map(|rate| format!(", {} a second", count(rate)));
-            statement_only(&format!(
-                "requests come at random, at the mean rate of the recorded ones{}: at their peak \
-                 there are more",
-                rate.unwrap_or_default()
-            ))
+            let mean = rate_per_s.map(|per_s| format!(" ({})", rate(per_s)));
+            let statement = format!(
+                "Requests arrive at the mean rate of your log{}. Its peaks are higher.",
+                mean.unwrap_or_default()
+            );
+            ("Traffic", statement, None, None)
         }
-        Assumption::NetworkDelay { round_trip_ns } => AssumptionText {
-            statement: format!(
-                "a request needs {} to a server and back",
+        Assumption::NetworkDelay { round_trip_ns } => (
+            "Network",
+            format!(
+                "A round trip from a load balancer to a server takes {}.",
                 format_rounded_duration(*round_trip_ns)
             ),
-            key: Some("network"),
-            alternative: Some(format!(
-                "with {}",
-                format_rounded_duration(2.0 * SHORT_DELAY_NS as f64)
-            )),
-        },
-        Assumption::BalancerCount { count, alternative } => AssumptionText {
-            statement: pluralize((*count).into(), "load balancer"),
-            key: Some("nodes.count"),
-            alternative: Some(format!("with {alternative}")),
-        },
-        Assumption::EvenZoneTraffic => AssumptionText {
-            statement: "as many requests enter in each zone".to_owned(),
-            key: Some("nodes.traffic"),
-            alternative: Some("with shares like those of the servers".to_owned()),
-        },
-        Assumption::FailoverDelay { delay_ns } => AssumptionText {
-            statement: format!(
-                "who uses a load balancer that dies gets another one after {}",
+            Some("network"),
+            Some(format_rounded_duration(2.0 * SHORT_DELAY_NS as f64)),
+        ),
+        Assumption::BalancerCount { count, alternative } => (
+            "Balancers",
+            format!("You run {}.", pluralize((*count).into(), "load balancer")),
+            Some("nodes.count"),
+            Some(pluralize((*alternative).into(), "load balancer")),
+        ),
+        Assumption::EvenZoneTraffic => (
+            "Zones",
+            "Each zone receives the same traffic.".to_owned(),
+            Some("nodes.traffic"),
+            Some("traffic in proportion to each zone's servers".to_owned()),
+        ),
+        Assumption::FailoverDelay { delay_ns } => (
+            "Failover",
+            format!(
+                "Clients take {} to switch from a crashed load balancer to another.",
                 format_rounded_duration(*delay_ns as f64)
             ),
-            key: Some("nodes.failover_delay"),
-            alternative: Some(format!(
-                "after {}",
-                format_rounded_duration(FAST_FAILOVER_NS as f64)
-            )),
-        },
+            Some("nodes.failover_delay"),
+            Some(format_rounded_duration(FAST_FAILOVER_NS as f64)),
+        ),
+    };
+    AssumptionText {
+        topic,
+        statement,
+        key,
+        alternative,
     }
+}
+
+/// Warns that the results rest on assumed load, and says what to find out. It is empty if they do
+/// not.
+pub fn load_warning<'a>(assumptions: impl IntoIterator<Item = &'a Assumption>) -> Facts {
+    let mut lines = Vec::new();
+    for assumption in assumptions {
+        if let Assumption::Load { hint, .. } = assumption {
+            lines.extend([describe(assumption).statement, format!("  {hint}")]);
+        }
+    }
+    if !lines.is_empty() {
+        lines.push("All results depend on this. Pass real values with --set KEY=VALUE.".to_owned());
+    }
+    Facts::new().rows("Warning", lines)
+}
+
+/// Lists the assumptions, each with the tests whose status depends on it.
+///
+/// The brief list omits those that were checked and decide no test, and those that
+/// [`load_warning`] covers.
+pub(super) fn list(report: &DrillReport, detail: Detail) -> Facts {
+    let mut facts = Facts::new();
+    for Sensitivity {
+        assumption,
+        flipped,
+    } in &report.assumptions
+    {
+        let text = describe(assumption);
+        let alternative = text.alternative.filter(|_| report.is_complete());
+        let is_load = matches!(assumption, Assumption::Load { .. });
+        if detail == Detail::Brief && flipped.is_empty() && (alternative.is_some() || is_load) {
+            continue;
+        }
+        let consequence = alternative.map(|value| describe_flips(report, &value, flipped));
+        let key = text.key.filter(|_| !is_load);
+        let hint = key.map(|key| format!("To change this, set `{key}`."));
+        let follow_up: Vec<String> = consequence.into_iter().chain(hint).collect();
+        let lines = format!("{}\n{}", text.statement, follow_up.join(" "));
+        facts.push(text.topic, lines.trim_end());
+    }
+    facts
+}
+
+/// Says which tests would fail and which would pass with the `alternative` to an assumption.
+fn describe_flips(report: &DrillReport, alternative: &str, flipped: &[TestId]) -> String {
+    if flipped.is_empty() {
+        return format!("With {alternative}, the same tests pass.");
+    }
+    let (would_pass, would_fail): (Vec<TestId>, Vec<TestId>) =
+        flipped.iter().partition(|id| report.tests[**id].fails());
+    let clauses: Vec<String> = [("fail", would_fail), ("pass", would_pass)]
+        .into_iter()
+        .filter(|(_, tests)| !tests.is_empty())
+        .map(|(verb, tests)| format!("{} would {verb}", list_ids(test_ids(report, &tests))))
+        .collect();
+    format!("With {alternative}, {}.", clauses.join(", and "))
 }

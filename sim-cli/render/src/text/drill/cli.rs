@@ -1,15 +1,87 @@
 //! The parts of a drill's output that only the command line has: progress messages, closing hints,
 //! and the overview of a Kubernetes namespace.
 
-use std::fmt::Write;
+use std::fmt::{self, Display};
 use std::path::Path;
 
-use lbsim_analysis::drill::{DrillReport, Progress, TestResult};
+use lbsim_analysis::drill::{DrillReport, Progress};
 use lbsim_import::ImportedScenario;
+use sim_core::settings::nearest;
 
-use super::format::errors_and_p99;
-use super::summary::{assumptions_warning, worst_test_and_fix};
-use crate::format::number::pluralize;
+use super::format::{count_tests, p99};
+use super::{Detail, DrillText};
+use crate::format::facts::Facts;
+use crate::format::number::{percentage, pluralize};
+use crate::format::table::Table;
+use crate::format::{style, wrap, wrap_after};
+
+/// Formats an intermediate result, so that a user who stops the drill has learned something.
+pub fn progress(event: &Progress<'_>) -> String {
+    let Progress::SearchStarted {
+        failing,
+        candidate_count,
+    } = event;
+    format!(
+        "{} the SLO. Trying {}...",
+        count_tests(failing.len(), "violates", "violate"),
+        pluralize(*candidate_count as u64, "configuration change")
+    )
+}
+
+/// Formats the error for a `--test` that is none of the `known` test IDs.
+pub fn unknown_test(id: &str, known: &[&str]) -> String {
+    let suggestion = nearest(id, known).map(|near| format!("did you mean `{near}`?"));
+    let all = format!("these tests apply: {}", known.join(", "));
+    let hints = suggestion.into_iter().chain([all]);
+    let hints: String = hints.map(|hint| wrap_after("  help: ", &hint)).collect();
+    format!(
+        "no failure test `{id}` applies to this scenario\n{}",
+        hints.trim_end()
+    )
+}
+
+/// How the user can repeat a test on the real proxy with `lbsim verify`.
+pub struct VerifyHint<'a> {
+    /// The scenario. `None` if the drill imported it, so that the user has to save it first.
+    pub scenario: Option<&'a str>,
+    /// The proxy's configuration file.
+    pub config_file: &'a str,
+    /// The name of the proxy, such as `HAProxy`.
+    pub proxy_title: &'a str,
+}
+
+impl Display for VerifyHint<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (file, proxy) = (self.config_file, self.proxy_title);
+        match self.scenario {
+            Some(scenario) => write!(
+                f,
+                "To repeat a test on a local {proxy}, run `lbsim verify {scenario} {file}`."
+            ),
+            None => write!(
+                f,
+                "To repeat a test on a local {proxy}, see `lbsim verify --help`."
+            ),
+        }
+    }
+}
+
+/// Formats the closing hints. `html_file` is the report that was written, if any.
+pub fn footer(detail: Detail, html_file: Option<&Path>, verify: Option<&VerifyHint<'_>>) -> String {
+    let options = match (detail, html_file) {
+        (Detail::Brief, None) => {
+            "Rerun with --verbose for all details, or with --html FILE for a report to share."
+        }
+        (Detail::Brief, Some(_)) => "Rerun with --verbose for all details.",
+        (Detail::Verbose, None) => "Rerun with --html FILE for a report to share.",
+        (Detail::Verbose, Some(_)) => "",
+    };
+    let written = html_file.map(|file| format!("Wrote the HTML report to {}.", file.display()));
+    let verify = verify.map(ToString::to_string);
+    let lines = [written.as_deref(), Some(options), verify.as_deref()];
+    let lines = lines.into_iter().flatten().filter(|line| !line.is_empty());
+    format!("\n{}", lines.map(wrap).collect::<String>())
+}
 
 /// The drill of one Deployment in a namespace.
 pub struct DeploymentReport<'a> {
@@ -17,6 +89,8 @@ pub struct DeploymentReport<'a> {
     pub name: &'a str,
     /// The results.
     pub report: DrillReport,
+    /// The import that produced its scenario.
+    pub import: Option<ImportedScenario>,
 }
 
 /// A Deployment that could not be drilled.
@@ -27,76 +101,76 @@ pub struct SkippedDeployment<'a> {
     pub reason: String,
 }
 
-/// Formats an intermediate result, so that a user who stops the drill has learned something.
-pub fn progress(event: &Progress<'_>) -> String {
-    let Progress::SearchStarted {
-        failing,
-        candidate_count,
-    } = event;
-    let mut text = "these break the objective:\n".to_owned();
-    for result in failing {
-        let metrics = errors_and_p99(&result.current);
-        let _ = writeln!(text, "  {}: {metrics}", result.test.id);
-    }
-    format!(
-        "{text}trying {}",
-        pluralize(*candidate_count as u64, "change")
-    )
+/// The drills of all Deployments in a namespace.
+pub struct NamespaceText<'a> {
+    /// The Deployments that were drilled, worst first.
+    pub drilled: &'a [DeploymentReport<'a>],
+    /// The other Deployments.
+    pub skipped: &'a [SkippedDeployment<'a>],
+    /// Whether the user selected only some of the tests.
+    pub is_partial: bool,
+    /// How much to show.
+    pub detail: Detail,
 }
 
-/// Names the required tests that fail, and says where the HTML report is or how to get one.
-pub fn footer(failing_required: &[&TestResult], html_file: Option<&Path>) -> String {
-    let mut text = String::new();
-    if !failing_required.is_empty() {
-        let names = failing_required.iter().map(|result| &*result.test.id);
-        let names: Vec<&str> = names.collect();
-        let _ = writeln!(text, "\nFAIL  must do no harm: {}", names.join("; "));
+impl<'a> NamespaceText<'a> {
+    /// Returns the output for one of the drilled Deployments.
+    pub const fn for_deployment(&self, deployment: &'a DeploymentReport<'a>) -> DrillText<'a> {
+        DrillText {
+            report: &deployment.report,
+            file: None,
+            import: deployment.import.as_ref(),
+            failing_required: &[],
+            is_partial: self.is_partial,
+            detail: self.detail,
+        }
     }
-    match html_file {
-        Some(file) => format!("{text}\nthe report is in {}\n", file.display()),
-        None => format!(
-            "{text}\nadd --html FILE for a report to send, with a film of each accident that hurts\n"
-        ),
+
+    /// Returns the table with the worst test of each Deployment.
+    fn table(&self) -> Table {
+        let header = ["DEPLOYMENT", "FAILING TESTS", "WORST TEST", "ERRORS", "P99"];
+        let mut table = Table::new(header).numbers(1..2).numbers(3..);
+        for DeploymentReport { name, report, .. } in self.drilled {
+            let failing = format!("{} of {}", report.failing_count(), report.tests.count());
+            let worst = report.worst_failing().into_iter().flat_map(|worst| {
+                let errors = percentage(worst.current.error_rate);
+                [worst.test.id.clone(), errors, p99(&worst.current)]
+            });
+            table.push([(*name).to_owned(), failing].into_iter().chain(worst));
+        }
+        table
     }
 }
 
-/// Suggests repeating the drill on the real proxy. `scenario` is `None` if the drill imported its
-/// scenario, which the user then has to save first.
-pub fn prove_hint(scenario: Option<&str>, config_file: &str, proxy_title: &str) -> String {
-    let (preparation, scenario) = match scenario {
-        Some(scenario) => ("", scenario),
-        None => ("after `lbsim import ... > fleet.toml`, ", "fleet.toml"),
-    };
-    format!(
-        "{preparation}`lbsim verify {scenario} {config_file}` tries it on your own {proxy_title}\n"
-    )
-}
-
-/// Lists what an import has read, and what the user should check.
-pub fn import_notes(imported: &ImportedScenario) -> String {
-    let mut text = "\nread from your files\n".to_owned();
-    for finding in &imported.notes {
-        let _ = writeln!(text, "  {finding}");
+impl Display for NamespaceText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = pluralize(self.drilled.len() as u64, "Deployment");
+        writeln!(
+            f,
+            "Simulated failure tests on {count}. No real traffic was sent."
+        )?;
+        if !self.drilled.is_empty() {
+            write!(f, "\n{}", self.table())?;
+        }
+        if !self.skipped.is_empty() {
+            let mut reasons = Facts::new().indent(2);
+            for SkippedDeployment { name, reason } in self.skipped {
+                reasons.push(name, reason);
+            }
+            write!(f, "\n{}\n{reasons}", style::heading("Skipped"))?;
+        }
+        for deployment in self.drilled {
+            let text = self.for_deployment(deployment);
+            let title = style::heading(format!("== Deployment {} ==", deployment.name));
+            if self.detail == Detail::Verbose {
+                write!(f, "\n{title}\n{text}")?;
+            } else {
+                write!(f, "\n{title}\n{}", text.overview())?;
+                text.write_change(f)?;
+            }
+        }
+        f.write_str(
+            "\nRerun with --deployment NAME for the tests and the capacity of one Deployment.\n",
+        )
     }
-    for question in &imported.warnings {
-        let _ = writeln!(text, "  to check: {question}");
-    }
-    text
-}
-
-/// Formats the worst test and its fix for each Deployment of a namespace.
-pub fn namespace(drilled: &[DeploymentReport<'_>], skipped: &[SkippedDeployment<'_>]) -> String {
-    let mut text = String::new();
-    let mut add_entry = |name: &str, entry: &str| {
-        let indented = entry.trim_end().replace('\n', "\n  ");
-        let _ = writeln!(text, "{name}\n  {indented}\n");
-    };
-    for DeploymentReport { name, report } in drilled {
-        let entry = worst_test_and_fix(report, None) + &assumptions_warning(report.assumed());
-        add_entry(name, &entry);
-    }
-    for SkippedDeployment { name, reason } in skipped {
-        add_entry(name, &format!("Left out: {reason}."));
-    }
-    text + "`--cluster NAME` shows all accidents of one, and its reserve\n"
 }

@@ -1,11 +1,12 @@
 //! Describes the results of a drill in English.
 //!
-//! [`report`] is the terminal output of `lbsim drill`. The HTML report, the JSON output and the web
-//! page are assembled from the same parts.
+//! [`DrillText`] is the terminal output of `lbsim drill`. The HTML report, the JSON output and the
+//! web page are assembled from the same parts. Functions that return a sentence return plain text.
 
 pub mod assumptions;
 pub mod changes;
 pub mod cli;
+pub mod diff;
 pub mod format;
 pub mod page;
 pub mod regression;
@@ -14,35 +15,200 @@ pub mod steps;
 pub mod summary;
 pub mod table;
 
-use std::fmt::Write;
+use std::fmt::{self, Display};
 
-use lbsim_analysis::drill::DrillReport;
+use lbsim_analysis::drill::{DrillReport, TestId, TestResult};
+use lbsim_import::ImportedScenario;
 use lbsim_import::proxy::patch::ConfigFile;
 
-use self::sections::ScenarioKeys;
+use self::format::{count_tests, list_ids};
+use self::sections::Section;
+use self::table::ResultsTable;
+use crate::format::facts::Facts;
+use crate::format::number::pluralize;
+use crate::format::{style, wrap};
 
-/// Formats a whole report for the terminal. If the user's configuration `file` is known, the
-/// recommendations are given as edits to it.
-pub fn report(report: &DrillReport, file: Option<&ConfigFile>) -> String {
-    let mut text = format!(
-        "{}{}\n{}\n{}\n",
-        summary::summary(report, file),
-        summary::assumptions_warning(report.assumed()),
-        table::results_table(report).trim_fmt(),
-        table::legend(&report.slo, report.baseline()),
-    );
-    let sections = [
-        sections::recommendations(report, file),
-        sections::rejected_changes(report),
-        sections::hazards(report),
-        sections::causes(report),
-        sections::affinity_losses(report),
-        sections::headroom(report),
-        sections::min_servers(report),
-        sections::assumptions(report, ScenarioKeys::Shown),
-    ];
-    for section in sections.into_iter().flatten() {
-        let _ = write!(text, "\n{}\n{}", section.title, section.body);
+/// The first screen shows a diff of at most this many lines. A longer one repeats the same edit for
+/// each server.
+const MAX_BRIEF_DIFF_LINES: usize = 24;
+
+/// How much a report shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detail {
+    /// The failing tests, the recommended change with all its warnings, and the capacity.
+    Brief,
+    /// Also the passing tests, the other changes, all assumptions and the notes of the import.
+    Verbose,
+}
+
+/// The results of a drill, with everything else that is printed about it.
+#[derive(Clone, Copy)]
+pub struct DrillText<'a> {
+    /// The results.
+    pub report: &'a DrillReport,
+    /// The user's proxy configuration. If it is known, the recommended change is a diff against it.
+    pub file: Option<&'a ConfigFile>,
+    /// The import that produced the scenario, if the user gave logs or configuration files.
+    pub import: Option<&'a ImportedScenario>,
+    /// The tests that have to pass and do not.
+    pub failing_required: &'a [&'a TestResult],
+    /// Whether the user selected only some of the tests.
+    pub is_partial: bool,
+    /// How much to show.
+    pub detail: Detail,
+}
+
+impl DrillText<'_> {
+    /// Says what was simulated, against which SLO, and with what result.
+    pub fn overview(&self) -> Facts {
+        let required = self.failing_required.iter().map(|result| &*result.test.id);
+        summary::overview(self.report)
+            .row("Required", describe_failing_required(required))
+            .append(assumptions::load_warning(self.report.assumed()))
+            .append(sections::import_warnings(self.import, self.detail))
     }
-    text
+
+    /// Says what the best recommendation achieves, what its risks are, and how to apply it. Without
+    /// a recommendation, it says which changes were ruled out.
+    pub fn change_facts(&self) -> Facts {
+        let report = self.report;
+        let is_brief = self.detail == Detail::Brief;
+        if report.best().is_none() {
+            let hazards = report.hazards.iter().copied().map(changes::hazard);
+            return Facts::new().rows("Not tried", hazards.filter(|_| is_brief));
+        }
+        let partial = self.is_partial.then_some(
+            "The change was simulated only in the selected tests. Run the drill without --test \
+             before you apply it.",
+        );
+        let alternative = changes::alternative_hint(report).filter(|_| is_brief);
+        changes::effects(report, 0)
+            .rows("Caution", partial)
+            .rows("Apply", steps::reload_instructions(report, self.file))
+            .rows("Alternative", alternative)
+    }
+
+    /// Returns the sections that follow the table of results.
+    pub fn sections(&self) -> Vec<Section> {
+        let report = self.report;
+        let mut sections = vec![
+            Section::new("Capacity", summary::capacity(report)),
+            Section::new("Assumptions", assumptions::list(report, self.detail)),
+        ];
+        if self.detail == Detail::Verbose {
+            sections.extend([
+                sections::failure_causes(report),
+                sections::violation_times(report),
+                sections::affinity_losses(report),
+                sections::other_changes(report),
+                sections::capacity_runs(report),
+                sections::import_notes(self.import),
+            ]);
+        }
+        sections.into_iter().flatten().collect()
+    }
+
+    /// Writes the best recommendation, or says why there is none.
+    fn write_change(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(best) = self.report.best() else {
+            if self.report.failing_count() > 0 {
+                writeln!(f, "\n{}", style::heading("No recommended change"))?;
+                f.write_str(&wrap(&changes::why_no_change(self.report)))?;
+            }
+            return write!(f, "{}", self.change_facts().indent(2));
+        };
+        writeln!(f, "\n{}", style::heading("Recommended change"))?;
+        let mut steps = steps::steps(&best.change, self.file);
+        let line_count: usize = steps.iter().map(|step| step.lines.len()).sum();
+        let is_shortened = self.file.is_some()
+            && self.detail == Detail::Brief
+            && line_count > MAX_BRIEF_DIFF_LINES;
+        if is_shortened {
+            steps = steps::steps(&best.change, None);
+        }
+        steps.iter().try_for_each(|step| write!(f, "{step}"))?;
+        if is_shortened {
+            writeln!(f, "--verbose prints this as a diff of {line_count} lines.")?;
+        }
+        write!(f, "\n{}", self.change_facts().indent(2))
+    }
+
+    /// Writes the table of results. The brief table has the tests that fail or that the change
+    /// makes worse, and the baseline. If no test fails, it has all tests.
+    fn write_results(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let report = self.report;
+        let shows_all =
+            self.detail == Detail::Verbose || self.is_partial || report.failing_count() == 0;
+        let is_shown = |(id, result): &(TestId, &TestResult)| {
+            let is_regressed = report
+                .best()
+                .is_some_and(|best| best.regressed.contains(id));
+            shows_all || result.fails() || is_regressed || *id == TestId::BASELINE
+        };
+        let (shown, hidden): (Vec<_>, Vec<_>) = report.worst_first().partition(is_shown);
+        let shown = shown.into_iter().map(|(_, result)| result);
+        let mut table = ResultsTable::for_change(report, 0, shown);
+        if !hidden.is_empty() {
+            let passing = count_tests(hidden.len(), "passes", "pass");
+            table.push_note(format!("Not shown: {passing}."));
+        }
+        write!(f, "\n{table}")
+    }
+
+    /// Writes the recommendations after the best, each with the tests that it affects.
+    fn write_alternatives(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let report = self.report;
+        for (index, alternative) in report.recommendations.iter().enumerate().skip(1) {
+            writeln!(f, "\n{}", style::heading("Alternative change"))?;
+            // The output has only one diff, so that `patch` cannot apply two changes.
+            for step in steps::steps(&alternative.change, None) {
+                write!(f, "{step}")?;
+            }
+            let affected = report
+                .worst_first()
+                .filter(|(id, result)| result.fails() || alternative.effect_on(*id).is_some());
+            let table = ResultsTable::for_change(report, index, affected.map(|(_, result)| result));
+            let effects = changes::effects(report, index).indent(2);
+            write!(f, "\n{effects}\n{table}")?;
+        }
+        Ok(())
+    }
+}
+
+impl Display for DrillText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", simulation_notice(self.report.tests.count()))?;
+        write!(f, "\n{}", self.overview())?;
+        self.write_change(f)?;
+        self.write_results(f)?;
+        if self.detail == Detail::Verbose {
+            self.write_alternatives(f)?;
+        }
+        let sections = self.sections();
+        sections.iter().try_for_each(|part| write!(f, "\n{part}"))
+    }
+}
+
+/// Says that `test_count` tests were simulated, and that production was left alone.
+pub fn simulation_notice(test_count: usize) -> String {
+    let tests = pluralize(test_count as u64, "failure test");
+    format!("Simulated {tests}. No real traffic was sent.")
+}
+
+/// Names the required tests that fail. Returns an empty string if there are none.
+fn describe_failing_required<'a>(ids: impl Iterator<Item = &'a str>) -> String {
+    let ids: Vec<&str> = ids.collect();
+    if ids.is_empty() {
+        return String::new();
+    }
+    format!(
+        "{}: {} in drill.required: {}",
+        style::fail("FAIL"),
+        count_tests(
+            ids.len(),
+            "violates the SLO and is",
+            "violate the SLO and are"
+        ),
+        list_ids(ids)
+    )
 }

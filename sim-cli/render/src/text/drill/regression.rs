@@ -1,16 +1,20 @@
 //! The output of `lbsim drill --against`.
 
-use std::fmt::Write;
-use std::iter::once;
+use std::fmt::{self, Display};
 
 use lbsim_analysis::drill::{Assumption, ChangedLine, RegressionReport, TestComparison, Trend};
+use lbsim_import::ImportedScenario;
 
-use super::summary::assumptions_warning;
-use super::table::{aligned_cell, empty_table, legend};
-use crate::format::number::pluralize;
+use super::assumptions::load_warning;
+use super::format::{count_tests, list_ids, slo_with_source};
+use super::sections::{import_notes, import_warnings};
+use super::table::{ResultsTable, TestRow};
+use super::{Detail, describe_failing_required, simulation_notice};
+use crate::format::facts::Facts;
+use crate::format::style;
 
-/// The most changed lines that are listed.
-const MAX_LISTED_LINES: usize = 10;
+/// The most changed lines that the brief output lists.
+const MAX_BRIEF_LINES: usize = 10;
 
 /// A comparison of two fleets, with everything that is printed about it.
 pub struct RegressionText<'a> {
@@ -24,99 +28,157 @@ pub struct RegressionText<'a> {
     pub unsimulated_lines: &'a [ChangedLine],
     /// The assumptions about the new fleet.
     pub assumptions: &'a [Assumption],
+    /// The import that produced the new fleet, if the user gave logs or configuration files.
+    pub import: Option<&'a ImportedScenario>,
+    /// How much to show.
+    pub detail: Detail,
+}
+
+/// A group of rows in the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Group {
+    Worse,
+    Mixed,
+    Better,
+    OneVersion,
+    Unchanged,
+}
+
+impl Group {
+    /// All groups in the order of the table, each with its title and its name in a count.
+    const ALL: [(Self, &str, &str); 5] = [
+        (Self::Worse, "Worse", "worse"),
+        (
+            Self::Mixed,
+            "Mixed (one metric is better, one worse)",
+            "mixed",
+        ),
+        (Self::Better, "Better", "better"),
+        (
+            Self::OneVersion,
+            "In only one version",
+            "in only one version",
+        ),
+        (Self::Unchanged, "Unchanged", "unchanged"),
+    ];
+
+    fn for_test(test: &TestComparison) -> Self {
+        match test.trend() {
+            Trend::Worse => Self::Worse,
+            Trend::Neutral if test.has_worse_metric() => Self::Mixed,
+            Trend::Neutral => Self::Unchanged,
+            Trend::Better => Self::Better,
+            Trend::NotComparable => Self::OneVersion,
+        }
+    }
 }
 
 impl RegressionText<'_> {
-    /// Formats the verdict, the table of differences and the warnings.
-    pub fn full(&self) -> String {
-        self.verdict() + &self.table() + &assumptions_warning(self.assumptions)
-    }
-
-    /// Formats the verdict and the warnings, without the table.
-    pub fn summary(&self) -> String {
-        self.verdict() + &assumptions_warning(self.assumptions)
-    }
-
-    /// Counts the failing tests of each fleet, and names those that block the new one.
-    fn verdict(&self) -> String {
-        let (old, new, tests) = (self.old_name, self.new_name, &self.report.tests);
-        let mut text = self.unsimulated_lines_warning();
-        let _ = writeln!(
-            text,
-            "{new} breaks the objective in {} of {}, {old} in {}.",
-            tests.iter().filter(|test| test.new_fails()).count(),
-            pluralize(tests.len() as u64, "accident"),
-            tests.iter().filter(|test| test.old_fails()).count(),
-        );
-        let blocking = tests.iter().filter(|test| test.blocks());
+    /// Names the tests that make the command fail, or says that there are none.
+    fn verdict(&self) -> Vec<String> {
+        let blocking = self.report.tests.iter().filter(|test| test.blocks());
         let (required, newly_failing): (Vec<&TestComparison>, Vec<_>) =
             blocking.partition(|test| test.is_required);
-        for (reason, tests) in [
-            ("must do no harm".to_owned(), required),
-            (
-                format!("breaks the objective, and not in {old}"),
-                newly_failing,
-            ),
-        ] {
-            let names: Vec<&str> = tests.iter().map(|test| test.id.as_str()).collect();
-            if !names.is_empty() {
-                let _ = writeln!(text, "FAIL  {reason}: {}", names.join("; "));
-            }
+        let mut lines = Vec::new();
+        if !newly_failing.is_empty() {
+            lines.push(format!(
+                "{}: {} the SLO only in the new version: {}",
+                style::fail("FAIL"),
+                count_tests(newly_failing.len(), "violates", "violate"),
+                list_ids(newly_failing.iter().map(|test| &*test.id))
+            ));
         }
-        if !tests.iter().any(TestComparison::is_noteworthy) {
-            text += "No accident is better or worse.\n";
+        if !required.is_empty() {
+            let ids = required.iter().map(|test| &*test.id);
+            lines.push(describe_failing_required(ids));
         }
-        text
+        if lines.is_empty() {
+            let pass = style::pass("PASS");
+            lines.push(format!("{pass}: the new version adds no SLO violation"));
+        }
+        lines
     }
 
-    /// Formats the noteworthy tests, grouped by trend. Returns an empty string if there are none.
-    fn table(&self) -> String {
-        let headings = [self.old_name, self.new_name].map(str::to_owned);
-        let mut table = empty_table(headings.into_iter());
-        for (title, trend) in [
-            ("worse", Trend::Worse),
-            ("neither better nor worse on the whole", Trend::Neutral),
-            ("better", Trend::Better),
-            ("only in one of them", Trend::NotComparable),
-        ] {
+    /// Counts the tests of each group, and those that fail in both fleets.
+    fn counts(&self) -> Vec<String> {
+        let tests = &self.report.tests;
+        let counts = Group::ALL.into_iter().filter_map(|(group, _, name)| {
+            let members = tests.iter().filter(|test| Group::for_test(test) == group);
+            let count = members.count();
+            (count > 0).then(|| format!("{count} {name}"))
+        });
+        let mut lines = vec![Vec::from_iter(counts).join(", ")];
+        let fails_twice = |test: &&TestComparison| test.old_fails() && test.new_fails();
+        let failing_count = tests.iter().filter(fails_twice).count();
+        if failing_count > 0 {
+            let failing = count_tests(failing_count, "violates", "violate");
+            lines.push(format!("{failing} the SLO in both versions."));
+        }
+        lines
+    }
+
+    /// Returns the table of the tests, grouped by how they changed.
+    fn table(&self) -> ResultsTable<'_> {
+        let mut table = ResultsTable::new(&self.report.slo, &["OLD", "NEW"]);
+        for (group, title, _) in Group::ALL {
             let tests = self.report.tests.iter();
-            let mut group = tests
-                .filter(|test| test.trend() == trend && test.is_noteworthy())
-                .peekable();
-            if group.peek().is_some() {
-                table.add_row([title]);
-            }
-            for test in group {
-                let cells = [&test.old, &test.new]
-                    .map(|side| side.as_ref().map(aligned_cell).unwrap_or_default());
-                table.add_row(once(format!("  {}", test.id)).chain(cells));
-            }
+            let rows = tests
+                .filter(|test| Group::for_test(test) == group)
+                .filter(|test| self.detail == Detail::Verbose || test.is_noteworthy())
+                .map(|test| TestRow {
+                    id: &test.id,
+                    description: &test.description,
+                    results: vec![test.old.as_ref(), test.new.as_ref()],
+                });
+            table.push_group(title, rows.collect());
         }
-        if table.is_empty() {
-            return String::new();
-        }
-        let old_baseline = self.report.tests.iter().find_map(|test| test.old.as_ref());
-        let legend = old_baseline.map(|baseline| legend(&self.report.slo, baseline));
-        format!("\n{}\n{}\n", table.trim_fmt(), legend.unwrap_or_default())
+        table
     }
 
     /// Lists the changed lines that have no effect on the simulation, by number and directive name.
-    fn unsimulated_lines_warning(&self) -> String {
-        if self.unsimulated_lines.is_empty() {
-            return String::new();
+    fn unsimulated_lines_warning(&self) -> Vec<String> {
+        let changed = self.unsimulated_lines;
+        if changed.is_empty() {
+            return Vec::new();
         }
-        let mut text = "lbsim does not simulate these changed lines. Review them yourself; values \
-                        are not shown:\n"
-            .to_owned();
-        for line in self.unsimulated_lines.iter().take(MAX_LISTED_LINES) {
-            let directive = line.directive.as_ref().map(|name| format!(": {name}"));
-            let directive = directive.unwrap_or_default();
-            let _ = writeln!(text, "  line {} of {}{directive}", line.number, line.file);
+        let (shown, hidden) = changed.split_at(match self.detail {
+            Detail::Brief => changed.len().min(MAX_BRIEF_LINES),
+            Detail::Verbose => changed.len(),
+        });
+        let mut lines = vec![
+            "lbsim does not simulate these changed lines, so review them yourself.".to_owned(),
+            "Their values are hidden, because they may be secrets.".to_owned(),
+        ];
+        lines.extend(shown.iter().map(|line| {
+            let directive = line.directive.as_deref().unwrap_or_default();
+            format!("  {}:{} {directive}", line.file, line.number)
+        }));
+        if !hidden.is_empty() {
+            lines.push(format!("  --verbose shows {} more.", hidden.len()));
         }
-        if self.unsimulated_lines.len() > MAX_LISTED_LINES {
-            text += "  and more\n";
+        lines
+    }
+}
+
+impl Display for RegressionText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let overview = Facts::new()
+            .row("Old", self.old_name)
+            .row("New", self.new_name)
+            .row("SLO", slo_with_source(&self.report.slo))
+            .rows("Result", self.verdict())
+            .rows("Tests", self.counts())
+            .rows("Warning", self.unsimulated_lines_warning())
+            .append(load_warning(self.assumptions))
+            .append(import_warnings(self.import, self.detail));
+        let notice = simulation_notice(self.report.tests.len());
+        write!(f, "{notice}\n\n{overview}")?;
+        let table = self.table();
+        if !table.is_empty() {
+            write!(f, "\n{table}")?;
         }
-        text
+        let notes = import_notes(self.import).filter(|_| self.detail == Detail::Verbose);
+        notes.map_or(Ok(()), |notes| write!(f, "\n{notes}"))
     }
 }
 

@@ -1,91 +1,66 @@
 //! Tells the user how to apply a change: what to write where, and how to reload the proxy.
 
-use std::fmt::Write;
+use std::fmt::{self, Display, Write};
 
 use lbsim_analysis::drill::{Change, Directive, DrillReport, Placeholder, are_pods};
-use lbsim_import::proxy::patch::{ConfigFile, Edit};
+use lbsim_import::proxy::patch::ConfigFile;
 
-use super::format::{letter, wrap};
+use super::diff::{DiffLine, unified_diff};
+use super::format::capitalize;
+use crate::format::wrap;
 
-/// One instruction, with the configuration lines that it refers to.
+/// One instruction, with the configuration lines that it refers to. It is displayed in color.
 pub struct Step {
-    /// The instruction, such as `Add after line 4 of haproxy.cfg:`.
+    /// The instruction, such as ``In the `backend` section, set:``.
     pub instruction: String,
-    /// The lines to write.
-    pub lines: Vec<String>,
+    /// The lines to write, or a whole diff.
+    pub lines: Vec<DiffLine>,
 }
 
-impl Step {
-    /// Formats the step for the terminal, with `indent` before each line.
-    pub(super) fn format(&self, indent: &str) -> String {
-        let mut text = String::new();
-        for line in wrap(&self.instruction).lines() {
-            let _ = writeln!(text, "{indent}{line}");
-        }
-        for line in &self.lines {
-            let _ = writeln!(text, "{indent}  {line}");
-        }
-        text
+impl Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&wrap(&self.instruction))?;
+        let mut lines = self.lines.iter();
+        lines.try_for_each(|line| writeln!(f, "{}", line.styled()))
     }
 }
 
-/// Returns the steps that apply `change`. They are exact edits to `file` where that is possible,
-/// and otherwise describe where each directive belongs.
+/// Returns the steps that apply `change`: one with a diff against `file` where that is possible,
+/// and otherwise one for each place that gets new lines.
 pub fn steps(change: &Change, file: Option<&ConfigFile>) -> Vec<Step> {
-    let Some((file, edits)) = file.and_then(|file| Some((file, change.edits(file)?))) else {
-        return change.directives_by_location().map(manual_step).collect();
-    };
-    // A backend can have hundreds of `server` lines, so only the first edit to them is shown.
-    let edits_server = |edit: &Edit| edit.text.trim_start().starts_with("server");
-    edits
-        .chunk_by(|a, b| edits_server(a) && edits_server(b))
-        .map(|similar_edits| edit_step(similar_edits, &file.name))
-        .collect()
+    match file.and_then(|file| diff(change, file)) {
+        Some(lines) => vec![Step {
+            instruction: "Make this edit by hand, or pass the diff to `patch -p0`:".to_owned(),
+            lines,
+        }],
+        None => change.directives_by_location().map(manual_step).collect(),
+    }
 }
 
-/// Formats the steps for the recommendation with this index, labeled with its letter.
-pub fn labeled_steps(index: usize, change: &Change, file: Option<&ConfigFile>) -> String {
-    let steps = steps(change, file);
-    let text: String = steps.iter().map(|step| step.format("     ")).collect();
-    format!("  {}  {}", letter(index), text.trim_start())
+/// Returns the diff that applies `change` to `file`, or `None` if the change needs manual work.
+pub fn diff(change: &Change, file: &ConfigFile) -> Option<Vec<DiffLine>> {
+    Some(unified_diff(file, &change.edits(file)?))
 }
 
 /// Describes where a directive belongs, including its tier.
 pub fn location(directive: &Directive) -> String {
     match &directive.tier {
-        Some(tier) => format!("for `{tier}`, {}", directive.location),
+        Some(tier) => format!("for the tier `{tier}`, {}", directive.location),
         None => directive.location.clone(),
     }
 }
 
 /// Returns the step for directives that share a location.
 fn manual_step(directives: &[Directive]) -> Step {
-    let mut instruction = format!("Write {}", location(&directives[0]));
+    let mut instruction = String::new();
     for placeholder in directives.iter().flat_map(Directive::placeholders) {
-        let _ = write!(instruction, ". {}", placeholder_instruction(placeholder));
+        let _ = writeln!(instruction, "{}", placeholder_instruction(placeholder));
     }
+    let place = capitalize(&location(&directives[0]));
+    let to_line = |directive: &Directive| DiffLine::Added(format!(" {}", directive.text));
     Step {
-        instruction: instruction + ":",
-        lines: directives.iter().map(|line| line.text.clone()).collect(),
-    }
-}
-
-/// Returns the step for one edit, or for the same edit to several consecutive `server` lines.
-fn edit_step(edits: &[Edit], file: &str) -> Step {
-    let (first_edit, last_edit) = (&edits[0], &edits[edits.len() - 1]);
-    let (first, last) = (first_edit.lines.start, last_edit.lines.end - 1);
-    let instruction = if first_edit.lines.is_empty() {
-        format!("Add after line {last} of {file}:")
-    } else if edits.len() > 1 {
-        format!("Change each `server` in lines {first} to {last} of {file} like the first:")
-    } else if first == last {
-        format!("Change line {first} of {file} to:")
-    } else {
-        format!("Replace lines {first} to {last} of {file} by:")
-    };
-    Step {
-        instruction,
-        lines: first_edit.text.lines().map(str::to_owned).collect(),
+        instruction: format!("{instruction}{place}, set:"),
+        lines: directives.iter().map(to_line).collect(),
     }
 }
 
@@ -94,11 +69,12 @@ fn placeholder_instruction(placeholder: Placeholder) -> String {
     let token = placeholder.token();
     match placeholder {
         Placeholder::HealthCheckPath => format!(
-            "Replace `{token}` with a path that returns 200; a wrong path marks every server down"
+            "Replace `{token}` below with a path that returns 200. A wrong path marks every \
+             server down."
         ),
         Placeholder::ContainerPort => format!(
-            "Replace `{token}` with the port that the container listens on; a wrong port fails \
-             every pod"
+            "Replace `{token}` below with the port that the container listens on. A wrong port \
+             fails every pod."
         ),
     }
 }
@@ -125,28 +101,24 @@ impl Reload {
         let (default_file, instructions) = match system.name {
             _ if edits_manifest => (
                 "fleet.yaml",
-                "Test it with `kubectl apply --dry-run=server -f FILE`, then `kubectl apply -f \
-                 FILE`.",
+                "`kubectl apply --dry-run=server -f FILE && kubectl apply -f FILE`",
             ),
             "haproxy" => (
                 "haproxy.cfg",
-                "Test it with `haproxy -c -f FILE`, then `systemctl reload haproxy`.",
+                "`haproxy -c -f FILE && systemctl reload haproxy`",
             ),
-            "nginx" => (
-                "nginx.conf",
-                "Test it with `nginx -t`, then `nginx -s reload`.",
-            ),
+            "nginx" => ("nginx.conf", "`nginx -t && nginx -s reload`"),
             "envoy" => (
                 "envoy.yaml",
-                "Test it with `envoy --mode validate -c FILE`, then restart Envoy.",
+                "Check the file with `envoy --mode validate -c FILE`, then restart Envoy.",
             ),
             "caddy" => (
                 "Caddyfile",
-                "Test it with `caddy validate --config FILE`, then `caddy reload --config FILE`.",
+                "`caddy validate --config FILE && caddy reload --config FILE`",
             ),
             "traefik" => (
                 "dynamic.yaml",
-                "Traefik reloads FILE by itself, and logs what it refuses.",
+                "Traefik reloads FILE automatically. Check its log for errors.",
             ),
             _ => return None,
         };
@@ -159,7 +131,7 @@ impl Reload {
 
 /// Returns the conventional name of the file that the best recommendation changes.
 pub fn default_file_name(report: &DrillReport) -> &'static str {
-    Reload::for_best_change(report).map_or("your file", |reload| reload.default_file)
+    Reload::for_best_change(report).map_or("config", |reload| reload.default_file)
 }
 
 /// Says how to validate and load the configuration after applying the best recommendation.

@@ -1,201 +1,230 @@
-//! The opening paragraphs of a drill's output: the worst test and its fix, the traffic headroom,
-//! and the minimum server count.
+//! The main findings of a drill: what was simulated, the worst test, and the capacity of the fleet.
 
 use std::fmt::Write;
 
 use lbsim_analysis::drill::{
-    Assumption, DrillReport, InsufficientFleet, Measurement, MinServers, Sizing, SizingUnavailable,
-    Stress, WorstTestRemedy,
+    AffinityLoss, Curve, DrillReport, Headroom, MAX_UTILIZATION, Measurement, MinServers, Sizing,
+    SizingUnavailable, Stress, TRAFFIC_MARGIN, TestResult,
 };
-use lbsim_import::proxy::patch::ConfigFile;
-use sim_core::metrics::MetricId;
+use sim_core::config::FRONT;
+use sim_core::metrics::Point;
 
-use super::assumptions::describe;
-use super::changes::{Label, verdict};
 use super::format::{
-    capitalize, errors_and_p99, is_first_token_latency, letter, millis, p99, percent, wrap,
+    capitalize, count_tests, errors_and_p99, id_and_description, p99, p99_name, slo_with_source,
 };
-use super::steps::{reload_instructions, steps};
-use crate::format::number::count;
-use crate::text::diagnosis;
+use crate::format::facts::Facts;
+use crate::format::number::{millis, percentage, pluralize, rate};
+use crate::text::{diagnosis, tiers};
 
-/// The ordinal numbers from 2 to 10.
-const ORDINALS: [&str; 9] = [
-    "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth",
-];
-
-/// Formats all opening paragraphs for the terminal.
-pub fn summary(report: &DrillReport, file: Option<&ConfigFile>) -> String {
-    let mut text = worst_test_and_fix(report, file);
-    let paragraphs = [traffic_headroom(report), min_servers(report)];
-    for paragraph in paragraphs.into_iter().flatten() {
-        text.extend(["\n", &wrap(&paragraph)]);
+/// Says what was simulated, against which SLO, how many tests fail, and why the worst one does.
+pub fn overview(report: &DrillReport) -> Facts {
+    let baseline = &report.baseline().point;
+    let mut facts = Facts::new()
+        .row("Scenario", describe_fleet(baseline))
+        .rows("Tiers", describe_tiers(baseline))
+        .row("SLO", slo_with_source(&report.slo))
+        .row("Result", result(report));
+    if let Some(problem) = baseline_problem(report) {
+        let cause = cause(&report.tests.baseline);
+        facts = facts.row("Baseline", problem).row("Cause", cause);
+    } else if let Some(worst) = report.worst_failing() {
+        let impact = capitalize(&user_impact(report, &worst.current));
+        facts = facts
+            .row("Worst", id_and_description(&worst.test))
+            .row("Impact", format!("{impact}."))
+            .row("Cause", cause(worst));
     }
-    text
-}
-
-/// Formats the worst test, the steps of the best recommendation, and what it achieves.
-pub fn worst_test_and_fix(report: &DrillReport, file: Option<&ConfigFile>) -> String {
-    let mut text = wrap(&headline(report));
-    if let Some(note) = unfixed_note(report) {
-        text += &wrap(&format!("{note} For other accidents:"));
-    }
-    if let Some(best) = report.best() {
-        text.extend(steps(&best.change, file).iter().map(|step| step.format("")));
-    }
-    let closing = [outcome(report), reload_instructions(report, file)];
-    text.extend(closing.iter().flatten().map(|paragraph| wrap(paragraph)));
-    text
-}
-
-/// Names the worst test: `Your worst accident: a server hangs. Every fourth request fails.` Says
-/// instead if the baseline is unhealthy or if all tests pass.
-pub fn headline(report: &DrillReport) -> String {
-    let baseline = report.baseline();
-    if !baseline.is_healthy() {
-        let symptom = if baseline.point.is_steady() {
-            errors_and_p99(baseline)
-        } else {
-            diagnosis::status(&baseline.point)
-        };
-        return format!("The fleet does badly while nothing happens ({symptom}).");
-    }
-    match report.worst_failing() {
-        Some(worst) => format!(
-            "Your worst accident: {}. {}.",
-            worst.test.id,
-            capitalize(&user_impact(report, &worst.current))
-        ),
-        None => format!(
-            "None of {} accidents breaks the objective.",
-            report.tests.count()
+    let loses_affinity = |result: &&_| AffinityLoss::find(result, report.baseline()).is_some();
+    match report.tests.iter().filter(loses_affinity).count() {
+        0 => facts,
+        count => facts.row(
+            "Note",
+            count_tests(count, "loses", "lose")
+                + " sessions or cached data, which does not count against the SLO.",
         ),
     }
 }
 
-/// Says what the best recommendation achieves in the worst test and overall. Returns `None` if all
-/// tests pass.
-pub fn outcome(report: &DrillReport) -> Option<String> {
-    let worst = report.worst_failing()?;
-    let verdict = verdict(report, Label::Letter);
-    Some(
-        match (report.worst_test_remedy(), worst.with_best_change()) {
-            (Some(WorstTestRemedy::Best), Some(changed)) => {
-                let impact = user_impact(report, changed);
-                format!("With this change, {impact} in the simulation. {verdict}")
+/// Describes the simulated fleet: `shop: 3 load balancers (HAProxy, leastconn), 40 servers, 4,200
+/// req/s`.
+pub fn describe_fleet(point: &Point) -> String {
+    let (scenario, config) = (&point.scenario, point.config());
+    let policy = match config.system() {
+        Some((system, _)) => {
+            let algorithm = config.name().strip_prefix(system.name).unwrap_or_default();
+            match algorithm.trim_start_matches('_') {
+                "" => system.title.to_owned(),
+                algorithm => format!("{}, {algorithm}", system.title),
             }
-            _ => verdict,
-        },
+        }
+        None => config.name().to_owned(),
+    };
+    let traffic = match (&scenario.workload.closed_loop, scenario.offered_per_s()) {
+        (Some(closed_loop), _) => format!(", {}", pluralize(closed_loop.clients.into(), "client")),
+        (None, Some(per_s)) => format!(", {}", rate(per_s)),
+        (None, None) => String::new(),
+    };
+    format!(
+        "{}: {} ({policy}), {}{traffic}",
+        scenario.name,
+        pluralize(scenario.nodes.count.into(), "load balancer"),
+        pluralize(scenario.configured_count().into(), "server"),
     )
 }
 
-/// Returns a warning if the best recommendation does not help in the worst test.
-pub fn unfixed_note(report: &DrillReport) -> Option<String> {
-    match report.worst_test_remedy()? {
-        WorstTestRemedy::Best => None,
-        WorstTestRemedy::Other(index) => Some(format!(
-            "Change {} helps there, the best line does not.",
-            letter(index)
-        )),
-        WorstTestRemedy::NotFound => {
-            Some("No change was found that helps there and is safe elsewhere.".to_owned())
-        }
+/// Names the tiers of a scenario that has dependencies.
+fn describe_tiers(point: &Point) -> Option<String> {
+    let dependencies = point.scenario.dependencies.iter();
+    let names: Vec<String> = dependencies
+        .map(|tier| format!("`{}`", tier.name))
+        .collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "These servers are the tier `{FRONT}`. They depend on {}.",
+            names.join(", ")
+        )
+    })
+}
+
+/// Counts the failing tests: `5 of 19 tests violate the SLO.`
+pub fn result(report: &DrillReport) -> String {
+    let tests = pluralize(report.tests.count() as u64, "test");
+    match report.failing_count() {
+        0 if report.tests.count() == 1 => "The baseline meets the SLO.".to_owned(),
+        0 => format!("All {tests} meet the SLO."),
+        1 => format!("1 of {tests} violates the SLO."),
+        failing => format!("{failing} of {tests} violate the SLO."),
     }
 }
 
-/// Describes a result as users experience it: `every fourth request fails, 6 300 in all`.
-pub fn user_impact(report: &DrillReport, measurement: &Measurement) -> String {
-    let mut symptoms = Vec::new();
-    if measurement.has_errors() {
-        let mut errors = error_rate_in_words(measurement.error_rate);
-        let requests = measurement.point.mean(MetricId::Arrived).unwrap_or(0.0);
-        let failed_requests = measurement.error_rate * requests;
-        if measurement.violation_ns > 0 && failed_requests >= 1.0 {
-            let _ = write!(errors, ", {} in all", rough_count(failed_requests));
-        }
-        symptoms.push(errors);
+/// Says what is wrong if the fleet is unhealthy without any fault.
+pub(super) fn baseline_problem(report: &DrillReport) -> Option<String> {
+    let baseline = report.baseline();
+    if baseline.is_healthy() {
+        return None;
     }
-    if measurement.is_slower_than(report.baseline()) {
-        let subject = if symptoms.is_empty() {
-            "one request"
-        } else {
-            "one"
-        };
-        let waits_for = if is_first_token_latency(measurement) {
-            " for its first token"
-        } else {
-            ""
-        };
-        symptoms.push(format!(
-            "{subject} in 100 waits over {}{waits_for} instead of {}",
-            p99(measurement),
-            p99(report.baseline())
-        ));
-    }
-    if symptoms.is_empty() {
-        "no request fails".to_owned()
+    let symptom = if baseline.point.is_steady() {
+        errors_and_p99(baseline)
     } else {
-        symptoms.join(", and ")
+        diagnosis::status(&baseline.point)
+    };
+    Some(format!(
+        "The fleet is unhealthy even without a fault ({symptom})."
+    ))
+}
+
+/// Sums up a drill in one or two sentences: the number of failing tests, and the worst of them.
+pub fn headline(report: &DrillReport) -> String {
+    baseline_problem(report).unwrap_or_else(|| match report.worst_failing() {
+        Some(worst) => {
+            let worst = id_and_description(&worst.test);
+            format!("{} The worst is {worst}.", result(report))
+        }
+        None => result(report),
+    })
+}
+
+/// Explains why a test fails with the current configuration.
+pub(super) fn cause(result: &TestResult) -> String {
+    tiers::explain(&result.current.point).map_or_else(
+        || "Some requests take longer than the SLO allows.".to_owned(),
+        |cause| capitalize(&cause),
+    )
+}
+
+/// Describes a result as users experience it, without a capital letter or a period: `30% of all
+/// requests fail`.
+pub fn user_impact(report: &DrillReport, measurement: &Measurement) -> String {
+    let errors = measurement.has_errors().then(|| {
+        let error_rate = percentage(measurement.error_rate);
+        format!("{error_rate} of all requests fail")
+    });
+    let latency = measurement.is_slower_than(report.baseline()).then(|| {
+        let (before, after) = (p99(report.baseline()), p99(measurement));
+        let name = p99_name(measurement);
+        format!("the {name} rises from {before} to {after}")
+    });
+    match (errors, latency) {
+        (Some(errors), Some(latency)) => format!("{errors}, and {latency}"),
+        (Some(symptom), None) | (None, Some(symptom)) => symptom,
+        (None, None) => "no requests fail".to_owned(),
     }
 }
 
-/// Puts an error rate into everyday words. An ordinal is used if it is accurate to within 10%.
-fn error_rate_in_words(error_rate: f64) -> String {
-    if error_rate >= 0.95 {
-        return "nearly all requests fail".to_owned();
+/// States how much more traffic the fleet takes, how many servers it can lose, and how many it
+/// needs. It is empty if the drill has not searched for these.
+pub fn capacity(report: &DrillReport) -> Facts {
+    if report.is_complete() && report.is_load_assumed() {
+        let unknown = "It cannot be determined, because the server utilization is assumed.";
+        return Facts::new().row("Unknown", unknown);
     }
-    let one_in = 1.0 / error_rate;
-    let is_near_whole = (one_in - one_in.round()).abs() <= 0.1 * one_in;
-    let ordinal_index = (one_in.round() as usize).checked_sub(2);
-    match ordinal_index.and_then(|index| ORDINALS.get(index)) {
-        Some(ordinal) if is_near_whole => format!("every {ordinal} request fails"),
-        _ if one_in < 10.0 => format!("{:.0} in 10 requests fail", 10.0 * error_rate),
-        _ => format!("one request in {} fails", rough_count(one_in)),
-    }
+    let mut headroom = report.headroom.iter();
+    let server_loss = headroom
+        .find(|headroom| headroom.axis.stress == Stress::ServerLoss)
+        .filter(|_| report.baseline().is_healthy());
+    Facts::new()
+        .rows("Traffic", traffic_headroom(report))
+        .rows("Server loss", server_loss.map(describe_headroom))
+        .rows("Fleet size", min_servers(report))
 }
 
-/// Formats a number as an integer with at most two significant digits.
-fn rough_count(number: f64) -> String {
-    let step = 10_f64.powi(number.max(1.0).log10().floor() as i32 - 1);
-    count(((number / step).round() * step).round())
-}
-
-/// States the traffic headroom: `You carry 2.2 times today's 500 requests/s for hours.` Returns
+/// States the traffic headroom: `Without faults, the fleet can take 50% more traffic.` Returns
 /// `None` if it is unknown or if the baseline is unhealthy.
 pub fn traffic_headroom(report: &DrillReport) -> Option<String> {
-    let baseline = report.baseline();
-    let headroom = report
-        .traffic_headroom()
-        .filter(|_| baseline.is_healthy())?;
-    let scenario = &baseline.point.scenario;
-    let traffic = match (&scenario.workload.closed_loop, scenario.offered_per_s()) {
-        (Some(closed_loop), _) => format!("today's {} clients", count(closed_loop.clients.into())),
-        (None, Some(rate)) => format!("today's {} requests/s", count(rate)),
-        (None, None) => "today's traffic".to_owned(),
-    };
-    let period = if headroom.axis.stress == Stress::TrafficBeforeScaling {
-        "before new servers are there"
-    } else {
-        "for hours"
-    };
-    if headroom.current.max_passing <= 0.0 {
-        return Some(format!("You carry no more than {traffic} {period}."));
-    }
+    let headroom = report.traffic_headroom();
+    headroom
+        .filter(|_| report.baseline().is_healthy())
+        .map(describe_headroom)
+}
 
-    let factor = |increase_percent: f64| (100.0 + increase_percent) / 100.0;
-    let at_least = if headroom.is_lower_bound(&headroom.current) {
-        "at least "
-    } else {
-        ""
+/// Formats a level of `stress` with its unit: `2 servers`, `50%`.
+pub(super) fn stress_level(stress: Stress, level: f64) -> String {
+    match stress {
+        Stress::ServerLoss => pluralize(level as u64, "server"),
+        Stress::SustainedTraffic | Stress::TrafficBeforeScaling => format!("{level}%"),
+    }
+}
+
+fn describe_headroom(headroom: &Headroom) -> String {
+    let (stress, current) = (headroom.axis.stress, &headroom.current);
+    let limit = |curve: &Curve| {
+        let level = stress_level(stress, curve.max_passing);
+        if headroom.is_lower_bound(curve) {
+            format!("at least {level}")
+        } else {
+            level
+        }
     };
-    let with_change = headroom
-        .reduced_by_change()
-        .map(|level| format!("; with that change {} times", factor(level)));
-    Some(format!(
-        "You carry {at_least}{} times {traffic} {period}{}.",
-        factor(headroom.current.max_passing),
-        with_change.unwrap_or_default()
-    ))
+    let amount = limit(current);
+    let mut text = match (stress, current.max_passing > 0.0) {
+        (Stress::ServerLoss, true) => format!("The fleet can lose {amount} and still meet the SLO"),
+        (Stress::ServerLoss, false) => "The fleet cannot afford to lose a server".to_owned(),
+        (Stress::SustainedTraffic, true) => {
+            format!("Without faults, the fleet can take {amount} more traffic")
+        }
+        (Stress::SustainedTraffic, false) => "The fleet has no room for more traffic".to_owned(),
+        (Stress::TrafficBeforeScaling, true) => {
+            format!("Until the autoscaler adds servers, the fleet can take {amount} more traffic")
+        }
+        (Stress::TrafficBeforeScaling, false) => {
+            "Until the autoscaler adds servers, the fleet has no room for more traffic".to_owned()
+        }
+    };
+    if let Some(changed) = headroom.altered_by_change() {
+        let _ = write!(text, " ({} with the change)", limit(changed));
+    }
+    text + "."
+}
+
+/// Says that the search for `headroom` ended at the highest sustainable utilization, if it did.
+pub(super) fn utilization_cap(headroom: &Headroom) -> Option<String> {
+    headroom.reaches_utilization_cap().then(|| {
+        format!(
+            "The search ends at {}, because more would raise the server utilization above {}.",
+            stress_level(headroom.axis.stress, headroom.axis.max_level),
+            percentage(MAX_UTILIZATION)
+        )
+    })
 }
 
 /// States the minimum server count, which includes the best recommendation if there is one. Returns
@@ -204,14 +233,14 @@ pub fn min_servers(report: &DrillReport) -> Option<String> {
     let sizing = report.min_servers.as_ref()?;
     let clause = sizing_clause(sizing).filter(|_| report.baseline().is_healthy())?;
     Some(if report.best().is_some() && sizing.is_ok() {
-        format!("With that change {clause}.")
+        format!("With the change, {clause}.")
     } else {
         format!("{}.", capitalize(&clause))
     })
 }
 
-/// Describes a sizing result without a capital letter or a final period: `34 of your 40 servers
-/// survive all that 40 survive today`. Returns `None` for the reasons that need no sentence here.
+/// Describes a sizing result without a capital letter or a final period: `you need all 40 servers
+/// to leave room for 20% traffic growth`. Returns `None` for the reasons that need no sentence.
 pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
     match sizing {
         Ok(min_servers) => Some(min_servers_clause(min_servers)),
@@ -221,101 +250,46 @@ pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
             | SizingUnavailable::ProxyTier,
         ) => None,
         Err(SizingUnavailable::Autoscaled) => {
-            Some("your autoscaler decides how many servers you have".to_owned())
+            Some("the autoscaler sets the number of servers".to_owned())
         }
         Err(SizingUnavailable::UtilizationTooLow {
             utilization,
             concurrency,
         }) => Some(format!(
-            "nobody can tell how few servers are enough: yours are only {} busy if each works on \
-             {concurrency} requests at once. Does it, and is this your busiest hour? Check both",
-            percent(*utilization)
+            "no minimum was estimated, because a server utilization of {} is suspiciously low. \
+             Check that this is your peak traffic, and that each server can process {}",
+            percentage(*utilization),
+            pluralize((*concurrency).into(), "concurrent request"),
         )),
     }
 }
 
 fn min_servers_clause(min_servers: &MinServers) -> String {
     let current = min_servers.current_count;
-    let margin = "with 20 % more everyday traffic";
-    let need = match &min_servers.required {
-        Some(required) if required.count < current => {
-            let mean_latency = match min_servers
-                .current_mean_ms
-                .zip(required.measurement.mean_ms)
-            {
-                Some((before, after)) if min_servers.raises_mean_latency() => format!(
-                    "goes from {} to {}; stop if it grows more",
-                    millis(before),
-                    millis(after)
-                ),
-                Some((_, after)) => format!("stays at {}; stop if it grows", millis(after)),
-                None => "should stay; stop if it grows".to_owned(),
-            };
-            return format!(
-                "{} of your {current} servers survive all that {current} survive today, even \
-                 {margin}. If this is your busiest hour, go there in steps: the mean response time \
-                 {mean_latency}",
-                required.count
-            );
-        }
-        Some(required) if required.count == current => format!("you need all {current} servers"),
-        Some(required) => format!("it takes {} servers", required.count),
-        None => "more servers are not enough".to_owned(),
+    let growth = format!("{} traffic growth", percentage(TRAFFIC_MARGIN - 1.0));
+    let Some(required) = &min_servers.required else {
+        return format!("adding servers is not enough to pass the same tests after {growth}");
     };
-    let insufficient = min_servers.insufficient.as_ref();
-    let reason = insufficient.map(|fleet| format!(" ({})", insufficient_fleet(fleet)));
-    format!(
-        "{need} to survive, {margin}, all that your {current} survive today{}",
-        reason.unwrap_or_default()
-    )
-}
-
-/// Says why a server count is too low: `with 27: a server hangs: 1.2 % fail, p99 410 ms`.
-pub(super) fn insufficient_fleet(insufficient: &InsufficientFleet) -> String {
-    let goodput = insufficient.closed_loop_goodput_per_s();
-    let goodput = goodput.map(|per_s| format!(", {per_s:.0} answers/s"));
-    format!(
-        "with {}: {}: {}{}",
-        insufficient.fleet.count,
-        insufficient.test,
-        errors_and_p99(&insufficient.fleet.measurement),
-        goodput.unwrap_or_default()
-    )
-}
-
-/// Warns that the results rest on assumed load, and says what to find out. Returns an empty string
-/// if they do not.
-pub fn assumptions_warning<'a>(assumptions: impl IntoIterator<Item = &'a Assumption>) -> String {
-    let mut questions = String::new();
-    for assumption in assumptions {
-        if let Assumption::Load { hint, .. } = assumption {
-            let _ = writeln!(questions, "  {}: {hint}", describe(assumption).statement);
+    let count = required.count;
+    if count == current {
+        return format!("keep all {current} servers to pass the same tests after {growth}");
+    }
+    if count > current {
+        return format!("you need {count} servers to pass the same tests after {growth}");
+    }
+    let stop = match min_servers
+        .current_mean_ms
+        .zip(required.measurement.mean_ms)
+    {
+        Some((before, after)) if min_servers.raises_mean_latency() => {
+            format!("exceeds {} (now {})", millis(after), millis(before))
         }
-    }
-    if questions.is_empty() {
-        return questions;
-    }
-    format!("All this rests on guesses; `--set KEY=VALUE` sets yours.\n{questions}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_rates_are_put_into_everyday_words() {
-        for (error_rate, text) in [
-            (0.97, "nearly all requests fail"),
-            (0.8, "8 in 10 requests fail"),
-            (0.52, "every second request fails"),
-            (0.4, "4 in 10 requests fail"),
-            (0.29, "3 in 10 requests fail"),
-            (0.24, "every fourth request fails"),
-            (0.096, "every tenth request fails"),
-            (0.064, "one request in 16 fails"),
-            (0.000_81, "one request in 1 200 fails"),
-        ] {
-            assert_eq!(error_rate_in_words(error_rate), text);
-        }
-    }
+        Some((_, after)) => format!("rises above {}", millis(after)),
+        None => "rises".to_owned(),
+    };
+    format!(
+        "{count} of your {current} servers would pass the same tests, even after {growth}. If the \
+         simulated traffic is your peak, remove servers in steps, and stop if the mean latency \
+         {stop}"
+    )
 }

@@ -1,108 +1,205 @@
-//! The table with one row per test and one column per configuration, and its legend.
+//! The table with one row per test and a group of columns per configuration, and its legend.
 
-use std::iter::once;
+use std::fmt::{self, Display};
 
-use comfy_table::{LineStyle, Table, TableStyle};
-use lbsim_analysis::drill::{DrillReport, Measurement, Slo, SloSource};
-use sim_core::config::FRONT;
+use lbsim_analysis::drill::{DrillReport, Measurement, Slo, SloStatus, TestResult};
 
-use super::format::{
-    is_first_token_latency, letter, p99, percent, slo_bounds, status_symbol, whole_seconds,
-};
-use crate::format::number::pluralize;
+use super::format::{is_first_token_latency, p99};
+use crate::format::number::percentage;
+use crate::format::table::Table;
+use crate::format::{MAX_WIDTH, break_line, style, wrap};
 
-/// The formatted metrics of one result.
+/// The number of columns before the results: the ID and the description.
+const NAME_COLUMNS: usize = 2;
+/// The headers of the columns of one configuration. The status needs none.
+const RESULT_HEADERS: [&str; 3] = ["", "ERRORS", "P99"];
+/// Descriptions are not wrapped to less than this width, even if the table becomes too wide.
+const MIN_DESCRIPTION_WIDTH: usize = 16;
+
+/// The formatted metrics of one result, without styles.
 pub struct Cell {
-    /// The symbol for the SLO status.
-    pub symbol: &'static str,
+    /// `PASS`, `WARN` or `FAIL`. A test that passes although its error rate is above the limit has
+    /// `OK*` or `WARN*`, which [`legend`] explains.
+    pub status: &'static str,
     /// The error rate.
     pub error_rate: String,
     /// The p99 latency.
     pub p99: String,
-    /// The time in violation of the SLO. Empty if there was no violation.
-    pub violation: String,
 }
 
 impl Cell {
-    /// Formats the metrics of `measurement`.
-    pub fn new(measurement: &Measurement) -> Self {
+    /// Formats the metrics of `measurement`, which was evaluated against `slo`.
+    pub fn new(slo: &Slo, measurement: &Measurement) -> Self {
         Self {
-            symbol: status_symbol(measurement.status),
-            error_rate: percent(measurement.error_rate),
-            p99: p99(measurement),
-            violation: match measurement.violation_ns {
-                0 => String::new(),
-                violation_ns => whole_seconds(violation_ns),
+            status: match (measurement.status, slo.excuses_errors(measurement)) {
+                (SloStatus::Met, false) => "PASS",
+                (SloStatus::Met, true) => "OK*",
+                (SloStatus::TransientViolation, false) => "WARN",
+                (SloStatus::TransientViolation, true) => "WARN*",
+                (SloStatus::Violated, _) => "FAIL",
             },
+            error_rate: percentage(measurement.error_rate),
+            p99: p99(measurement),
         }
     }
 }
 
-/// Returns the heading of the column for each configuration: the current one, then each
-/// recommendation.
-pub fn column_headings(report: &DrillReport) -> impl Iterator<Item = String> {
-    let changes = (0..report.recommendations.len()).map(|index| format!("with {}", letter(index)));
-    once("today".to_owned()).chain(changes)
+/// One test in a [`ResultsTable`].
+pub(super) struct TestRow<'a> {
+    /// The ID of the test.
+    pub id: &'a str,
+    /// The description of the test.
+    pub description: &'a str,
+    /// The result of each configuration, or `None` if the test does not apply to it.
+    pub results: Vec<Option<&'a Measurement>>,
 }
 
-/// Returns the results of all tests, worst first.
-pub(super) fn results_table(report: &DrillReport) -> Table {
-    let mut table = empty_table(column_headings(report));
-    for (_, result) in report.worst_first() {
-        let cells = result.measurements().map(aligned_cell);
-        table.add_row(once(result.test.id.clone()).chain(cells));
+/// The results of some tests with one or two configurations, followed by a legend.
+pub(super) struct ResultsTable<'a> {
+    slo: &'a Slo,
+    /// The name of each configuration.
+    headings: &'static [&'static str],
+    /// Groups of tests, each with a title that may be empty.
+    groups: Vec<(&'static str, Vec<TestRow<'a>>)>,
+    /// Lines between the table and its legend.
+    notes: Vec<String>,
+}
+
+impl<'a> ResultsTable<'a> {
+    /// Creates a table without rows.
+    pub const fn new(slo: &'a Slo, headings: &'static [&'static str]) -> Self {
+        Self {
+            slo,
+            headings,
+            groups: Vec::new(),
+            notes: Vec::new(),
+        }
     }
-    table
+
+    /// Creates the table of `tests` with the current configuration and, if there is one, the
+    /// recommendation with this index.
+    pub fn for_change(
+        report: &'a DrillReport,
+        index: usize,
+        tests: impl Iterator<Item = &'a TestResult>,
+    ) -> Self {
+        let headings: &[&str] = match index {
+            _ if index >= report.recommendations.len() => &["CURRENT"],
+            0 => &["CURRENT", "WITH THE CHANGE"],
+            _ => &["CURRENT", "WITH ALTERNATIVE"],
+        };
+        let rows = tests.map(|result| {
+            let results = std::iter::once(&result.current).chain(result.with_changes.get(index));
+            TestRow {
+                id: &result.test.id,
+                description: &result.test.description,
+                results: results.map(Some).collect(),
+            }
+        });
+        let mut table = Self::new(&report.slo, headings);
+        table.push_group("", rows.collect());
+        table
+    }
+
+    /// Adds `rows` below `title`, unless there are none.
+    pub fn push_group(&mut self, title: &'static str, rows: Vec<TestRow<'a>>) {
+        if !rows.is_empty() {
+            self.groups.push((title, rows));
+        }
+    }
+
+    /// Adds a line below the rows.
+    pub fn push_note(&mut self, note: String) {
+        self.notes.push(note);
+    }
+
+    /// Returns whether the table has no rows.
+    pub const fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// Lays out the rows, with the descriptions wrapped at `description_width`.
+    fn layout(&self, description_width: usize) -> Table {
+        let result_headers = self.headings.iter().flat_map(|_| RESULT_HEADERS);
+        let mut table = Table::new(["TEST", "DESCRIPTION"].into_iter().chain(result_headers));
+        for (index, heading) in self.headings.iter().enumerate() {
+            let first = NAME_COLUMNS + index * RESULT_HEADERS.len();
+            table = table
+                .group(first, heading)
+                .numbers(first + 1..first + RESULT_HEADERS.len());
+        }
+        for (title, rows) in &self.groups {
+            if !title.is_empty() {
+                table.push_line(style::heading(title));
+            }
+            let indent = if title.is_empty() { "" } else { "  " };
+            for row in rows {
+                let description = break_line(row.description, description_width).join("\n");
+                let names = [format!("{indent}{}", row.id), description];
+                let results = row.results.iter().flat_map(|result| self.cells(*result));
+                table.push(names.into_iter().chain(results));
+            }
+        }
+        table
+    }
+
+    fn cells(&self, result: Option<&Measurement>) -> [String; RESULT_HEADERS.len()] {
+        let Some(measurement) = result else {
+            return ["-".to_owned(), String::new(), String::new()];
+        };
+        let cell = Cell::new(self.slo, measurement);
+        let status = match measurement.status {
+            SloStatus::Met => style::pass(cell.status),
+            SloStatus::TransientViolation => style::warn(cell.status),
+            SloStatus::Violated => style::fail(cell.status),
+        };
+        [status, cell.error_rate, cell.p99]
+    }
 }
 
-/// Creates a table with a column for the test's name and one column for each heading.
-pub(super) fn empty_table(headings: impl Iterator<Item = String>) -> Table {
-    let mut table = Table::new();
-    table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
-    let headings =
-        headings.map(|heading| format!("{heading}\n{:>8} {:>7} {:>5}", "fail", "p99", "for"));
-    table.set_header(once(String::new()).chain(headings));
-    table
+impl Display for ResultsTable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rows = || self.groups.iter().flat_map(|(_, rows)| rows);
+        let widths = rows().map(|row| style::width(row.description));
+        let widest = widths.max().unwrap_or(0);
+        let excess = self.layout(widest).width().saturating_sub(MAX_WIDTH);
+        let description_width = widest.saturating_sub(excess).max(MIN_DESCRIPTION_WIDTH);
+        write!(f, "{}", self.layout(description_width))?;
+        for note in &self.notes {
+            f.write_str(&wrap(note))?;
+        }
+        let results: Vec<&Measurement> = rows()
+            .flat_map(|row| &row.results)
+            .flatten()
+            .copied()
+            .collect();
+        let mut legend = legend(self.slo, &results).into_iter();
+        legend.try_for_each(|sentence| f.write_str(&style::dim(wrap(sentence))))
+    }
 }
 
-/// Formats a result so that its metrics line up with the headings of [`empty_table`].
-pub(super) fn aligned_cell(measurement: &Measurement) -> String {
-    let Cell {
-        symbol,
-        error_rate,
-        p99,
-        violation,
-    } = Cell::new(measurement);
-    format!("{symbol} {error_rate:>6} {p99:>7} {violation:>5}")
-}
-
-/// Explains the columns and the SLO. `baseline` supplies the description of the fleet.
-pub fn legend(slo: &Slo, baseline: &Measurement) -> String {
-    let slo_source = match slo.source {
-        SloSource::Configured => "",
-        SloSource::FirstTokenGoal => " (the goal of the file; `[slo]` sets another)",
-        SloSource::Baseline => " (twice that of the calm fleet; `[slo]` sets another)",
-    };
-    let latency = if is_first_token_latency(baseline) {
-        "to the first token"
-    } else {
-        "of those answered"
-    };
-    let scenario = &baseline.point.scenario;
-    let front_tier = if scenario.dependencies.is_empty() {
-        String::new()
-    } else {
-        let servers = pluralize(scenario.configured_count().into(), "server");
-        let policy = baseline.point.config().name();
-        format!(
-            "accidents that name no fleet happen in `{FRONT}`, which is {policy} with {servers}\n"
-        )
-    };
-    format!(
-        "{front_tier}fail, p99 ({latency}): from the beginning of the accident, or after all \
-         servers have failed, to 5 s after its end; for: until all is well again\n\
-         objective: {}{slo_source}; ✗ breaks it, ~ only for some seconds; what all servers answer \
-         with errors does not count",
-        slo_bounds(slo)
-    )
+/// Explains a table of `results`, one sentence per item. It covers only what the table shows.
+pub fn legend(slo: &Slo, results: &[&Measurement]) -> Vec<&'static str> {
+    let any = |is_true: &dyn Fn(&Measurement) -> bool| results.iter().any(|result| is_true(result));
+    let sentences = [
+        (
+            any(&is_first_token_latency),
+            "P99 is the p99 of the time to first token.",
+        ),
+        (
+            any(&|result| result.status == SloStatus::TransientViolation),
+            "WARN: the test meets the SLO overall and passes, but violates it for a few seconds.",
+        ),
+        (
+            any(&|result| slo.excuses_errors(result)),
+            "* This test makes all servers fail, so only errors that the load balancer adds count.",
+        ),
+        (
+            any(&|result| result.unavoidable_error_rate > 0.0 && result.has_errors()),
+            "Error rates include the recovery after the fault, so they can be below the injected \
+             rate.",
+        ),
+    ];
+    let shown = sentences.into_iter().filter(|(is_shown, _)| *is_shown);
+    shown.map(|(_, sentence)| sentence).collect()
 }

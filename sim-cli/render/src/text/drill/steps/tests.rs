@@ -1,18 +1,21 @@
 //! Checks the steps that a drill prints for real configuration files. Nothing is simulated.
 
+use std::fs;
+use std::process::Command;
+
 use lbsim_analysis::drill::{DrillTarget, Simulate};
 use lbsim_analysis::scenario::{Overrides, parse};
-use lbsim_import::proxy;
+use lbsim_import::proxy::{self, patch::Edit};
 use sim_core::settings::tables::built_in;
 
 use super::*;
+use crate::format::style::plain;
 
-/// A configuration file, and some of the steps that a drill must print for it.
+/// A configuration file that a drill edits.
 #[derive(serde::Deserialize)]
 struct EditCase {
     name: String,
     text: String,
-    steps: Vec<String>,
 }
 
 /// The changes that import slightly differently than they are simulated. The first has no retry
@@ -36,27 +39,49 @@ fn simulated_settings(target: &DrillTarget<'_>, change: &Change) -> String {
     format!("{settings:#?}")
 }
 
+fn join(lines: &[DiffLine]) -> String {
+    lines.iter().map(|line| line.to_string() + "\n").collect()
+}
+
+/// Applies the diff for `edits` to `text`, the content of `file`, with the real `patch` program.
+fn patch(file: &ConfigFile, text: &str, edits: &[Edit]) -> String {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join(&file.name);
+    let diff = join(&unified_diff(file, edits));
+    fs::write(&path, text).expect("the configuration is written");
+    fs::write(directory.path().join("diff"), &diff).expect("the diff is written");
+    let output = Command::new("patch")
+        .args(["-p0", "--batch", "-i", "diff"])
+        .current_dir(&directory)
+        .output()
+        .expect("patch is installed");
+    assert!(output.status.success(), "{diff}{output:?}");
+    fs::read_to_string(path).expect("the patched configuration")
+}
+
 #[test]
 fn applying_the_printed_edits_gives_the_simulated_configuration() {
-    let mut problems = Vec::new();
+    let (mut printed, mut problems) = (String::new(), Vec::new());
     for case in built_in::<EditCase>(include_str!("edits.toml"), "case") {
-        let mut printed = String::new();
+        let _ = writeln!(printed, "\n# {}", case.name);
         with_imported(&case.text, |target| {
             let file = ConfigFile::new(case.name.clone(), &case.text, &target.builder.base.name);
             let file = file.expect(&case.name);
             let mut changes = target.candidates();
             changes.retain(|change| change.hazard.is_none());
             for change in &changes {
-                printed.extend(
-                    steps(change, Some(&file))
-                        .iter()
-                        .map(|step| step.format("")),
-                );
+                let _ = writeln!(printed, "\n## {}", change.name);
+                match diff(change, &file) {
+                    Some(lines) => printed += &join(&lines[2..]),
+                    None => printed.extend(steps(change, None).iter().map(ToString::to_string)),
+                }
                 let is_approximate = |name: &&str| change.name.contains(name);
                 let Some(edits) = change.edits(&file) else {
                     continue;
                 };
-                let imported = with_imported(&file.apply(&edits), |edited| {
+                let patched = patch(&file, &case.text, &edits);
+                assert_eq!(patched, file.apply(&edits), "{}", change.name);
+                let imported = with_imported(&patched, |edited| {
                     simulated_settings(edited, &edited.builder.current)
                 });
                 let simulated = simulated_settings(target, change);
@@ -68,13 +93,24 @@ fn applying_the_printed_edits_gives_the_simulated_configuration() {
                 }
             }
         });
-        for expected in &case.steps {
-            if !printed.contains(expected.trim_end()) {
-                problems.push(format!("{expected}\nis not in\n{printed}"));
-            }
-        }
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
+    insta::assert_snapshot!(plain(&printed));
+}
+
+#[test]
+fn patch_accepts_windows_line_endings_a_missing_last_newline_and_spaces_in_the_name() {
+    let text = "backend app\n  server a 192.0.2.1:80\n  server b 192.0.2.2:80\n  balance first";
+    let edits = [(2..2, "  retries 2"), (4..5, "  balance random")].map(|(lines, text)| Edit {
+        lines,
+        text: text.to_owned(),
+    });
+    for line_ending in ["\n", "\r\n"] {
+        let text = text.replace('\n', line_ending);
+        let file = ConfigFile::new("my proxy.cfg".to_owned(), &text, "app").expect("a backend");
+        let expected = file.apply(&edits).replace('\n', line_ending);
+        assert_eq!(patch(&file, &text, &edits), expected);
+    }
 }
 
 #[test]
@@ -84,5 +120,5 @@ fn a_step_with_a_placeholder_says_what_to_fill_in() {
     let change = changes.iter().find(|change| change.has_placeholders());
     let file = ConfigFile::new("haproxy.cfg".to_owned(), text, "app");
     let steps = steps(change.expect("a new health check"), file.as_ref());
-    assert!(steps[0].instruction.contains("Replace `{{your"));
+    insta::assert_snapshot!(plain(&steps[0].to_string()));
 }
