@@ -249,7 +249,8 @@ fn compare_configs(args: &DrillArgs, old_config: &Path) -> Result<Outcome, CliEr
     compare_fleets(args, &old, &new, &unsimulated_lines)
 }
 
-/// Finds the worst test and its fix for each Deployment of the namespace, and lists the worst first.
+/// Finds the worst test and its fix for each Deployment of the namespace, and lists the worst
+/// first.
 fn drill_namespace(args: &DrillArgs, prometheus: &str) -> Result<Outcome, CliError> {
     if args.html.is_some() || args.against.is_some() {
         let problem = "--html and --against are for one Deployment: --cluster NAME";

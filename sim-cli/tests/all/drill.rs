@@ -41,8 +41,8 @@ const RETRIES: &str = r#"
 on = ["refused", "lost", "failed", "timed_out"]
 "#;
 
-/// A server that returns errors quickly attracts requests under `leastconn`. The drill reports that,
-/// recommends a change that meets the SLO, and puts an animation in the HTML report.
+/// A server that returns errors quickly attracts requests under `leastconn`. The drill reports
+/// that, recommends a change that meets the SLO, and puts an animation in the HTML report.
 #[test]
 fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
     let room = tempfile::tempdir().expect("a folder");
@@ -154,8 +154,8 @@ fn two_fleets_are_compared_test_by_test() {
     assert_contains(&text, &["No accident is better or worse.\n"]);
 }
 
-/// Creates a configuration with ten servers under `leastconn`, and their log: 50 req/s that take 200
-/// to 400 ms.
+/// Creates a configuration with ten servers under `leastconn`, and their log: 50 req/s that take
+/// 200 to 400 ms.
 fn shop() -> Sandbox {
     let mut file = "defaults\n  mode http\n  timeout connect 5s\nbackend app\n  balance leastconn\n  option httpchk\n  default-server inter 2s\n".to_owned();
     for server in 0..10 {
@@ -185,8 +185,9 @@ struct RunMetrics {
     mean_ms: f64,
 }
 
-/// Drills a log and a configuration, and verifies the worst test, the headroom and the minimum server
-/// count with `lbsim run`. It uses other seeds, and applies the recommended edits to the file.
+/// Drills a log and a configuration, and verifies the worst test, the headroom and the minimum
+/// server count with `lbsim run`. It uses other seeds, and applies the recommended edits to the
+/// file.
 #[test]
 fn the_claims_of_the_summary_hold_in_independent_runs() {
     let room = shop();

@@ -1,5 +1,5 @@
-//! Checks that `lbsim drill` recommends nothing that can cause an outage, and that `--against` prints
-//! no secrets.
+//! Checks that `lbsim drill` recommends nothing that can cause an outage, and that `--against`
+//! prints no secrets.
 
 use serde_json::Value;
 

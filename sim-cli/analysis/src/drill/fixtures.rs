@@ -9,6 +9,7 @@ use sim_core::metrics::{MetricId, Point, Results};
 use sim_core::model::result::{Outcome, RunResult, SeriesBin};
 use sim_core::util::time::{MILLISECOND, SECOND};
 
+use super::candidates::candidates;
 use super::change::Change;
 use super::measurement::{Measurement, TestResult};
 use super::ranking::Candidate;
@@ -86,6 +87,11 @@ pub fn with_scenario<T>(toml: &str, work: impl FnOnce(&DrillTarget<'_>) -> T) ->
     let read = |overrides: &Overrides| parse(toml, overrides, &|_| Err(String::new()), &|_| None);
     let simulate: &Simulate<'_> = &|_| unreachable!("nothing is simulated");
     work(&DrillTarget::new(toml, &[], &read, simulate).expect(toml))
+}
+
+/// Returns the changes that apply to the scenario `toml`, including those with a hazard.
+pub fn changes_for(toml: &str) -> Vec<Change> {
+    with_scenario(toml, |target| candidates(&target.builder))
 }
 
 /// Converts the text of a proxy's configuration file to a scenario.

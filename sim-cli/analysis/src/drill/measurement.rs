@@ -116,7 +116,7 @@ pub struct RoundedMetrics {
 /// resolutions are never equal.
 #[derive(Debug, PartialEq, Eq)]
 pub enum RoundedRate {
-    /// In steps of 1%: rates from 10% on, and rates that are a whole percentage already.
+    /// In steps of 1%: rates from 10% on, whole percentages, and negligible rates, which become 0.
     Percent(u32),
     /// In steps of 0.1%: rates from 0.1% on.
     PerThousand(u32),
@@ -128,7 +128,9 @@ impl RoundedRate {
     fn new(rate: f64) -> Self {
         let percent = 100.0 * rate;
         let steps = |per_percent: f64| (percent * per_percent).round_ties_even() as u32;
-        if percent < 0.005 || percent >= 100.0 * HIGH_ERROR_RATE || percent.fract() < 1e-6 {
+        let is_negligible = percent < 0.005;
+        let is_whole = percent.fract() < 1e-6;
+        if is_negligible || is_whole || percent >= 100.0 * HIGH_ERROR_RATE {
             Self::Percent(steps(1.0))
         } else if percent >= 0.1 {
             Self::PerThousand(steps(10.0))

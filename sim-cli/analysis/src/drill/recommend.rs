@@ -2,8 +2,8 @@
 //!
 //! Simulating every change in every test would take too long, so the search narrows them down:
 //!
-//! 1. It runs each change once in the failing tests, and ranks the changes by their score. If one of
-//!    the leading changes fixes everything, the others are only run in the worst test.
+//! 1. It runs each change once in the failing tests, and ranks the changes by their score. If one
+//!    of the leading changes fixes everything, the others are only run in the worst test.
 //! 2. Unless a single change fixes everything, it also tries the most promising combinations.
 //! 3. It runs the best changes once in the passing tests, and drops those that make one fail. For
 //!    the very best, it first looks for a second change that compensates.

@@ -22,7 +22,8 @@ const DECISIVE_ERROR_RATE_DIFFERENCE: f64 = 0.1;
 /// The comparison of an old and a new fleet.
 #[derive(Clone, Debug, Serialize)]
 pub struct RegressionReport {
-    /// The SLO for both fleets: the new fleet's if it configures one, and otherwise the old fleet's.
+    /// The SLO for both fleets: the new fleet's if it configures one, and otherwise the old
+    /// fleet's.
     pub slo: Slo,
     /// The tests of the new fleet, followed by those that only the old fleet has.
     pub tests: Vec<TestComparison>,
@@ -72,7 +73,8 @@ impl TestComparison {
         self.new.as_ref().is_some_and(Measurement::fails)
     }
 
-    /// Returns whether the new fleet fails a test that is required or that the old one did not fail.
+    /// Returns whether the new fleet fails a test that is required or that the old one did not
+    /// fail.
     pub fn blocks(&self) -> bool {
         self.new_fails() && (!self.old_fails() || self.is_required)
     }

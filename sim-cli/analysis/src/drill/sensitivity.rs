@@ -64,7 +64,8 @@ pub enum Assumption {
         /// The alternative number: three per zone if one is assumed, and otherwise one per zone.
         alternative: u32,
     },
-    /// Each zone receives the same traffic. The alternative is traffic in proportion to its servers.
+    /// Each zone receives the same traffic. The alternative is traffic in proportion to its
+    /// servers.
     EvenZoneTraffic,
     /// Clients take the default time to leave a dead load balancer. The alternative is
     /// [`FAST_FAILOVER_NS`].

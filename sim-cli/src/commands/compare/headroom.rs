@@ -21,8 +21,8 @@ const MAX_REQUESTS_PER_TEST: f64 = 300_000.0;
 
 /// Returns a clause with the minimum server count that `lbsim drill` finds for the current policy.
 ///
-/// It is empty unless `by` is a server count, at least one of the compared counts is enough, and the
-/// scenario has no faults of its own.
+/// It is empty unless `by` is a server count, at least one of the compared counts is enough, and
+/// the scenario has no faults of its own.
 pub fn sizing_note(
     context: &DrillContext,
     overrides: &Overrides,

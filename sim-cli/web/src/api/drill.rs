@@ -134,7 +134,8 @@ pub struct PageDrill<'a> {
 impl PageDrill<'_> {
     /// Runs the drill in stages and calls `send` after each.
     ///
-    /// Each stage starts from scratch. That is cheap, because the runs of earlier stages are cached.
+    /// Each stage starts from scratch. That is cheap, because the runs of earlier stages are
+    /// cached.
     pub fn run(&self, send: &dyn Fn(&Update) -> Result<(), CliError>) -> Result<(), CliError> {
         let target = self.target;
         let total = target.tests().count();

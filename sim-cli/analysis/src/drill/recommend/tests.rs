@@ -54,7 +54,8 @@ fn an_outage_does_not_count_for_the_order_but_must_keep_passing() {
     assert_eq!(order(0.0, 0.9), "b");
 }
 
-/// The changes that [`search_with`] offers. Each sets one key that the fake simulator can read back.
+/// The changes that [`search_with`] offers. Each sets one key that the fake simulator can read
+/// back.
 const CHANGES: [(&str, &str); 2] = [
     ("a", "workload.retries.connect_timeout = '7ms'"),
     ("b", "workload.retries.max = 7"),

@@ -13,7 +13,7 @@ use saphyr::{LoadableYamlNode, Yaml};
 
 use super::*;
 use crate::drill::change::Placeholder;
-use crate::drill::fixtures::with_scenario;
+use crate::drill::fixtures::{changes_for, with_scenario};
 
 /// The directory with a configuration template for each proxy in [`VALIDATORS`].
 const TEMPLATES: &str = concat!(
@@ -248,7 +248,7 @@ fn companions_are_changes_of_the_same_system() {
 
 /// Returns the names of the changes that apply to a scenario.
 fn change_names(toml: &str) -> Vec<String> {
-    let changes = with_scenario(toml, |target| target.candidates());
+    let changes = changes_for(toml);
     changes.into_iter().map(|change| change.name).collect()
 }
 
@@ -373,7 +373,7 @@ fn a_policy_that_hashes_request_keys_is_not_replaced() {
              workload = {{ arrivals.poisson.rate = '50%', keys.uniform.count = 9 }}\n\
              servers = [{{ count = 6, capacity = 4, service.constant.mean = '9ms' }}]"
         );
-        let changes = with_scenario(&toml, |target| target.candidates());
+        let changes = changes_for(&toml);
         changes.iter().any(|change| change.new_policy().is_some())
     };
     assert!(switches_policy("envoy_round_robin"));

@@ -5,7 +5,7 @@ use sim_core::util::time::MILLISECOND;
 
 use super::*;
 use crate::drill::change::Change;
-use crate::drill::fixtures::{import, with_scenario};
+use crate::drill::fixtures::{changes_for, import, with_scenario};
 use crate::drill::remediations::catalog;
 
 fn haproxy(directives: &str) -> String {
@@ -46,7 +46,7 @@ const NGINX_HTTP: &str = "location / {\nproxy_pass http://app;\n}";
 
 /// Returns all changes that apply to a configuration file, including those with a hazard.
 fn candidates(file: &str) -> Vec<Change> {
-    with_scenario(&import(file), |target| target.candidates())
+    changes_for(&import(file))
 }
 
 /// Returns the changes that a drill tries for a configuration file.

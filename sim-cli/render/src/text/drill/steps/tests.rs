@@ -80,9 +80,11 @@ fn applying_the_printed_edits_gives_the_simulated_configuration() {
 #[test]
 fn a_step_with_a_placeholder_says_what_to_fill_in() {
     let text = "backend app\nmode http\nserver a 192.0.2.1:80 check\nserver b 192.0.2.2:80 check\n";
-    let changes = with_imported(text, |target| target.candidates());
-    let change = changes.iter().find(|change| change.has_placeholders());
+    let change = with_imported(text, |target| {
+        let mut changes = target.candidates().into_iter();
+        changes.find(Change::has_placeholders)
+    });
     let file = ConfigFile::new("haproxy.cfg".to_owned(), text, "app");
-    let steps = steps(change.expect("a new health check"), file.as_ref());
+    let steps = steps(&change.expect("a new health check"), file.as_ref());
     assert!(steps[0].instruction.contains("Replace `{{your"));
 }
