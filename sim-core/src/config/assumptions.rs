@@ -31,7 +31,7 @@ impl fmt::Display for Assumption {
 
 /// Removes the assumptions that the user has overridden: those whose key has a different value or
 /// was set outside the file.
-pub fn remove_overridden_assumptions(root: &mut TomlNode) {
+pub(crate) fn remove_overridden_assumptions(root: &mut TomlNode) {
     let is_still_assumed = |row: &TomlNode| {
         let (Some(key), Some(value)) = (row.get("key"), row.get("value")) else {
             return true;

@@ -145,7 +145,7 @@ impl Scenario {
 
 /// The run parameters of an autoscaled group.
 #[derive(Clone, Debug)]
-pub struct ScaledGroup {
+pub(crate) struct ScaledGroup {
     /// The autoscaler's settings.
     pub config: Autoscale,
     /// Minimum number of servers.

@@ -59,7 +59,7 @@ impl Scenario {
     }
 
     /// Returns an upper bound on the number of entries in all caches together.
-    pub fn max_cached_keys(&self) -> f64 {
+    pub(crate) fn max_cached_keys(&self) -> f64 {
         let copies = f64::from(self.server_count()) * self.key_count();
         let requests = self.arrivals_per_s() * seconds(self.duration_ns);
         if self.has_cache() {

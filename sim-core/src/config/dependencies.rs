@@ -56,7 +56,7 @@ pub struct Dependency {
 
 impl Dependency {
     /// Serializes the dependency's table, without inherited keys and the derived arrival rate.
-    pub fn to_toml(&self) -> String {
+    pub(crate) fn to_toml(&self) -> String {
         let mut pairs = KeyVisitor::serialize(|keys| self.scenario.clone().keys(keys));
         pairs.retain(|(key, _)| {
             !INHERITED_KEYS.contains(&&**key) && !FILE_ONLY_KEYS.contains(&&**key)
@@ -75,7 +75,7 @@ impl Dependency {
 }
 
 /// A dependency that has been discovered but not yet read into a [`Dependency`].
-pub struct DependencyTable {
+pub(crate) struct DependencyTable {
     name: String,
     /// Its table merged with the defaults and the inherited keys.
     tree: TomlNode,
@@ -320,7 +320,7 @@ fn check_call(
 
 /// Finds all dependencies breadth-first from the front tier, and stores the cost of calling each in
 /// `reader`.
-pub fn discover(
+pub(crate) fn discover(
     root: &mut TomlNode,
     reader: &mut SettingsReader<'_>,
     source: &ScenarioSource<'_>,
@@ -396,7 +396,7 @@ fn new_dependencies<'e>(
 
 /// Reads the dependencies into `front` and returns their errors. `reader` must have read the front
 /// tier.
-pub fn read(
+pub(crate) fn read(
     tables: Vec<DependencyTable>,
     front: &mut Scenario,
     reader: &SettingsReader<'_>,
@@ -464,7 +464,7 @@ pub fn read(
 
 /// Marks the `fleet` key as known and validates the dependencies. [`read`] and
 /// [`Scenario::to_toml`] do the actual reading and writing.
-pub fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisitor<'_, '_, '_>) {
+pub(crate) fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
         KeyVisitor::Read(reader, section) => drop(section.get(reader, "fleet")),
         // `keys.toml` documents this key.
@@ -519,7 +519,7 @@ impl Scenario {
 
     /// Returns, for each fleet and each of its server groups, the fleet that the group calls.
     /// Fleets are numbered as in [`Dependency::caller`], and 0 means that the group calls none.
-    pub fn callees_by_group(&self) -> Vec<Vec<usize>> {
+    pub(crate) fn callees_by_group(&self) -> Vec<Vec<usize>> {
         let fleets =
             std::iter::once(self).chain(self.dependencies.iter().map(|fleet| &fleet.scenario));
         let number = |(_, group): (_, &ServerGroup)| {
@@ -537,7 +537,7 @@ impl Scenario {
 
     /// Returns the delay from a dependency's load balancer back to the calling server. The two are
     /// close together but simulated separately.
-    pub fn hop_ns(&self) -> Nanos {
+    pub(crate) fn hop_ns(&self) -> Nanos {
         self.network.server_node.min_ns()
     }
 }

@@ -42,7 +42,7 @@ impl Scenario {
 
     /// Returns whether every server needs the event-driven model for `policy`, including servers
     /// that no fault affects.
-    pub fn all_servers_need_event_model(&self, policy: &PolicyConfig) -> bool {
+    pub(crate) fn all_servers_need_event_model(&self, policy: &PolicyConfig) -> bool {
         let Self { workload, .. } = self;
         self.servers
             .iter()

@@ -22,28 +22,28 @@ pub struct FaultSchedule {
     /// `(server, time in nanoseconds)` of each graceful closing of a server's connections, sorted.
     graceful_closes: Vec<(u32, Nanos)>,
     /// Changes to the heartbeats of servers.
-    pub heartbeats: Vec<Planned<HeartbeatChange>>,
+    pub(crate) heartbeats: Vec<Planned<HeartbeatChange>>,
     /// Changes to load balancers.
     pub nodes: Vec<Planned<NodeChange>>,
     /// Starts and ends of partitions.
-    pub links: Vec<PlannedCut>,
+    pub(crate) links: Vec<PlannedCut>,
     /// The partitions that [`PlannedCut::partition`] refers to.
-    pub partitions: Vec<Partition>,
+    pub(crate) partitions: Vec<Partition>,
     /// Moments at which all clients reconnect.
-    pub reconnects: Vec<Reconnect>,
+    pub(crate) reconnects: Vec<Reconnect>,
     /// Bursts of bad requests. The change is the number of requests in the burst.
-    pub bad_requests: Vec<Planned<u32>>,
+    pub(crate) bad_requests: Vec<Planned<u32>>,
 }
 
 /// A moment at which all connections are closed. See [`FaultKind::Reconnect`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Reconnect {
+pub(crate) struct Reconnect {
     /// When the connections are closed.
-    pub at_ns: Nanos,
+    pub(crate) at_ns: Nanos,
     /// Number of clients that reconnect.
-    pub clients: u32,
+    pub(crate) clients: u32,
     /// Period over which they reconnect.
-    pub within_ns: Nanos,
+    pub(crate) within_ns: Nanos,
 }
 
 /// A scheduled change to the servers or load balancers with IDs `first..end`.
@@ -123,7 +123,7 @@ impl CrashMode {
 
 /// A change to the heartbeats of a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum HeartbeatChange {
+pub(crate) enum HeartbeatChange {
     /// Sets the probability that a heartbeat is lost.
     Loss(f64),
     /// Sets the extra delay of heartbeats, in nanoseconds.
@@ -151,13 +151,13 @@ pub enum NodeChange {
 
 /// The start or end of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PlannedCut {
+pub(crate) struct PlannedCut {
     /// Time of the change, in quanta.
-    pub quantum: u64,
+    pub(crate) quantum: u64,
     /// Index into [`FaultSchedule::partitions`].
-    pub partition: u32,
+    pub(crate) partition: u32,
     /// Whether the partition starts rather than ends.
-    pub begins: bool,
+    pub(crate) begins: bool,
 }
 
 /// Added to a partition's fault index for side `b`, so that the two sides draw different random
@@ -166,32 +166,32 @@ pub(super) const OTHER_SIDE: usize = 1 << 31;
 
 /// A network partition, which drops the messages between its two sides.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Partition {
+pub(crate) struct Partition {
     /// The first side.
-    pub a: PartitionSide,
+    pub(crate) a: PartitionSide,
     /// The second side.
-    pub b: PartitionSide,
+    pub(crate) b: PartitionSide,
     /// Whether only messages from `a` to `b` are dropped.
-    pub one_way: bool,
+    pub(crate) one_way: bool,
 }
 
 /// The members of one side of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PartitionSide {
+pub(crate) struct PartitionSide {
     /// Load balancers, as ascending ranges of IDs.
-    pub nodes: Vec<Range<u32>>,
+    pub(crate) nodes: Vec<Range<u32>>,
     /// Servers, as ascending ranges of IDs.
-    pub servers: Vec<Range<u32>>,
+    pub(crate) servers: Vec<Range<u32>>,
 }
 
 impl PartitionSide {
     /// Returns whether the load balancer is on this side.
-    pub fn has_node(&self, node: u32) -> bool {
+    pub(crate) fn has_node(&self, node: u32) -> bool {
         self.nodes.iter().any(|range| range.contains(&node))
     }
 
     /// Returns whether the server is on this side.
-    pub fn has_server(&self, server: u32) -> bool {
+    pub(crate) fn has_server(&self, server: u32) -> bool {
         self.servers.iter().any(|range| range.contains(&server))
     }
 
@@ -290,7 +290,12 @@ impl Shutdown {
 
 impl FaultSchedule {
     /// Builds the schedule for one replication of a valid scenario whose run ends by `limit_ns`.
-    pub fn new(scenario: &Scenario, ticks: &TimeGrid, replication: u32, limit_ns: Nanos) -> Self {
+    pub(crate) fn new(
+        scenario: &Scenario,
+        ticks: &TimeGrid,
+        replication: u32,
+        limit_ns: Nanos,
+    ) -> Self {
         let (mut servers, mut reports, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
         let (mut plan, mut bad_requests) = (Self::default(), Vec::new());
 
@@ -491,7 +496,7 @@ impl FaultSchedule {
     }
 
     /// Inserts server changes, each after those already scheduled for the same quantum.
-    pub fn add(&mut self, changes: Vec<Planned<ServerChange>>) {
+    pub(crate) fn add(&mut self, changes: Vec<Planned<ServerChange>>) {
         for change in changes {
             let at = self
                 .servers
@@ -501,7 +506,7 @@ impl FaultSchedule {
     }
 
     /// Returns whether a server's host is unreachable during `quantum`.
-    pub fn is_unreachable(&self, server: u32, quantum: u64) -> bool {
+    pub(crate) fn is_unreachable(&self, server: u32, quantum: u64) -> bool {
         let past = self
             .servers
             .iter()
@@ -516,7 +521,7 @@ impl FaultSchedule {
 
     /// Returns the next time after `at_ns` at which a server gracefully closes its connections, or
     /// `Nanos::MAX` if it never does.
-    pub fn next_graceful_close_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
+    pub(crate) fn next_graceful_close_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
         let next = self
             .graceful_closes
             .partition_point(|&close| close <= (server, at_ns));

@@ -290,7 +290,7 @@ impl HealthConfig {
     ///
     /// As in Envoy, requests that wait for a connection do not count toward `max_requests`.
     #[inline]
-    pub fn max_in_flight(&self) -> Option<usize> {
+    pub(crate) fn max_in_flight(&self) -> Option<usize> {
         let limit = match self.max_connections {
             Some(limit) if self.max_requests.is_none_or(|requests| limit <= requests) => {
                 limit.saturating_add(self.max_pending.unwrap_or(u32::MAX))
@@ -302,7 +302,7 @@ impl HealthConfig {
 
     /// Returns whether this many requests in flight occupy all connections.
     #[inline]
-    pub fn connections_exhausted(&self, requests: usize) -> bool {
+    pub(crate) fn connections_exhausted(&self, requests: usize) -> bool {
         self.max_connections
             .is_some_and(|limit| requests >= limit as usize)
     }
@@ -318,7 +318,7 @@ impl HealthConfig {
 impl SlowStart {
     /// Returns the fraction of its weight that a server has `elapsed_ns` after it became available.
     /// `elapsed_ns` must be within the window.
-    pub fn weight_fraction(&self, elapsed_ns: Nanos) -> f64 {
+    pub(crate) fn weight_fraction(&self, elapsed_ns: Nanos) -> f64 {
         let progress = match self.steps {
             None => elapsed_ns as f64 / self.window_ns as f64,
             Some(steps) => {
@@ -369,7 +369,7 @@ impl HealthChecks {
     ///
     /// `streak` counts consecutive passed checks if positive and consecutive failed checks if
     /// negative.
-    pub fn wait_ns(&self, is_down: bool, streak: i32) -> Nanos {
+    pub(crate) fn wait_ns(&self, is_down: bool, streak: i32) -> Nanos {
         let override_ns = match (is_down, streak) {
             (false, 0..) => None,
             (true, ..=0) => self.down_interval_ns,
@@ -390,7 +390,7 @@ impl HealthChecks {
 
 impl OutlierDetection {
     /// Draws the duration of an ejection of a server that has had `prior_ejections` before.
-    pub fn length_ns(&self, prior_ejections: u32, stream: &mut SimRng) -> Nanos {
+    pub(crate) fn length_ns(&self, prior_ejections: u32, stream: &mut SimRng) -> Nanos {
         let Self {
             base_time_ns,
             max_time_ns: max_ns,

@@ -243,7 +243,7 @@ impl Scenario {
     }
 
     /// Returns the maximum number of requests that can wait at all servers together.
-    pub fn total_backlog(&self) -> f64 {
+    pub(crate) fn total_backlog(&self) -> f64 {
         let room = |group: &ServerGroup| {
             group.backlog.map_or(f64::INFINITY, |backlog| {
                 f64::from(group.count) * f64::from(backlog)

@@ -6,11 +6,11 @@ use super::MembershipConfig;
 use crate::util::time_grid::TimeGrid;
 
 /// Number of peers asked to probe a member that did not respond to a direct probe.
-pub const INDIRECT_PROBES: usize = 3;
+pub(crate) const INDIRECT_PROBES: usize = 3;
 /// Number of members contacted per round of membership gossip.
-pub const GOSSIP_NODES: usize = 3;
+pub(crate) const GOSSIP_NODES: usize = 3;
 /// Maximum number of membership updates in one message, except for a full sync.
-pub const MAX_UPDATES_PER_MESSAGE: usize = 40;
+pub(crate) const MAX_UPDATES_PER_MESSAGE: usize = 40;
 /// The minimum suspicion timeout is this many probe intervals times `max(1, log10(members))`.
 const SUSPICION_MULT: u32 = 4;
 /// Ratio of the maximum suspicion timeout to the minimum.
@@ -20,7 +20,7 @@ const RETRANSMIT_MULT: u32 = 4;
 
 /// Membership intervals in quanta. Each is at least 1.
 #[derive(Clone, Debug)]
-pub struct MembershipTiming {
+pub(crate) struct MembershipTiming {
     /// The settings that the intervals were derived from.
     pub config: MembershipConfig,
     /// Time between probes.
@@ -36,7 +36,7 @@ pub struct MembershipTiming {
 
 impl MembershipTiming {
     /// Derives the intervals from the probe interval in `config`.
-    pub fn new(config: &MembershipConfig, ticks: &TimeGrid) -> Self {
+    pub(crate) fn new(config: &MembershipConfig, ticks: &TimeGrid) -> Self {
         // Phases are drawn as 32-bit numbers of quanta. Validation keeps intervals below that.
         let quanta = |ns| ticks.quantum_from(ns).max(1);
         let probe_ns = config.probe_interval_ns;
@@ -51,7 +51,7 @@ impl MembershipTiming {
 
     /// Returns the number of confirmations that reduce a suspicion to its minimum timeout, or 0 if
     /// the cluster is too small to provide them.
-    pub fn confirmations(&self, members: u32) -> u32 {
+    pub(crate) fn confirmations(&self, members: u32) -> u32 {
         let wanted = SUSPICION_MULT.saturating_sub(2);
         if members.saturating_sub(2) < wanted {
             0
@@ -62,7 +62,7 @@ impl MembershipTiming {
 
     /// Returns the suspicion timeout in quanta after `confirmed` confirmations:
     /// `max - (max - min) * ln(confirmed + 1) / ln(wanted + 1)`, at least `min`.
-    pub fn suspicion_timeout(&self, members: u32, confirmed: u32) -> u64 {
+    pub(crate) fn suspicion_timeout(&self, members: u32, confirmed: u32) -> u64 {
         let scale = libm::log10(f64::from(members.max(1))).max(1.0);
         let shortest = f64::from(SUSPICION_MULT) * scale * self.probe_interval as f64;
         let longest = shortest * f64::from(SUSPICION_MAX_MULT);
@@ -76,14 +76,14 @@ impl MembershipTiming {
     }
 
     /// Returns how many times a load balancer sends each membership update.
-    pub fn retransmits(&self, members: u64) -> u32 {
+    pub(crate) fn retransmits(&self, members: u64) -> u32 {
         let digits = libm::ceil(libm::log10((members + 1) as f64)) as u32;
         RETRANSMIT_MULT * digits
     }
 
     /// Returns the multiplier for the sync interval. It grows above 32 members, because each sync
     /// sends the whole member list.
-    pub fn sync_scale(&self, members: u64) -> u64 {
+    pub(crate) fn sync_scale(&self, members: u64) -> u64 {
         if members <= 32 {
             return 1;
         }

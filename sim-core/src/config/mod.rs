@@ -35,7 +35,7 @@ mod zones;
 
 pub mod fault_schedule;
 pub mod keys;
-pub mod membership_rules;
+pub(crate) mod membership_rules;
 pub mod setup;
 
 pub use crate::model::arrivals::Arrivals;

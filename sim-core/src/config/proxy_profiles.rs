@@ -157,7 +157,7 @@ impl Scenario {
 
 /// Reads the settings of each real proxy into `scenario`, and returns the scenario's errors under
 /// all of its policies. `reader` must have read `scenario` from `root`.
-pub fn errors(
+pub(crate) fn errors(
     scenario: &mut Scenario,
     root: &TomlNode,
     reader: &mut SettingsReader<'_>,
@@ -255,7 +255,7 @@ fn base_settings(scenario: &Scenario) -> TomlNode {
 
 /// Merges the entries of `overlay` whose top-level key passes `include` into `base`. Tables are
 /// merged recursively, and other values are replaced.
-pub fn merge_into(base: &mut TomlNode, overlay: &TomlNode, include: &dyn Fn(&str) -> bool) {
+pub(crate) fn merge_into(base: &mut TomlNode, overlay: &TomlNode, include: &dyn Fn(&str) -> bool) {
     let (Value::Table(entries), Value::Table(new)) = (&mut base.value, &overlay.value) else {
         return base.clone_from(overlay);
     };

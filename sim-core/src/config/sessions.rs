@@ -103,7 +103,7 @@ impl Scenario {
     }
 
     /// Returns the expected number of distinct sessions in a run with this many requests.
-    pub fn expected_sessions(&self, requests: u64) -> f64 {
+    pub(crate) fn expected_sessions(&self, requests: u64) -> f64 {
         let mean = self
             .workload
             .sessions

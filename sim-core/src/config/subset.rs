@@ -41,7 +41,7 @@ settings! {
 
 impl SubsetConfig {
     /// Returns the minimum number of servers in a subset.
-    pub const fn size(self) -> u32 {
+    pub(crate) const fn size(self) -> u32 {
         let (Self::Random { size }
         | Self::Rendezvous { size }
         | Self::DeterministicAperture { aperture: size }) = self;
@@ -51,7 +51,7 @@ impl SubsetConfig {
 
 impl Scenario {
     /// Returns whether any server has a priority other than 0.
-    pub fn has_priorities(&self) -> bool {
+    pub(crate) fn has_priorities(&self) -> bool {
         self.all_groups().any(|group| group.priority > 0)
     }
 }

@@ -11,7 +11,7 @@ use crate::settings::reader::list;
 use crate::util::time::{MICROSECOND, Nanos, SECOND};
 
 /// The longest tick. The engine stores offsets within a tick in 29 bits.
-pub const MAX_TICK_NS: Nanos = 1 << 29;
+pub(crate) const MAX_TICK_NS: Nanos = 1 << 29;
 /// The longest control quantum.
 const MAX_QUANTUM_NS: Nanos = 3_600 * SECOND;
 /// Marks a value that the file omits, until [`EngineConfig::fill_defaults`] replaces it.
@@ -363,7 +363,7 @@ impl Scenario {
     }
 
     /// Returns the configured groups, followed by the groups that faults add.
-    pub fn all_groups(&self) -> impl Iterator<Item = &ServerGroup> {
+    pub(crate) fn all_groups(&self) -> impl Iterator<Item = &ServerGroup> {
         let added = self.faults.iter().filter_map(|fault| match &fault.kind {
             FaultKind::Add { group } => Some(group),
             _ => None,

@@ -290,7 +290,7 @@ impl AttemptConfig {
     }
 
     /// Returns whether any feature beyond plain immediate retries is enabled.
-    pub fn has_advanced_features(&self) -> bool {
+    pub(crate) fn has_advanced_features(&self) -> bool {
         let Retries {
             max, budget_ppm, ..
         } = self.retries;
@@ -305,25 +305,25 @@ impl AttemptConfig {
     }
 
     /// Returns whether servers can be notified of abandoned attempts.
-    pub fn can_cancel(&self) -> bool {
+    pub(crate) fn can_cancel(&self) -> bool {
         self.cancel_on_timeout || self.hedge.as_ref().is_some_and(|hedge| hedge.cancel)
     }
 
     /// Returns whether missing the deadline counts as a server failure. It does not if the client
     /// times out before the load balancer.
-    pub fn deadline_counts_as_failure(&self) -> bool {
+    pub(crate) fn deadline_counts_as_failure(&self) -> bool {
         self.deadline_ns() == self.proxy_timeout_ns
     }
 }
 
 impl WorkloadConfig {
     /// Returns whether clients do more than wait for a response and retry immediately.
-    pub fn has_advanced_clients(&self) -> bool {
+    pub(crate) fn has_advanced_clients(&self) -> bool {
         self.closed_loop.is_some() || self.attempts.has_advanced_features()
     }
 
     /// Returns whether requests have a key or a session that a policy can route by.
-    pub fn has_keys(&self) -> bool {
+    pub(crate) fn has_keys(&self) -> bool {
         self.sessions.is_some() || self.has_request_keys()
     }
 

@@ -204,14 +204,14 @@ impl Scenario {
     }
 
     /// Returns the index of a server's zone in [`Self::zone_names`].
-    pub fn zone_of_server(&self, server: u32) -> Option<usize> {
+    pub(crate) fn zone_of_server(&self, server: u32) -> Option<usize> {
         let (ids, group) = self.groups_by_id().find(|(ids, _)| ids.contains(&server))?;
         let index = self.index_in_group(&ids, group) + server - ids.start;
         self.zone_index(zone_at(&group.by_zone, index)?)
     }
 
     /// Returns the index of a load balancer's zone in [`Self::zone_names`].
-    pub fn zone_of_node(&self, node: u32) -> Option<usize> {
+    pub(crate) fn zone_of_node(&self, node: u32) -> Option<usize> {
         self.zone_index(zone_at(&self.nodes.by_zone, node)?)
     }
 

@@ -22,7 +22,7 @@ const MIN_SCALE_UP_LIMIT: u32 = 4;
 
 /// The autoscaler of one server group. Times without a unit in their name are in quanta.
 #[derive(Clone, Debug)]
-pub struct Autoscaler {
+pub(crate) struct Autoscaler {
     group: ScaledGroup,
     ticks: TimeGrid,
     /// The time between two decisions.
@@ -50,7 +50,7 @@ pub struct Autoscaler {
 /// The group has `servers` servers. Of these, `measured` have reported a utilization, and
 /// `busy_percent` is its sum in percent. Another `down` servers have no metrics because they are
 /// down, and the rest are too new.
-pub fn desired_servers(
+pub(crate) fn desired_servers(
     rules: &Autoscale,
     servers: u32,
     measured: u32,
@@ -80,7 +80,7 @@ pub fn desired_servers(
 
 impl Autoscaler {
     /// Creates one autoscaler for each server group that has autoscaling rules.
-    pub fn all(setup: &RunParams) -> Vec<Self> {
+    pub(crate) fn all(setup: &RunParams) -> Vec<Self> {
         let autoscaler = |group: &ScaledGroup| {
             let interval = setup.ticks.quantum_from(group.config.every_ns);
             let idle = vec![Some(0); group.ids.len()];
@@ -100,7 +100,7 @@ impl Autoscaler {
     }
 
     /// Returns the next quantum with a decision or a change.
-    pub fn next_due(&self) -> u64 {
+    pub(crate) fn next_due(&self) -> u64 {
         self.scheduled
             .first_key_value()
             .map_or(self.next_decision, |(&(quantum, _), _)| {
@@ -112,7 +112,7 @@ impl Autoscaler {
     ///
     /// `busy_ns` returns the busy time of a server since the start of the run, summed over its
     /// slots, or `None` if the server is down.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         quantum: u64,
         busy_ns: impl FnMut(u32) -> Option<Nanos>,

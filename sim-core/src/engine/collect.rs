@@ -23,7 +23,7 @@ use crate::util::time::Nanos;
 /// Adds the metrics of one node to `result`. `in_flight_since_ns` lists the arrival times of the
 /// requests that are still in flight. They are recorded with their latency so far, which is a lower
 /// bound.
-pub fn add_node(
+pub(crate) fn add_node(
     setup: &RunParams,
     result: &mut RunResult,
     mut counters: NodeCounters,
@@ -94,7 +94,7 @@ fn first_suspicions(setup: &RunParams, nodes: &[NodeResult]) -> Vec<Nanos> {
 
 /// Completes the result in `recorders` with the totals over nodes and servers. `in_transit` is the
 /// number of attempts that have not reached their server.
-pub fn assemble(
+pub(crate) fn assemble(
     setup: &RunParams,
     recorders: Recorders,
     meters: &ServiceTotals,
@@ -182,7 +182,7 @@ fn take<R: Resource>(world: &mut World) -> R {
 }
 
 /// Builds the result of a fleet whose run has ended. The world cannot be run afterwards.
-pub fn collect(world: &mut World) -> RunResult {
+pub(crate) fn collect(world: &mut World) -> RunResult {
     let setup: RunParams = take(world);
     let clock: Clock = take(world);
     let links: Links = take(world);

@@ -10,7 +10,9 @@ use bevy_ecs::query::ContiguousQueryData;
 /// Returns the components that `query` matches, as slices in spawn order: `Query<(&A, &mut B)>`
 /// gives `(&[A], &mut [B])`. Writes bypass change detection, which the engine does not use.
 #[inline]
-pub fn columns<'w, 's, D>(query: Query<'w, 's, D>) -> <D::Contiguous<'w, 's> as Table>::Columns
+pub(crate) fn columns<'w, 's, D>(
+    query: Query<'w, 's, D>,
+) -> <D::Contiguous<'w, 's> as Table>::Columns
 where
     D: ContiguousQueryData<Contiguous<'w, 's>: Table>,
 {
@@ -29,7 +31,11 @@ where
 
 /// Calls `work` with the index and the components of every entity, in `tasks` parallel tasks.
 #[inline]
-pub fn for_each_row<C: Columns>(tasks: usize, columns: C, work: impl Fn(usize, C::Row) + Sync) {
+pub(crate) fn for_each_row<C: Columns>(
+    tasks: usize,
+    columns: C,
+    work: impl Fn(usize, C::Row) + Sync,
+) {
     // A vector of `()` allocates nothing.
     for_each_chunk(&mut vec![(); tasks], columns, |first, chunk, ()| {
         (first..)
@@ -42,7 +48,7 @@ pub fn for_each_row<C: Columns>(tasks: usize, columns: C, work: impl Fn(usize, C
 /// parallel. `work` gets the index of the chunk's first entity, the chunk, and its worker. With
 /// one worker, it runs on the calling thread and rayon is not involved.
 #[inline]
-pub fn for_each_chunk<C: Columns, W: Send>(
+pub(crate) fn for_each_chunk<C: Columns, W: Send>(
     workers: &mut [W],
     columns: C,
     work: impl Fn(usize, C, &mut W) + Sync,
@@ -73,7 +79,7 @@ fn fork<C: Columns, W: Send>(
 }
 
 /// What a contiguous query returns for one bevy table.
-pub trait Table {
+pub(crate) trait Table {
     /// A slice, or a tuple of slices.
     type Columns;
 
@@ -82,7 +88,7 @@ pub trait Table {
 }
 
 /// A slice of components, or a tuple of such slices with equal lengths.
-pub trait Columns: Sized + Send {
+pub(crate) trait Columns: Sized + Send {
     /// The components of one entity.
     type Row;
 

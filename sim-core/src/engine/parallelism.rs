@@ -22,7 +22,7 @@ use crate::util::time::seconds;
 /// With 8 nodes, two threads break even at about 150 requests per tick each (measured with
 /// `bench-harness speed --threads 1,2`). The threshold is twice that, as a margin for machines on
 /// which synchronization is slower.
-pub const MIN_REQUESTS_PER_THREAD: f64 = 300.0;
+pub(crate) const MIN_REQUESTS_PER_THREAD: f64 = 300.0;
 
 /// The weight of merging one heartbeat into one view, in requests.
 ///
@@ -42,9 +42,9 @@ const EVENTS_PER_REQUEST: f64 = 2.0;
 #[derive(Resource, Clone, Debug, PartialEq, Eq)]
 pub struct Parallelism {
     /// The number of server shards.
-    pub shards: usize,
+    pub(crate) shards: usize,
     /// The number of tasks that process nodes. It is at most the number of nodes.
-    pub workers: usize,
+    pub(crate) workers: usize,
     /// After a tick with fewer request events, the systems stay on the calling thread.
     min_events: u64,
     is_busy: bool,
@@ -52,7 +52,7 @@ pub struct Parallelism {
 
 impl Parallelism {
     /// Everything runs on the calling thread.
-    pub const SINGLE_THREAD: Self = Self {
+    pub(crate) const SINGLE_THREAD: Self = Self {
         shards: 1,
         workers: 1,
         min_events: 0,
@@ -61,7 +61,7 @@ impl Parallelism {
 
     /// Uses as many of `max_threads` as the mean load of the scenario can keep busy. A trace
     /// without a stated rate has an unknown load and gets one thread.
-    pub fn plan(scenario: &Scenario, max_threads: usize) -> Self {
+    pub(crate) fn plan(scenario: &Scenario, max_threads: usize) -> Self {
         let tick_s = seconds(scenario.engine.tick_ns);
         let requests = scenario.arrivals_per_s() * tick_s;
         let heartbeats = scenario.heartbeats_received_per_s() * tick_s;
@@ -93,7 +93,7 @@ impl Parallelism {
 
     /// Uses `threads` in every tick, however little work there is. Tests use this to show that
     /// results do not depend on the number of threads.
-    pub fn forced(setup: &RunParams, threads: usize) -> Self {
+    pub(crate) fn forced(setup: &RunParams, threads: usize) -> Self {
         let threads = threads.max(1);
         Self {
             shards: threads,
@@ -103,23 +103,23 @@ impl Parallelism {
     }
 
     /// Whether any tick of the run can use more than one thread.
-    pub const fn is_multithreaded(&self) -> bool {
+    pub(crate) const fn is_multithreaded(&self) -> bool {
         self.shards > 1
     }
 
     /// The number of tasks for a loop over shards in the current tick.
-    pub const fn shard_tasks(&self) -> usize {
+    pub(crate) const fn shard_tasks(&self) -> usize {
         if self.is_busy { self.shards } else { 1 }
     }
 
     /// The number of tasks for a loop over nodes in the current tick.
-    pub const fn node_tasks(&self) -> usize {
+    pub(crate) const fn node_tasks(&self) -> usize {
         if self.is_busy { self.workers } else { 1 }
     }
 
     /// Takes the number of request events in the tick that has just run as the forecast for the
     /// next one.
-    pub const fn record_tick(&mut self, events: u64) {
+    pub(crate) const fn record_tick(&mut self, events: u64) {
         self.is_busy = events >= self.min_events;
     }
 }

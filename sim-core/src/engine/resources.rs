@@ -34,7 +34,7 @@ use crate::server::ServerSnapshot;
 use crate::util::time::Nanos;
 
 /// The tick or quantum that is reported when nothing is pending.
-pub const NEVER: u64 = u64::MAX;
+pub(crate) const NEVER: u64 = u64::MAX;
 
 /// The current tick, and which schedules run in it.
 ///
@@ -49,24 +49,24 @@ pub struct Clock {
     /// The number of the current tick, from 0.
     pub tick: u64,
     /// The number of the quantum that contains the current tick, from 0.
-    pub quantum: u64,
+    pub(crate) quantum: u64,
     /// Whether the current tick is the first of its quantum.
-    pub is_boundary: bool,
+    pub(crate) is_boundary: bool,
     /// Which heartbeats are recent enough to count in the current quantum.
-    pub freshness: Freshness,
+    pub(crate) freshness: Freshness,
     /// Whether the control schedule runs in the current tick.
-    pub control_is_due: bool,
+    pub(crate) control_is_due: bool,
     /// Whether the request schedule runs in the current tick.
-    pub requests_are_due: bool,
+    pub(crate) requests_are_due: bool,
     /// Whether the run has ended. The current tick is then not simulated.
-    pub is_finished: bool,
+    pub(crate) is_finished: bool,
     tick_ns: Nanos,
     ticks_per_quantum: u64,
 }
 
 impl Clock {
     /// Creates the clock at tick 0, in which both schedules run.
-    pub fn new(setup: &RunParams) -> Self {
+    pub(crate) fn new(setup: &RunParams) -> Self {
         Self {
             tick: 0,
             quantum: 0,
@@ -81,17 +81,17 @@ impl Clock {
     }
 
     /// Returns the start of the current tick.
-    pub const fn now_ns(&self) -> Nanos {
+    pub(crate) const fn now_ns(&self) -> Nanos {
         self.tick * self.tick_ns
     }
 
     /// Returns the first quantum that starts after `at_ns`.
-    pub const fn quantum_after(&self, at_ns: Nanos) -> u64 {
+    pub(crate) const fn quantum_after(&self, at_ns: Nanos) -> u64 {
         at_ns / (self.ticks_per_quantum * self.tick_ns) + 1
     }
 
     /// Returns the start of the next tick in which a schedule is due.
-    pub fn next_tick_ns(&self, next_due: &NextDue) -> Nanos {
+    pub(crate) fn next_tick_ns(&self, next_due: &NextDue) -> Nanos {
         self.next_tick(next_due).saturating_mul(self.tick_ns)
     }
 
@@ -106,7 +106,7 @@ impl Clock {
     /// Clears the entries of `next_due` that fall due, because the systems report them again.
     /// After the measurement window, a run ends on the first boundary on which every measured
     /// request has an outcome, or at its time limit.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         setup: &RunParams,
         next_due: &mut NextDue,
@@ -140,7 +140,7 @@ impl Clock {
 /// Each system reports its earliest pending work here, and the [`Clock`] jumps to the minimum.
 /// The cost of a run therefore follows its events, not its duration.
 #[derive(Resource, Clone, Debug)]
-pub struct NextDue {
+pub(crate) struct NextDue {
     control: u64,
     gossip: u64,
     requests: u64,
@@ -158,18 +158,18 @@ impl Default for NextDue {
 
 impl NextDue {
     /// Makes both schedules run at the start of `quantum`, or earlier.
-    pub fn control_at(&mut self, quantum: u64) {
+    pub(crate) fn control_at(&mut self, quantum: u64) {
         self.control = self.control.min(quantum);
     }
 
     /// Makes the control schedule run at the start of `quantum`, or earlier, for messages between
     /// nodes. These need no run of the request schedule.
-    pub fn gossip_at(&mut self, quantum: u64) {
+    pub(crate) fn gossip_at(&mut self, quantum: u64) {
         self.gossip = self.gossip.min(quantum);
     }
 
     /// Makes the request schedule run in `tick`, or earlier.
-    pub fn requests_at(&mut self, tick: u64) {
+    pub(crate) fn requests_at(&mut self, tick: u64) {
         self.requests = self.requests.min(tick);
     }
 }
@@ -179,17 +179,17 @@ impl NextDue {
 /// A task writes attempts only to its own outbox, and `completion` reads all outboxes in a later
 /// tick. No lock is needed.
 #[derive(Resource, Debug)]
-pub struct Workers(pub Vec<WorkerBuffers>);
+pub(crate) struct Workers(pub Vec<WorkerBuffers>);
 
 /// The state of the `server_faults` system.
 #[derive(Resource, Debug)]
-pub struct ServerFaults {
+pub(crate) struct ServerFaults {
     /// One for each server group that scales automatically.
-    pub autoscalers: Vec<Autoscaler>,
+    pub(crate) autoscalers: Vec<Autoscaler>,
     /// The index of the next server change in the fault schedule.
-    pub next_change: usize,
+    pub(crate) next_change: usize,
 }
 
 /// The state of each server as the `oracle` system last reported it. Empty without an oracle.
 #[derive(Resource, Debug, Default)]
-pub struct OracleState(pub Vec<ServerSnapshot>);
+pub(crate) struct OracleState(pub Vec<ServerSnapshot>);

@@ -25,7 +25,7 @@ use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
 /// Runs the tiers in step and carries calls and responses between them. All lists are by tier.
-pub struct Tiers {
+pub(crate) struct Tiers {
     /// The delay of a response or a cancellation between two tiers.
     hop_ns: Nanos,
     /// For each tier, the tier that calls it. The entry of tier 0 is unused.
@@ -41,7 +41,7 @@ pub struct Tiers {
 
 impl Tiers {
     /// Connects the tiers of `scenario`. `worlds` has the world of each tier.
-    pub fn new(scenario: &Scenario, worlds: &[World]) -> Self {
+    pub(crate) fn new(scenario: &Scenario, worlds: &[World]) -> Self {
         let callers = scenario.dependencies.iter().map(|fleet| fleet.caller);
         let caller: Vec<usize> = std::iter::once(0).chain(callers).collect();
         let node_of_caller = worlds.iter().zip(&caller).map(|(world, &caller)| {
@@ -63,7 +63,7 @@ impl Tiers {
     }
 
     /// Simulates the next tick in which any tier has work. Returns false if the run has ended.
-    pub fn step_schedules(&mut self, tiers: &mut [ScheduledFleet<'_>]) -> bool {
+    pub(crate) fn step_schedules(&mut self, tiers: &mut [ScheduledFleet<'_>]) -> bool {
         self.start(tiers);
         let now_ns = tiers
             .iter()
@@ -74,7 +74,7 @@ impl Tiers {
 
     /// Simulates up to and including the next control step of any tier. Returns false if the run
     /// has ended.
-    pub fn step_event_loops(&mut self, tiers: &mut [EventLoopFleet<'_>]) -> bool {
+    pub(crate) fn step_event_loops(&mut self, tiers: &mut [EventLoopFleet<'_>]) -> bool {
         self.start(tiers);
         loop {
             // The earliest tier may run until a lower-numbered tier can call it, which takes no
@@ -267,7 +267,7 @@ impl Port<'_> {
 }
 
 /// The system parameters that make up a [`Port`].
-pub type PortParams = (
+pub(crate) type PortParams = (
     Res<'static, RunParams>,
     ResMut<'static, NextDue>,
     ResMut<'static, Workers>,
@@ -284,13 +284,13 @@ pub type PortParams = (
 );
 
 /// A fleet that is run by its schedules instead of the event loop.
-pub struct ScheduledFleet<'a> {
+pub(crate) struct ScheduledFleet<'a> {
     /// The fleet's entities and resources.
-    pub world: &'a mut World,
+    pub(crate) world: &'a mut World,
     /// The schedules that were built for `world`.
-    pub schedules: &'a mut TickSchedules,
+    pub(crate) schedules: &'a mut TickSchedules,
     /// The cached system state from which the fleet's [`Port`] is fetched.
-    pub port: &'a mut SystemState<PortParams>,
+    pub(crate) port: &'a mut SystemState<PortParams>,
 }
 
 impl Tier for ScheduledFleet<'_> {

@@ -10,7 +10,7 @@ use crate::util::time::Nanos;
 
 /// The size of a signal or probe that is sent as a separate packet: 20 bytes of payload and 28
 /// bytes of IPv4 and UDP headers.
-pub const SIGNAL_BYTES: u64 = 48;
+pub(crate) const SIGNAL_BYTES: u64 = 48;
 
 /// The occasion on which a server sends an unsolicited load signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,62 +56,62 @@ pub enum SignalKind {
 impl SignalKind {
     /// Returns whether the signal needs its own packet instead of being attached to another
     /// message.
-    pub const fn is_separate_packet(self) -> bool {
+    pub(crate) const fn is_separate_packet(self) -> bool {
         !matches!(self, Self::Response | Self::Heartbeat | Self::FirstToken)
     }
 }
 
 /// The cumulative counters of a server since the start of the run. A crash does not reset them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ServerTotals {
+pub(crate) struct ServerTotals {
     /// When the counters were read.
-    pub at_ns: Nanos,
+    pub(crate) at_ns: Nanos,
     /// The number of completed requests.
-    pub completed: u32,
+    pub(crate) completed: u32,
     /// The number of failed requests.
-    pub failed: u32,
+    pub(crate) failed: u32,
     /// The busy time, summed over all slots.
-    pub busy_ns: Nanos,
+    pub(crate) busy_ns: Nanos,
     /// The number of requests that the server can serve concurrently.
-    pub slots: u32,
+    pub(crate) slots: u32,
 }
 
 /// A load signal in transit from a server to a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct SignalMessage {
     /// The receiving node.
-    pub node: u32,
+    pub(crate) node: u32,
     /// The arrival time, relative to the start of the tick in which the signal arrives.
-    pub offset_ns: u32,
+    pub(crate) offset_ns: u32,
     /// The sending server.
-    pub server: u32,
+    pub(crate) server: u32,
     /// The sequence number among the signals of this server. It wraps around.
-    pub sequence: u32,
+    pub(crate) sequence: u32,
     /// The reason for the signal.
     pub kind: SignalKind,
     /// The number of the probe or attempt that the signal refers to.
-    pub attempt: u32,
+    pub(crate) attempt: u32,
     /// The number of requests at the server, in service or queued.
-    pub load: u32,
+    pub(crate) load: u32,
     /// The number of queued requests at the server.
-    pub waiting: u32,
+    pub(crate) waiting: u32,
     /// For a probe, the latency of requests that arrived at about the current load, or 0 if it is
     /// unknown. For a response, the service time of the attempt.
-    pub latency_ns: f32,
+    pub(crate) latency_ns: f32,
     /// The fraction of an LLM server's KV cache that the requests in service occupy.
-    pub memory_used: f32,
+    pub(crate) memory_used: f32,
     /// For a first token or a cache insertion, the demand bits of the data that was processed or
     /// cached. For an eviction, the ID of the evicted entry.
-    pub cache_entry: u64,
+    pub(crate) cache_entry: u64,
     /// The server's counters. They are zero unless the policy needs them and the signal is attached
     /// to a response or a heartbeat.
-    pub counters: ServerTotals,
+    pub(crate) counters: ServerTotals,
 }
 
 impl SignalMessage {
     /// Returns a key that totally orders the signals of one tick: by node, arrival time, server and
     /// sequence number.
-    pub const fn sort_key(&self) -> (u64, u64) {
+    pub(crate) const fn sort_key(&self) -> (u64, u64) {
         let Self {
             node,
             offset_ns,

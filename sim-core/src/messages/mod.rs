@@ -28,7 +28,7 @@ use load_signal::SignalMessage;
 ///
 /// Simultaneous messages with the same attempt number are processed in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ServerMessage {
+pub(crate) enum ServerMessage {
     /// One try of a request.
     Attempt {
         /// An opaque tag that the response echoes. In the general loop, it is the slot of the
@@ -58,26 +58,26 @@ const HEALTH_CHECK: u64 = u64::MAX - 2;
 /// A server processes the messages of a tick in the order of arrival time, node, attempt number and
 /// content.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Dispatch {
+pub(crate) struct Dispatch {
     /// The arrival time, relative to the start of the tick in which the message arrives. It is less
     /// than 2^29.
-    pub offset_ns: u32,
+    pub(crate) offset_ns: u32,
     /// The receiving server.
-    pub server: u32,
+    pub(crate) server: u32,
     /// The sending node.
-    pub node: u32,
+    pub(crate) node: u32,
     /// The sequence number among the attempts of the sending node. It wraps around.
-    pub attempt: u32,
+    pub(crate) attempt: u32,
     /// The tag of an attempt, or a reserved value for other messages. See [`Dispatch::message`].
-    pub request: u64,
+    pub(crate) request: u64,
     /// The demand of an attempt, or the response delay of a health check in nanoseconds.
-    pub demand: u64,
+    pub(crate) demand: u64,
 }
 
 impl Dispatch {
     /// Encodes `message` for delivery from `node` to `server`.
     #[inline(always)]
-    pub fn new(
+    pub(crate) fn new(
         offset_ns: u32,
         node: u32,
         server: u32,
@@ -102,7 +102,7 @@ impl Dispatch {
 
     /// Decodes the content of the message.
     #[inline]
-    pub const fn message(&self) -> ServerMessage {
+    pub(crate) const fn message(&self) -> ServerMessage {
         match self.request {
             CANCEL => ServerMessage::Cancel,
             PROBE => ServerMessage::Probe,
@@ -117,7 +117,7 @@ impl Dispatch {
     /// Returns whether a server processes this message before `other`, which must arrive in the
     /// same tick.
     #[inline]
-    pub fn precedes(&self, other: &Self) -> bool {
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
         let order = |sent: &Self| (sent.offset_ns, sent.node, sent.attempt);
         order(self)
             .cmp(&order(other))
@@ -126,7 +126,7 @@ impl Dispatch {
     }
 
     /// Returns whether this is an attempt, as opposed to a cancellation, probe or health check.
-    pub const fn is_attempt(&self) -> bool {
+    pub(crate) const fn is_attempt(&self) -> bool {
         self.request < HEALTH_CHECK
     }
 }
@@ -151,19 +151,19 @@ pub enum Status {
 
 /// A response in transit to a node. It is kept to 24 bytes because there is one per attempt.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Response {
+pub(crate) struct Response {
     /// The receiving node.
-    pub node: u32,
+    pub(crate) node: u32,
     /// The arrival time within the tick, and the status.
-    pub arrival: ArrivalOrder,
+    pub(crate) arrival: ArrivalOrder,
     /// The sending server.
-    pub server: u32,
+    pub(crate) server: u32,
     /// The attempt number. It is unique among the responses to one node in a tick, which makes
     /// their order total.
-    pub attempt: u32,
+    pub(crate) attempt: u32,
     /// The tag from [`Dispatch::request`]. [`Responses::push_served`] may store the service time in
     /// the upper 32 bits.
-    pub request: u64,
+    pub(crate) request: u64,
 }
 
 impl Response {
@@ -174,14 +174,14 @@ impl Response {
 
     /// Returns whether this is the response to a health check.
     #[inline]
-    pub const fn is_health_check(&self) -> bool {
+    pub(crate) const fn is_health_check(&self) -> bool {
         self.request == HEALTH_CHECK
     }
 
     /// Returns whether this response sorts before `other`, which must arrive in the same tick. The
     /// order is by node, arrival time, status and attempt number.
     #[inline]
-    pub fn precedes(&self, other: &Self) -> bool {
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
         (self.key(), self.attempt) < (other.key(), other.attempt)
     }
 }
@@ -192,30 +192,30 @@ impl Response {
 /// The status is in the three lowest bits. The time is shifted to the top, so that the leading bits
 /// are evenly distributed and can serve as the bucket of a bucket sort.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ArrivalOrder(u32);
+pub(crate) struct ArrivalOrder(u32);
 
 impl ArrivalOrder {
     /// Packs an offset from the start of a tick and a status other than [`Status::TimedOut`].
     #[inline]
-    pub const fn new(ticks: &TimeGrid, offset_ns: u32, status: Status) -> Self {
+    pub(crate) const fn new(ticks: &TimeGrid, offset_ns: u32, status: Status) -> Self {
         Self(offset_ns << ticks.offset_shift | status as u32)
     }
 
     /// Returns the arrival time, relative to the start of the tick.
     #[inline]
-    pub const fn offset_ns(self, ticks: &TimeGrid) -> u32 {
+    pub(crate) const fn offset_ns(self, ticks: &TimeGrid) -> u32 {
         self.0 >> ticks.offset_shift
     }
 
     /// Returns whether the status is [`Status::Ok`].
     #[inline]
-    pub const fn is_ok(self) -> bool {
+    pub(crate) const fn is_ok(self) -> bool {
         self.0.is_multiple_of(8)
     }
 
     /// Returns the status of the response.
     #[inline]
-    pub const fn status(self) -> Status {
+    pub(crate) const fn status(self) -> Status {
         match self.0 & 7 {
             0 => Status::Ok,
             1 => Status::Full,
@@ -230,29 +230,29 @@ impl ArrivalOrder {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Heartbeat {
     /// The server that this heartbeat describes.
-    pub server: u32,
+    pub(crate) server: u32,
     /// The version, which is higher for newer heartbeats of the same server, even across restarts.
     /// It is the quantum in which the heartbeat was sent.
-    pub version: u32,
+    pub(crate) version: u32,
     /// The timestamp of the heartbeat, in quanta. It is at least 1.
-    pub sent_quantum: u32,
+    pub(crate) sent_quantum: u32,
     /// The number of requests in service or queued. It saturates at `u16::MAX`.
-    pub load: u16,
+    pub(crate) load: u16,
     /// The number of requests in service.
-    pub active: u16,
+    pub(crate) active: u16,
     /// The number of requests that the server can serve concurrently.
-    pub capacity: u16,
+    pub(crate) capacity: u16,
     /// Whether the server accepts new requests.
-    pub lifecycle: Lifecycle,
+    pub(crate) lifecycle: Lifecycle,
     /// The mean time that completed requests spent at the server, including queueing. It is 0 until
     /// the first completion.
-    pub latency_ns: f32,
+    pub(crate) latency_ns: f32,
 }
 
 impl Heartbeat {
     /// Returns a key that totally orders heartbeats. It makes merging deterministic when two
     /// heartbeats have the same version but different contents.
-    pub fn sort_key(&self) -> (u32, u32, u32, [u16; 3], Lifecycle, u32) {
+    pub(crate) fn sort_key(&self) -> (u32, u32, u32, [u16; 3], Lifecycle, u32) {
         let values = [self.load, self.active, self.capacity];
         let latency = self.latency_ns.to_bits();
         (
@@ -268,7 +268,7 @@ impl Heartbeat {
 
 /// Whether a server announces that it accepts new requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lifecycle {
+pub(crate) enum Lifecycle {
     /// The server accepts requests.
     #[default]
     Serving,
@@ -280,17 +280,17 @@ pub enum Lifecycle {
 
 /// The messages in transit from the nodes of one task to the servers.
 #[derive(Debug, Default)]
-pub struct DispatchOutbox {
+pub(crate) struct DispatchOutbox {
     /// The messages for each server shard, by tick of arrival.
-    pub by_shard: Vec<TimingWheel<Dispatch>>,
+    pub(crate) by_shard: Vec<TimingWheel<Dispatch>>,
     /// The number of servers in each shard. The last shard may have fewer.
-    pub shard_size: u32,
+    pub(crate) shard_size: u32,
 }
 
 impl DispatchOutbox {
     /// Queues a message that arrives in `tick`.
     #[inline(always)]
-    pub fn push(&mut self, tick: u64, dispatch: Dispatch) {
+    pub(crate) fn push(&mut self, tick: u64, dispatch: Dispatch) {
         let shard = if self.by_shard.len() == 1 {
             0
         } else {
@@ -300,7 +300,7 @@ impl DispatchOutbox {
     }
 
     /// Returns the attempts in transit, without other messages.
-    pub fn pending(&self) -> impl Iterator<Item = &Dispatch> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &Dispatch> {
         self.by_shard
             .iter()
             .flat_map(TimingWheel::iter)
@@ -311,16 +311,16 @@ impl DispatchOutbox {
 /// A queue of messages by time of arrival. The owner decides whether time is counted in ticks or in
 /// quanta.
 #[derive(Debug)]
-pub struct Mailbox<T> {
+pub(crate) struct Mailbox<T> {
     /// The messages that arrive later.
-    pub pending: TimingWheel<T>,
+    pub(crate) pending: TimingWheel<T>,
     /// The messages that arrive in the current tick.
-    pub due: Vec<T>,
+    pub(crate) due: Vec<T>,
 }
 
 impl<T: Copy + Default> Mailbox<T> {
     /// Creates an empty mailbox that is optimized for delays of up to `horizon` ticks.
-    pub fn new(horizon: u64) -> Self {
+    pub(crate) fn new(horizon: u64) -> Self {
         Self {
             pending: TimingWheel::new(horizon),
             due: Vec::new(),
@@ -329,7 +329,7 @@ impl<T: Copy + Default> Mailbox<T> {
 
     /// Starts `tick`: moves its messages to [`Self::due`] and sorts them by `order`. Messages that
     /// are pushed afterward must arrive in a later tick.
-    pub fn open<K: Ord>(&mut self, tick: u64, order: impl Fn(&T) -> K) {
+    pub(crate) fn open<K: Ord>(&mut self, tick: u64, order: impl Fn(&T) -> K) {
         self.receive(tick);
         if self.due.len() > 1 {
             self.due.sort_unstable_by_key(order);
@@ -346,11 +346,11 @@ impl<T: Copy + Default> Mailbox<T> {
 
 /// The server-side timing of a successful attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ServiceTime {
+pub(crate) struct ServiceTime {
     /// The part of the service time that lies in the measurement window.
-    pub service_ns: Nanos,
+    pub(crate) service_ns: Nanos,
     /// The time from the first token to the last one. It is 0 unless the server is an LLM server.
-    pub decode_ns: Nanos,
+    pub(crate) decode_ns: Nanos,
 }
 
 /// Service times below this limit fit into the upper half of [`Response::request`] without
@@ -360,7 +360,7 @@ const INLINE_SERVICE_LIMIT_NS: Nanos = 1 << 31;
 /// A side table for the [`ServiceTime`]s that do not fit into their [`Response`], keyed by node and
 /// attempt number.
 #[derive(Debug)]
-pub struct ServiceTimes {
+pub(crate) struct ServiceTimes {
     mailbox: Mailbox<((u32, u32), ServiceTime)>,
     /// The entries of the current tick, sorted on first use. Most ticks have no lookup.
     sorted: OnceLock<Vec<((u32, u32), ServiceTime)>>,
@@ -368,7 +368,7 @@ pub struct ServiceTimes {
 
 impl ServiceTimes {
     /// Creates an empty table that is optimized for delays of up to `horizon` ticks.
-    pub fn new(horizon: u64) -> Self {
+    pub(crate) fn new(horizon: u64) -> Self {
         Self {
             mailbox: Mailbox::new(horizon),
             sorted: OnceLock::new(),
@@ -398,7 +398,7 @@ impl ServiceTimes {
 
 /// Returns the messages for `node` from a slice that is sorted by node. `node_of` returns the
 /// receiver of a message.
-pub fn addressed_to<T>(sorted: &[T], node: u32, node_of: impl Fn(&T) -> u32) -> &[T] {
+pub(crate) fn addressed_to<T>(sorted: &[T], node: u32, node_of: impl Fn(&T) -> u32) -> &[T] {
     let rest = &sorted[sorted.partition_point(|message| node_of(message) < node)..];
     &rest[..rest.partition_point(|message| node_of(message) == node)]
 }
@@ -409,14 +409,14 @@ pub struct Responses {
     inbox: SortedInbox<Response>,
     /// Service times that do not fit into their response. `None` if the run records no service
     /// times.
-    pub service_times: Option<ServiceTimes>,
+    pub(crate) service_times: Option<ServiceTimes>,
     /// Load signals. `None` if the policy uses none.
-    pub signals: Option<SortedInbox<SignalMessage>>,
+    pub(crate) signals: Option<SortedInbox<SignalMessage>>,
 }
 
 /// A queue of messages to nodes, which sorts the messages of each tick by node and arrival time.
 #[derive(Debug)]
-pub struct SortedInbox<T> {
+pub(crate) struct SortedInbox<T> {
     pending: TimingWheel<T>,
     /// The messages that arrive in the current tick.
     due: EventSorter<T>,
@@ -426,7 +426,7 @@ pub struct SortedInbox<T> {
 impl<T: Copy + Default> SortedInbox<T> {
     /// Creates an empty inbox for `nodes` nodes that is optimized for delays of up to `horizon`
     /// ticks.
-    pub fn new(nodes: u32, horizon: u64) -> Self {
+    pub(crate) fn new(nodes: u32, horizon: u64) -> Self {
         Self {
             pending: TimingWheel::new(horizon),
             due: EventSorter::default(),
@@ -472,7 +472,7 @@ impl<T: Copy + Default> SortedInbox<T> {
 impl Responses {
     /// Creates an empty queue for `nodes` nodes that is optimized for delays of up to `horizon`
     /// ticks.
-    pub fn new(nodes: u32, horizon: u64) -> Self {
+    pub(crate) fn new(nodes: u32, horizon: u64) -> Self {
         Self {
             inbox: SortedInbox::new(nodes, horizon),
             service_times: None,
@@ -481,7 +481,7 @@ impl Responses {
     }
 
     /// Starts `tick` and sorts the messages that arrive in it by node and time.
-    pub fn open(&mut self, ticks: &TimeGrid, tick: u64) {
+    pub(crate) fn open(&mut self, ticks: &TimeGrid, tick: u64) {
         let Self {
             inbox,
             service_times: services,
@@ -503,7 +503,7 @@ impl Responses {
     /// Starts `tick` for the event loop, which reads responses with [`Self::peek`] and
     /// [`Self::pop`].
     #[inline]
-    pub fn open_for_event_loop(&mut self, tick: u64) {
+    pub(crate) fn open_for_event_loop(&mut self, tick: u64) {
         self.inbox.pending.open(tick);
         self.service_times
             .iter_mut()
@@ -513,7 +513,7 @@ impl Responses {
     /// Returns the earliest remaining response of the tick that [`Self::open_for_event_loop`]
     /// started.
     #[inline]
-    pub fn peek(&mut self) -> Option<&Response> {
+    pub(crate) fn peek(&mut self) -> Option<&Response> {
         let order =
             |response: &Response| u64::from(response.arrival.0) << 32 | u64::from(response.attempt);
         self.inbox.pending.first(|a, b| order(a) < order(b))
@@ -521,13 +521,13 @@ impl Responses {
 
     /// Removes and returns the response that [`Self::peek`] has just returned.
     #[inline]
-    pub fn pop(&mut self) -> Response {
+    pub(crate) fn pop(&mut self) -> Response {
         self.inbox.pending.take_first()
     }
 
     /// Queues a response to the message `to`. It reaches the node at `at_ns`.
     #[inline(always)]
-    pub fn push(&mut self, ticks: &TimeGrid, to: &Dispatch, at_ns: Nanos, status: Status) {
+    pub(crate) fn push(&mut self, ticks: &TimeGrid, to: &Dispatch, at_ns: Nanos, status: Status) {
         let Dispatch {
             node,
             server,
@@ -550,7 +550,7 @@ impl Responses {
     }
 
     /// Returns the responses in transit.
-    pub fn pending(&self) -> impl Iterator<Item = &Response> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &Response> {
         self.inbox.pending.iter()
     }
 
@@ -559,7 +559,7 @@ impl Responses {
     /// If the run records service times, `time` travels with the response: in the upper half of
     /// [`Response::request`] if it fits, and otherwise in [`ServiceTimes`].
     #[inline(always)]
-    pub fn push_served(
+    pub(crate) fn push_served(
         &mut self,
         ticks: &TimeGrid,
         to: &Dispatch,
@@ -583,7 +583,7 @@ impl Responses {
 
     /// Queues a load signal that reaches its node at `at_ns`. Does nothing if the policy uses no
     /// signals.
-    pub fn push_signal(&mut self, ticks: &TimeGrid, at_ns: Nanos, signal: SignalMessage) {
+    pub(crate) fn push_signal(&mut self, ticks: &TimeGrid, at_ns: Nanos, signal: SignalMessage) {
         let (tick, offset_ns) = ticks.split(at_ns);
         if let Some(notes) = &mut self.signals {
             notes.pending.push(
@@ -598,7 +598,7 @@ impl Responses {
 
     /// Returns the service time of a response of the current tick. Returns `None` if the time is
     /// neither in the response nor in this shard's table.
-    pub fn service_time(&self, response: &Response) -> Option<ServiceTime> {
+    pub(crate) fn service_time(&self, response: &Response) -> Option<ServiceTime> {
         match response.request >> 32 {
             0 => self
                 .service_times
@@ -612,20 +612,20 @@ impl Responses {
     }
 
     /// Returns the load signals that reach `node` in the current tick, in order.
-    pub fn signals_for(&self, node: u32) -> &[SignalMessage] {
+    pub(crate) fn signals_for(&self, node: u32) -> &[SignalMessage] {
         self.signals.as_ref().map_or(&[], |notes| {
             addressed_to(notes.due.sorted(), node, |signal| signal.node)
         })
     }
 
     /// Returns the responses that reach `node` in the current tick, in order.
-    pub fn for_node(&self, node: u32) -> &[Response] {
+    pub(crate) fn for_node(&self, node: u32) -> &[Response] {
         addressed_to(self.inbox.due.sorted(), node, |response| response.node)
     }
 
     /// Calls `visit` with the receiving node of each response and signal of the current tick.
     #[inline]
-    pub fn for_each_receiver(&self, mut visit: impl FnMut(u32)) {
+    pub(crate) fn for_each_receiver(&self, mut visit: impl FnMut(u32)) {
         self.inbox
             .due
             .sorted()
@@ -641,7 +641,7 @@ impl Responses {
     }
 
     /// Returns the next tick in which a response or a load signal arrives.
-    pub fn next_due(&self) -> Option<u64> {
+    pub(crate) fn next_due(&self) -> Option<u64> {
         let next_signal = self
             .signals
             .as_ref()

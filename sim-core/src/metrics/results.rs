@@ -220,7 +220,7 @@ impl MetricIndex {
 
     /// Locates a metric. Returns `None` if the scenario has no dependency or request kind with the
     /// name of its scope, or if the metric is not recorded for request kinds.
-    pub fn resolve(scenario: &Scenario, metric: MetricRef<'_>) -> Option<Self> {
+    pub(crate) fn resolve(scenario: &Scenario, metric: MetricRef<'_>) -> Option<Self> {
         let MetricRef { id, scope } = metric;
         let Some(scope) = scope else {
             return Some(Self {

@@ -72,10 +72,10 @@ pub enum Verdict {
 
 impl Verdict {
     /// The verdicts that describe a steady state.
-    pub const STEADY: [Self; 3] = [Self::Stable, Self::Failing, Self::Refusing];
+    pub(crate) const STEADY: [Self; 3] = [Self::Stable, Self::Failing, Self::Refusing];
 
     /// Returns whether the metrics are independent of the length of the run.
-    pub fn is_steady(self) -> bool {
+    pub(crate) fn is_steady(self) -> bool {
         Self::STEADY.contains(&self)
     }
 }
@@ -113,7 +113,7 @@ pub struct QueueGrowth {
 
 impl QueueGrowth {
     /// Extracts the growth from the time series of a run.
-    pub fn from_result(scenario: &Scenario, result: &RunResult) -> Self {
+    pub(crate) fn from_result(scenario: &Scenario, result: &RunResult) -> Self {
         let bins = columns::window_bins(scenario, result);
         let tenth = bins.len().div_ceil(10);
         // The first and the last tenth must not overlap.
@@ -138,7 +138,7 @@ impl QueueGrowth {
 }
 
 /// Returns the verdict on the replications of one policy. Without replications it is `Stable`.
-pub fn classify(replications: &[&RunMetrics]) -> Verdict {
+pub(crate) fn classify(replications: &[&RunMetrics]) -> Verdict {
     // Without values the mean is NaN, which is neither above nor below any threshold.
     let mean = |metric: MetricId| {
         let values: Vec<f64> = replications

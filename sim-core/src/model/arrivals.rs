@@ -74,7 +74,7 @@ settings! {
 
 /// Generates the arrival times at one node.
 #[derive(Clone, Debug)]
-pub struct ArrivalProcess(Process);
+pub(crate) struct ArrivalProcess(Process);
 
 #[derive(Clone, Debug)]
 /// Poisson arrivals at a constant rate, the common case.
@@ -129,7 +129,7 @@ enum Rate {
 
 impl ArrivalProcess {
     /// Creates the process for `node`'s share of the fleet's arrivals.
-    pub fn new(
+    pub(crate) fn new(
         arrivals: &Arrivals,
         split: &TrafficSplit,
         NodeId(node): NodeId,
@@ -207,7 +207,7 @@ impl ArrivalProcess {
 
     /// Returns this process with extra arrivals at the given times.
     #[must_use]
-    pub fn with_extra_arrivals(mut self, mut times_ns: Vec<Nanos>) -> Self {
+    pub(crate) fn with_extra_arrivals(mut self, mut times_ns: Vec<Nanos>) -> Self {
         if times_ns.is_empty() {
             return self;
         }
@@ -219,7 +219,7 @@ impl ArrivalProcess {
     /// Returns the time of this node's next arrival, or [`Nanos::MAX`] if there are no more.
     /// Recorded arrivals come from a [`TraceSource`] instead.
     #[inline]
-    pub fn next_ns(&mut self) -> Nanos {
+    pub(crate) fn next_ns(&mut self) -> Nanos {
         // Inline only the common case; the other processes share one call.
         if let Process::Poisson {
             mean_gap_ns,
@@ -237,7 +237,7 @@ impl ArrivalProcess {
     /// Calls `on_arrival` for each arrival before `limit_ns`, starting with `next_ns`. Returns the
     /// first arrival that was not consumed.
     #[inline]
-    pub fn take_before(
+    pub(crate) fn take_before(
         &mut self,
         mut next_ns: Nanos,
         limit_ns: Nanos,
@@ -436,7 +436,7 @@ impl Rate {
 impl Arrivals {
     /// Returns the mean arrival rate per second over `[0, duration_ns)`, which must not be empty.
     /// For a trace, returns the rate that the scenario states, or NaN if it states none.
-    pub fn mean_rate(&self, duration_ns: Nanos) -> f64 {
+    pub(crate) fn mean_rate(&self, duration_ns: Nanos) -> f64 {
         let duration = duration_ns as f64;
         match *self {
             Self::Nothing => 0.0,
@@ -470,7 +470,7 @@ impl Arrivals {
 
     /// Returns the highest expected rate in `[0, duration_ns)`, and a phrase that says when it
     /// occurs. Returns `None` for a constant rate or a trace.
-    pub fn peak(&self, duration_ns: Nanos) -> Option<(f64, String)> {
+    pub(crate) fn peak(&self, duration_ns: Nanos) -> Option<(f64, String)> {
         let time = |from_ns: Nanos, to_ns: Nanos| {
             let [from, to] = [from_ns, to_ns].map(|ns| format_duration(ns.min(duration_ns)));
             if from == to {

@@ -138,7 +138,7 @@ impl ServiceDistribution {
     }
 
     /// Returns a sampler, with all constants precomputed.
-    pub fn sampler(&self) -> ServiceSampler {
+    pub(crate) fn sampler(&self) -> ServiceSampler {
         let service = match *self {
             Self::Constant { mean_ns } => Service::Constant { mean_ns },
             Self::Exponential { mean_ns } => Service::Exponential { mean_ns },
@@ -186,7 +186,7 @@ impl ServiceDistribution {
 
 /// Converts a request's *demand*, the 64 random bits that it is created with, into a service time.
 #[derive(Clone, Debug)]
-pub struct ServiceSampler {
+pub(crate) struct ServiceSampler {
     service: Service,
     exponential: Exponential,
 }
@@ -228,7 +228,7 @@ impl ServiceSampler {
     /// whenever it is served, and policies are compared on identical work. O(1), except O(shape)
     /// for Erlang and O(log quantiles) for empirical distributions.
     #[inline]
-    pub fn sample_ns(&self, demand: u64) -> f64 {
+    pub(crate) fn sample_ns(&self, demand: u64) -> f64 {
         // Inline only the common case; the other distributions share one call.
         if let Service::Exponential { mean_ns } = self.service {
             return mean_ns * self.exponential.sample(demand, &mut extra_bits(demand));
@@ -352,7 +352,7 @@ fn pieces(quantiles: &[(f64, f64)]) -> impl Iterator<Item = (f64, f64, f64)> {
 
 impl DelayDistribution {
     /// Returns the minimum delay.
-    pub const fn min_ns(&self) -> Nanos {
+    pub(crate) const fn min_ns(&self) -> Nanos {
         match *self {
             Self::Constant { mean_ns } => mean_ns,
             Self::Uniform { min_ns, .. }
@@ -372,7 +372,7 @@ impl DelayDistribution {
     }
 
     /// Returns a sampler, with all constants precomputed.
-    pub fn sampler(&self) -> DelaySampler {
+    pub(crate) fn sampler(&self) -> DelaySampler {
         DelaySampler(match *self {
             Self::Constant { mean_ns } => Delay::Constant(mean_ns),
             Self::Uniform { min_ns, max_ns } if min_ns == max_ns => Delay::Constant(min_ns),
@@ -408,7 +408,7 @@ impl DelayDistribution {
 
 /// Draws one-way delays.
 #[derive(Clone, Debug)]
-pub struct DelaySampler(Delay);
+pub(crate) struct DelaySampler(Delay);
 
 #[derive(Clone, Debug)]
 enum Delay {
@@ -433,12 +433,12 @@ enum Delay {
 impl DelaySampler {
     /// Returns a sampler that uses `between` for links between zones, and `self` otherwise.
     #[must_use]
-    pub fn with_cross_zone(self, between: Self) -> Self {
+    pub(crate) fn with_cross_zone(self, between: Self) -> Self {
         Self(Delay::ByZone(Box::new([self, between])))
     }
 
     /// Draws the delay of a message on a link that may cross zones.
-    pub fn sample_link_ns(&self, crosses_zones: bool, stream: &mut SimRng) -> Nanos {
+    pub(crate) fn sample_link_ns(&self, crosses_zones: bool, stream: &mut SimRng) -> Nanos {
         match &self.0 {
             Delay::ByZone(links) => links[usize::from(crosses_zones)].draw_ns(stream),
             _ => self.sample_ns(stream),
@@ -448,13 +448,13 @@ impl DelaySampler {
     /// Draws the delay of a message within a zone. It is at least the distribution's minimum and at
     /// most 2^62 ns. A constant delay consumes no random numbers.
     #[inline]
-    pub fn sample_ns(&self, stream: &mut SimRng) -> Nanos {
+    pub(crate) fn sample_ns(&self, stream: &mut SimRng) -> Nanos {
         self.constant_ns().unwrap_or_else(|| self.draw_ns(stream))
     }
 
     /// Returns the delay if it is the same for every message.
     #[inline]
-    pub const fn constant_ns(&self) -> Option<Nanos> {
+    pub(crate) const fn constant_ns(&self) -> Option<Nanos> {
         match self.0 {
             Delay::Constant(ns) => Some(ns),
             _ => None,

@@ -23,10 +23,10 @@ settings! {
 
 impl FailureKind {
     /// Number of variants.
-    pub const COUNT: usize = Self::WORDS.len();
+    pub(crate) const COUNT: usize = Self::WORDS.len();
 
     /// Returns the kind of failure that a status represents, or `None` for success.
-    pub const fn from_status(status: Status) -> Option<Self> {
+    pub(crate) const fn from_status(status: Status) -> Option<Self> {
         match status {
             Status::Ok => None,
             Status::Full => Some(Self::Full),
@@ -38,7 +38,7 @@ impl FailureKind {
     }
 
     /// Returns the outcome of a request whose last attempt failed in this way.
-    pub const fn outcome(self) -> Outcome {
+    pub(crate) const fn outcome(self) -> Outcome {
         match self {
             Self::Refused => Outcome::Refused,
             Self::Lost => Outcome::Lost,

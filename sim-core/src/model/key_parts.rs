@@ -58,12 +58,12 @@ impl KeysConfig {
     }
 
     /// Returns the total size of the parts of one key.
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.parts.iter().map(|part| u64::from(part.size)).sum()
     }
 
     /// Returns the cache space per key, with each shared part divided among the keys that share it.
-    pub fn size_per_key(&self) -> f64 {
+    pub(crate) fn size_per_key(&self) -> f64 {
         let size_per_key = |part: &KeyPart| f64::from(part.size) / part.shared_by as f64;
         if self.parts.is_empty() {
             1.0
@@ -110,11 +110,11 @@ pub const BLOCK_TOKENS: u32 = 512;
 
 /// The LLM-specific properties of a [`crate::config::RequestKind`].
 #[derive(Clone, Debug)]
-pub struct PromptKind {
+pub(crate) struct PromptKind {
     /// Samplers of the prompt length and the output length in tokens, in that order.
-    pub lengths: [ServiceSampler; 2],
+    pub(crate) lengths: [ServiceSampler; 2],
     /// The scheduling priority of requests of this kind.
-    pub priority: u32,
+    pub(crate) priority: u32,
 }
 
 /// Decodes a request's demand into its cacheable parts, token counts and kind. The module
@@ -128,15 +128,15 @@ pub struct KeyParts {
     /// Whether sessions are conversations, in which each prompt includes the earlier messages.
     has_history: bool,
     /// The prompts of a trace.
-    pub recorded: Arc<[RecordedPrompt]>,
+    pub(crate) recorded: Arc<[RecordedPrompt]>,
     /// The request kinds of the scenario, besides the default kind.
-    pub kinds: Vec<PromptKind>,
+    pub(crate) kinds: Vec<PromptKind>,
 }
 
 impl KeyParts {
     /// Creates the decoder. If there are neither configured parts nor token lengths, each key is
     /// one part of size 1.
-    pub fn new(
+    pub(crate) fn new(
         config: Option<&KeysConfig>,
         lengths: Option<[ServiceSampler; 2]>,
         has_history: bool,
@@ -164,7 +164,7 @@ impl KeyParts {
 
     /// Returns `demand` marked as a request of this kind. An index past the end of `kinds` means
     /// the default kind and leaves it unchanged.
-    pub const fn with_kind(&self, demand: u64, kind: usize) -> u64 {
+    pub(crate) const fn with_kind(&self, demand: u64, kind: usize) -> u64 {
         if kind < self.kinds.len() {
             !(kind as u64) << 32 | demand & !(!0 << 32)
         } else {
@@ -173,13 +173,13 @@ impl KeyParts {
     }
 
     /// Returns the priority of the request's kind, or 0 for the default kind.
-    pub fn priority(&self, demand: u64) -> u32 {
+    pub(crate) fn priority(&self, demand: u64) -> u32 {
         self.kind(demand)
             .map_or(0, |kind| self.kinds[kind].priority)
     }
 
     /// Returns an ID that is the same for all requests of one conversation.
-    pub const fn conversation_id(&self, demand: u64) -> u64 {
+    pub(crate) const fn conversation_id(&self, demand: u64) -> u64 {
         if self.has_history {
             demand & !HISTORY_MASK
         } else {
@@ -188,7 +188,7 @@ impl KeyParts {
     }
 
     /// Returns the ID and size of each cacheable part of a request, most widely shared first.
-    pub fn iter(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
+    pub(crate) fn iter(&self, demand: u64) -> impl DoubleEndedIterator<Item = (u64, u32)> {
         let (key, has_default_kind) = (demand >> 32, self.kind(demand).is_none());
         let common = if has_default_kind {
             &self.common[..]
@@ -234,13 +234,13 @@ impl KeyParts {
     }
 
     /// Returns the total size of a request's cacheable parts.
-    pub fn size(&self, demand: u64) -> u64 {
+    pub(crate) fn size(&self, demand: u64) -> u64 {
         self.iter(demand).map(|(_, size)| u64::from(size)).sum()
     }
 
     /// Returns the number of prompt tokens that are not in any cacheable part, and the number of
     /// output tokens.
-    pub fn token_counts(&self, demand: u64) -> [f64; 2] {
+    pub(crate) fn token_counts(&self, demand: u64) -> [f64; 2] {
         if let Some(RecordedPrompt {
             tokens: [prompt, output],
             blocks,
@@ -265,19 +265,19 @@ impl KeyParts {
     }
 
     /// Returns whether requests have token counts, that is, whether the servers are LLM servers.
-    pub const fn counts_tokens(&self) -> bool {
+    pub(crate) const fn counts_tokens(&self) -> bool {
         self.lengths.is_some()
     }
 
     /// Returns the demand whose parts a server has cached after it has prefilled this request. In a
     /// conversation, that includes the new question.
-    pub fn after_prefill(&self, demand: u64) -> u64 {
+    pub(crate) fn after_prefill(&self, demand: u64) -> u64 {
         demand + u64::from(self.has_history)
     }
 
     /// Returns the demand whose parts a server has cached after it has responded, which is the
     /// prefix of the conversation's next request. Returns `None` outside conversations.
-    pub fn after_response(&self, demand: u64) -> Option<u64> {
+    pub(crate) fn after_response(&self, demand: u64) -> Option<u64> {
         self.has_history.then(|| demand.wrapping_add(2))
     }
 }
@@ -294,21 +294,21 @@ enum Message {
 /// The message count is in the upper half of these values. That half is moved to the lower half
 /// when the key is added, before [`KeyParts`] decodes it.
 #[derive(Clone, Copy, Debug)]
-pub struct Conversation {
+pub(crate) struct Conversation {
     next: u64,
 }
 
 impl Conversation {
     /// Starts a conversation that is identified by `random_bits` and has already had `earlier`
     /// requests.
-    pub const fn new(random_bits: u64, earlier: u64) -> Self {
+    pub(crate) const fn new(random_bits: u64, earlier: u64) -> Self {
         Self {
             next: random_bits & !(HISTORY_MASK << 32) | ((2 * earlier) & HISTORY_MASK) << 32,
         }
     }
 
     /// Returns the demand of the next request.
-    pub const fn next_demand(&mut self) -> u64 {
+    pub(crate) const fn next_demand(&mut self) -> u64 {
         let question = self.next;
         // The count overflows after 1,024 requests, which starts a new conversation.
         self.next = question.wrapping_add(2 << 32);

@@ -30,11 +30,11 @@ settings! {
 }
 
 /// The maximum number of keys. An `f64` represents every integer up to this value.
-pub const MAX_KEYS: u64 = 1 << 53;
+pub(crate) const MAX_KEYS: u64 = 1 << 53;
 
 /// Draws request keys.
 #[derive(Clone, Copy, Debug)]
-pub enum KeySampler {
+pub(crate) enum KeySampler {
     /// All keys are equally likely.
     Uniform {
         /// Number of keys.
@@ -46,7 +46,7 @@ pub enum KeySampler {
 
 impl Popularity {
     /// Returns a sampler, with all constants precomputed.
-    pub fn sampler(&self) -> KeySampler {
+    pub(crate) fn sampler(&self) -> KeySampler {
         match *self {
             Self::Zipf { count, exponent } if exponent > 0.0 => {
                 KeySampler::Zipf(Zipf::new(count, exponent))
@@ -56,14 +56,14 @@ impl Popularity {
     }
 
     /// Returns the number of distinct keys.
-    pub const fn count(&self) -> u64 {
+    pub(crate) const fn count(&self) -> u64 {
         let (Self::Zipf { count, .. } | Self::Uniform { count }) = *self;
         count
     }
 
     /// Returns the fraction of requests that go to the `top` most popular keys, where `top` is at
     /// least 1. For Zipf keys it is accurate to a few percent.
-    pub fn share_of_top(&self, top: f64) -> f64 {
+    pub(crate) fn share_of_top(&self, top: f64) -> f64 {
         match self.sampler() {
             KeySampler::Uniform { count } => (top / count as f64).min(1.0),
             KeySampler::Zipf(zipf) => {
@@ -77,7 +77,7 @@ impl Popularity {
 impl KeySampler {
     /// Draws a key.
     #[inline]
-    pub fn draw(&self, stream: &mut SimRng) -> u64 {
+    pub(crate) fn draw(&self, stream: &mut SimRng) -> u64 {
         match self {
             // Multiply and shift. The relative bias is at most `count / 2^64`.
             Self::Uniform { count } => {
@@ -95,7 +95,7 @@ impl KeySampler {
 /// integral of `h` over `[k - 1/2, k + 1/2]`, which is at least `h(k)` because `h` is convex.
 /// Points in the excess are rejected, which affects fewer than one draw in five.
 #[derive(Clone, Copy, Debug)]
-pub struct Zipf {
+pub(crate) struct Zipf {
     count: f64,
     exponent: f64,
     /// `H(3/2) - 1`.

@@ -3,13 +3,13 @@
 
 pub mod arrivals;
 pub mod distribution;
-pub mod distribution_settings;
+pub(crate) mod distribution_settings;
 pub mod failure;
-pub mod hashing;
+pub(crate) mod hashing;
 pub mod key_parts;
 pub mod key_popularity;
-pub mod part_cache;
+pub(crate) mod part_cache;
 pub mod result;
-pub mod session;
+pub(crate) mod session;
 pub mod trace;
-pub mod traffic_split;
+pub(crate) mod traffic_split;

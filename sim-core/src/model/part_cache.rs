@@ -8,24 +8,24 @@ use crate::util::time::Nanos;
 
 /// The size limit and expiry of a [`PartCache`].
 #[derive(Clone, Copy, Debug)]
-pub struct CacheLimits {
+pub(crate) struct CacheLimits {
     /// The maximum total size of the cached parts.
-    pub size: u64,
+    pub(crate) size: u64,
     /// Time after which a cached part expires and must be fetched again.
-    pub ttl_ns: Option<Nanos>,
+    pub(crate) ttl_ns: Option<Nanos>,
 }
 
 /// An LRU cache of request parts. Parts that requests in service use are *pinned* and are not
 /// evicted.
 #[derive(Clone, Debug, Default)]
-pub struct PartCache {
+pub(crate) struct PartCache {
     parts: LruMap<Part>,
     /// Total size of the cached parts.
-    pub used: u64,
+    pub(crate) used: u64,
     /// Total size of the pinned parts.
-    pub pinned: u64,
+    pub(crate) pinned: u64,
     /// IDs of evicted parts that have yet to be reported, or `None` if evictions are not reported.
-    pub evicted: Option<Vec<u64>>,
+    pub(crate) evicted: Option<Vec<u64>>,
 }
 
 /// A part ID that stands for all parts in an eviction report.
@@ -49,7 +49,7 @@ impl Part {
 
 impl PartCache {
     /// Creates an empty cache. With `reports_evictions`, evicted IDs are collected in `evicted`.
-    pub fn new(reports_evictions: bool) -> Self {
+    pub(crate) fn new(reports_evictions: bool) -> Self {
         Self {
             evicted: reports_evictions.then(Vec::new),
             ..Self::default()
@@ -58,7 +58,7 @@ impl PartCache {
 
     /// Returns the size of the request's cached prefix. A part counts only if all parts before it
     /// are cached and fresh.
-    pub fn cached_prefix(
+    pub(crate) fn cached_prefix(
         &self,
         limits: &CacheLimits,
         parts: &KeyParts,
@@ -76,7 +76,13 @@ impl PartCache {
 
     /// Caches all parts of a request, evicting others if necessary. The most widely shared part
     /// becomes the most recently used, so that specific parts are evicted before it.
-    pub fn insert(&mut self, limits: &CacheLimits, parts: &KeyParts, demand: u64, at_ns: Nanos) {
+    pub(crate) fn insert(
+        &mut self,
+        limits: &CacheLimits,
+        parts: &KeyParts,
+        demand: u64,
+        at_ns: Nanos,
+    ) {
         for (id, size) in parts.iter(demand).rev() {
             let mut added = 0;
             let part = self.parts.touch(id, || {
@@ -97,7 +103,7 @@ impl PartCache {
 
     /// Evicts unpinned parts, least recently used first, until the total is at most `size`. Returns
     /// `false` if pinned parts prevent that.
-    pub fn shrink(&mut self, size: u64) -> bool {
+    pub(crate) fn shrink(&mut self, size: u64) -> bool {
         while self.used > size {
             let mut unused = self
                 .parts
@@ -115,7 +121,7 @@ impl PartCache {
 
     /// Removes the part `id` without reporting it. The ID that [`Self::reset`] reports clears the
     /// cache.
-    pub fn remove(&mut self, id: u64) {
+    pub(crate) fn remove(&mut self, id: u64) {
         if id == ALL_PARTS {
             return self.reset();
         }
@@ -127,7 +133,7 @@ impl PartCache {
     }
 
     /// Removes all parts, including pinned ones, and reports this as a single eviction.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let forgotten = self.evicted.take().map(|_| vec![ALL_PARTS]);
         *self = Self {
             evicted: forgotten,
@@ -136,7 +142,7 @@ impl PartCache {
     }
 
     /// Returns the total size of the request's parts that are not pinned.
-    pub fn unpinned_size(&self, parts: &KeyParts, demand: u64) -> u64 {
+    pub(crate) fn unpinned_size(&self, parts: &KeyParts, demand: u64) -> u64 {
         let is_pinned = |id| self.parts.get(id).is_some_and(|part| part.pins > 0);
         parts
             .iter(demand)
@@ -146,7 +152,7 @@ impl PartCache {
     }
 
     /// Pins (`begins`) or unpins the cached parts of a request.
-    pub fn set_pinned(&mut self, parts: &KeyParts, demand: u64, begins: bool) {
+    pub(crate) fn set_pinned(&mut self, parts: &KeyParts, demand: u64, begins: bool) {
         for (id, _) in parts.iter(demand) {
             let Some(part) = self.parts.get_mut(id) else {
                 continue;

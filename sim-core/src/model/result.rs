@@ -98,7 +98,7 @@ impl Counts {
 
     /// Returns the increase since `earlier`, a previous value of the same counts.
     #[must_use]
-    pub fn since(&self, earlier: &Self) -> Self {
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
         let mut difference = *self;
         difference.arrived -= earlier.arrived;
         for (now, before) in difference.by_outcome.iter_mut().zip(earlier.by_outcome) {
@@ -108,7 +108,7 @@ impl Counts {
     }
 
     /// Returns whether the number of outcomes equals the number of arrivals.
-    pub fn is_conserved(&self) -> bool {
+    pub(crate) fn is_conserved(&self) -> bool {
         self.arrived == self.by_outcome.iter().sum::<u64>()
     }
 }
@@ -289,7 +289,7 @@ pub struct ServerResult {
 
 impl ServerResult {
     /// Returns whether every admitted attempt has either left in exactly one way or is still there.
-    pub const fn is_conserved(&self) -> bool {
+    pub(crate) const fn is_conserved(&self) -> bool {
         let left = self.completed + self.lost + self.cancelled + self.shed;
         self.admitted == left + self.active + self.waiting
     }

@@ -2,16 +2,16 @@
 
 /// Identifies a session. When a session ends, a new one reuses its `number`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Session {
+pub(crate) struct Session {
     /// The index among the concurrent sessions.
-    pub number: u32,
+    pub(crate) number: u32,
     /// How many earlier sessions had this `number`.
-    pub generation: u32,
+    pub(crate) generation: u32,
 }
 
 impl Session {
     /// Returns an ID that is unique among all sessions of the run.
-    pub const fn id(self) -> u64 {
+    pub(crate) const fn id(self) -> u64 {
         (self.generation as u64) << 32 | self.number as u64
     }
 }

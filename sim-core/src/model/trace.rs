@@ -213,7 +213,7 @@ impl TraceConfig {
     }
 
     /// Returns whether the trace contains request keys.
-    pub const fn has_keys(&self) -> bool {
+    pub(crate) const fn has_keys(&self) -> bool {
         !matches!(self.format, TraceFormat::Csv(CsvColumns { key: None, .. }))
     }
 

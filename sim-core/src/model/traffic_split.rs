@@ -8,7 +8,7 @@ use crate::util::ziggurat::unit_interval;
 
 /// Each load balancer's share of the fleet's requests.
 #[derive(Clone, Debug)]
-pub struct TrafficSplit {
+pub(crate) struct TrafficSplit {
     nodes: u32,
     /// `None` if all load balancers get the same share.
     uneven: Option<Arc<Uneven>>,
@@ -24,7 +24,7 @@ struct Uneven {
 
 impl TrafficSplit {
     /// Gives each of `nodes` load balancers the same share.
-    pub const fn even(nodes: u32) -> Self {
+    pub(crate) const fn even(nodes: u32) -> Self {
         Self {
             nodes,
             uneven: None,
@@ -33,7 +33,7 @@ impl TrafficSplit {
 
     /// Splits by one weight per load balancer: `weights[0]` before `shift_ns`, and `weights[1]`
     /// from then on. Each list must have a positive sum.
-    pub fn uneven(weights: [Vec<f64>; 2], shift_ns: Nanos) -> Self {
+    pub(crate) fn uneven(weights: [Vec<f64>; 2], shift_ns: Nanos) -> Self {
         let nodes = weights[0].len() as u32;
         let sums = weights.map(|weights| {
             let total: f64 = weights.iter().sum();
@@ -50,13 +50,13 @@ impl TrafficSplit {
     }
 
     /// Returns whether the split was created by [`Self::even`].
-    pub const fn is_even(&self) -> bool {
+    pub(crate) const fn is_even(&self) -> bool {
         self.uneven.is_none()
     }
 
     /// Returns the reciprocal of the largest share that `node` ever has. For an even split this is
     /// the number of load balancers. It is infinite if `node` gets no requests.
-    pub fn inverse_peak_share(&self, node: u32) -> f64 {
+    pub(crate) fn inverse_peak_share(&self, node: u32) -> f64 {
         let Some(uneven) = &self.uneven else {
             return self.nodes.into();
         };
@@ -65,7 +65,7 @@ impl TrafficSplit {
 
     /// Returns the share of `node` at `at_ns` divided by its largest share, or `None` if it gets no
     /// more requests from then on.
-    pub fn fraction_of_peak(&self, node: u32, at_ns: Nanos) -> Option<f64> {
+    pub(crate) fn fraction_of_peak(&self, node: u32, at_ns: Nanos) -> Option<f64> {
         let Some(uneven) = &self.uneven else {
             return Some(1.0);
         };
@@ -77,7 +77,7 @@ impl TrafficSplit {
 
     /// Returns the load balancer that gets the fleet's request with this `number`. The assignment
     /// is deterministic: round robin if the split is even.
-    pub fn node_for(&self, number: u64, at_ns: Nanos) -> u32 {
+    pub(crate) fn node_for(&self, number: u64, at_ns: Nanos) -> u32 {
         let Some(uneven) = &self.uneven else {
             return (number % u64::from(self.nodes)) as u32;
         };
@@ -90,7 +90,7 @@ impl TrafficSplit {
     }
 
     /// Returns which of the requests or clients `0..count` are assigned to `node` at time 0.
-    pub fn assigned_to(&self, node: u32, count: u32) -> Vec<u32> {
+    pub(crate) fn assigned_to(&self, node: u32, count: u32) -> Vec<u32> {
         match self.uneven {
             None => (node..count).step_by(self.nodes as usize).collect(),
             Some(_) => (0..count)

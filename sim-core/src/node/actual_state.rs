@@ -14,7 +14,7 @@ pub struct ActualState {
     servers: Vec<ServerStatus>,
     /// The servers that changed in the current control step, in order. The flag is `true` if the
     /// server came up, and `false` if it crashed or was removed.
-    pub changed: Vec<(ServerId, bool)>,
+    pub(crate) changed: Vec<(ServerId, bool)>,
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -37,7 +37,7 @@ struct ServerStatus {
 
 impl ActualState {
     /// Creates the state at time 0, when only the initially configured servers are up.
-    pub fn new(setup: &RunParams) -> Self {
+    pub(crate) fn new(setup: &RunParams) -> Self {
         let state = |server| {
             let up = server < setup.initial_servers;
             ServerStatus {
@@ -59,7 +59,7 @@ impl ActualState {
 
     /// Applies the planned changes that are due by `quantum`, and replaces [`Self::changed`] with
     /// them.
-    pub fn advance(&mut self, setup: &RunParams, quantum: u64) {
+    pub(crate) fn advance(&mut self, setup: &RunParams, quantum: u64) {
         self.changed.clear();
         while let Some(planned) = setup.plan.servers.get(self.next)
             && planned.quantum <= quantum
@@ -90,7 +90,11 @@ impl ActualState {
 
     /// Applies the overload crashes (`false`) and restarts (`true`) since the last boundary. The
     /// changes of each server must be in time order.
-    pub fn apply_overload_crashes(&mut self, mut changes: Vec<(ServerId, bool)>, quantum: u64) {
+    pub(crate) fn apply_overload_crashes(
+        &mut self,
+        mut changes: Vec<(ServerId, bool)>,
+        quantum: u64,
+    ) {
         changes.sort_by_key(|&(server, _)| server);
         for (server, up) in changes {
             self.servers[server.index()].is_restarting = !up;
@@ -111,22 +115,22 @@ impl ActualState {
     }
 
     /// Returns whether the connections to `server` hang instead of being reset.
-    pub fn hangs(&self, server: ServerId) -> bool {
+    pub(crate) fn hangs(&self, server: ServerId) -> bool {
         self.servers[server.index()].hangs
     }
 
     /// Returns whether `server` has been up continuously since the quantum `since`.
-    pub fn is_up_since(&self, server: ServerId, since: u32) -> bool {
+    pub(crate) fn is_up_since(&self, server: ServerId, since: u32) -> bool {
         self.servers[server.index()].was_up && self.started_at(server) <= since
     }
 
     /// Returns whether `server` is absent on purpose: not added yet, or removed.
-    pub fn is_leaving(&self, server: ServerId) -> bool {
+    pub(crate) fn is_leaving(&self, server: ServerId) -> bool {
         self.servers[server.index()].leaving
     }
 
     /// Returns the quantum in which `server` last came up.
-    pub fn started_at(&self, server: ServerId) -> u32 {
+    pub(crate) fn started_at(&self, server: ServerId) -> u32 {
         self.servers[server.index()].since
     }
 }

@@ -32,7 +32,7 @@ const FIRST_CLIENT_SESSION: u32 = 1 << 31;
 
 /// The closed-loop clients that currently use one node.
 #[derive(Clone, Debug)]
-pub struct Clients {
+pub(crate) struct Clients {
     kinds: Vec<KindParams>,
     keys: Option<KeySampler>,
     sessions: Option<SessionsConfig>,
@@ -41,13 +41,13 @@ pub struct Clients {
     thinking: BinaryHeap<Reverse<(Nanos, u32)>>,
     by_number: BTreeMap<u32, Client>,
     /// Whether the node is up.
-    pub is_up: bool,
+    pub(crate) is_up: bool,
     quantum_ns: Nanos,
 }
 
 /// The state of one client, which moves with the client to another node.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub(crate) struct Client {
     stream: SimRng,
     session: OpenSession,
 }
@@ -55,7 +55,7 @@ pub struct Client {
 impl Clients {
     /// Creates the clients that start at `node`. Returns `None` if the workload has no closed-loop
     /// clients.
-    pub fn new(setup: &RunParams, node: NodeId, is_up: bool) -> Option<Self> {
+    pub(crate) fn new(setup: &RunParams, node: NodeId, is_up: bool) -> Option<Self> {
         let count = setup
             .kinds
             .iter()
@@ -81,7 +81,7 @@ impl Clients {
 
     /// Starts a think time at `at_ns` and schedules the client's next request. Does nothing if the
     /// client has moved to another node.
-    pub fn think(&mut self, client: u32, at_ns: Nanos) {
+    pub(crate) fn think(&mut self, client: u32, at_ns: Nanos) {
         let Some(Client { stream, .. }) = self.by_number.get_mut(&client) else {
             return;
         };
@@ -101,22 +101,22 @@ impl Clients {
     }
 
     /// Returns the time of the next request, or `Nanos::MAX` if none is scheduled.
-    pub fn next_ns(&self) -> Nanos {
+    pub(crate) fn next_ns(&self) -> Nanos {
         self.peek().map_or(Nanos::MAX, |(at_ns, _)| at_ns)
     }
 
     /// Returns the time and the client of the next request.
-    pub fn peek(&self) -> Option<(Nanos, u32)> {
+    pub(crate) fn peek(&self) -> Option<(Nanos, u32)> {
         self.thinking.peek().map(|Reverse(next)| *next)
     }
 
     /// Removes the next request from the schedule, and returns its time and its client.
-    pub fn pop(&mut self) -> Option<(Nanos, u32)> {
+    pub(crate) fn pop(&mut self) -> Option<(Nanos, u32)> {
         self.thinking.pop().map(|Reverse(next)| next)
     }
 
     /// Draws the request that `client` sends at `at_ns`.
-    pub fn draw_request(&mut self, client: u32, at_ns: Nanos) -> Arrival {
+    pub(crate) fn draw_request(&mut self, client: u32, at_ns: Nanos) -> Arrival {
         let mut request = Arrival {
             at_ns,
             ..Arrival::default()
@@ -133,12 +133,12 @@ impl Clients {
     }
 
     /// Removes a client that moves to another node, and returns its state.
-    pub fn release(&mut self, client: u32) -> Option<Client> {
+    pub(crate) fn release(&mut self, client: u32) -> Option<Client> {
         self.by_number.remove(&client)
     }
 
     /// Adds a client from another node and schedules its next request for `at_ns`.
-    pub fn adopt(&mut self, number: u32, client: Client, at_ns: Nanos) {
+    pub(crate) fn adopt(&mut self, number: u32, client: Client, at_ns: Nanos) {
         self.by_number.insert(number, client);
         self.thinking.push(Reverse((at_ns, number)));
     }

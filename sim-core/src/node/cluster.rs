@@ -21,7 +21,7 @@ const MAX_PAYLOAD_BYTES: u64 = 1_400;
 /// If the scenario has no `[membership]` table, this is empty and the node considers all other
 /// nodes alive.
 #[derive(Component, Debug)]
-pub struct ClusterView {
+pub(crate) struct ClusterView {
     protocol: Option<Box<Protocol>>,
 }
 
@@ -42,22 +42,22 @@ struct Protocol {
 }
 
 /// What a node reads and writes while it handles messages from other nodes.
-pub struct PeerContext<'a> {
+pub(crate) struct PeerContext<'a> {
     /// The parameters of the run.
-    pub setup: &'a RunParams,
+    pub(crate) setup: &'a RunParams,
     /// Which nodes are actually up. It is used only to count false suspicions.
-    pub statuses: &'a NodeStatuses,
+    pub(crate) statuses: &'a NodeStatuses,
     /// The current quantum.
-    pub quantum: u64,
+    pub(crate) quantum: u64,
     /// The node's outgoing messages.
-    pub outbox: &'a mut PeerOutbox,
+    pub(crate) outbox: &'a mut PeerOutbox,
     /// The node's counters.
-    pub counters: &'a mut NodeCounters,
+    pub(crate) counters: &'a mut NodeCounters,
 }
 
 impl ClusterView {
     /// Creates the state of `node`, and starts the protocol if the node is up at time 0.
-    pub fn new(setup: &RunParams, node: NodeId, statuses: &NodeStatuses) -> Self {
+    pub(crate) fn new(setup: &RunParams, node: NodeId, statuses: &NodeStatuses) -> Self {
         let protocol = setup.membership.is_some().then(|| {
             Box::new(Protocol {
                 membership: Membership::new(node.0, setup.nodes),
@@ -78,7 +78,7 @@ impl ClusterView {
 
     /// Starts the protocol with an empty member list. `generation` is the number of the node's
     /// earlier starts.
-    pub fn start(&mut self, setup: &RunParams, generation: u32, quantum: u64) {
+    pub(crate) fn start(&mut self, setup: &RunParams, generation: u32, quantum: u64) {
         let (Some(protocol), Some(rules)) = (&mut self.protocol, &setup.membership) else {
             return;
         };
@@ -103,7 +103,7 @@ impl ClusterView {
     }
 
     /// Stops the protocol without notifying the other nodes, as in a crash.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         if let Some(protocol) = &mut self.protocol {
             protocol.membership.stop();
             protocol.due = u64::MAX;
@@ -111,14 +111,14 @@ impl ClusterView {
     }
 
     /// Makes the node announce its departure in its next [`Self::tick`].
-    pub fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         if let Some(protocol) = &mut self.protocol {
             protocol.is_leaving = true;
         }
     }
 
     /// Handles a membership message from the node `from`.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         from: u32,
         message: &MembershipMessage,
@@ -130,7 +130,7 @@ impl ClusterView {
     }
 
     /// Announces a pending departure, or runs the protocol's timers that are due.
-    pub fn tick(&mut self, context: &mut PeerContext<'_>) {
+    pub(crate) fn tick(&mut self, context: &mut PeerContext<'_>) {
         let Some(protocol) = &mut self.protocol else {
             return;
         };
@@ -212,7 +212,7 @@ impl ClusterView {
     }
 
     /// Returns the quantum of the protocol's next timer.
-    pub fn next_due(&self) -> Option<u64> {
+    pub(crate) fn next_due(&self) -> Option<u64> {
         self.protocol
             .as_ref()
             .map(|protocol| protocol.due)
@@ -221,7 +221,7 @@ impl ClusterView {
 
     /// Returns the other nodes that this node considers alive, sorted. Returns `None` if the
     /// scenario has no membership protocol.
-    pub fn peers(&self) -> Option<&[u32]> {
+    pub(crate) fn peers(&self) -> Option<&[u32]> {
         self.protocol
             .as_ref()
             .map(|protocol| protocol.membership.others())
@@ -229,14 +229,14 @@ impl ClusterView {
 
     /// Takes the first member that the node met after a restart. The node pulls the heartbeats that
     /// it missed from this member.
-    pub fn take_first_contact(&mut self) -> Option<u32> {
+    pub(crate) fn take_first_contact(&mut self) -> Option<u32> {
         self.protocol
             .as_mut()
             .and_then(|protocol| protocol.first_contact.take())
     }
 
     /// Returns whether this node considers `node` alive.
-    pub fn considers_alive(&self, node: u32) -> bool {
+    pub(crate) fn considers_alive(&self, node: u32) -> bool {
         self.protocol
             .as_ref()
             .is_none_or(|protocol| protocol.membership.considers_alive(node))

@@ -21,7 +21,7 @@ use crate::util::time::Nanos;
 
 /// The persistent connections or the connection pools of one node.
 #[derive(Clone, Debug)]
-pub struct Connections {
+pub(crate) struct Connections {
     /// The settings of persistent connections, or `None` if the node uses pools.
     config: Option<ConnectionsConfig>,
     stream: SimRng,
@@ -48,7 +48,7 @@ struct Connection {
 
 /// Whether an attempt opens a new connection, and whether that costs a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConnectionSetup {
+pub(crate) enum ConnectionSetup {
     /// The attempt reuses an open connection.
     Reused,
     /// The attempt opens a connection at no cost. Either the scenario has no handshakes, or this is
@@ -67,7 +67,7 @@ const CLOSED: Connection = Connection {
 
 impl Connections {
     /// Returns `None` if the scenario has neither persistent connections nor handshakes.
-    pub fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
         let config = setup.workload.attempts.connections;
         let (persistent, pools) = config.map_or((0, setup.servers), |config| (config.per_node, 0));
         (config.is_some() || setup.has_handshakes()).then(|| Self {
@@ -88,7 +88,7 @@ impl Connections {
 
     /// Returns the index of the persistent connection for a new request. A session always gets the
     /// same one. Returns 0 if the node uses pools.
-    pub fn assign(&mut self, setup: &RunParams, session: Option<u32>, at_ns: Nanos) -> u32 {
+    pub(crate) fn assign(&mut self, setup: &RunParams, session: Option<u32>, at_ns: Nanos) -> u32 {
         let per_node = self.persistent.len() as u32;
         while setup
             .plan
@@ -112,7 +112,7 @@ impl Connections {
 
     /// Returns the server of a persistent connection, or `None` if the connection is closed at
     /// `at_ns`.
-    pub fn server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
+    pub(crate) fn server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
         let Connection {
             server, ends_ns, ..
         } = *self.persistent.get(connection as usize)?;
@@ -121,7 +121,7 @@ impl Connections {
 
     /// Acquires a connection for an attempt to `server`, and opens it if necessary. `connection` is
     /// the index of a persistent connection, and is ignored if the node uses pools.
-    pub fn acquire(
+    pub(crate) fn acquire(
         &mut self,
         setup: &RunParams,
         connection: Option<u32>,
@@ -159,7 +159,7 @@ impl Connections {
     }
 
     /// Returns a connection to the pool of `server` after a response.
-    pub fn release(&mut self, server: ServerId) {
+    pub(crate) fn release(&mut self, server: ServerId) {
         if let Some(idle) = self.idle.get_mut(server.0 as usize) {
             *idle += 1;
         }
@@ -167,7 +167,7 @@ impl Connections {
 
     /// Closes a persistent connection if the abandoned attempt that was sent at `sent_ns` was
     /// performing its handshake.
-    pub fn abandon(&mut self, connection: u32, sent_ns: Nanos) {
+    pub(crate) fn abandon(&mut self, connection: u32, sent_ns: Nanos) {
         let entry = self.persistent.get_mut(connection as usize);
         if let Some(entry) = entry.filter(|entry| entry.handshake_ns == Some(sent_ns)) {
             *entry = CLOSED;
@@ -175,7 +175,7 @@ impl Connections {
     }
 
     /// Closes all connections to `server` immediately.
-    pub fn close_server(&mut self, server: ServerId) {
+    pub(crate) fn close_server(&mut self, server: ServerId) {
         self.close_by(server, 0);
     }
 
@@ -196,7 +196,7 @@ impl Connections {
     /// Closes the connections to the servers that went down or came up in this control step. In
     /// both cases the old process is gone, and the host's reset reaches the node after half a round
     /// trip.
-    pub fn on_actual_changes(&mut self, now: &ControlStep<'_>, node: u32) {
+    pub(crate) fn on_actual_changes(&mut self, now: &ControlStep<'_>, node: u32) {
         let reset_ns = now.now_ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
         for &(server, _) in &now.actual.changed {
             if now.resets_connections(node, server) {
@@ -206,7 +206,7 @@ impl Connections {
     }
 
     /// Closes all connections.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.persistent.fill(CLOSED);
         self.idle.fill(0);
     }

@@ -17,20 +17,20 @@ use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
 /// The index of the measured requests in the arrays of [`NodeCounters`] and [`WorkerBuffers`].
-pub const MEASURED: usize = 1;
+pub(crate) const MEASURED: usize = 1;
 
 /// The request counts and other metrics of one node.
 ///
 /// The arrays are indexed by `usize::from(is_measured)`: index 0 is for requests that arrived
 /// outside the measurement window, and [`MEASURED`] is for those that arrived in it.
 #[derive(Component, Clone, Debug, Default)]
-pub struct NodeCounters {
+pub(crate) struct NodeCounters {
     /// The number of arrivals and of each outcome.
-    pub counts: [Counts; 2],
+    pub(crate) counts: [Counts; 2],
     /// The sum of the latencies of the requests whose outcome has one ([`Outcome::has_latency`]).
-    pub latency_sum_ns: [u128; 2],
+    pub(crate) latency_sum_ns: [u128; 2],
     /// All other metrics of the node. They are also reachable through `Deref`.
-    pub result: NodeResult,
+    pub(crate) result: NodeResult,
 }
 
 impl Deref for NodeCounters {
@@ -49,25 +49,25 @@ impl DerefMut for NodeCounters {
 
 impl NodeCounters {
     /// Returns whether every measured request has ended.
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.counts[MEASURED].is_conserved()
     }
 
     /// Counts a request that arrives at `at_ns`.
     #[inline]
-    pub fn record_arrival(&mut self, setup: &RunParams, at_ns: Nanos) {
+    pub(crate) fn record_arrival(&mut self, setup: &RunParams, at_ns: Nanos) {
         self.counts[usize::from(setup.window().contains(&at_ns))].arrived += 1;
     }
 
     /// Counts the outcome of a request without recording a latency. `measured` says whether the
     /// request arrived in the measurement window.
     #[inline]
-    pub const fn record_outcome(&mut self, measured: bool, outcome: Outcome) {
+    pub(crate) const fn record_outcome(&mut self, measured: bool, outcome: Outcome) {
         self.counts[measured as usize].by_outcome[outcome as usize] += 1;
     }
 
     /// Assigns `outcome` to all requests that are still open, and returns their number.
-    pub fn end_open_requests(&mut self, outcome: Outcome) -> u64 {
+    pub(crate) fn end_open_requests(&mut self, outcome: Outcome) -> u64 {
         let end = |counts: &mut Counts| {
             let open = counts.arrived - counts.by_outcome.iter().sum::<u64>();
             counts.by_outcome[outcome as usize] += open;
@@ -79,7 +79,7 @@ impl NodeCounters {
     /// Counts the outcome of a request. If the outcome has a latency, also records `latency_ns` in
     /// the histograms of `worker`.
     #[inline]
-    pub fn record_completion(
+    pub(crate) fn record_completion(
         &mut self,
         latency_ns: Nanos,
         measured: bool,
@@ -101,43 +101,43 @@ impl NodeCounters {
 ///
 /// The latency histograms are here because one set per node would not fit into the CPU cache.
 #[derive(Debug, Default)]
-pub struct WorkerBuffers {
+pub(crate) struct WorkerBuffers {
     /// The latencies of unmeasured requests at index 0, and of measured requests at [`MEASURED`].
-    pub latency: [LatencyHistogram; 2],
+    pub(crate) latency: [LatencyHistogram; 2],
     /// A coarse histogram of all latencies since the start of the run, for time series and frames.
-    pub recent: CoarseHistogram,
+    pub(crate) recent: CoarseHistogram,
     /// Scratch space for merging the responses of several shards.
-    pub sorter: EventSorter<Response>,
+    pub(crate) sorter: EventSorter<Response>,
     /// Scratch space for the arrivals of one node in one tick.
-    pub arrivals: Vec<Arrival>,
+    pub(crate) arrivals: Vec<Arrival>,
     /// Scratch space for the server that the fast path selected for each arrival.
-    pub chosen: Vec<u32>,
+    pub(crate) chosen: Vec<u32>,
     /// Scratch space for the servers that the policy wants to probe.
-    pub probe_targets: Vec<ServerId>,
+    pub(crate) probe_targets: Vec<ServerId>,
     /// The token metrics of LLM requests.
-    pub tokens: TokenCounters,
+    pub(crate) tokens: TokenCounters,
     /// The metrics of each request kind.
-    pub kinds: KindCounters,
+    pub(crate) kinds: KindCounters,
     /// The number of request events in the current tick.
-    pub events: u64,
+    pub(crate) events: u64,
     /// Whether a node has left work for the control schedule on the next quantum boundary.
-    pub needs_control_step: bool,
+    pub(crate) needs_control_step: bool,
     /// The requests that have ended. `None` unless the caller asked for a request log.
-    pub log: Option<Vec<LoggedRequest>>,
+    pub(crate) log: Option<Vec<LoggedRequest>>,
     /// In a multi-tier run, the calls that have ended and are not yet forwarded to the calling
     /// tier.
-    pub ended_calls: Vec<EndedCall>,
+    pub(crate) ended_calls: Vec<EndedCall>,
     /// The messages in transit to the servers.
-    pub outbox: DispatchOutbox,
+    pub(crate) outbox: DispatchOutbox,
 }
 
 /// A call from another tier that has ended: its end time in nanoseconds, its caller and its
 /// outcome.
-pub type EndedCall = (Nanos, Session, Outcome);
+pub(crate) type EndedCall = (Nanos, Session, Outcome);
 
 /// The token metrics that one task contributes to a [`RunResult`].
 #[derive(Debug, Default)]
-pub struct TokenCounters {
+pub(crate) struct TokenCounters {
     /// The time to first token, for each request kind.
     first_token: Vec<LatencyHistogram>,
     token_gap: LatencyHistogram,
@@ -149,7 +149,7 @@ impl TokenCounters {
     /// Records a time to first token. For a request that received no token, `waited_ns` is the time
     /// until it timed out or the run ended.
     #[cold]
-    pub fn record_first_token(&mut self, setup: &RunParams, demand: u64, waited_ns: Nanos) {
+    pub(crate) fn record_first_token(&mut self, setup: &RunParams, demand: u64, waited_ns: Nanos) {
         self.first_token
             .resize_with(setup.kinds.len(), LatencyHistogram::default);
         self.first_token[setup.parts.kind(demand).unwrap_or(setup.kinds.len() - 1)]
@@ -157,7 +157,7 @@ impl TokenCounters {
     }
 
     /// Adds these metrics to `result`.
-    pub fn add_to(&self, result: &mut RunResult) {
+    pub(crate) fn add_to(&self, result: &mut RunResult) {
         self.first_token
             .iter()
             .for_each(|table| result.first_token.merge(table));
@@ -171,7 +171,13 @@ impl TokenCounters {
 
     /// Records the token metrics of a response that took `latency_ns` in total, of which
     /// `decode_ns` came after the first token.
-    pub fn record(&mut self, setup: &RunParams, demand: u64, latency_ns: Nanos, decode_ns: Nanos) {
+    pub(crate) fn record(
+        &mut self,
+        setup: &RunParams,
+        demand: u64,
+        latency_ns: Nanos,
+        decode_ns: Nanos,
+    ) {
         let [_, output] = setup.parts.token_counts(demand);
         let first_token_ns = latency_ns.saturating_sub(decode_ns);
         self.record_first_token(setup, demand, first_token_ns);
@@ -195,14 +201,14 @@ impl TokenCounters {
 /// The metrics per request kind that one task contributes to [`RunResult::kinds`]. The list is
 /// empty until the first request is recorded.
 #[derive(Debug, Default)]
-pub struct KindCounters(Vec<KindResult>);
+pub(crate) struct KindCounters(Vec<KindResult>);
 
 impl KindCounters {
     /// Records a request that lasted from `time.start` to `time.end`. Its kind follows from its
     /// demand bits and its closed-loop client. Does nothing if the request is not measured or the
     /// workload has only one kind.
     #[inline]
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         setup: &RunParams,
         (demand, client): (u64, Option<u32>),
@@ -237,7 +243,7 @@ impl KindCounters {
     }
 
     /// Adds these metrics to `result`.
-    pub fn add_to(&self, result: &mut RunResult) {
+    pub(crate) fn add_to(&self, result: &mut RunResult) {
         result
             .kinds
             .resize_with(self.0.len().max(result.kinds.len()), KindResult::default);
@@ -250,7 +256,7 @@ impl KindCounters {
 }
 
 /// Moves the [`WorkerBuffers::recent`] histograms of all tasks into the first one, and returns it.
-pub fn merge_recent_latencies(workers: &mut [WorkerBuffers]) -> &mut CoarseHistogram {
+pub(crate) fn merge_recent_latencies(workers: &mut [WorkerBuffers]) -> &mut CoarseHistogram {
     let (first, others) = workers
         .split_first_mut()
         .expect("there is at least one task");
@@ -267,7 +273,7 @@ const COARSE_BUCKETS: usize = (bucket_index(Nanos::MAX) >> COARSE_SHIFT) + 1;
 /// A small latency histogram. Its buckets are 3% wide, but at least 32 ns. Counts wrap around at
 /// 2^32, which does not affect the difference between two snapshots.
 #[derive(Clone, Debug)]
-pub struct CoarseHistogram {
+pub(crate) struct CoarseHistogram {
     counts: Vec<u32>,
 }
 
@@ -282,19 +288,19 @@ impl Default for CoarseHistogram {
 impl CoarseHistogram {
     /// Records one latency, given as the index of its bucket in a [`LatencyHistogram`].
     #[inline]
-    pub fn record(&mut self, bucket: usize) {
+    pub(crate) fn record(&mut self, bucket: usize) {
         self.recorder()(bucket);
     }
 
     /// Returns a closure that acts like [`Self::record`], for use in tight loops.
     #[inline]
-    pub fn recorder(&mut self) -> impl FnMut(usize) {
+    pub(crate) fn recorder(&mut self) -> impl FnMut(usize) {
         let counts = &mut self.counts[..];
         |bucket| counts[bucket >> COARSE_SHIFT] = counts[bucket >> COARSE_SHIFT].wrapping_add(1)
     }
 
     /// Adds the counts of `other` to this histogram, and empties `other`.
-    pub fn absorb(&mut self, other: &mut Self) {
+    pub(crate) fn absorb(&mut self, other: &mut Self) {
         for (count, other_count) in self.counts.iter_mut().zip(&mut other.counts) {
             *count = count.wrapping_add(std::mem::take(other_count));
         }
@@ -302,7 +308,7 @@ impl CoarseHistogram {
 
     /// Returns the latencies that were recorded after the snapshot `earlier` was taken.
     #[must_use]
-    pub fn since(&self, earlier: &Self) -> Self {
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
         let counts = self.counts.iter().zip(&earlier.counts);
         Self {
             counts: counts
@@ -313,7 +319,7 @@ impl CoarseHistogram {
 
     /// Returns the upper edge of the bucket that contains `quantile`, which is between 0 and 1.
     /// Returns 0 if the histogram is empty.
-    pub fn quantile_ns(&self, quantile: f64) -> Nanos {
+    pub(crate) fn quantile_ns(&self, quantile: f64) -> Nanos {
         let total: u64 = self.counts.iter().copied().map(u64::from).sum();
         let rank = (quantile * total as f64).ceil() as u64;
         let mut counted = 0;

@@ -10,22 +10,22 @@
 //!   [`peer_messages`].
 //! * **The true state of the fleet:** [`actual_state`], [`statuses`] and [`partitions`].
 
-pub mod actual_state;
-pub mod clients;
-pub mod cluster;
-pub mod connections;
-pub mod counters;
-pub mod gossip;
-pub mod health;
-pub mod membership;
-pub mod partitions;
-pub mod peer_messages;
-pub mod requests;
-pub mod service_discovery;
-pub mod sessions;
-pub mod statuses;
-pub mod subset;
-pub mod trace_feed;
+pub(crate) mod actual_state;
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod connections;
+pub(crate) mod counters;
+pub(crate) mod gossip;
+pub(crate) mod health;
+pub(crate) mod membership;
+pub(crate) mod partitions;
+pub(crate) mod peer_messages;
+pub(crate) mod requests;
+pub(crate) mod service_discovery;
+pub(crate) mod sessions;
+pub(crate) mod statuses;
+pub(crate) mod subset;
+pub(crate) mod trace_feed;
 pub mod traffic;
 
 use crate::util::rng::{SimRng, uniform_below};

@@ -22,7 +22,7 @@ pub struct Links {
 
 impl Links {
     /// Begins and ends the partitions that are due by `quantum`.
-    pub fn advance(&mut self, setup: &RunParams, quantum: u64) {
+    pub(crate) fn advance(&mut self, setup: &RunParams, quantum: u64) {
         while let Some(change) = setup.plan.links.get(self.next)
             && change.quantum <= quantum
         {
@@ -37,12 +37,12 @@ impl Links {
     }
 
     /// Returns the next quantum in which a partition begins or ends.
-    pub fn next_quantum(&self, setup: &RunParams) -> Option<u64> {
+    pub(crate) fn next_quantum(&self, setup: &RunParams) -> Option<u64> {
         setup.plan.links.get(self.next).map(|change| change.quantum)
     }
 
     /// Returns whether no partition is active.
-    pub const fn all_connected(&self) -> bool {
+    pub(crate) const fn all_connected(&self) -> bool {
         self.active.is_empty()
     }
 
@@ -59,17 +59,17 @@ impl Links {
     }
 
     /// Returns whether messages from `node` to `server` are lost.
-    pub fn is_blocked_to_server(&self, node: u32, server: u32) -> bool {
+    pub(crate) fn is_blocked_to_server(&self, node: u32, server: u32) -> bool {
         self.is_blocked(|side| side.has_node(node), |side| side.has_server(server))
     }
 
     /// Returns whether messages from `server` to `node` are lost.
-    pub fn is_blocked_to_node(&self, server: u32, node: u32) -> bool {
+    pub(crate) fn is_blocked_to_node(&self, server: u32, node: u32) -> bool {
         self.is_blocked(|side| side.has_server(server), |side| side.has_node(node))
     }
 
     /// Returns whether messages from the node `from` to the node `to` are lost.
-    pub fn is_blocked_between(&self, from: u32, to: u32) -> bool {
+    pub(crate) fn is_blocked_between(&self, from: u32, to: u32) -> bool {
         self.is_blocked(|side| side.has_node(from), |side| side.has_node(to))
     }
 }

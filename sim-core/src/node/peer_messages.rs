@@ -18,7 +18,7 @@ const PACKET_HEADER_BYTES: u64 = 28;
 
 /// The content of a message between two nodes.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Payload {
+pub(crate) enum Payload {
     /// A message of the gossip protocol.
     Gossip(gossip::GossipMessage),
     /// A message of the membership protocol.
@@ -27,31 +27,31 @@ pub enum Payload {
 
 /// A message in a [`PeerOutbox`], with its delivery information.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Envelope {
+pub(crate) struct Envelope {
     /// The receiving node.
-    pub to: u32,
+    pub(crate) to: u32,
     /// The quantum in which the message arrives.
-    pub arrival: u64,
+    pub(crate) arrival: u64,
     /// The sequence number among the messages of the sender.
-    pub sequence: u32,
+    pub(crate) sequence: u32,
     /// The content of the message.
-    pub payload: Payload,
+    pub(crate) payload: Payload,
 }
 
 /// The size of a message on the wire, and its risk of being lost.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Transmission {
+pub(crate) struct Transmission {
     /// The number of packets.
-    pub packets: u64,
+    pub(crate) packets: u64,
     /// The total size, including the headers of all packets.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// The probability that any one packet is lost. Losing a packet loses the whole message.
-    pub loss: f64,
+    pub(crate) loss: f64,
 }
 
 impl Transmission {
     /// Splits a message of `bytes` bytes into packets with a payload of at most `packet_bytes`.
-    pub const fn new(bytes: u64, packet_bytes: u64, loss: f64) -> Self {
+    pub(crate) const fn new(bytes: u64, packet_bytes: u64, loss: f64) -> Self {
         let packets = bytes.div_ceil(packet_bytes);
         Self {
             packets,
@@ -63,17 +63,17 @@ impl Transmission {
 
 /// The outgoing messages of one node to other nodes.
 #[derive(Component, Debug)]
-pub struct PeerOutbox {
+pub(crate) struct PeerOutbox {
     node: u32,
     sequence: u32,
     stream: SimRng,
     /// The messages that were sent in the current control step and were not lost.
-    pub envelopes: Vec<Envelope>,
+    pub(crate) envelopes: Vec<Envelope>,
 }
 
 impl PeerOutbox {
     /// Creates the empty outbox of `node`.
-    pub fn new(setup: &RunParams, node: NodeId) -> Self {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::PeerNetwork, node);
         Self {
             node: node.0,
@@ -84,7 +84,7 @@ impl PeerOutbox {
     }
 
     /// Counts a message to the node `to`, and queues it with a random delay unless it is lost.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         setup: &RunParams,
         counters: &mut NodeCounters,
@@ -121,16 +121,16 @@ impl PeerOutbox {
 
 /// The messages in transit to one node from other nodes.
 #[derive(Component, Debug, Default)]
-pub struct PeerInbox {
+pub(crate) struct PeerInbox {
     /// The messages, keyed by arrival quantum, sender and sequence number. They are handled in that
     /// order.
-    pub pending: BTreeMap<(u64, u32, u32), Payload>,
+    pub(crate) pending: BTreeMap<(u64, u32, u32), Payload>,
 }
 
 impl PeerInbox {
     /// Removes the next message that has arrived by `quantum`, and returns its sender and its
     /// content.
-    pub fn take(&mut self, quantum: u64) -> Option<(u32, Payload)> {
+    pub(crate) fn take(&mut self, quantum: u64) -> Option<(u32, Payload)> {
         let first = self
             .pending
             .first_entry()
@@ -140,7 +140,7 @@ impl PeerInbox {
     }
 
     /// Returns the quantum in which the next message arrives.
-    pub fn next_due(&self) -> Option<u64> {
+    pub(crate) fn next_due(&self) -> Option<u64> {
         self.pending
             .first_key_value()
             .map(|(&(arrival, ..), _)| arrival)

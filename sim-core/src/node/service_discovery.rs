@@ -52,7 +52,7 @@ fn announcements_for(setup: &RunParams, planned: &Planned<ServerChange>) -> Vec<
 }
 
 /// Returns the announcements that reach the nodes in `quantum`, newest first.
-pub fn announcements(setup: &RunParams, quantum: u64) -> Vec<Heartbeat> {
+pub(crate) fn announcements(setup: &RunParams, quantum: u64) -> Vec<Heartbeat> {
     let (changes, delay) = observed_changes(setup);
     if changes.is_empty() {
         return Vec::new();
@@ -64,7 +64,7 @@ pub fn announcements(setup: &RunParams, quantum: u64) -> Vec<Heartbeat> {
 }
 
 /// Returns the first quantum after `quantum` in which a change reaches the nodes.
-pub fn next_due(setup: &RunParams, quantum: u64) -> Option<u64> {
+pub(crate) fn next_due(setup: &RunParams, quantum: u64) -> Option<u64> {
     let (changes, delay) = observed_changes(setup);
     changes
         .iter()
@@ -74,7 +74,7 @@ pub fn next_due(setup: &RunParams, quantum: u64) -> Option<u64> {
 
 /// Returns the initial server list of a node that starts in `quantum`: the latest announcement of
 /// each server. The list is empty if the servers send heartbeats.
-pub fn initial_list(setup: &RunParams, quantum: u64) -> Vec<Heartbeat> {
+pub(crate) fn initial_list(setup: &RunParams, quantum: u64) -> Vec<Heartbeat> {
     if setup.heartbeat.is_on {
         return Vec::new();
     }

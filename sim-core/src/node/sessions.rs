@@ -19,7 +19,7 @@ use crate::util::ziggurat::unit_interval;
 
 /// The client's state of a session in progress.
 #[derive(Clone, Copy, Debug)]
-pub struct OpenSession {
+pub(crate) struct OpenSession {
     session: Session,
     /// The key of the first request, if all requests of a session share it.
     key: Option<u64>,
@@ -29,7 +29,7 @@ pub struct OpenSession {
 
 impl OpenSession {
     /// Starts the first session with the given number.
-    pub const fn new(number: u32) -> Self {
+    pub(crate) const fn new(number: u32) -> Self {
         Self {
             session: Session {
                 number,
@@ -42,7 +42,12 @@ impl OpenSession {
 
     /// Makes `request` the next request of this session. The session then ends with some
     /// probability, and a new one with the same number begins.
-    pub fn attach(&mut self, config: &SessionsConfig, request: &mut Arrival, stream: &mut SimRng) {
+    pub(crate) fn attach(
+        &mut self,
+        config: &SessionsConfig,
+        request: &mut Arrival,
+        stream: &mut SimRng,
+    ) {
         request.session = self.session;
         if config.keep_key || config.history {
             request.key = *self.key.get_or_insert(request.key);
@@ -83,7 +88,7 @@ impl OpenSession {
 
 /// The open-loop sessions whose requests arrive at one node.
 #[derive(Clone, Debug)]
-pub struct OpenSessions {
+pub(crate) struct OpenSessions {
     config: SessionsConfig,
     sessions: Vec<OpenSession>,
     stream: SimRng,
@@ -92,7 +97,7 @@ pub struct OpenSessions {
 impl OpenSessions {
     /// Creates the sessions of `node`. Returns `None` unless the workload has a fixed number of
     /// sessions.
-    pub fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
         let config = setup.workload.sessions?;
         let count = config.count?;
         let mut numbers = setup.split.assigned_to(node.0, count);
@@ -109,7 +114,7 @@ impl OpenSessions {
     }
 
     /// Assigns each request to a random session.
-    pub fn assign(&mut self, requests: &mut [Arrival]) {
+    pub(crate) fn assign(&mut self, requests: &mut [Arrival]) {
         let Self {
             config,
             sessions,
@@ -124,13 +129,13 @@ impl OpenSessions {
 
 /// A request of a session was sent to a server, or received a response from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SessionVisit {
+pub(crate) struct SessionVisit {
     /// When the request was sent or the response arrived.
-    pub at_ns: Nanos,
+    pub(crate) at_ns: Nanos,
     /// The session of the request.
-    pub session: Session,
+    pub(crate) session: Session,
     /// The server of the request.
-    pub server: ServerId,
+    pub(crate) server: ServerId,
 }
 
 /// The binding of a session to the server of its last request.
@@ -162,7 +167,7 @@ pub struct LastServers(BTreeMap<u32, Binding>);
 impl LastServers {
     /// Records a visit. Returns whether the session has moved to a different server, or `None` if
     /// this is its first visit.
-    pub fn record(&mut self, setup: &RunParams, visit: &SessionVisit) -> Option<bool> {
+    pub(crate) fn record(&mut self, setup: &RunParams, visit: &SessionVisit) -> Option<bool> {
         let SessionVisit {
             at_ns,
             session,
@@ -193,22 +198,22 @@ impl LastServers {
 
 /// The session state of one node.
 #[derive(Clone, Debug, Default)]
-pub struct NodeSessions {
+pub(crate) struct NodeSessions {
     /// The node's stick table, which is used with `sticky.by = "table"`.
     table: LastServers,
     /// The responses since the last quantum boundary. They update the clients' cookies on the next
     /// boundary.
-    pub responses: Vec<SessionVisit>,
+    pub(crate) responses: Vec<SessionVisit>,
 }
 
 impl NodeSessions {
     /// Returns `None` if the workload has no sessions.
-    pub fn new(setup: &RunParams) -> Option<Box<Self>> {
+    pub(crate) fn new(setup: &RunParams) -> Option<Box<Self>> {
         setup.workload.sessions.map(|_| Box::default())
     }
 
     /// Records in the stick table, if the node uses one, that a request was sent to a server.
-    pub fn on_send(&mut self, setup: &RunParams, visit: &SessionVisit) {
+    pub(crate) fn on_send(&mut self, setup: &RunParams, visit: &SessionVisit) {
         if setup
             .sticky
             .is_some_and(|sticky| sticky.by == StickyBy::Table)
@@ -219,7 +224,7 @@ impl NodeSessions {
 
     /// Returns the server to which `session` is bound, if the binding is valid and the node may use
     /// that server now. `cookies` holds the bindings that the clients present.
-    pub fn sticky_server(
+    pub(crate) fn sticky_server(
         &self,
         setup: &RunParams,
         cookies: &LastServers,
@@ -244,14 +249,14 @@ impl NodeSessions {
     }
 
     /// Clears the stick table because the node has stopped. The clients keep their cookies.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.table = LastServers::default();
     }
 }
 
 /// Updates the clients' cookies from the responses since the last quantum boundary, and counts the
 /// sessions that changed servers.
-pub fn deliver_cookies<'a>(
+pub(crate) fn deliver_cookies<'a>(
     setup: &RunParams,
     cookies: &mut LastServers,
     nodes: impl Iterator<Item = (&'a mut NodeSessions, &'a mut NodeCounters)>,

@@ -27,7 +27,7 @@ enum NodeStatus {
 
 /// Where a request goes after failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Destination {
+pub(crate) enum Destination {
     /// The request stays at its original node.
     Original,
     /// The request is redirected to this node.
@@ -40,15 +40,15 @@ pub enum Destination {
 
 /// A node has joined or left the cluster, gracefully or not.
 #[derive(Clone, Copy, Debug)]
-pub struct MembershipChange {
+pub(crate) struct MembershipChange {
     /// When the change happened.
-    pub quantum: u64,
+    pub(crate) quantum: u64,
     /// The node that changed.
-    pub node: u32,
+    pub(crate) node: u32,
     /// Whether the node is up after the change.
-    pub is_up: bool,
+    pub(crate) is_up: bool,
     /// Whether the node is one of those that form the cluster at time 0.
-    pub is_initial: bool,
+    pub(crate) is_initial: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,18 +72,18 @@ pub struct NodeStatuses {
     entries: Vec<StatusEntry>,
     /// The nodes whose requests may need to be redirected, sorted. It is empty in a run without
     /// node faults.
-    pub unavailable: Vec<u32>,
+    pub(crate) unavailable: Vec<u32>,
     /// The round-robin position for redirected requests.
     round_robin: u32,
     /// The index of the next node change in the fault schedule.
     next: usize,
     /// The changes that the sampling system has not processed yet.
-    pub unsampled_changes: Vec<MembershipChange>,
+    pub(crate) unsampled_changes: Vec<MembershipChange>,
 }
 
 impl NodeStatuses {
     /// Creates the statuses at time 0. Nodes that join later are down.
-    pub fn new(setup: &RunParams) -> Self {
+    pub(crate) fn new(setup: &RunParams) -> Self {
         let (out, up): (Vec<u32>, Vec<u32>) =
             (0..setup.nodes).partition(|&node| joins_later(&setup.plan.nodes, node));
         let entry = StatusEntry {
@@ -111,7 +111,7 @@ impl NodeStatuses {
     }
 
     /// Returns the quantum of the next planned node change.
-    pub fn next_quantum(&self, setup: &RunParams) -> Option<u64> {
+    pub(crate) fn next_quantum(&self, setup: &RunParams) -> Option<u64> {
         setup
             .plan
             .nodes
@@ -121,7 +121,7 @@ impl NodeStatuses {
 
     /// Applies the next planned change if it is due by `quantum`, and returns whether it was. Calls
     /// `on_change` with each affected node, the change, and the node's new incarnation.
-    pub fn apply_next_change(
+    pub(crate) fn apply_next_change(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -170,25 +170,25 @@ impl NodeStatuses {
     }
 
     /// Removes the nodes that accept requests again at `start_ns` from [`Self::unavailable`].
-    pub fn restore_routing(&mut self, start_ns: Nanos) {
+    pub(crate) fn restore_routing(&mut self, start_ns: Nanos) {
         let entries = &self.entries;
         self.unavailable
             .retain(|&node| !entries[node as usize].takes_requests(start_ns));
     }
 
     /// Returns whether `node` is up or is still finishing its requests before it leaves.
-    pub fn is_running(&self, node: u32) -> bool {
+    pub(crate) fn is_running(&self, node: u32) -> bool {
         self.entries[node as usize].status != NodeStatus::Down
     }
 
     /// Returns whether `node` is running and is not leaving.
-    pub fn is_up(&self, node: u32) -> bool {
+    pub(crate) fn is_up(&self, node: u32) -> bool {
         self.entries[node as usize].status == NodeStatus::Up
     }
 
     /// Returns the destination of a request for `node` that arrives at `at_ns`. Calls must be in
     /// the order of time and then node, because they advance the round robin.
-    pub fn route(&mut self, node: u32, at_ns: Nanos) -> Destination {
+    pub(crate) fn route(&mut self, node: u32, at_ns: Nanos) -> Destination {
         let entry = self.entries[node as usize];
         if entry.takes_requests(at_ns) {
             return Destination::Original;

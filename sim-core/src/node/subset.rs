@@ -23,7 +23,7 @@ use crate::util::rng::{Purpose, Rng, SimRng};
 
 /// Computes the subset of one node.
 #[derive(Clone, Debug)]
-pub struct Subset {
+pub(crate) struct Subset {
     config: SubsetConfig,
     node: u32,
     /// The hash function that ranks the servers for rendezvous hashing.
@@ -33,7 +33,7 @@ pub struct Subset {
 
 impl Subset {
     /// Returns `None` if the scenario does not use subsets.
-    pub fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Option<Self> {
         Some(Self {
             config: setup.subset?,
             node: node.0,
@@ -43,7 +43,7 @@ impl Subset {
     }
 
     /// Selects the node's subset from the `listed` servers.
-    pub fn pick(&mut self, setup: &RunParams, mut listed: Vec<u32>) -> ServerSubset {
+    pub(crate) fn pick(&mut self, setup: &RunParams, mut listed: Vec<u32>) -> ServerSubset {
         let mut sort = |hasher: &Hasher| {
             listed.sort_by_cached_key(|&server| (hasher.server(server, 0), server));
         };
@@ -65,7 +65,7 @@ impl Subset {
 }
 
 /// Returns the servers that service discovery lists in `quantum`, sorted.
-pub fn listed_servers(setup: &RunParams, quantum: u64) -> Vec<u32> {
+pub(crate) fn listed_servers(setup: &RunParams, quantum: u64) -> Vec<u32> {
     let mut is_listed = vec![false; setup.servers as usize];
     is_listed[..setup.initial_servers as usize].fill(true);
     for planned in setup
@@ -87,7 +87,7 @@ pub fn listed_servers(setup: &RunParams, quantum: u64) -> Vec<u32> {
 }
 
 /// Returns whether a server joins or leaves in `quantum`.
-pub fn list_changes_in(setup: &RunParams, quantum: u64) -> bool {
+pub(crate) fn list_changes_in(setup: &RunParams, quantum: u64) -> bool {
     let changes = &setup.plan.servers;
     let from = changes.partition_point(|planned| planned.quantum < quantum);
     let mut due = changes[from..]

@@ -37,7 +37,7 @@ impl TraceFeed {
     ///
     /// # Errors
     /// The trace is missing, or its first record is unreadable or lies after the end of the run.
-    pub fn new(
+    pub(crate) fn new(
         scenario: &Scenario,
         source: Option<Box<dyn TraceSource>>,
     ) -> Result<Self, RunError> {
@@ -55,7 +55,7 @@ impl TraceFeed {
 
     /// Passes each record before `end_ns` to the [`Traffic`] of the node that `split` assigns to
     /// it.
-    pub fn feed(&mut self, split: &TrafficSplit, end_ns: Nanos, traffic: &mut [Traffic]) {
+    pub(crate) fn feed(&mut self, split: &TrafficSplit, end_ns: Nanos, traffic: &mut [Traffic]) {
         while let Some(record) = self.next.filter(|record| record.at_ns < end_ns) {
             traffic[split.node_for(self.count, record.at_ns) as usize].feed(record);
             self.count += 1;
@@ -64,12 +64,12 @@ impl TraceFeed {
     }
 
     /// Returns the time of the next record, or `None` at the end of the trace.
-    pub fn next_ns(&self) -> Option<Nanos> {
+    pub(crate) fn next_ns(&self) -> Option<Nanos> {
         self.next.map(|record| record.at_ns)
     }
 
     /// Takes the error that ended the trace early, if any.
-    pub fn take_error(&mut self) -> Option<RunError> {
+    pub(crate) fn take_error(&mut self) -> Option<RunError> {
         self.error.take()
     }
 

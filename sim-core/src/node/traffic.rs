@@ -31,7 +31,7 @@ pub struct Traffic {
     /// by its original node.
     injected: Vec<(u32, Arrival)>,
     /// The node's closed-loop clients, if the workload has any.
-    pub clients: Option<Box<Clients>>,
+    pub(crate) clients: Option<Box<Clients>>,
 }
 
 /// A request that arrives at a node.
@@ -45,7 +45,7 @@ pub struct Arrival {
     /// The key of the request, or 0 if the workload has no keys.
     pub key: u64,
     /// The session of the request. In a called tier, it identifies the caller.
-    pub session: Session,
+    pub(crate) session: Session,
 }
 
 impl Traffic {
@@ -87,20 +87,20 @@ impl Traffic {
     }
 
     /// Returns the time of the next open-loop or trace arrival, or `Nanos::MAX` if none is known.
-    pub const fn next_ns(&self) -> Nanos {
+    pub(crate) const fn next_ns(&self) -> Nanos {
         self.next_ns
     }
 
     /// Returns when a closed-loop client sends its next request, or `Nanos::MAX` if none is
     /// scheduled.
-    pub fn next_client_ns(&self) -> Nanos {
+    pub(crate) fn next_client_ns(&self) -> Nanos {
         self.clients
             .as_ref()
             .map_or(Nanos::MAX, |clients| clients.next_ns())
     }
 
     /// Returns whether [`Self::take_before`] would yield no request before `end_ns`.
-    pub const fn is_quiet_before(&self, end_ns: Nanos) -> bool {
+    pub(crate) const fn is_quiet_before(&self, end_ns: Nanos) -> bool {
         self.next_ns >= end_ns && self.injected.is_empty()
     }
 
@@ -143,7 +143,7 @@ impl Traffic {
 
     /// Adds a request of the current tick that was originally sent to the node `origin`.
     /// [`Self::take_before`] merges it with the others by time and then origin.
-    pub fn inject(&mut self, origin: u32, arrival: Arrival) {
+    pub(crate) fn inject(&mut self, origin: u32, arrival: Arrival) {
         self.injected.push((origin, arrival));
     }
 
@@ -158,7 +158,7 @@ impl Traffic {
     /// Removes and returns the arrival at [`Self::next_ns`].
     #[expect(clippy::inline_always, reason = "a call costs 20 instructions")]
     #[inline(always)]
-    pub fn take(&mut self) -> Arrival {
+    pub(crate) fn take(&mut self) -> Arrival {
         if let (Some(process), None, None) = (&mut self.process, &self.keys, &self.sessions) {
             let at_ns = std::mem::replace(&mut self.next_ns, process.next_ns());
             return Arrival {

@@ -80,7 +80,7 @@ impl Parameters for EdfWeightedRoundRobinConfig {
 
 /// An earliest-deadline-first schedule over the servers of one load balancer.
 #[derive(Debug)]
-pub struct Schedule {
+pub(crate) struct Schedule {
     weights: Weights,
     edf: Edf,
     /// Used instead of `edf` with `ties = "heap"`.
@@ -95,7 +95,7 @@ pub struct Schedule {
 impl Schedule {
     /// Creates a schedule, which is filled at the first selection. A `bias` of 0 gives plain
     /// weighted round robin.
-    pub fn new(
+    pub(crate) fn new(
         context: &PolicyContext,
         weights: &WeightsConfig,
         config: ScheduleConfig,

@@ -14,7 +14,11 @@ use super::view::blocklist::BlockReasons;
 const SAMPLE_SIZE: usize = 64;
 
 /// Returns the fallback server, or `None` if every server is unknown, draining or leaving.
-pub fn choose(view: &View, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
+pub(crate) fn choose(
+    view: &View,
+    candidates: &Candidates<'_>,
+    stream: &mut SimRng,
+) -> Option<ServerId> {
     if candidates.server_count() as usize > SAMPLE_SIZE {
         let drawn = [(); SAMPLE_SIZE].map(|()| candidates.draw(stream));
         if let Some(server) = select_best(view, candidates, drawn.into_iter(), stream) {

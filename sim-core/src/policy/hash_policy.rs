@@ -34,7 +34,7 @@ settings! {
 
 /// A consistent hashing policy over a table of type `T`.
 #[derive(Debug)]
-pub struct HashPolicy<T> {
+pub(crate) struct HashPolicy<T> {
     table: Arc<T>,
     hasher: Hasher,
     bound: Option<LoadBound>,
@@ -44,7 +44,7 @@ pub struct HashPolicy<T> {
 
 impl<T: HashTable> HashPolicy<T> {
     /// Creates the policy for one load balancer, using the run's shared `table`.
-    pub fn new(context: &PolicyContext, table: Arc<T>, config: &HashPolicyConfig) -> Self {
+    pub(crate) fn new(context: &PolicyContext, table: Arc<T>, config: &HashPolicyConfig) -> Self {
         let HashPolicyConfig {
             hash_balance_factor,
             overflow,

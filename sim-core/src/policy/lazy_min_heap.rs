@@ -39,7 +39,7 @@ const MAX_ENTRIES_PER_SERVER: usize = 2;
 /// the points of a Poisson process in a virtual time. Such a process has no memory, so each of the
 /// tied servers is equally likely to be selected.
 #[derive(Debug)]
-pub struct LazyMinHeap {
+pub(crate) struct LazyMinHeap {
     entries: BinaryHeap<Reverse<Entry>>,
     /// The key of each server's live entry, or [`ABSENT`].
     keys: Vec<u32>,
@@ -53,7 +53,7 @@ pub struct LazyMinHeap {
 
 impl LazyMinHeap {
     /// Creates an empty heap with one server per element of `ranks`.
-    pub fn new(ranks: Vec<u64>) -> Self {
+    pub(crate) fn new(ranks: Vec<u64>) -> Self {
         Self {
             entries: BinaryHeap::with_capacity(MAX_ENTRIES_PER_SERVER * ranks.len() + 1),
             keys: vec![ABSENT; ranks.len()],
@@ -65,13 +65,13 @@ impl LazyMinHeap {
 
     /// Returns the key of the live entry of `server`, or `u32::MAX` if it has none.
     #[inline]
-    pub fn stored_key(&self, server: u32) -> u32 {
+    pub(crate) fn stored_key(&self, server: u32) -> u32 {
         self.keys[server as usize]
     }
 
     /// Records that `server` is eligible and has this key. O(1) unless the key has fallen.
     #[inline]
-    pub fn offer(&mut self, server: u32, key: u32) {
+    pub(crate) fn offer(&mut self, server: u32, key: u32) {
         if key < self.stored_key(server) {
             self.push(server, key);
         }
@@ -82,7 +82,7 @@ impl LazyMinHeap {
     ///
     /// `current_key` returns the key of a server now, or `None` if it is not eligible. A server
     /// that is seen to be ineligible leaves the heap until it is offered again.
-    pub fn find_min(
+    pub(crate) fn find_min(
         &mut self,
         exclude: Option<u32>,
         current_key: impl Fn(u32) -> Option<u32>,
@@ -118,7 +118,7 @@ impl LazyMinHeap {
     /// Moves the server that [`Self::find_min`] has just returned back by `step` among the servers
     /// with the same key.
     #[inline]
-    pub fn advance_rank(&mut self, server: u32, step: u64) {
+    pub(crate) fn advance_rank(&mut self, server: u32, step: u64) {
         let rank = &mut self.ranks[server as usize];
         // A server that was ineligible for a while does not catch up on the turns that it missed.
         self.virtual_time = self.virtual_time.max(*rank);

@@ -12,7 +12,7 @@ use super::two_choices::TwoChoicesConfig;
 
 /// The `two_choices` policy with `choices = "all"` at one load balancer.
 #[derive(Debug)]
-pub struct LeastLoaded {
+pub(crate) struct LeastLoaded {
     /// Provides the load signal and the capacity gate.
     pub config: TwoChoicesConfig,
     /// The servers, ordered by load.

@@ -72,7 +72,7 @@ pub struct LowestLatency {
 ///
 /// The step is exponential with mean 1, in fixed point with 24 fractional bits, so a 64-bit rank
 /// lasts for 2^40 selections.
-pub fn tie_step(stream: &mut SimRng) -> u64 {
+pub(crate) fn tie_step(stream: &mut SimRng) -> u64 {
     (Exponential::default().draw(stream) * f64::from(1 << 24)) as u64
 }
 

@@ -6,7 +6,7 @@ use super::prelude::*;
 
 /// A snapshot of [`Candidates::servers`] that detects when it is out of date.
 #[derive(Clone, Debug, Default)]
-pub struct Members {
+pub(crate) struct Members {
     /// [`Candidates::server_list_changes`] at the last refresh, or `None` before the first.
     changes: Option<u32>,
     /// The server ID at each position, or `None` if positions equal IDs.
@@ -18,7 +18,7 @@ pub struct Members {
 impl Members {
     /// Updates the list. Returns `true` on the first call and whenever the list has changed.
     #[inline]
-    pub fn refresh(&mut self, candidates: &Candidates<'_>) -> bool {
+    pub(crate) fn refresh(&mut self, candidates: &Candidates<'_>) -> bool {
         let changes = candidates.server_list_changes();
         if self.changes == Some(changes) {
             return false;
@@ -31,14 +31,14 @@ impl Members {
     }
 
     /// Returns the ID of the server at `position`.
-    pub fn server(&self, position: u32) -> u32 {
+    pub(crate) fn server(&self, position: u32) -> u32 {
         self.servers
             .as_ref()
             .map_or(position, |servers| servers[position as usize])
     }
 
     /// Returns the server IDs in order of position.
-    pub fn iter(&self) -> impl Iterator<Item = u32> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = u32> + '_ {
         (0..self.len).map(|position| self.server(position))
     }
 }

@@ -10,22 +10,22 @@
 //! `docs/custom-policy.md`.
 
 // Configuration, and the load balancer's knowledge of the servers.
-pub mod context;
+pub(crate) mod context;
 mod custom;
 mod presets;
-pub mod registry;
-pub mod settings;
+pub(crate) mod registry;
+pub(crate) mod settings;
 pub mod view;
 
 // Building blocks that several policies share.
-pub mod fallback;
+pub(crate) mod fallback;
 mod hash_policy;
 mod lazy_min_heap;
 mod members;
 mod nginx;
 mod per_set;
 mod prompts;
-pub mod ranking;
+pub(crate) mod ranking;
 mod weights;
 
 // Policies. The name of a module in the registry is also the policy's name in scenario files.
@@ -58,7 +58,7 @@ mod weighted_random;
 mod weighted_two_choices;
 
 #[cfg(test)]
-pub use lowest_latency::tie_step;
+pub(crate) use lowest_latency::tie_step;
 pub use registry::{Parameters, Requirements, SelectionCost};
 
 use std::ops::{Deref, DerefMut};

@@ -144,7 +144,7 @@ fn set_sorted<K: Ord + Copy, V>(list: &mut Vec<(K, V)>, key: K, value: Option<V>
 
 /// NGINX's state for all servers. As a [`Policy`], it is smooth weighted round robin.
 #[derive(Debug, Default)]
-pub struct Peers {
+pub(crate) struct Peers {
     peers: Vec<Peer>,
     config: NginxConfig,
     /// Whether each [`FailureKind`] counts as a failure of the server.
@@ -179,7 +179,7 @@ pub struct Peers {
 
 impl Peers {
     /// Creates the state with every server at its full weight.
-    pub fn new(context: &PolicyContext, config: NginxConfig) -> Self {
+    pub(crate) fn new(context: &PolicyContext, config: NginxConfig) -> Self {
         let mut classes: Vec<f64> = Vec::new();
         let peer = |&weight: &f64| {
             let known = classes
@@ -217,12 +217,12 @@ impl Peers {
     }
 
     /// Returns the configured weight of `server`.
-    pub fn weight(&self, server: u32) -> f64 {
+    pub(crate) fn weight(&self, server: u32) -> f64 {
         self.classes[self.peers[server as usize].class as usize]
     }
 
     /// Returns the time since `server` was last checked, or `Nanos::MAX` if it never was.
-    pub fn since_checked_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
+    pub(crate) fn since_checked_ns(&self, server: u32, at_ns: Nanos) -> Nanos {
         self.peers[server as usize]
             .checked_ns
             .map_or(Nanos::MAX, |checked_ns| at_ns - checked_ns)
@@ -236,7 +236,7 @@ impl Peers {
 
     /// Returns whether `server` is eligible and is not waiting out its `fail_timeout`.
     #[inline]
-    pub fn is_usable(&self, candidates: &Candidates<'_>, server: u32) -> bool {
+    pub(crate) fn is_usable(&self, candidates: &Candidates<'_>, server: u32) -> bool {
         let NginxConfig {
             fail_timeout_ns,
             capacity_gate,
@@ -250,7 +250,7 @@ impl Peers {
 
     /// Records that `server` was selected, which starts a trial if its `fail_timeout` has passed.
     /// Returns its ID.
-    pub fn record_selection(&mut self, server: u32, at_ns: Nanos) -> ServerId {
+    pub(crate) fn record_selection(&mut self, server: u32, at_ns: Nanos) -> ServerId {
         if self.since_checked_ns(server, at_ns) > self.config.fail_timeout_ns {
             self.peers[server as usize].is_on_trial = true;
             self.mark_checked(server, at_ns);
@@ -274,7 +274,7 @@ impl Peers {
     ///
     /// With `always_advances`, a turn takes place even without a tie, so a lone server also regains
     /// effective weight.
-    pub fn select_lowest(
+    pub(crate) fn select_lowest(
         &mut self,
         candidates: &Candidates<'_>,
         always_advances: bool,
@@ -457,7 +457,7 @@ impl Peers {
 
     /// Records that a request was sent to `server`, which raises its score. Parks the server if it
     /// was just selected.
-    pub fn record_send(&mut self, server: ServerId) {
+    pub(crate) fn record_send(&mut self, server: ServerId) {
         if self.selected != Some(server.0) {
             return self.tracker.mark(server);
         }

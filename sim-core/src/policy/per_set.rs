@@ -24,7 +24,7 @@ const BAND_INTERVAL_NS: Nanos = 100 * MILLISECOND;
 
 /// A policy that draws a set of servers and delegates to that set's policy.
 #[derive(Debug)]
-pub struct PerSetPolicy {
+pub(crate) struct PerSetPolicy {
     sets: ServerSets,
     /// The zone of this load balancer, if the sets are zones.
     local_zone: usize,
@@ -82,7 +82,7 @@ impl LoadBand {
 
 impl PerSetPolicy {
     /// Builds one instance of the run's policy per set.
-    pub fn new(
+    pub(crate) fn new(
         context: &PolicyContext,
         sets: &ServerSets,
         node: NodeId,

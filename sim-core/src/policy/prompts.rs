@@ -10,7 +10,7 @@ use crate::model::part_cache::{CacheLimits, PartCache};
 
 /// Tracks the prompts that one load balancer has sent to each server.
 #[derive(Debug)]
-pub struct PromptTracker {
+pub(crate) struct PromptTracker {
     parts: KeyParts,
     uses_events: bool,
     servers: Vec<ServerPrompts>,
@@ -18,7 +18,7 @@ pub struct PromptTracker {
 
 /// The values of the `knows` key. `true` means that cache contents are learned from the servers'
 /// events instead of being inferred from sent requests.
-pub const CACHE_SOURCES: Words<bool> = Words(&[("own", false), ("events", true)]);
+pub(crate) const CACHE_SOURCES: Words<bool> = Words(&[("own", false), ("events", true)]);
 
 /// The load balancer's model of one server.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ struct ServerPrompts {
 impl PromptTracker {
     /// Creates an empty tracker. With `uses_events`, cache contents are updated only by
     /// [`Self::on_load_signal`].
-    pub fn new(context: &PolicyContext, uses_events: bool) -> Self {
+    pub(crate) fn new(context: &PolicyContext, uses_events: bool) -> Self {
         let sent = |&size: &u64| {
             let limits = CacheLimits { size, ttl_ns: None };
             let [memory, shared] = Default::default();
@@ -61,13 +61,13 @@ impl PromptTracker {
     }
 
     /// Returns how many tokens of `prompt` the server has probably cached.
-    pub fn cached_tokens(&self, server: u32, prompt: u64) -> u64 {
+    pub(crate) fn cached_tokens(&self, server: u32, prompt: u64) -> u64 {
         let ServerPrompts { limits, memory, .. } = &self.servers[server as usize];
         memory.cached_prefix(limits, &self.parts, prompt, 0)
     }
 
     /// Returns the fraction of `prompt` that the server has probably cached.
-    pub fn cached_fraction(&self, server: u32, prompt: u64) -> f64 {
+    pub(crate) fn cached_fraction(&self, server: u32, prompt: u64) -> f64 {
         self.cached_tokens(server, prompt) as f64 / self.size(prompt).max(1) as f64
     }
 
@@ -76,13 +76,13 @@ impl PromptTracker {
     }
 
     /// Returns the length of `prompt` in tokens.
-    pub fn size(&self, prompt: u64) -> u64 {
+    pub(crate) fn size(&self, prompt: u64) -> u64 {
         self.parts.size(prompt) + self.unshared_tokens(prompt)
     }
 
     /// Returns how many tokens the server would have to prefill before this prompt's first token,
     /// including earlier prompts that are still pending.
-    pub fn tokens_to_prefill(&self, server: u32, prompt: u64) -> u64 {
+    pub(crate) fn tokens_to_prefill(&self, server: u32, prompt: u64) -> u64 {
         let pending = self.servers[server as usize]
             .pending_prefills
             .iter()
@@ -92,7 +92,7 @@ impl PromptTracker {
 
     /// Returns how much of the server's memory the in-flight prompts and this one would occupy.
     /// Shared parts count once.
-    pub fn context_tokens(&self, server: u32, prompt: u64) -> u64 {
+    pub(crate) fn context_tokens(&self, server: u32, prompt: u64) -> u64 {
         let ServerPrompts {
             unshared_tokens,
             shared,
@@ -105,12 +105,12 @@ impl PromptTracker {
     }
 
     /// Returns the total size of the prompts in flight to `server`.
-    pub fn in_flight_tokens(&self, server: u32) -> u64 {
+    pub(crate) fn in_flight_tokens(&self, server: u32) -> u64 {
         self.servers[server as usize].tokens
     }
 
     /// Records that a request with this prompt was sent to `server` (`begins`) or has ended.
-    pub fn record(&mut self, server: ServerId, prompt: u64, begins: bool) {
+    pub(crate) fn record(&mut self, server: ServerId, prompt: u64, begins: bool) {
         let (size, unshared_tokens) = (self.size(prompt), self.unshared_tokens(prompt));
         let uncached = if begins {
             size - self.cached_tokens(server.0, prompt)
@@ -150,7 +150,7 @@ impl PromptTracker {
     }
 
     /// Applies a server's first-token or cache event. Ignores other load signals.
-    pub fn on_load_signal(&mut self, signal: &SignalMessage) {
+    pub(crate) fn on_load_signal(&mut self, signal: &SignalMessage) {
         let sent = &mut self.servers[signal.server as usize];
         match signal.kind {
             SignalKind::FirstToken => sent.finish_prefill(signal.cache_entry),

@@ -27,7 +27,7 @@ pub struct ChangeTracker {
 impl ChangeTracker {
     /// Marks a server as changed for a reason that the view does not count, such as a sent request.
     #[inline]
-    pub fn mark(&mut self, server: ServerId) {
+    pub(crate) fn mark(&mut self, server: ServerId) {
         if self.validity.is_some() {
             self.changed.push(server.0);
             if self.changed.len() > self.servers {
@@ -38,7 +38,7 @@ impl ChangeTracker {
 
     /// Marks a server as changed after a change that the view counts, such as a merged heartbeat.
     #[inline]
-    pub fn mark_view_change(&mut self, server: ServerId, state: &ServerState) {
+    pub(crate) fn mark_view_change(&mut self, server: ServerId, state: &ServerState) {
         if let Some(validity) = &mut self.validity {
             validity.record_change(state);
             self.mark(server);
@@ -47,7 +47,7 @@ impl ChangeTracker {
 
     /// Marks a server as changed after one of its requests ended.
     #[inline]
-    pub fn mark_response(
+    pub(crate) fn mark_response(
         &mut self,
         server: ServerId,
         state: &ServerState,
@@ -63,7 +63,11 @@ impl ChangeTracker {
 
     /// Calls `refresh` for each server that may have changed, in ID order. `refresh` must return
     /// whether the server did change; debug builds use that to detect missed changes.
-    pub fn update(&mut self, candidates: &Candidates<'_>, mut refresh: impl FnMut(u32) -> bool) {
+    pub(crate) fn update(
+        &mut self,
+        candidates: &Candidates<'_>,
+        mut refresh: impl FnMut(u32) -> bool,
+    ) {
         if self
             .validity
             .is_some_and(|validity| candidates.is_scan_valid(&validity))
@@ -104,7 +108,7 @@ impl ChangeTracker {
 
 /// The eligible servers, ordered by a key.
 #[derive(Debug)]
-pub struct Ranking {
+pub(crate) struct Ranking {
     /// The servers whose keys must be recomputed before the next selection.
     pub tracker: ChangeTracker,
     order: Order,
@@ -119,7 +123,7 @@ enum Order {
 
 /// How a [`Ranking`] chooses among servers with the same key.
 #[derive(Clone, Copy, Debug)]
-pub enum TieBreak {
+pub(crate) enum TieBreak {
     /// The lowest sequence number wins, then the lowest ID. Efficient if most keys differ.
     First,
     /// The lowest sequence number wins. Efficient if there are few distinct keys.
@@ -130,7 +134,7 @@ pub enum TieBreak {
 
 impl Ranking {
     /// Creates an empty ranking. The first selection fills it.
-    pub fn new(context: &PolicyContext, tie_break: TieBreak) -> Self {
+    pub(crate) fn new(context: &PolicyContext, tie_break: TieBreak) -> Self {
         let servers = context.servers as usize;
         let order = match tie_break {
             TieBreak::First => Order::First(TournamentTree::new(servers)),
@@ -145,7 +149,7 @@ impl Ranking {
 
     /// Returns the eligible server with the lowest key. `rank` returns a server's key and a
     /// sequence number for breaking ties, such as the number of its last change.
-    pub fn choose(
+    pub(crate) fn choose(
         &mut self,
         candidates: &Candidates<'_>,
         gate: bool,

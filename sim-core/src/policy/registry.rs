@@ -51,7 +51,7 @@ pub struct Requirements {
 
 impl Requirements {
     /// Returns whether servers must send load signals of any kind.
-    pub const fn uses_load_signals(self) -> bool {
+    pub(crate) const fn uses_load_signals(self) -> bool {
         self.push_signals.is_some()
             || self.response_signals
             || self.probes
@@ -254,7 +254,7 @@ impl PolicyConfig {
 
     /// Returns this policy under another name.
     #[must_use]
-    pub fn renamed(self, name: &'static str) -> Self {
+    pub(crate) fn renamed(self, name: &'static str) -> Self {
         let of = self.name();
         Self::Preset(match self {
             Self::Preset(preset) => PresetPolicy { name, ..preset },

@@ -69,7 +69,7 @@ impl Parameters for RingHashConfig {
 
 impl RingHashConfig {
     /// Returns the minimum number of ring points for servers whose weights sum to `total_weight`.
-    pub fn size(&self, total_weight: f64) -> u32 {
+    pub(crate) fn size(&self, total_weight: f64) -> u32 {
         let points = self
             .points_per_weight
             .map(|points| (f64::from(points) * total_weight) as u32);

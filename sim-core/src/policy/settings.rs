@@ -15,7 +15,7 @@ use crate::util::format::intern;
 /// The key in `[policy]` that lists presets by name.
 const PRESET: &str = "preset";
 /// The key that names the underlying policy, preset or system in a table with a custom name.
-pub const OF: &str = "of";
+pub(crate) const OF: &str = "of";
 
 /// The value kind of the `capacity_gate` key, which most policies have. It is a boolean that
 /// supplies its own documentation, so that the text is the same for every policy.
@@ -221,7 +221,7 @@ impl PolicyConfig {
     }
 
     /// Formats the settings as `key=value` pairs joined by `;`.
-    pub fn params(&self) -> String {
+    pub(crate) fn params(&self) -> String {
         self.param_list().join(";")
     }
 

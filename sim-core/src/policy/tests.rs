@@ -22,7 +22,7 @@ use crate::util::rng::{Purpose, stream};
 use crate::util::time_grid::TimeGrid;
 
 /// Returns the context of a scenario with `servers` identical servers.
-pub fn fleet(servers: u32, capacity: u16) -> PolicyContext {
+pub(crate) fn fleet(servers: u32, capacity: u16) -> PolicyContext {
     let text = format!(
         "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\ncapacity = {capacity}\n\
          service.constant.mean = \"1ms\"\n[workload]\narrivals.poisson.rate = \"1/s\"\n"
@@ -32,12 +32,12 @@ pub fn fleet(servers: u32, capacity: u16) -> PolicyContext {
 }
 
 /// Returns a view in which all servers are known and idle.
-pub fn view(servers: u32, capacity: u16) -> View {
+pub(crate) fn view(servers: u32, capacity: u16) -> View {
     View::new(&fleet(servers, capacity), true)
 }
 
 /// Returns candidates for which no heartbeat has timed out.
-pub fn candidates(view: &View, at_ns: Nanos, excluded: Option<ServerId>) -> Candidates<'_> {
+pub(crate) fn candidates(view: &View, at_ns: Nanos, excluded: Option<ServerId>) -> Candidates<'_> {
     let freshness = Freshness::new(&TimeGrid::new(1, 1), 0, Nanos::MAX / 2);
     Candidates::new(view, &freshness, at_ns, excluded)
 }

@@ -53,7 +53,7 @@ impl Policy for WeightedRandom {
 
 /// Draws servers in proportion to their configured weights.
 #[derive(Debug, Default)]
-pub struct WeightedDraw {
+pub(crate) struct WeightedDraw {
     weights: Arc<[f64]>,
     members: Members,
     table: AliasTable,
@@ -61,7 +61,7 @@ pub struct WeightedDraw {
 
 impl WeightedDraw {
     /// Creates the sampler. Its table is built on the first draw.
-    pub fn new(context: &PolicyContext) -> Self {
+    pub(crate) fn new(context: &PolicyContext) -> Self {
         Self {
             weights: Arc::clone(&context.weights),
             ..Self::default()
@@ -69,13 +69,13 @@ impl WeightedDraw {
     }
 
     /// Returns the configured weight of `server`.
-    pub fn weight(&self, server: u32) -> f64 {
+    pub(crate) fn weight(&self, server: u32) -> f64 {
         self.weights[server as usize]
     }
 
     /// Draws a server, eligible or not, or returns `None` if there are no servers. O(1) unless the
     /// list of servers has changed.
-    pub fn draw(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
+    pub(crate) fn draw(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<u32> {
         if self.members.refresh(candidates) {
             let weights: Vec<f64> = self.members.iter().map(|s| self.weight(s)).collect();
             self.table = AliasTable::new(&weights);
@@ -90,14 +90,14 @@ impl WeightedDraw {
 /// The table has `n` equally likely columns. Each yields its own index below a threshold, and one
 /// other index, its alias, above it.
 #[derive(Debug, Default)]
-pub struct AliasTable {
+pub(crate) struct AliasTable {
     /// The threshold and alias of each column.
     columns: Vec<(u32, u32)>,
 }
 
 impl AliasTable {
     /// Builds the table. All weights must be positive.
-    pub fn new(weights: &[f64]) -> Self {
+    pub(crate) fn new(weights: &[f64]) -> Self {
         let mean = weights.iter().sum::<f64>() / weights.len() as f64;
         let mut height: Vec<f64> = weights.iter().map(|weight| weight / mean).collect();
         let (mut low, mut high): (Vec<u32>, Vec<u32>) =
@@ -122,7 +122,7 @@ impl AliasTable {
     /// Maps 64 random bits to an index. The upper half selects the column, and the lower half is
     /// compared with its threshold.
     #[inline]
-    pub fn draw(&self, bits: u64) -> u32 {
+    pub(crate) fn draw(&self, bits: u64) -> u32 {
         let column = ((bits >> 32) * self.columns.len() as u64) >> 32;
         let (threshold, alias) = self.columns[column as usize];
         if (bits as u32) < threshold {

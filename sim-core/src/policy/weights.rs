@@ -67,7 +67,7 @@ impl WeightsConfig {
 
 /// The current weights of the servers at one load balancer.
 #[derive(Debug)]
-pub struct Weights {
+pub(crate) struct Weights {
     /// Says where the weights come from.
     pub config: WeightsConfig,
     /// The servers that the load balancer selects from.
@@ -140,7 +140,7 @@ fn weight(from: &ServerTotals, to: &ServerTotals, error_penalty: f64) -> f64 {
 
 impl Weights {
     /// Creates the weights. Reported weights start as unknown.
-    pub fn new(context: &PolicyContext, config: &WeightsConfig) -> Self {
+    pub(crate) fn new(context: &PolicyContext, config: &WeightsConfig) -> Self {
         let servers = context.weights.len();
         let (by_id, reported) = if config.are_reported {
             (vec![0.0; servers], vec![LoadReports::default(); servers])
@@ -159,12 +159,12 @@ impl Weights {
 
     /// Returns the weight of the server at `position` in `members`, or 0 if it has no usable
     /// weight.
-    pub fn at(&self, position: u32) -> f64 {
+    pub(crate) fn at(&self, position: u32) -> f64 {
         self.by_id[self.members.server(position) as usize]
     }
 
     /// Records the load report in a signal. Does nothing if weights are configured.
-    pub fn on_load_signal(&mut self, signal: &SignalMessage, at_ns: Nanos) {
+    pub(crate) fn on_load_signal(&mut self, signal: &SignalMessage, at_ns: Nanos) {
         if let Some(reported) = self.reported.get_mut(signal.server as usize) {
             reported.add(signal.counters, at_ns);
         }
@@ -173,7 +173,7 @@ impl Weights {
     /// Refreshes the list of servers, and the reported weights if an update is due. Returns whether
     /// anything may have changed.
     #[inline]
-    pub fn update(&mut self, candidates: &Candidates<'_>) -> bool {
+    pub(crate) fn update(&mut self, candidates: &Candidates<'_>) -> bool {
         let members_changed = self.members.refresh(candidates);
         let is_due = self.config.are_reported
             && (members_changed || candidates.at_ns() >= self.next_update_ns);
@@ -189,7 +189,7 @@ impl Weights {
     }
 
     /// Gives each server without a usable weight the median of the others, or 1 if none has one.
-    pub fn fill_with_median(&mut self) {
+    pub(crate) fn fill_with_median(&mut self) {
         let Self { members, by_id, .. } = self;
         let all = members.iter().map(|server| by_id[server as usize]);
         let mut known: Vec<f64> = all.filter(|&weight| weight > 0.0).collect();

@@ -14,15 +14,15 @@ use crate::util::time::Nanos;
 
 /// A server's calls to its dependency.
 #[derive(Default)]
-pub struct DependencyCalls {
+pub(crate) struct DependencyCalls {
     /// Attempts that have finished their local work and are blocked on calls.
-    pub callers: Vec<Caller>,
+    pub(crate) callers: Vec<Caller>,
     /// Admission numbers of the callers that are waiting because the call limit is reached.
     queue: VecDeque<u64>,
 }
 
 /// An attempt that keeps its slot while it calls the dependency.
-pub struct Caller {
+pub(crate) struct Caller {
     attempt: Attempt,
     /// When the attempt finished its local work.
     since_ns: Nanos,
@@ -57,7 +57,7 @@ impl<'a> Server<'a> {
     }
 
     /// Starts an attempt's first call. Returns false if the attempt makes no calls.
-    pub fn start_calls(
+    pub(crate) fn start_calls(
         &mut self,
         attempt: Attempt,
         events: &mut Events,
@@ -125,7 +125,7 @@ impl<'a> Server<'a> {
     }
 
     /// Handles the end of a call. Does nothing if the caller has been canceled or lost.
-    pub fn on_call_ended(
+    pub(crate) fn on_call_ended(
         &mut self,
         admission: u64,
         status: Status,
@@ -147,7 +147,7 @@ impl<'a> Server<'a> {
     }
 
     /// Sends queued calls while the server is below its call limit.
-    pub fn send_queued_calls(&mut self, events: &mut Events) {
+    pub(crate) fn send_queued_calls(&mut self, events: &mut Events) {
         while self
             .calls()
             .is_some_and(|calls| !self.is_at_call_limit(calls))
@@ -188,7 +188,7 @@ impl<'a> Server<'a> {
 
     /// Removes and returns the callers for which `matches` is true, and cancels their calls in
     /// flight.
-    pub fn remove_callers(
+    pub(crate) fn remove_callers(
         &mut self,
         matches: &dyn Fn(&Attempt) -> bool,
         events: &mut Events,
@@ -219,7 +219,7 @@ impl<'a> Server<'a> {
     }
 
     /// Returns how long each current caller has been blocked within the measurement window.
-    pub fn waited_ns(&self, at_ns: Nanos) -> impl Iterator<Item = Nanos> {
+    pub(crate) fn waited_ns(&self, at_ns: Nanos) -> impl Iterator<Item = Nanos> {
         self.dependency_calls
             .callers
             .iter()

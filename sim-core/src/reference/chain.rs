@@ -85,7 +85,7 @@ impl CallGraph {
 }
 
 /// Runs until the front fleet is done, and returns the end time.
-pub fn run(fleets: &mut [Reference<'_>], scenario: &Scenario) -> Result<Nanos, NewChanges> {
+pub(crate) fn run(fleets: &mut [Reference<'_>], scenario: &Scenario) -> Result<Nanos, NewChanges> {
     let graph = CallGraph::new(fleets, scenario);
     let quantum_ns = fleets[0].setup.ticks.quantum_ns;
     for quantum in 0.. {

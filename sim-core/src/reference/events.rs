@@ -14,7 +14,7 @@ use crate::util::time::Nanos;
 ///
 /// `number` identifies an attempt within its node. `request` is the number of the request's first
 /// attempt.
-pub enum Event {
+pub(crate) enum Event {
     /// A server finishes the local work of an attempt.
     Completion { server: u32, admission: u64 },
     /// An attempt reaches its server.
@@ -64,18 +64,18 @@ pub enum Event {
 
 /// Pending events. Simultaneous events are ordered by kind, then by their IDs, then by insertion.
 #[derive(Default)]
-pub struct Events {
-    pub now_ns: Nanos,
-    pub queue: BTreeMap<(Nanos, [u32; 4], u64), Event>,
+pub(crate) struct Events {
+    pub(crate) now_ns: Nanos,
+    pub(crate) queue: BTreeMap<(Nanos, [u32; 4], u64), Event>,
     /// Calls and cancellations from servers, not yet delivered to the dependencies.
-    pub calls: Vec<Call>,
+    pub(crate) calls: Vec<Call>,
     /// Number of events added so far, used as the last tie-breaker.
     added: u64,
 }
 
 impl Events {
     /// Schedules an event.
-    pub fn add(&mut self, at_ns: Nanos, event: Event) {
+    pub(crate) fn add(&mut self, at_ns: Nanos, event: Event) {
         let order = match event {
             Event::Completion { server, admission } => [0, server, 0, admission as u32],
             Event::CallEnded { caller, status } => {
@@ -109,12 +109,12 @@ impl Events {
     }
 
     /// Schedules an event relative to the current time.
-    pub fn add_after(&mut self, delay_ns: Nanos, event: Event) {
+    pub(crate) fn add_after(&mut self, delay_ns: Nanos, event: Event) {
         self.add(self.now_ns.saturating_add(delay_ns), event);
     }
 
     /// Schedules the arrival of a response at the attempt's node.
-    pub fn respond(&mut self, attempt: Attempt, status: Status) {
+    pub(crate) fn respond(&mut self, attempt: Attempt, status: Status) {
         self.add_after(
             attempt.response_delay_ns,
             Event::Response { attempt, status },
@@ -122,14 +122,14 @@ impl Events {
     }
 
     /// Returns the time of the next event, or `Nanos::MAX` if there is none.
-    pub fn next_ns(&self) -> Nanos {
+    pub(crate) fn next_ns(&self) -> Nanos {
         self.queue
             .first_key_value()
             .map_or(Nanos::MAX, |((at_ns, ..), _)| *at_ns)
     }
 
     /// Removes the next event if it is before `end_ns`, and advances the clock to it.
-    pub fn take_before(&mut self, end_ns: Nanos) -> Option<Event> {
+    pub(crate) fn take_before(&mut self, end_ns: Nanos) -> Option<Event> {
         let first = self
             .queue
             .first_entry()

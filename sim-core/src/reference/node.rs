@@ -32,42 +32,42 @@ use crate::util::rng::SimRng;
 use crate::util::time::Nanos;
 
 /// The state of one load balancer.
-pub struct Node<'a> {
-    pub setup: &'a RunParams,
-    pub id: u32,
-    pub view: View,
-    pub index: PolicyState,
+pub(crate) struct Node<'a> {
+    pub(crate) setup: &'a RunParams,
+    pub(crate) id: u32,
+    pub(crate) view: View,
+    pub(crate) index: PolicyState,
     /// Replaces `index` for the `lowest_latency` policy.
     scan: Option<LatencyScan>,
-    pub rules: HealthMonitor,
-    pub gossip: GossipState,
-    pub cluster: ClusterView,
-    pub outbox: PeerOutbox,
-    pub counters: NodeCounters,
+    pub(crate) rules: HealthMonitor,
+    pub(crate) gossip: GossipState,
+    pub(crate) cluster: ClusterView,
+    pub(crate) outbox: PeerOutbox,
+    pub(crate) counters: NodeCounters,
     /// Latencies not yet in the histograms, each with whether the request is measured.
-    pub latencies_ns: Vec<(bool, Nanos)>,
+    pub(crate) latencies_ns: Vec<(bool, Nanos)>,
     /// End time, session and outcome of the requests that ended during the current event.
-    pub ended: Vec<(Nanos, Session, Outcome)>,
+    pub(crate) ended: Vec<(Nanos, Session, Outcome)>,
     kinds: KindCounters,
-    pub traffic: Traffic,
-    pub streams: NodeStreams,
+    pub(crate) traffic: Traffic,
+    pub(crate) streams: NodeStreams,
     /// Requests in flight, keyed by request ID, which is the number of the first attempt.
-    pub requests: BTreeMap<u32, Request>,
+    pub(crate) requests: BTreeMap<u32, Request>,
     /// Requests waiting for a server or a connection, each with a serial number.
-    pub waiting: VecDeque<(u32, Request)>,
+    pub(crate) waiting: VecDeque<(u32, Request)>,
     next_serial: u32,
     /// Number of attempts sent, which is also the number of the next attempt.
-    pub attempts: u32,
-    pub sessions: Option<Box<NodeSessions>>,
+    pub(crate) attempts: u32,
+    pub(crate) sessions: Option<Box<NodeSessions>>,
     /// The server that each client's cookie names.
-    pub cookies: LastServers,
-    pub retry_budget: Budget,
-    pub hedge_budget: Budget,
-    pub hedge_delay: Option<HedgeDelay>,
+    pub(crate) cookies: LastServers,
+    pub(crate) retry_budget: Budget,
+    pub(crate) hedge_budget: Budget,
+    pub(crate) hedge_delay: Option<HedgeDelay>,
 }
 
 impl<'a> Node<'a> {
-    pub fn new(
+    pub(crate) fn new(
         setup: &'a RunParams,
         arrivals: &Arrivals,
         id: NodeId,
@@ -111,7 +111,7 @@ impl<'a> Node<'a> {
     }
 
     /// Stops the node. All of its requests are lost.
-    pub fn stop(&mut self, now: &ControlStep<'_>) {
+    pub(crate) fn stop(&mut self, now: &ControlStep<'_>) {
         let waiting = std::mem::take(&mut self.waiting)
             .into_iter()
             .map(|(_, request)| request);
@@ -136,7 +136,7 @@ impl<'a> Node<'a> {
     }
 
     /// Restarts the node with an empty view, which service discovery then fills.
-    pub fn start(&mut self, starts: u32, quantum: u64) {
+    pub(crate) fn start(&mut self, starts: u32, quantum: u64) {
         let setup = self.setup;
         self.rules.start(quantum);
         self.view = View::empty(setup, setup.policy.corrects_reported_load());
@@ -147,7 +147,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns true if the request arrived in the measurement window.
-    pub fn is_measured(&self, request: &Request) -> bool {
+    pub(crate) fn is_measured(&self, request: &Request) -> bool {
         self.setup.window().contains(&request.arrived_ns)
     }
 
@@ -159,13 +159,13 @@ impl<'a> Node<'a> {
     }
 
     /// Prepares the view for the heartbeats of this control step.
-    pub fn listen(&mut self, at_ns: Nanos) {
+    pub(crate) fn listen(&mut self, at_ns: Nanos) {
         let freshness = Freshness::new(&self.setup.ticks, at_ns, self.setup.heartbeat_timeout_ns);
         self.view.start_control_step(freshness.oldest_live(at_ns));
     }
 
     /// Merges announcements from service discovery into the view.
-    pub fn merge_announcements(&mut self, announcements: &[Heartbeat]) {
+    pub(crate) fn merge_announcements(&mut self, announcements: &[Heartbeat]) {
         for announcement in announcements {
             if self.view.merge(announcement) {
                 let server = ServerId(announcement.server);
@@ -175,7 +175,7 @@ impl<'a> Node<'a> {
     }
 
     /// Merges a heartbeat into the view, and logs it for gossip if it is new.
-    pub fn merge(&mut self, heartbeat: &Heartbeat) {
+    pub(crate) fn merge(&mut self, heartbeat: &Heartbeat) {
         self.counters.reports += 1;
         if self.view.merge(heartbeat) {
             let server = ServerId(heartbeat.server);
@@ -187,7 +187,7 @@ impl<'a> Node<'a> {
     }
 
     /// Applies the health rules. Unlike the real engine, this runs in every quantum.
-    pub fn apply_health_rules(&mut self, now: &ControlStep<'_>, events: &mut Events) {
+    pub(crate) fn apply_health_rules(&mut self, now: &ControlStep<'_>, events: &mut Events) {
         let rules = &mut self.rules;
         rules.apply(now, &mut self.view);
         for (arrival_ns, message) in rules
@@ -221,7 +221,7 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the session's sticky server if it has one, and otherwise the policy's selection.
-    pub fn choose(
+    pub(crate) fn choose(
         &mut self,
         at_ns: Nanos,
         key: u64,
@@ -282,7 +282,7 @@ impl<'a> Node<'a> {
     }
 
     /// Records the outcome and latency of a request.
-    pub fn record_end(&mut self, request: &Request, outcome: Outcome, at_ns: Nanos) {
+    pub(crate) fn record_end(&mut self, request: &Request, outcome: Outcome, at_ns: Nanos) {
         let is_measured = self.is_measured(request);
         self.counters.record_outcome(is_measured, outcome);
         self.ended.push((at_ns, request.session, outcome));
@@ -300,14 +300,14 @@ impl<'a> Node<'a> {
     }
 
     /// Records a request that reached no node and therefore ends immediately.
-    pub fn end_unrouted(&mut self, request: &Request, outcome: Outcome) {
+    pub(crate) fn end_unrouted(&mut self, request: &Request, outcome: Outcome) {
         let is_measured = self.is_measured(request);
         self.counters.counts[usize::from(is_measured)].arrived += 1;
         self.record_end(request, outcome, request.arrived_ns);
     }
 
     /// Handles a new request by sending, queueing or rejecting it.
-    pub fn arrive(&mut self, mut request: Request, events: &mut Events) {
+    pub(crate) fn arrive(&mut self, mut request: Request, events: &mut Events) {
         let (setup, at_ns) = (self.setup, events.now_ns);
         let is_measured = self.is_measured(&request);
         self.counters.counts[usize::from(is_measured)].arrived += 1;
@@ -368,7 +368,7 @@ impl<'a> Node<'a> {
     }
 
     /// Ends a request that has been queued for too long. Does nothing if it has left the queue.
-    pub fn time_out_queued(&mut self, serial: u32, at_ns: Nanos) {
+    pub(crate) fn time_out_queued(&mut self, serial: u32, at_ns: Nanos) {
         let position = self
             .waiting
             .iter()
@@ -379,7 +379,7 @@ impl<'a> Node<'a> {
     }
 
     /// Ends the request of a calling server that no longer waits for the response.
-    pub fn cancel_caller(&mut self, caller: Session, events: &mut Events) {
+    pub(crate) fn cancel_caller(&mut self, caller: Session, events: &mut Events) {
         let mut requests = self.requests.iter();
         if let Some((&request_id, _)) = requests.find(|(_, request)| request.session == caller) {
             self.time_out(request_id, false, events);
@@ -394,7 +394,7 @@ impl<'a> Node<'a> {
     }
 
     /// Sends queued requests in order, as long as the policy selects servers with free capacity.
-    pub fn serve_waiting(&mut self, events: &mut Events) {
+    pub(crate) fn serve_waiting(&mut self, events: &mut Events) {
         let (health, at_ns) = (&self.setup.health, events.now_ns);
         // Without `on_no_server.queue`, queued requests are waiting only for a connection.
         while !matches!(health.on_no_server, OnNoServer::Queue { .. })
@@ -432,7 +432,7 @@ impl<'a> Node<'a> {
     }
 
     /// Adds the node's counters and unfinished requests to `result`.
-    pub fn finish(&mut self, now: &ControlStep<'_>, result: &mut RunResult) {
+    pub(crate) fn finish(&mut self, now: &ControlStep<'_>, result: &mut RunResult) {
         let waiting = self.waiting.iter().map(|(_, request)| request);
         let unfinished = self.requests.values().chain(waiting);
         for Request {

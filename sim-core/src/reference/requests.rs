@@ -19,12 +19,12 @@ use crate::util::time::Nanos;
 
 /// A client request, from its arrival at a node until it ends.
 #[derive(Clone, Default)]
-pub struct Request {
-    pub arrived_ns: Nanos,
-    pub demand: u64,
+pub(crate) struct Request {
+    pub(crate) arrived_ns: Nanos,
+    pub(crate) demand: u64,
     pub key: u64,
-    pub session: Session,
-    pub connection: u32,
+    pub(crate) session: Session,
+    pub(crate) connection: u32,
     retries: u32,
     /// The server that a pending retry is bound to. It counts toward that server's load meanwhile.
     held_by: Option<ServerId>,
@@ -36,16 +36,16 @@ pub struct Request {
 
 /// A node's record of an attempt that it has sent.
 #[derive(Clone, Copy)]
-pub struct SentAttempt {
+pub(crate) struct SentAttempt {
     number: u32,
-    pub server: ServerId,
+    pub(crate) server: ServerId,
     at_ns: Nanos,
     is_hedge: bool,
     is_awaited: bool,
 }
 
 impl Request {
-    pub fn new(setup: &RunParams, arrival: &Arrival) -> Self {
+    pub(crate) fn new(setup: &RunParams, arrival: &Arrival) -> Self {
         let Arrival {
             at_ns: arrived_ns,
             demand,
@@ -80,7 +80,12 @@ impl Node<'_> {
     }
 
     /// Sends the first attempt of a request.
-    pub fn start_request(&mut self, request: Request, server: ServerId, events: &mut Events) {
+    pub(crate) fn start_request(
+        &mut self,
+        request: Request,
+        server: ServerId,
+        events: &mut Events,
+    ) {
         let request_id = self.attempts;
         if let Some(timeout_ns) = self.setup.workload.attempts.deadline_ns() {
             let timeout = Event::RequestTimeout {
@@ -176,14 +181,14 @@ impl Node<'_> {
     }
 
     /// Returns the attempt if the node is still waiting for its response.
-    pub fn awaited(&self, request_id: u32, number: u32) -> Option<SentAttempt> {
+    pub(crate) fn awaited(&self, request_id: u32, number: u32) -> Option<SentAttempt> {
         let mut sent = self.requests.get(&request_id)?.sent.iter();
         sent.find(|sent| sent.number == number && sent.is_awaited)
             .copied()
     }
 
     /// Counts a successful response to an abandoned attempt as wasted work.
-    pub fn count_late_response(&mut self, status: Status, served_ns: Nanos) {
+    pub(crate) fn count_late_response(&mut self, status: Status, served_ns: Nanos) {
         if status == Status::Ok && self.setup.has_advanced_clients {
             self.counters.extra_attempts.unawaited += 1;
             self.counters.extra_attempts.wasted_ns += u128::from(served_ns);
@@ -191,7 +196,7 @@ impl Node<'_> {
     }
 
     /// Handles the response to an attempt that the node is waiting for.
-    pub fn respond(
+    pub(crate) fn respond(
         &mut self,
         request_id: u32,
         sent: &SentAttempt,
@@ -329,7 +334,7 @@ impl Node<'_> {
     }
 
     /// Sends a retry. Does nothing if the request has ended.
-    pub fn retry(&mut self, request_id: u32, events: &mut Events) {
+    pub(crate) fn retry(&mut self, request_id: u32, events: &mut Events) {
         self.end_hold(request_id);
         let Some(request) = self.requests.get(&request_id) else {
             return;
@@ -368,7 +373,7 @@ impl Node<'_> {
     }
 
     /// Sends a hedge if the request is still waiting and `number` is its newest attempt.
-    pub fn hedge(&mut self, request_id: u32, number: u32, events: &mut Events) {
+    pub(crate) fn hedge(&mut self, request_id: u32, number: u32, events: &mut Events) {
         let Some(request) = self.requests.get(&request_id) else {
             return;
         };
@@ -404,7 +409,7 @@ impl Node<'_> {
     }
 
     /// Times out a request. Does nothing if it has ended.
-    pub fn time_out(&mut self, request_id: u32, is_blamed: bool, events: &mut Events) {
+    pub(crate) fn time_out(&mut self, request_id: u32, is_blamed: bool, events: &mut Events) {
         self.end_hold(request_id);
         while let Some(sent) = self
             .requests
@@ -420,7 +425,7 @@ impl Node<'_> {
     }
 
     /// Times out an attempt, unless it has ended or is still waiting for its connection.
-    pub fn time_out_attempt(&mut self, request_id: u32, number: u32, events: &mut Events) {
+    pub(crate) fn time_out_attempt(&mut self, request_id: u32, number: u32, events: &mut Events) {
         if let Some(sent) = self.awaited(request_id, number)
             && !self.setup.is_connecting(sent.server, sent.at_ns)
         {

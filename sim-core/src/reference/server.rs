@@ -21,42 +21,42 @@ use crate::util::time::Nanos;
 
 /// An attempt on its way from a node to a server and back.
 #[derive(Clone, Copy, Default)]
-pub struct Attempt {
-    pub node: u32,
+pub(crate) struct Attempt {
+    pub(crate) node: u32,
     /// Number of the request's first attempt.
-    pub request: u32,
+    pub(crate) request: u32,
     /// Sequence number of the attempt within its node.
-    pub number: u32,
-    pub demand: u64,
+    pub(crate) number: u32,
+    pub(crate) demand: u64,
     /// Position in the server's order of admission, starting at 1.
-    pub admission: u64,
-    pub arrived_ns: Nanos,
-    pub started_ns: Nanos,
-    pub response_delay_ns: Nanos,
+    pub(crate) admission: u64,
+    pub(crate) arrived_ns: Nanos,
+    pub(crate) started_ns: Nanos,
+    pub(crate) response_delay_ns: Nanos,
     /// Time spent in service within the measurement window.
-    pub served_ns: Nanos,
+    pub(crate) served_ns: Nanos,
 }
 
 /// A health check.
 #[derive(Clone, Copy)]
-pub struct Check {
-    pub node: u32,
-    pub number: u32,
-    pub response_delay_ns: Nanos,
+pub(crate) struct Check {
+    pub(crate) node: u32,
+    pub(crate) number: u32,
+    pub(crate) response_delay_ns: Nanos,
 }
 
 /// The state of one backend server.
-pub struct Server<'a> {
-    pub setup: &'a RunParams,
-    pub id: ServerId,
-    pub group: &'a GroupParams,
-    pub active: Vec<Attempt>,
-    pub waiting: VecDeque<Attempt>,
-    pub dependency_calls: DependencyCalls,
+pub(crate) struct Server<'a> {
+    pub(crate) setup: &'a RunParams,
+    pub(crate) id: ServerId,
+    pub(crate) group: &'a GroupParams,
+    pub(crate) active: Vec<Attempt>,
+    pub(crate) waiting: VecDeque<Attempt>,
+    pub(crate) dependency_calls: DependencyCalls,
     /// Queued health checks, each with the admission number of the last attempt ahead of it.
     checks: Vec<(u64, Check)>,
     /// Number of arrivals in the current heartbeat interval.
-    pub arrived: u32,
+    pub(crate) arrived: u32,
     /// True if the server has not been added yet or has been removed.
     is_absent: bool,
     /// How the server crashed, or `None` if it is running.
@@ -75,17 +75,17 @@ pub struct Server<'a> {
     /// Total busy time of all slots since the start of the run, excluding attempts still in
     /// service.
     worked_ns: Nanos,
-    pub result: ServerResult,
+    pub(crate) result: ServerResult,
     heartbeat_stream: SimRng,
     /// Exact due time of the next heartbeat, and the quantum in which it is sent.
     heartbeat_due: (Nanos, u64),
     /// Quantum of the newest heartbeat.
-    pub reported: u32,
-    pub misreport: HeartbeatFaults,
+    pub(crate) reported: u32,
+    pub(crate) misreport: HeartbeatFaults,
 }
 
 impl<'a> Server<'a> {
-    pub fn new(setup: &'a RunParams, id: ServerId) -> Self {
+    pub(crate) fn new(setup: &'a RunParams, id: ServerId) -> Self {
         let group = &setup.groups[setup.group_of(id)];
         let mut heartbeat_stream = setup.server_stream(Purpose::Heartbeat, id);
         let due_ns = heartbeats::first_due_ns(setup, &mut heartbeat_stream);
@@ -129,12 +129,12 @@ impl<'a> Server<'a> {
     }
 
     /// Returns the number of attempts that occupy a slot or are queued.
-    pub fn load(&self) -> u32 {
+    pub(crate) fn load(&self) -> u32 {
         (self.occupied_slots() + self.waiting.len()) as u32
     }
 
     /// Queues an attempt, or fails it immediately.
-    pub fn arrive(&mut self, mut attempt: Attempt, events: &mut Events) {
+    pub(crate) fn arrive(&mut self, mut attempt: Attempt, events: &mut Events) {
         let (setup, at_ns) = (self.setup, events.now_ns);
         self.arrived += 1;
         let is_measured = at_ns >= setup.window_start_ns && at_ns < setup.window_end_ns;
@@ -174,7 +174,7 @@ impl<'a> Server<'a> {
     }
 
     /// Handles the arrival of a health check.
-    pub fn check(&mut self, check: Check, events: &mut Events) {
+    pub(crate) fn check(&mut self, check: Check, events: &mut Events) {
         let checks = self.setup.health.health_checks.as_ref();
         let are_requests = checks.is_some_and(HealthChecks::are_requests);
         let is_accepted = self.down == Some(CrashMode::Hanging) && !self.is_absent;
@@ -270,7 +270,12 @@ impl<'a> Server<'a> {
     }
 
     /// Completes an attempt's local work, unless it was lost in a crash or canceled.
-    pub fn complete(&mut self, admission: u64, events: &mut Events, totals: &mut ServiceTotals) {
+    pub(crate) fn complete(
+        &mut self,
+        admission: u64,
+        events: &mut Events,
+        totals: &mut ServiceTotals,
+    ) {
         let index = self
             .active
             .iter()
@@ -284,7 +289,7 @@ impl<'a> Server<'a> {
     }
 
     /// Responds to an attempt that has left its slot.
-    pub fn respond(
+    pub(crate) fn respond(
         &mut self,
         attempt: Attempt,
         status: Status,
@@ -305,7 +310,7 @@ impl<'a> Server<'a> {
     }
 
     /// Removes attempt `number` of `node`, if this server has it.
-    pub fn cancel(&mut self, node: u32, number: u32, events: &mut Events) {
+    pub(crate) fn cancel(&mut self, node: u32, number: u32, events: &mut Events) {
         let matches = |attempt: &Attempt| (attempt.node, attempt.number) == (node, number);
         let before = self.load();
         self.waiting.retain(|attempt| !matches(attempt));
@@ -321,7 +326,7 @@ impl<'a> Server<'a> {
     }
 
     /// Applies a scheduled fault, recovery or lifecycle change.
-    pub fn change(&mut self, change: ServerChange, events: &mut Events) {
+    pub(crate) fn change(&mut self, change: ServerChange, events: &mut Events) {
         match change {
             ServerChange::Slow(slowdown) => self.slowdown = Some(slowdown),
             ServerChange::EndSlow => self.slowdown = None,
@@ -375,13 +380,13 @@ impl<'a> Server<'a> {
 
     /// Returns the total busy time of all slots since the start of the run, or `None` if the server
     /// has crashed.
-    pub fn worked_ns(&self, at_ns: Nanos) -> Option<Nanos> {
+    pub(crate) fn worked_ns(&self, at_ns: Nanos) -> Option<Nanos> {
         let in_service = self.active.iter().map(|attempt| at_ns - attempt.started_ns);
         let is_up = self.is_absent || self.down.is_none();
         is_up.then(|| self.worked_ns + in_service.sum::<Nanos>())
     }
 
-    pub fn snapshot(&self, at_ns: Nanos) -> ServerSnapshot {
+    pub(crate) fn snapshot(&self, at_ns: Nanos) -> ServerSnapshot {
         ServerSnapshot {
             active: self.occupied_slots() as u32,
             waiting: self.waiting.len() as u32,
@@ -396,7 +401,7 @@ impl<'a> Server<'a> {
 
     /// Sends a heartbeat if one is due. `in_transit` is keyed by arrival quantum and receiving
     /// node.
-    pub fn send_heartbeat(
+    pub(crate) fn send_heartbeat(
         &mut self,
         quantum: u64,
         at_ns: Nanos,
@@ -432,7 +437,7 @@ impl<'a> Server<'a> {
     }
 
     /// Returns the server's result, including the attempts that are still in service.
-    pub fn result(&self, end_ns: Nanos) -> ServerResult {
+    pub(crate) fn result(&self, end_ns: Nanos) -> ServerResult {
         let served_ns = self
             .active
             .iter()

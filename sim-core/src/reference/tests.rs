@@ -127,7 +127,7 @@ fn parse(text: &str) -> Option<Scenario> {
 }
 
 /// Generates a random valid scenario, and returns its TOML text and its parsed form.
-pub fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
+pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
     let mut pick = |choices: &[&str]| choices[rng.random_range(0..choices.len())].to_owned();
     // The reference engine supports neither load signals nor request keys.
     let is_supported = |name: &&str| {
@@ -197,7 +197,7 @@ pub fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
 
 /// Generates a trace if the scenario replays one. Requests arrive in bursts on tick boundaries,
 /// except for 10% that arrive between ticks.
-pub fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
+pub(crate) fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
     let Arrivals::Trace(config) = &scenario.workload.arrivals else {
         return Vec::new();
     };
@@ -226,7 +226,7 @@ pub fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
 }
 
 /// Returns one of four sets of engine options, none of which may change the result.
-pub fn options(variant: u64) -> Options {
+pub(crate) fn options(variant: u64) -> Options {
     match variant {
         0 => Options::default(),
         1 => Options {
@@ -247,7 +247,7 @@ pub fn options(variant: u64) -> Options {
 
 /// Describes the first line in which the debug output of two results differs. The description
 /// starts with the enclosing lines, each with its index within its parent.
-pub fn first_difference(expected: &RunResult, actual: &RunResult) -> String {
+pub(crate) fn first_difference(expected: &RunResult, actual: &RunResult) -> String {
     let [expected, actual] = [expected, actual].map(|result| format!("{result:#?}"));
     let mut path: Vec<(&str, u32)> = Vec::new();
     for (expected, actual) in expected.lines().zip(actual.lines()) {

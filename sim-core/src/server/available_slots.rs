@@ -52,7 +52,7 @@ impl Availability {
 }
 
 /// Returns each server's available slots, integrated over the measurement window.
-pub fn available_slot_ns(setup: &RunParams) -> Vec<u128> {
+pub(crate) fn available_slot_ns(setup: &RunParams) -> Vec<u128> {
     let availability = |(server, &capacity): (u32, &u16)| Availability {
         slots: capacity.into(),
         is_present: server < setup.initial_servers,

@@ -9,7 +9,7 @@ use crate::util::time::Nanos;
 
 /// The pending connections to one server, by node.
 #[derive(Clone, Debug, Default)]
-pub struct PendingConnections(BTreeMap<u32, PendingPool>);
+pub(crate) struct PendingConnections(BTreeMap<u32, PendingPool>);
 
 /// One node's pool of pending connections to the server.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,7 @@ impl PendingConnections {
     /// With connection pooling (as in Envoy), the first connection that times out fails all waiting
     /// attempts. The other connections stay pending. An attempt opens a new one only if more
     /// attempts than connections are waiting.
-    pub fn wait_ns(
+    pub(crate) fn wait_ns(
         &mut self,
         setup: &RunParams,
         end: CrashMode,

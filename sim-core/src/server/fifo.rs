@@ -19,7 +19,7 @@ const MAX_SERVERS_WITHOUT_PREFETCH: usize = 2_048;
 
 /// The servers of one shard in the FIFO model.
 #[derive(Debug)]
-pub struct FifoServers {
+pub(crate) struct FifoServers {
     pub(super) servers: Vec<FifoServer>,
     /// Number of arrivals at each server in this tick, capped at 2.
     arrival_counts: Vec<u8>,
@@ -84,7 +84,7 @@ impl Attempts {
 
 impl FifoServers {
     /// Creates an idle server for each ID.
-    pub fn new(setup: &RunParams, ids: impl ExactSizeIterator<Item = ServerId>) -> Self {
+    pub(crate) fn new(setup: &RunParams, ids: impl ExactSizeIterator<Item = ServerId>) -> Self {
         let arrival_counts = vec![0; ids.len()];
         let server = |id| FifoServer {
             group: setup.group_of(id) as u32,
@@ -154,7 +154,12 @@ impl FifoServers {
     }
 
     /// Returns the state of server `index` at the tick boundary `at_ns`.
-    pub fn snapshot(&mut self, setup: &RunParams, index: u32, at_ns: Nanos) -> ServerSnapshot {
+    pub(crate) fn snapshot(
+        &mut self,
+        setup: &RunParams,
+        index: u32,
+        at_ns: Nanos,
+    ) -> ServerSnapshot {
         let server = &mut self.servers[index as usize];
         server.complete_before(at_ns);
         let capacity = setup.groups[server.group as usize].capacity;
@@ -173,7 +178,12 @@ impl FifoServers {
     }
 
     /// Returns the results of server `index` for a run that ends at `end_ns`.
-    pub fn result(&mut self, setup: &RunParams, index: usize, end_ns: Nanos) -> ServerResult {
+    pub(crate) fn result(
+        &mut self,
+        setup: &RunParams,
+        index: usize,
+        end_ns: Nanos,
+    ) -> ServerResult {
         let ServerSnapshot {
             active, waiting, ..
         } = self.snapshot(setup, index as u32, end_ns);

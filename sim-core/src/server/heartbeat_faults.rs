@@ -15,7 +15,7 @@ use crate::util::time::Nanos;
 
 /// The heartbeat faults of the servers in one shard.
 #[derive(Debug, Default)]
-pub struct ShardHeartbeatFaults {
+pub(crate) struct ShardHeartbeatFaults {
     /// Index of the next change in the fault schedule.
     next: usize,
     by_server: BTreeMap<u32, HeartbeatFaults>,
@@ -23,7 +23,7 @@ pub struct ShardHeartbeatFaults {
 
 impl ShardHeartbeatFaults {
     /// Applies the scheduled changes up to and including `quantum` to the servers `first..end`.
-    pub fn advance(&mut self, setup: &RunParams, quantum: u64, first: u32, end: u32) {
+    pub(crate) fn advance(&mut self, setup: &RunParams, quantum: u64, first: u32, end: u32) {
         while let Some(planned) = setup.plan.heartbeats.get(self.next)
             && planned.quantum <= quantum
         {
@@ -40,7 +40,7 @@ impl ShardHeartbeatFaults {
     }
 
     /// Returns the heartbeat faults of `server`, or `None` if none is active.
-    pub fn for_server(&mut self, server: ServerId) -> Option<&mut HeartbeatFaults> {
+    pub(crate) fn for_server(&mut self, server: ServerId) -> Option<&mut HeartbeatFaults> {
         self.by_server
             .get_mut(&server.0)
             .filter(|misreport| misreport.is_active())
@@ -48,11 +48,11 @@ impl ShardHeartbeatFaults {
 }
 
 /// The purpose of the random stream that heartbeat faults use.
-pub const STREAM_PURPOSE: Purpose = Purpose::HeartbeatFault;
+pub(crate) const STREAM_PURPOSE: Purpose = Purpose::HeartbeatFault;
 
 /// The heartbeat faults of one server.
 #[derive(Clone, Debug)]
-pub struct HeartbeatFaults {
+pub(crate) struct HeartbeatFaults {
     stream: SimRng,
     faults: ActiveFaults,
     /// The last version that was sent backward, or the version that conflicting heartbeats repeat.
@@ -74,7 +74,7 @@ struct ActiveFaults {
 
 impl HeartbeatFaults {
     /// Creates the state of a server with no active fault.
-    pub fn new(stream: SimRng) -> Self {
+    pub(crate) fn new(stream: SimRng) -> Self {
         Self {
             stream,
             faults: ActiveFaults::default(),
@@ -84,7 +84,7 @@ impl HeartbeatFaults {
     }
 
     /// Starts, changes or ends a fault.
-    pub const fn apply_change(&mut self, change: HeartbeatChange) {
+    pub(crate) const fn apply_change(&mut self, change: HeartbeatChange) {
         let faults = &mut self.faults;
         match change {
             HeartbeatChange::Loss(probability) => faults.loss = probability,
@@ -97,12 +97,12 @@ impl HeartbeatFaults {
     }
 
     /// Returns whether any fault is active.
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.faults != ActiveFaults::default()
     }
 
     /// Returns the heartbeat that the server sends in place of the true one.
-    pub fn distort(&mut self, report: Heartbeat) -> Heartbeat {
+    pub(crate) fn distort(&mut self, report: Heartbeat) -> Heartbeat {
         let mut sent = report;
         if let Some([load, latency]) = self.faults.lie {
             // The cast saturates, so a large factor cannot wrap around.
@@ -146,7 +146,7 @@ impl HeartbeatFaults {
     }
 
     /// Draws the extra delay of a heartbeat to one node. Returns `None` if the heartbeat is lost.
-    pub fn draw_extra_delay_ns(&mut self) -> Option<Nanos> {
+    pub(crate) fn draw_extra_delay_ns(&mut self) -> Option<Nanos> {
         (!draw(&mut self.stream, self.faults.loss)).then_some(self.faults.delay_ns)
     }
 }

@@ -16,25 +16,25 @@ use crate::util::timing_wheel::TimingWheel;
 
 /// The heartbeat schedule and the heartbeats in transit for one shard of servers.
 #[derive(Component, Debug)]
-pub struct Heartbeats {
+pub(crate) struct Heartbeats {
     /// Upcoming heartbeats by quantum, as `(index in the shard, exact due time)`.
-    pub due: TimingWheel<(u32, Nanos)>,
+    pub(crate) due: TimingWheel<(u32, Nanos)>,
     /// For each server that is not in the fleet, the `(exact due time, quantum)` of the heartbeat
     /// that it skipped first.
-    pub absent: BTreeMap<u32, (Nanos, u64)>,
+    pub(crate) absent: BTreeMap<u32, (Nanos, u64)>,
     /// Each server's random stream for heartbeat timing, loss and recipients.
-    pub streams: Vec<SimRng>,
+    pub(crate) streams: Vec<SimRng>,
     /// The active heartbeat faults.
-    pub faults: ShardHeartbeatFaults,
+    pub(crate) faults: ShardHeartbeatFaults,
     /// Heartbeats that reach all nodes at the same time, ordered by [`ServerLayout`].
-    pub to_all: Mailbox<Heartbeat>,
+    pub(crate) to_all: Mailbox<Heartbeat>,
     /// Heartbeats for a single node, as `(node, heartbeat)`.
-    pub to_one: Mailbox<(u32, Heartbeat)>,
+    pub(crate) to_one: Mailbox<(u32, Heartbeat)>,
 }
 
 impl Heartbeats {
     /// Schedules the first heartbeat of the servers `first..first + len`.
-    pub fn new(setup: &RunParams, first: u32, len: u32) -> Self {
+    pub(crate) fn new(setup: &RunParams, first: u32, len: u32) -> Self {
         let mut due = TimingWheel::new(2 * setup.heartbeat.interval_ns / setup.ticks.quantum_ns);
         let streams = (0..len).map(|server| {
             let mut stream = setup.server_stream(Purpose::Heartbeat, ServerId(first + server));
@@ -58,7 +58,7 @@ impl Heartbeats {
     ///
     /// The server keeps the schedule that it would have had if it had been present all along. Does
     /// nothing if it was present.
-    pub fn resume(&mut self, setup: &RunParams, server: u32, quantum: u64) {
+    pub(crate) fn resume(&mut self, setup: &RunParams, server: u32, quantum: u64) {
         let Some((mut due_ns, mut next)) = self.absent.remove(&server) else {
             return;
         };
@@ -71,7 +71,7 @@ impl Heartbeats {
 }
 
 /// Returns the time of a server's first heartbeat.
-pub fn first_due_ns(setup: &RunParams, stream: &mut SimRng) -> Nanos {
+pub(crate) fn first_due_ns(setup: &RunParams, stream: &mut SimRng) -> Nanos {
     let interval_ns = setup.heartbeat.interval_ns;
     if setup.heartbeat.synchronised {
         interval_ns
@@ -82,7 +82,7 @@ pub fn first_due_ns(setup: &RunParams, stream: &mut SimRng) -> Nanos {
 
 /// Returns the storage order of per-server arrays: by first heartbeat if the run benefits from
 /// that, otherwise by ID.
-pub fn server_layout(setup: &RunParams) -> ServerLayout {
+pub(crate) fn server_layout(setup: &RunParams) -> ServerLayout {
     if !setup.orders_servers_by_phase() {
         return ServerLayout::default();
     }
@@ -97,7 +97,7 @@ pub fn server_layout(setup: &RunParams) -> ServerLayout {
 
 /// Returns the time of the heartbeat after the one at `at_ns`, which is `interval * U(1 - jitter, 1
 /// + jitter)` later.
-pub fn next_due_ns(setup: &RunParams, at_ns: Nanos, stream: &mut SimRng) -> Nanos {
+pub(crate) fn next_due_ns(setup: &RunParams, at_ns: Nanos, stream: &mut SimRng) -> Nanos {
     let heartbeat = &setup.heartbeat;
     if heartbeat.jitter == 0.0 {
         return at_ns + heartbeat.interval_ns;
@@ -108,12 +108,12 @@ pub fn next_due_ns(setup: &RunParams, at_ns: Nanos, stream: &mut SimRng) -> Nano
 
 /// Returns the quantum in which a heartbeat due at `due_ns` is sent. It is after `previous`,
 /// because a server sends at most one heartbeat per quantum.
-pub fn quantum_after(setup: &RunParams, due_ns: Nanos, previous: u64) -> u64 {
+pub(crate) fn quantum_after(setup: &RunParams, due_ns: Nanos, previous: u64) -> u64 {
     setup.ticks.quantum_from(due_ns).max(previous + 1)
 }
 
 /// Returns the quantum in which a heartbeat sent in `quantum` is merged after a network delay.
-pub fn arrival_quantum(setup: &RunParams, quantum: u64, delay_ns: Nanos) -> u64 {
+pub(crate) fn arrival_quantum(setup: &RunParams, quantum: u64, delay_ns: Nanos) -> u64 {
     setup
         .ticks
         .quantum_from(quantum * setup.ticks.quantum_ns + delay_ns)
@@ -121,7 +121,7 @@ pub fn arrival_quantum(setup: &RunParams, quantum: u64, delay_ns: Nanos) -> u64 
 
 /// Chooses the recipients of one heartbeat, and calls `deliver(node, arrival quantum)` for each
 /// copy that is not lost.
-pub fn send(
+pub(crate) fn send(
     setup: &RunParams,
     server: ServerId,
     quantum: u64,

@@ -20,7 +20,7 @@ const NEAREST_SAMPLES: usize = 9;
 
 /// A server's recent latencies, each with the load that the request found on arrival.
 #[derive(Clone, Debug)]
-pub struct LatencySamples {
+pub(crate) struct LatencySamples {
     samples: SortedWindow<Sample>,
     added: u64,
     newest_ns: Nanos,
@@ -48,7 +48,7 @@ impl Default for LatencySamples {
 impl LatencySamples {
     /// Records a request that completed at `at_ns`, and found `load_at_arrival` others in the
     /// server.
-    pub fn add(&mut self, at_ns: Nanos, load_at_arrival: u32, latency_ns: f32) {
+    pub(crate) fn add(&mut self, at_ns: Nanos, load_at_arrival: u32, latency_ns: f32) {
         let latency_bits = latency_ns.to_bits();
         self.samples.add(Sample {
             load_at_arrival,
@@ -61,7 +61,7 @@ impl LatencySamples {
 
     /// Estimates the latency of a request that arrives at `at_ns` and finds `load` others. Returns
     /// 0 before the first completion.
-    pub fn estimate_ns(&self, at_ns: Nanos, load: u32, decay_ns: Option<Nanos>) -> f32 {
+    pub(crate) fn estimate_ns(&self, at_ns: Nanos, load: u32, decay_ns: Option<Nanos>) -> f32 {
         let mean_ns = self.median_ns(load);
         LatencyEwma {
             mean_ns,

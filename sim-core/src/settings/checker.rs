@@ -13,30 +13,30 @@ pub struct Checker {
     /// Paths of the keys that could not be read or have failed a check.
     invalid: Vec<String>,
     /// The errors recorded so far.
-    pub errors: Vec<ConfigError>,
+    pub(crate) errors: Vec<ConfigError>,
     /// Dotted path of the table or key being checked.
     path: String,
     /// Scenario-wide values that range checks need.
-    pub limits: Limits,
+    pub(crate) limits: Limits,
     /// Names that select servers: those of server groups and of zones that have servers.
-    pub server_selectors: Vec<String>,
+    pub(crate) server_selectors: Vec<String>,
     /// Names that select load balancers: those of zones that have load balancers.
-    pub node_selectors: Vec<String>,
+    pub(crate) node_selectors: Vec<String>,
 }
 
 /// Scenario-wide values on which the ranges of individual keys depend.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// The control quantum, which is the shortest allowed interval.
-    pub quantum_ns: Nanos,
+    pub(crate) quantum_ns: Nanos,
     /// Highest allowed request rate, per second.
-    pub max_rate: f64,
+    pub(crate) max_rate: f64,
     /// Number of load balancers.
-    pub nodes: u32,
+    pub(crate) nodes: u32,
     /// Number of servers at the start of the run.
-    pub servers: u64,
+    pub(crate) servers: u64,
     /// Number of servers including those that faults and autoscalers can add.
-    pub max_servers: u64,
+    pub(crate) max_servers: u64,
 }
 
 /// Keys that the number of servers depends on.
@@ -48,7 +48,7 @@ pub const SERVER_COUNT_KEYS: [&str; 3] = [
 
 impl Checker {
     /// Creates a checker that skips every check that depends on a path in `invalid`.
-    pub fn new(invalid: Vec<String>, limits: Limits) -> Self {
+    pub(crate) fn new(invalid: Vec<String>, limits: Limits) -> Self {
         Self {
             invalid,
             limits,
@@ -57,7 +57,7 @@ impl Checker {
     }
 
     /// Runs `check` with `key` appended to the current path.
-    pub fn within(&mut self, key: &str, check: impl FnOnce(&mut Self)) {
+    pub(crate) fn within(&mut self, key: &str, check: impl FnOnce(&mut Self)) {
         let length = self.path.len();
         self.path = join(&self.path, key);
         check(self);
@@ -66,7 +66,7 @@ impl Checker {
 
     /// Returns whether `key`, one of its parents or one of its children is invalid. `key` is
     /// relative to the current path.
-    pub fn is_invalid(&self, key: &str) -> bool {
+    pub(crate) fn is_invalid(&self, key: &str) -> bool {
         self.is_path_invalid(&join(&self.path, key))
     }
 
@@ -82,7 +82,13 @@ impl Checker {
     /// `key` is relative to the current path, and `""` means the current path itself. The check is
     /// skipped if `key` or any key in `depends_on` is already invalid. Keys in `depends_on` can be
     /// relative or absolute.
-    pub fn check(&mut self, is_valid: bool, key: &str, depends_on: &[&str], message: ErrorMessage) {
+    pub(crate) fn check(
+        &mut self,
+        is_valid: bool,
+        key: &str,
+        depends_on: &[&str],
+        message: ErrorMessage,
+    ) {
         let is_invalid = |key: &&str| self.is_invalid(key) || self.is_path_invalid(key);
         if is_valid || self.is_invalid(key) || depends_on.iter().any(is_invalid) {
             return;

@@ -134,11 +134,11 @@ impl<T, K: ValueType<T>> ValueType<T> for Summarized<K> {
 /// entry gets the description of the outer key and a pointer to its counterpart.
 pub struct Like<K> {
     /// Dotted path of the key that has the same nested keys.
-    pub other: &'static str,
+    pub(crate) other: &'static str,
     /// Replaces the default of the first entry, which describes the default of the whole value.
-    pub default: Option<&'static str>,
+    pub(crate) default: Option<&'static str>,
     /// The wrapped value type.
-    pub inner: K,
+    pub(crate) inner: K,
 }
 
 impl<T, K: ValueType<T>> ValueType<T> for Like<K> {

@@ -8,20 +8,20 @@
 //! directly: the [`settings!`](crate::settings!) macro generates the reader, writer, range checks
 //! and key reference from one declaration.
 
-pub mod checker;
-pub mod combinators;
-pub mod error;
+pub(crate) mod checker;
+pub(crate) mod combinators;
+pub(crate) mod error;
 pub mod one_of;
 pub mod overrides;
 pub mod prelude;
 pub mod reader;
 pub mod schema;
-pub mod suggest;
+pub(crate) mod suggest;
 pub mod tables;
 pub mod toml_tree;
 pub mod units;
-pub mod value_types;
-pub mod values;
+pub(crate) mod value_types;
+pub(crate) mod values;
 
 pub use overrides::{Overlay, resolve_policy_alias, split_key};
 pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_covers};

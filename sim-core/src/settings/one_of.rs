@@ -36,7 +36,7 @@ pub trait SettingsEnum {
 /// Calls `visit` with each variant and its default values.
 ///
 /// Afterwards `value` is the original variant, but its fields are reset to their defaults.
-pub fn for_each_variant(
+pub(crate) fn for_each_variant(
     value: &mut dyn SettingsEnum,
     visit: &mut dyn FnMut(&mut dyn SettingsEnum),
 ) {

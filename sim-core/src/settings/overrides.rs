@@ -23,7 +23,7 @@ pub fn shorthand_key(key: &str) -> Option<&'static str> {
 }
 
 /// Expands a shorthand such as `calls = "db"` to the table `calls = { fleet = "db" }`.
-pub fn expand_shorthand(Entry { key, node, .. }: &mut Entry) {
+pub(crate) fn expand_shorthand(Entry { key, node, .. }: &mut Entry) {
     if let (Value::Text(_), Some(long)) = (&node.value, shorthand_key(key)) {
         let (key, key_place) = (long.to_owned(), node.location.clone());
         node.value = Value::Table(vec![Entry {

@@ -14,43 +14,43 @@ use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value};
 const MAX_QUOTED_CHARS: usize = 60;
 
 /// A callback that returns the contents of a file named in a scenario, or an error message.
-pub type ReadFile<'a> = dyn Fn(&str) -> Result<String, String> + 'a;
+pub(crate) type ReadFile<'a> = dyn Fn(&str) -> Result<String, String> + 'a;
 
 /// The state shared while one settings file is read: errors, source locations, and values that
 /// later keys depend on.
 #[derive(Default)]
 pub struct SettingsReader<'a> {
     /// Loads files that the settings refer to. `None` forbids such references.
-    pub read_file: Option<&'a ReadFile<'a>>,
+    pub(crate) read_file: Option<&'a ReadFile<'a>>,
     /// The errors recorded so far.
     pub errors: Vec<ConfigError>,
     /// Keys whose value is a placeholder.
-    pub invalid: Vec<String>,
+    pub(crate) invalid: Vec<String>,
     /// The location of each key and of its value, by dotted path.
     locations: BTreeMap<String, (Location, Location)>,
     texts: SourceTexts<'a>,
     /// The request rate that `"100%"` stands for. `None` if it depends on the servers' cache hit
     /// ratio.
-    pub capacity_per_s: Option<f64>,
+    pub(crate) capacity_per_s: Option<f64>,
     /// Metric names that the file may use. `None` accepts any name.
-    pub metrics: Option<&'a [&'a str]>,
+    pub(crate) metrics: Option<&'a [&'a str]>,
     /// Load balancer keys that a `[policy.NAME]` table may set besides the policy's parameters.
-    pub balancer_keys: &'a [&'static str],
+    pub(crate) balancer_keys: &'a [&'static str],
     /// Server group tables by name, for faults that copy a group.
-    pub named_groups: BTreeMap<String, TomlNode>,
+    pub(crate) named_groups: BTreeMap<String, TomlNode>,
     /// The cost of calling each dependency, by name.
-    pub call_costs: BTreeMap<String, CallCost>,
+    pub(crate) call_costs: BTreeMap<String, CallCost>,
     /// Names of the request kinds.
-    pub request_kinds: Vec<String>,
+    pub(crate) request_kinds: Vec<String>,
 }
 
 /// What a caller needs to know about a dependency to estimate its capacity.
 #[derive(Clone, Copy, Debug)]
-pub struct CallCost {
+pub(crate) struct CallCost {
     /// Mean latency of a call when nothing is queued.
-    pub latency_ns: f64,
+    pub(crate) latency_ns: f64,
     /// Calls per second that the dependency can serve.
-    pub capacity_per_s: f64,
+    pub(crate) capacity_per_s: f64,
 }
 
 /// The source texts that locations point into.
@@ -86,7 +86,7 @@ impl<'a> SettingsReader<'a> {
 
     /// Returns a reader with no errors, for reading another tree built from the same sources.
     #[must_use]
-    pub fn fork(&self) -> Self {
+    pub(crate) fn fork(&self) -> Self {
         let Self {
             read_file: read,
             texts,
@@ -102,13 +102,17 @@ impl<'a> SettingsReader<'a> {
 
     /// Records that the value of `item` is invalid, and returns the error so that details can be
     /// added.
-    pub fn reject(&mut self, item: &Item<'_>, problem: impl Into<String>) -> &mut ConfigError {
+    pub(crate) fn reject(
+        &mut self,
+        item: &Item<'_>,
+        problem: impl Into<String>,
+    ) -> &mut ConfigError {
         self.reject_at(&item.path, Some(&item.node.location), problem)
     }
 
     /// Records an error for `key` that points at `location`, and returns it so that details can be
     /// added.
-    pub fn reject_at(
+    pub(crate) fn reject_at(
         &mut self,
         key: &str,
         location: Option<&Location>,
@@ -141,7 +145,7 @@ impl<'a> SettingsReader<'a> {
 
     /// Adds a location to a validation error: that of its key, or else that of the nearest
     /// enclosing table.
-    pub fn locate(&self, mut error: ConfigError) -> ConfigError {
+    pub(crate) fn locate(&self, mut error: ConfigError) -> ConfigError {
         let mut paths = successors(Some(&*error.key), |path| Some(path.rsplit_once('.')?.0));
         let location =
             paths.find_map(|path| Some((path == error.key, &self.locations.get(path)?.1)));
@@ -157,7 +161,7 @@ impl<'a> SettingsReader<'a> {
 
     /// Returns whether the value of `key` was set outside the scenario file, as by an override or a
     /// sweep.
-    pub fn is_overridden(&self, key: &str) -> bool {
+    pub(crate) fn is_overridden(&self, key: &str) -> bool {
         self.locations
             .get(key)
             .is_some_and(|(_, value)| value.layer != SourceLayer::File)
@@ -217,7 +221,7 @@ impl<'t> Section<'t> {
     }
 
     /// Creates an empty section for a table that is not in the file.
-    pub fn absent(path: String) -> Self {
+    pub(crate) fn absent(path: String) -> Self {
         Self {
             path,
             ..Self::default()
@@ -226,7 +230,7 @@ impl<'t> Section<'t> {
 
     /// Opens the table in `item`. Any other value is recorded as an error and read as an empty
     /// table.
-    pub fn open(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Self {
+    pub(crate) fn open(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Self {
         if !matches!(item.node.value, Value::Table(_)) {
             reader.reject_type(item, "a table");
         }
@@ -238,7 +242,7 @@ impl<'t> Section<'t> {
     }
 
     /// Creates a section with the path and location of `item` but no entries.
-    pub fn empty(item: &Item<'_>) -> Self {
+    pub(crate) fn empty(item: &Item<'_>) -> Self {
         let is_word = matches!(item.node.value, Value::Text(_));
         Self {
             location: Some(item.node.location.clone()),
@@ -285,7 +289,7 @@ impl<'t> Section<'t> {
 
     /// Records that `key` is missing and suggests `example` as its value. Does nothing if the whole
     /// table is absent.
-    pub fn report_missing(&self, reader: &mut SettingsReader<'_>, key: &str, example: &str) {
+    pub(crate) fn report_missing(&self, reader: &mut SettingsReader<'_>, key: &str, example: &str) {
         if self.location.is_none() && !self.path.is_empty() {
             return;
         }
@@ -309,7 +313,7 @@ impl<'t> Section<'t> {
     }
 
     /// Marks `keys` as known without reading them.
-    pub fn allow(&mut self, keys: impl Iterator<Item = &'static str>) {
+    pub(crate) fn allow(&mut self, keys: impl Iterator<Item = &'static str>) {
         self.known.extend(
             keys.filter(|key| !self.known.contains(key))
                 .collect::<Vec<_>>(),
@@ -340,7 +344,11 @@ impl<'t> Section<'t> {
 }
 
 /// Records the location of `entry` under `path` and returns its value.
-pub fn enter<'t>(reader: &mut SettingsReader<'_>, path: String, entry: &'t Entry) -> Item<'t> {
+pub(crate) fn enter<'t>(
+    reader: &mut SettingsReader<'_>,
+    path: String,
+    entry: &'t Entry,
+) -> Item<'t> {
     let locations = (entry.key_location.clone(), entry.node.location.clone());
     reader.locations.insert(path.clone(), locations);
     Item {

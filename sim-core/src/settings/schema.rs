@@ -34,7 +34,7 @@ pub struct KeyDoc {
 #[serde(deny_unknown_fields)]
 pub struct KeyDescription {
     /// The path of the key that follows this one in the list. `None` puts it last.
-    pub before: Option<String>,
+    pub(crate) before: Option<String>,
     path: String,
     #[serde(default)]
     unit: String,
@@ -124,6 +124,7 @@ macro_rules! declaration {
     ) => {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq)]
+        #[allow(unreachable_pub, reason = "some tables are private to a module")]
         pub struct $name {
             $(
                 $(#[doc = $doc])*
@@ -346,7 +347,7 @@ pub enum Serialized {
 
 impl Serialized {
     /// Creates a quoted TOML string.
-    pub fn text(text: &str) -> Self {
+    pub(crate) fn text(text: &str) -> Self {
         Self::Value(quoted(text))
     }
 }
@@ -400,7 +401,9 @@ pub enum KeyVisitor<'a, 'w, 't> {
 
 impl KeyVisitor<'_, '_, '_> {
     /// Serializes the keys that `visit` visits and returns them with their values.
-    pub fn serialize(visit: impl FnOnce(&mut KeyVisitor<'_, '_, '_>)) -> Vec<(String, Serialized)> {
+    pub(crate) fn serialize(
+        visit: impl FnOnce(&mut KeyVisitor<'_, '_, '_>),
+    ) -> Vec<(String, Serialized)> {
         let mut pairs = Vec::new();
         visit(&mut KeyVisitor::Write(&mut pairs));
         pairs
@@ -490,7 +493,11 @@ impl KeyVisitor<'_, '_, '_> {
     }
 
     /// Visits the nested table `key`. `visit` visits the keys inside it.
-    pub fn table(&mut self, key: &'static str, visit: &mut dyn FnMut(&mut KeyVisitor<'_, '_, '_>)) {
+    pub(crate) fn table(
+        &mut self,
+        key: &'static str,
+        visit: &mut dyn FnMut(&mut KeyVisitor<'_, '_, '_>),
+    ) {
         match self {
             Self::Read(reader, section) => {
                 let mut inner = match section.get(reader, key) {
@@ -515,7 +522,7 @@ impl KeyVisitor<'_, '_, '_> {
 
     /// Reports an error if the file sets `key`. Use it for a key that other settings make
     /// ineffective. Does nothing unless reading.
-    pub fn forbid(&mut self, key: &'static str, problem: &str, help: &str) {
+    pub(crate) fn forbid(&mut self, key: &'static str, problem: &str, help: &str) {
         if let Self::Read(reader, section) = self
             && let Some(item) = section.get(reader, key)
         {
@@ -524,7 +531,7 @@ impl KeyVisitor<'_, '_, '_> {
     }
 
     /// Reports an error for the table as a whole. Does nothing unless reading.
-    pub fn reject_table(&mut self, problem: &str, allowed: &str) {
+    pub(crate) fn reject_table(&mut self, problem: &str, allowed: &str) {
         if let Self::Read(reader, section) = self
             && !reader.invalid.contains(&section.path)
         {
@@ -534,7 +541,7 @@ impl KeyVisitor<'_, '_, '_> {
     }
 
     /// Runs a check that involves several keys of the table. Does nothing unless validating.
-    pub fn check(&mut self, check: impl FnOnce(&mut Checker)) {
+    pub(crate) fn check(&mut self, check: impl FnOnce(&mut Checker)) {
         if let Self::Check(checker) = self {
             check(checker);
         }

@@ -46,7 +46,7 @@ pub trait ValueType<T> {
 }
 
 /// A non-empty string. The field describes the allowed values in the key reference.
-pub struct NonEmptyText(pub &'static str);
+pub(crate) struct NonEmptyText(pub &'static str);
 
 impl ValueType<String> for NonEmptyText {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> {
@@ -98,13 +98,13 @@ impl<T: Copy + PartialEq> ValueType<T> for Words<T> {
 /// A value type defined by a pair of functions.
 pub struct CustomType<T> {
     /// Unit shown in the key reference.
-    pub unit: &'static str,
+    pub(crate) unit: &'static str,
     /// Description of the allowed values.
-    pub range_text: &'static str,
+    pub(crate) range_text: &'static str,
     /// Reads a value. On failure, records an error and returns `None`.
-    pub read: fn(&mut SettingsReader<'_>, &Item<'_>) -> Option<T>,
+    pub(crate) read: fn(&mut SettingsReader<'_>, &Item<'_>) -> Option<T>,
     /// Serializes a value.
-    pub write: fn(&T) -> Serialized,
+    pub(crate) write: fn(&T) -> Serialized,
 }
 
 impl<T> ValueType<T> for CustomType<T> {
@@ -149,7 +149,7 @@ pub const TIME: Time = Time::Zero;
 /// A duration above zero.
 pub const POSITIVE_TIME: Time = Time::Positive;
 /// The interval between events that happen on quantum boundaries. It is at least one quantum.
-pub const INTERVAL: Time = Time::Quantum;
+pub(crate) const INTERVAL: Time = Time::Quantum;
 
 impl ValueType<Nanos> for Time {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Nanos> {
@@ -310,13 +310,13 @@ pub const fn at_least(low: f64) -> Number {
 impl Number {
     /// Sets an inclusive upper bound.
     #[must_use]
-    pub const fn to(self, high: f64) -> Self {
+    pub(crate) const fn to(self, high: f64) -> Self {
         Self { high, ..self }
     }
 
     /// Sets an exclusive upper bound.
     #[must_use]
-    pub const fn below(self, high: f64) -> Self {
+    pub(crate) const fn below(self, high: f64) -> Self {
         Self {
             high,
             excludes_high: true,
@@ -326,7 +326,7 @@ impl Number {
 
     /// Sets the unit shown in the key reference.
     #[must_use]
-    pub const fn with_unit(self, unit: &'static str) -> Self {
+    pub(crate) const fn with_unit(self, unit: &'static str) -> Self {
         Self { unit, ..self }
     }
 
@@ -397,21 +397,21 @@ impl ValueType<u32> for Number {
 }
 
 /// A rate such as `"1000/s"`, stored per second.
-pub struct Rate {
+pub(crate) struct Rate {
     /// Plural noun for what is counted, used in error messages.
-    pub counts: &'static str,
+    pub(crate) counts: &'static str,
     /// Unit shown in the key reference.
-    pub unit: &'static str,
+    pub(crate) unit: &'static str,
     /// Description of the allowed values in the key reference.
-    pub range_text: &'static str,
+    pub(crate) range_text: &'static str,
     /// Allowed values, per second.
-    pub range: Number,
+    pub(crate) range: Number,
     /// Whether the rate can also be written as a percentage of the fleet's capacity.
-    pub accepts_percent: bool,
+    pub(crate) accepts_percent: bool,
 }
 
 /// A request rate, written per unit of time or as a percentage of the fleet's capacity.
-pub const REQUEST_RATE: Rate = Rate {
+pub(crate) const REQUEST_RATE: Rate = Rate {
     counts: "requests",
     unit: "requests/time or %",
     range_text: "above 0, to 1e9/s a node",

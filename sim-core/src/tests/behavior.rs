@@ -129,7 +129,7 @@ fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<Stri
 
 /// Looks up a value by name: a metric (`ok`), a column of one server, node or sample
 /// (`server[0].picks`), or the sum over a range (`server[0..5].picks`).
-pub fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64> {
+pub(crate) fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64> {
     let Some((part, column)) = name.split_once("].") else {
         if let Some(place) = MetricIndex::from_name(scenario, name).filter(|_| name.contains('.')) {
             return RunMetrics::from_result(scenario, result).value_at(place);

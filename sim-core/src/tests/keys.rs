@@ -41,7 +41,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
 ];
 
 /// Asserts that every key occurs in one of `scenarios`, in `behavior.toml` or in [`EXCEPTIONS`].
-pub fn check_keys(scenarios: &[String]) {
+pub(crate) fn check_keys(scenarios: &[String]) {
     let mut used = BTreeSet::new();
     for scenario in scenarios {
         collect_paths(

@@ -1,13 +1,13 @@
 //! Tests that run whole simulations, their shared helpers, and checks of the source tree.
 
-pub mod behavior;
+pub(crate) mod behavior;
 mod column_docs;
 mod coverage;
 #[expect(dead_code, reason = "the example's `main` is not called here")]
 #[path = "../../examples/digest.rs"]
 mod digest;
 mod exact;
-pub mod keys;
+pub(crate) mod keys;
 mod memory;
 mod multi_tier;
 mod tidy;
@@ -20,13 +20,13 @@ use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::model::result::RunResult;
 
 /// Returns true if statistical tests should run at full size, as in `cargo xtask campaign`.
-pub fn is_campaign() -> bool {
+pub(crate) fn is_campaign() -> bool {
     std::env::var_os("LBSIM_CAMPAIGN").is_some()
 }
 
 /// Returns true if a case should run. Setting `LBSIM_CASE` selects only the cases whose name or
 /// seed contains its value.
-pub fn is_chosen(name: &str) -> bool {
+pub(crate) fn is_chosen(name: &str) -> bool {
     std::env::var("LBSIM_CASE").map_or(true, |case| name.contains(&case))
 }
 
@@ -44,7 +44,7 @@ fn parse(changes: &[(String, String)]) -> Result<Scenario, String> {
 }
 
 /// Asserts that a scenario is unchanged after being written as TOML and parsed again.
-pub fn assert_round_trips(scenario: &Scenario) {
+pub(crate) fn assert_round_trips(scenario: &Scenario) {
     let text = scenario.to_toml();
     let reparsed = Scenario::parse(&text, &[], &|_| Err("no file".to_owned()));
     assert_eq!(reparsed.as_ref(), Ok(scenario), "{text}");
@@ -52,7 +52,7 @@ pub fn assert_round_trips(scenario: &Scenario) {
 
 /// Returns the base scenario of `behavior.toml` with overrides, given as one `key = value` per
 /// line.
-pub fn base_scenario_with(changes: &str) -> Scenario {
+pub(crate) fn base_scenario_with(changes: &str) -> Scenario {
     let changes = changes
         .lines()
         .map(|line| line.trim().split_once(" = ").expect("key = value"));
@@ -68,7 +68,7 @@ fn run(scenario: &Scenario) -> RunResult {
 }
 
 /// An in-memory trace. An `Err` item represents an unreadable line.
-pub struct InMemoryTrace(pub std::vec::IntoIter<Result<TraceRecord, String>>);
+pub(crate) struct InMemoryTrace(pub std::vec::IntoIter<Result<TraceRecord, String>>);
 
 impl TraceSource for InMemoryTrace {
     fn next(&mut self) -> Result<Option<TraceRecord>, String> {

@@ -13,7 +13,7 @@ use super::tournament_tree::to_ordered_bits;
 /// Each bucket is a circular linked list with a head, and the heads form another circular list in
 /// key order. Circular lists need no branches for their ends.
 #[derive(Clone, Debug)]
-pub struct BucketQueue {
+pub(crate) struct BucketQueue {
     /// List nodes: first the items, then one for each head.
     members: Vec<Member>,
     /// Number of items, which is also the index in `members` of the node of head 0.
@@ -48,7 +48,7 @@ const NO_KEY: u64 = u64::MAX;
 
 impl BucketQueue {
     /// Creates a queue for the items `0..items`. No item has a key yet.
-    pub fn new(items: usize) -> Self {
+    pub(crate) fn new(items: usize) -> Self {
         let (members, heads) = (
             vec![Member::default(); items + 1],
             vec![Head {
@@ -68,7 +68,7 @@ impl BucketQueue {
     ///
     /// Returns whether anything changed.
     #[inline]
-    pub fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
+    pub(crate) fn set(&mut self, item: u32, new: Option<(f64, u64)>) -> bool {
         let (key, rank) = new.map_or((NO_KEY, 0), |(key, rank)| (to_ordered_bits(key), rank));
         let old = self.members[item as usize];
         if (self.heads[old.head as usize].key, old.rank) == (key, rank) {
@@ -116,7 +116,7 @@ impl BucketQueue {
     }
 
     /// Returns the item with the smallest key, rank and index, or `None` if no item has a key.
-    pub fn first(&self) -> Option<u32> {
+    pub(crate) fn first(&self) -> Option<u32> {
         let least = self.heads[0].higher;
         (least != 0).then(|| self.members[(self.items + least) as usize].after)
     }

@@ -6,7 +6,7 @@
 
 /// A bucket sort that keeps its buffers between calls, so that it does not allocate per tick.
 #[derive(Clone, Debug, Default)]
-pub struct EventSorter<T> {
+pub(crate) struct EventSorter<T> {
     /// End of each bucket in `sorted`, if the last sort used buckets.
     ends: Vec<u32>,
     sorted: Vec<T>,
@@ -21,7 +21,7 @@ impl<T: Copy + Default> EventSorter<T> {
     ///
     /// `less` must compare `key` first. All keys must be below `span`.
     #[inline]
-    pub fn sort(
+    pub(crate) fn sort(
         &mut self,
         inbox: impl Iterator<Item = T> + Clone,
         span: u64,
@@ -45,7 +45,7 @@ impl<T: Copy + Default> EventSorter<T> {
     /// `bucket` returns an index below `buckets`. `less` must never order a record before one in a
     /// lower bucket.
     #[inline]
-    pub fn sort_with_buckets(
+    pub(crate) fn sort_with_buckets(
         &mut self,
         inbox: impl Iterator<Item = T> + Clone,
         len: usize,
@@ -74,13 +74,13 @@ impl<T: Copy + Default> EventSorter<T> {
     }
 
     /// Discards the result of the last sort.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.len = 0;
     }
 
     /// Returns the result of the last sort.
     #[inline]
-    pub fn sorted(&self) -> &[T] {
+    pub(crate) fn sorted(&self) -> &[T] {
         &self.sorted[..self.len]
     }
 
@@ -112,7 +112,11 @@ impl<T: Copy + Default> EventSorter<T> {
 
 /// Sorts `records` by `less`, given that the first `sorted` of them are already in order.
 #[inline]
-pub fn insertion_sort<T: Copy>(records: &mut [T], sorted: usize, less: impl Fn(&T, &T) -> bool) {
+pub(crate) fn insertion_sort<T: Copy>(
+    records: &mut [T],
+    sorted: usize,
+    less: impl Fn(&T, &T) -> bool,
+) {
     for i in sorted.max(1)..records.len() {
         let (sorted, rest) = records.split_at_mut(i);
         let (Some(last), Some(cell)) = (sorted.last_mut(), rest.first_mut()) else {

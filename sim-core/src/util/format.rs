@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use super::time::{Nanos, format_duration};
 
 /// Returns a `'static` copy of `name`. Each distinct name is allocated once and never freed.
-pub fn intern(name: &str) -> &'static str {
+pub(crate) fn intern(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = names.get(name) {

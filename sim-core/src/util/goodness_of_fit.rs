@@ -3,13 +3,13 @@
 //! A correct sampler exceeds each bound with a probability of about 1e-6.
 
 /// Two-sided 1e-6 quantile of the normal distribution.
-pub const Z: f64 = 4.892;
+pub(crate) const Z: f64 = 4.892;
 
 /// Asserts that `values` are uniform samples of `[0, 1]`.
 ///
 /// The Kolmogorov-Smirnov test is insensitive to the tails, so the fraction of values below several
 /// levels is checked as well.
-pub fn assert_uniform(mut values: Vec<f64>) {
+pub(crate) fn assert_uniform(mut values: Vec<f64>) {
     values.sort_by(f64::total_cmp);
     let n = values.len() as f64;
     let distance = (0u32..)
@@ -39,7 +39,7 @@ pub fn assert_uniform(mut values: Vec<f64>) {
 }
 
 /// Asserts that `values` have the given mean and variance, within [`Z`] standard errors.
-pub fn assert_moments(values: &[f64], mean: f64, variance: f64) {
+pub(crate) fn assert_moments(values: &[f64], mean: f64, variance: f64) {
     let n = values.len() as f64;
     let moment =
         |about: f64, power: i32| values.iter().map(|x| (x - about).powi(power)).sum::<f64>() / n;

@@ -61,7 +61,7 @@ impl LatencyHistogram {
     ///
     /// Calls `on_bucket` with the bucket index of each duration.
     #[inline]
-    pub fn record_all(
+    pub(crate) fn record_all(
         &mut self,
         durations: impl Iterator<Item = Nanos>,
         mut on_bucket: impl FnMut(usize),
@@ -98,7 +98,7 @@ impl LatencyHistogram {
     }
 
     /// Adds all durations of `other` to this histogram.
-    pub fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         let length = self.counts.len().max(other.counts.len());
         self.counts.resize(length, 0);
         for (count, other_count) in self.counts.iter_mut().zip(&other.counts) {
@@ -124,7 +124,7 @@ impl LatencyHistogram {
     }
 
     /// Returns the exact longest duration, or 0 if none was recorded.
-    pub const fn max_ns(&self) -> Nanos {
+    pub(crate) const fn max_ns(&self) -> Nanos {
         self.max_ns
     }
 

@@ -52,7 +52,7 @@ impl Hasher for KeyHasher {
 ///
 /// It never evicts by itself. The caller removes the oldest entries.
 #[derive(Clone, Debug)]
-pub struct LruMap<T> {
+pub(crate) struct LruMap<T> {
     indices: HashMap<u64, u32, BuildHasherDefault<KeyHasher>>,
     entries: Vec<LruEntry<T>>,
     /// The links of the list's sentinel: the newest entry at [`OLDER`], the oldest at [`NEWER`].
@@ -71,14 +71,14 @@ impl<T> Default for LruMap<T> {
 
 impl<T> LruMap<T> {
     /// Returns the value for `key` without marking it as used.
-    pub fn get(&self, key: u64) -> Option<&T> {
+    pub(crate) fn get(&self, key: u64) -> Option<&T> {
         self.indices
             .get(&key)
             .map(|&index| &self.entries[index as usize].value)
     }
 
     /// Returns the value for `key` mutably, without marking it as used.
-    pub fn get_mut(&mut self, key: u64) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, key: u64) -> Option<&mut T> {
         self.indices
             .get(&key)
             .map(|&index| &mut self.entries[index as usize].value)
@@ -87,7 +87,7 @@ impl<T> LruMap<T> {
     /// Marks `key` as the most recently used, and returns its value.
     ///
     /// If the key is missing, inserts the value that `new` returns.
-    pub fn touch(&mut self, key: u64, new: impl FnOnce() -> T) -> &mut T {
+    pub(crate) fn touch(&mut self, key: u64, new: impl FnOnce() -> T) -> &mut T {
         let index = if let Some(&index) = self.indices.get(&key) {
             self.unlink(index);
             index
@@ -108,14 +108,14 @@ impl<T> LruMap<T> {
     }
 
     /// Iterates over the keys and values, from the least to the most recently used.
-    pub fn iter_oldest_first(&self) -> impl Iterator<Item = (u64, &T)> {
+    pub(crate) fn iter_oldest_first(&self) -> impl Iterator<Item = (u64, &T)> {
         let at = |index: u32| self.entries.get(index as usize);
         let next = move |entry: &&LruEntry<T>| at(entry.neighbors[NEWER]);
         std::iter::successors(at(self.ends[NEWER]), next).map(|entry| (entry.key, &entry.value))
     }
 
     /// Removes `key` and returns its value, if it was present.
-    pub fn remove(&mut self, key: u64) -> Option<T> {
+    pub(crate) fn remove(&mut self, key: u64) -> Option<T> {
         let index = self.indices.remove(&key)?;
         self.unlink(index);
         let removed = self.entries.swap_remove(index as usize);

@@ -10,7 +10,7 @@ use super::tournament_tree::to_ordered_bits;
 
 /// Items grouped by key, with a bit set for each key.
 #[derive(Clone, Debug)]
-pub struct MinSet {
+pub(crate) struct MinSet {
     /// The non-empty sets, by key as encoded by [`to_ordered_bits`].
     sets: BTreeMap<u64, BitSet>,
     /// The encoded key of each item.
@@ -60,7 +60,7 @@ impl BitSet {
 
 impl MinSet {
     /// Creates the structure for the items `0..items`. No item has a key yet.
-    pub fn new(items: usize) -> Self {
+    pub(crate) fn new(items: usize) -> Self {
         Self {
             sets: BTreeMap::new(),
             keys: vec![None; items],
@@ -69,7 +69,7 @@ impl MinSet {
     }
 
     /// Sets the key of an item, or removes the item for `None`. Returns whether anything changed.
-    pub fn set(&mut self, item: u32, key: Option<f64>) -> bool {
+    pub(crate) fn set(&mut self, item: u32, key: Option<f64>) -> bool {
         let Self { sets, keys, spare } = self;
         let key = key.map(to_ordered_bits);
         let before = std::mem::replace(&mut keys[item as usize], key);
@@ -103,7 +103,7 @@ impl MinSet {
     /// a key.
     ///
     /// Uses no random number if there is no tie.
-    pub fn draw(&self, stream: &mut SimRng) -> Option<u32> {
+    pub(crate) fn draw(&self, stream: &mut SimRng) -> Option<u32> {
         let (_, smallest) = self.sets.first_key_value()?;
         smallest.nth(if smallest.len > 1 {
             uniform_below(stream, smallest.len)

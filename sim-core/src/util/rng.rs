@@ -80,7 +80,7 @@ pub fn stream(seed: u64, replication: u32, purpose: Purpose, entity: u32) -> Sim
 }
 
 /// Returns a new stream that is seeded with two draws from `stream`.
-pub fn split(stream: &mut SimRng) -> SimRng {
+pub(crate) fn split(stream: &mut SimRng) -> SimRng {
     let high = u128::from(stream.next_u64());
     SimRng::new(high << 64 | u128::from(stream.next_u64()))
 }
@@ -99,7 +99,7 @@ pub fn uniform_below(stream: &mut SimRng, n: u32) -> u32 {
 /// `n` must be at least 2. The low half of the first product serves as the random fraction for the
 /// second number. The relative bias is at most `n^2 / 2^64`.
 #[inline]
-pub fn distinct_pair(stream: &mut SimRng, n: u32) -> (u32, u32) {
+pub(crate) fn distinct_pair(stream: &mut SimRng, n: u32) -> (u32, u32) {
     let product = u128::from(stream.next_u64()) * u128::from(n);
     let first = (product >> 64) as u32;
     let second = ((u128::from(product as u64) * u128::from(n - 1)) >> 64) as u32;

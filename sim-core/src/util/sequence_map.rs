@@ -10,7 +10,7 @@ const MAX_CELLS_PER_VALUE: usize = 4;
 
 /// A map from increasing `u32` sequence numbers to values.
 #[derive(Clone, Debug)]
-pub struct SequenceMap<T> {
+pub(crate) struct SequenceMap<T> {
     /// The ring buffer, indexed by sequence number modulo its length, which is a power of two.
     cells: Vec<Option<(u32, T)>>,
     /// Values whose cell was taken by a newer value.
@@ -34,7 +34,7 @@ impl<T: Copy> SequenceMap<T> {
     }
 
     /// Inserts a value. `number` must not be in the map.
-    pub fn insert(&mut self, number: u32, value: T) {
+    pub(crate) fn insert(&mut self, number: u32, value: T) {
         self.len += 1;
         if self.cells[self.cell_index(number)].is_some()
             && self.cells.len() < MAX_CELLS_PER_VALUE * self.len
@@ -54,7 +54,7 @@ impl<T: Copy> SequenceMap<T> {
 
     /// Returns the value with this sequence number, if there is one.
     #[inline]
-    pub fn get_mut(&mut self, number: u32) -> Option<&mut T> {
+    pub(crate) fn get_mut(&mut self, number: u32) -> Option<&mut T> {
         let cell_index = self.cell_index(number);
         match &mut self.cells[cell_index] {
             Some((stored, value)) if *stored == number => Some(value),
@@ -64,7 +64,7 @@ impl<T: Copy> SequenceMap<T> {
 
     /// Removes and returns the value with this sequence number, if there is one.
     #[inline]
-    pub fn remove(&mut self, number: u32) -> Option<T> {
+    pub(crate) fn remove(&mut self, number: u32) -> Option<T> {
         let cell_index = self.cell_index(number);
         let removed = self.cells[cell_index].take_if(|(stored, _)| *stored == number);
         let value = removed
@@ -75,7 +75,7 @@ impl<T: Copy> SequenceMap<T> {
     }
 
     /// Iterates over the values in no particular order.
-    pub fn values(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
         self.cells
             .iter()
             .flatten()

@@ -20,7 +20,7 @@ pub struct ServerLayout {
 impl ServerLayout {
     /// Creates a layout that stores the servers in the given order. `servers` is a permutation of
     /// all IDs.
-    pub fn from_order(servers: &[u32]) -> Self {
+    pub(crate) fn from_order(servers: &[u32]) -> Self {
         let mut positions = vec![0; servers.len()];
         for (position, &server) in (0..).zip(servers) {
             positions[server as usize] = position;
@@ -32,7 +32,7 @@ impl ServerLayout {
 
     /// Returns the array position of a server.
     #[inline]
-    pub fn position(&self, server: u32) -> usize {
+    pub(crate) fn position(&self, server: u32) -> usize {
         self.positions
             .get(server as usize)
             .map_or(server, |&position| position) as usize
@@ -48,7 +48,7 @@ pub struct ByServer<T> {
 
 impl<T: Clone> ByServer<T> {
     /// Creates an array with a copy of `entry` for each of `servers` servers.
-    pub fn new(layout: &ServerLayout, servers: u32, entry: T) -> Self {
+    pub(crate) fn new(layout: &ServerLayout, servers: u32, entry: T) -> Self {
         Self {
             layout: layout.clone(),
             entries: vec![entry; servers as usize],
@@ -60,18 +60,18 @@ impl<T: Clone> ByServer<T> {
 impl<T> ByServer<T> {
     /// Returns the number of servers.
     #[inline]
-    pub const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Returns whether the entries are stored in heartbeat phase order instead of ID order.
     #[inline]
-    pub fn is_by_phase(&self) -> bool {
+    pub(crate) fn is_by_phase(&self) -> bool {
         !self.layout.positions.is_empty()
     }
 
     /// Iterates over all entries in ID order.
-    pub fn iter(&self) -> impl Iterator<Item = (ServerId, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (ServerId, &T)> {
         (0..self.len() as u32)
             .map(ServerId)
             .map(|server| (server, &self[server]))
@@ -79,13 +79,13 @@ impl<T> ByServer<T> {
 
     /// Returns the array position of a server. It is the same in all arrays of a run.
     #[inline]
-    pub fn position(&self, server: ServerId) -> usize {
+    pub(crate) fn position(&self, server: ServerId) -> usize {
         self.layout.position(server.0)
     }
 
     /// Returns the entry at an array position, which saves the lookup by ID.
     #[inline]
-    pub fn at_position_mut(&mut self, position: usize) -> &mut T {
+    pub(crate) fn at_position_mut(&mut self, position: usize) -> &mut T {
         &mut self.entries[position]
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 /// The most recent values of a series, in ascending order.
 #[derive(Clone, Debug)]
-pub struct SortedWindow<T> {
+pub(crate) struct SortedWindow<T> {
     /// Maximum number of values.
     len: usize,
     /// The values in arrival order, oldest first.
@@ -14,7 +14,7 @@ pub struct SortedWindow<T> {
 
 impl<T: Copy + Ord> SortedWindow<T> {
     /// Creates an empty window that holds up to `len` values.
-    pub const fn new(len: usize) -> Self {
+    pub(crate) const fn new(len: usize) -> Self {
         Self {
             len,
             recent: VecDeque::new(),
@@ -23,13 +23,13 @@ impl<T: Copy + Ord> SortedWindow<T> {
     }
 
     /// Returns the values in ascending order.
-    pub fn sorted(&self) -> &[T] {
+    pub(crate) fn sorted(&self) -> &[T] {
         &self.sorted
     }
 
     /// Adds a value, and drops the oldest one if the window is full. Takes one memory move of
     /// O(len).
-    pub fn add(&mut self, value: T) {
+    pub(crate) fn add(&mut self, value: T) {
         let sorted = &mut self.sorted;
         let oldest = if self.recent.len() == self.len {
             self.recent.pop_front()

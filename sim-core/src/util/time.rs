@@ -15,7 +15,7 @@ pub const SECOND: Nanos = 1_000_000_000;
 /// Returns `None` for NaN and from 2^52 on. Adding 2^52 leaves no bits for a fraction, so the
 /// mantissa of the sum is the result. This is faster than a cast, which must check its range.
 #[inline]
-pub fn round_to_u64(number: f64) -> Option<u64> {
+pub(crate) fn round_to_u64(number: f64) -> Option<u64> {
     const TWO_TO_52: f64 = (1_u64 << 52) as f64;
     (number < TWO_TO_52).then(|| (number + TWO_TO_52).to_bits() - TWO_TO_52.to_bits())
 }

@@ -9,9 +9,9 @@ use super::time::Nanos;
 #[derive(Clone, Copy, Debug)]
 pub struct TimeGrid {
     /// Length of a tick.
-    pub tick_ns: Nanos,
+    pub(crate) tick_ns: Nanos,
     /// Left shift that moves an offset within a tick to the top bits of a `u32`.
-    pub offset_shift: u32,
+    pub(crate) offset_shift: u32,
     /// Length of a quantum.
     pub quantum_ns: Nanos,
     /// `floor(2^64 / tick_ns) + 1`. The top 64 bits of its product with a time are the tick.
@@ -22,7 +22,7 @@ pub struct TimeGrid {
 
 impl TimeGrid {
     /// Creates the grid. `tick_ns` must be from 1 to 2^29, and `quantum_ns` a multiple of it.
-    pub fn new(tick_ns: Nanos, quantum_ns: Nanos) -> Self {
+    pub(crate) fn new(tick_ns: Nanos, quantum_ns: Nanos) -> Self {
         // With W = tick_ns and e = magic * W - 2^64 in (0, W], floor(t * magic / 2^64) = floor(t / W) as long as
         // t * e < 2^64, that is for every t below 2^64 / W.
         let magic = (u64::MAX / tick_ns).saturating_add(1);
@@ -55,24 +55,24 @@ impl TimeGrid {
 
     /// Returns the tick that contains the time `at`, and the offset within it in nanoseconds.
     #[inline]
-    pub fn split(&self, at: Nanos) -> (u64, u32) {
+    pub(crate) fn split(&self, at: Nanos) -> (u64, u32) {
         let tick = self.tick_of(at);
         (tick, (at - self.start_ns(tick)) as u32)
     }
 
     /// Returns the time at which `tick` starts.
     #[inline]
-    pub const fn start_ns(&self, tick: u64) -> Nanos {
+    pub(crate) const fn start_ns(&self, tick: u64) -> Nanos {
         tick * self.tick_ns
     }
 
     /// Returns the index of the first quantum that starts at or after the time `at`.
-    pub const fn quantum_from(&self, at: Nanos) -> u64 {
+    pub(crate) const fn quantum_from(&self, at: Nanos) -> u64 {
         at.div_ceil(self.quantum_ns)
     }
 
     /// Rounds the time `at` up to the start of a quantum.
-    pub const fn round_up(&self, at: Nanos) -> Nanos {
+    pub(crate) const fn round_up(&self, at: Nanos) -> Nanos {
         self.quantum_from(at) * self.quantum_ns
     }
 }

@@ -29,7 +29,7 @@ const MAX_INSERTION_SORT_LEN: usize = 12;
 
 /// Records of type `T`, grouped by the tick in which they are due.
 #[derive(Clone, Debug)]
-pub struct TimingWheel<T> {
+pub(crate) struct TimingWheel<T> {
     /// Number of buckets minus 1.
     mask: u64,
     base: u64,
@@ -71,7 +71,7 @@ const EMPTY: Bucket = Bucket {
 impl<T: Copy + Default> TimingWheel<T> {
     /// Creates a wheel with buckets for `horizon` ticks ahead, up to 2^16. Later records are slower
     /// to add.
-    pub fn new(horizon: u64) -> Self {
+    pub(crate) fn new(horizon: u64) -> Self {
         let slots = horizon.clamp(64, 1 << 16).next_power_of_two();
         Self {
             mask: slots - 1,
@@ -91,7 +91,7 @@ impl<T: Copy + Default> TimingWheel<T> {
 
     /// Adds a record that is due in `tick`. The tick must be open or not yet taken.
     #[inline(always)]
-    pub fn push(&mut self, tick: u64, record: T) {
+    pub(crate) fn push(&mut self, tick: u64, record: T) {
         *self.allocate(tick) = record;
     }
 
@@ -122,7 +122,7 @@ impl<T: Copy + Default> TimingWheel<T> {
     /// Adds records that are all due in `tick`, a block at a time. The tick must not have been
     /// taken or opened.
     #[inline]
-    pub fn push_all(&mut self, tick: u64, records: impl ExactSizeIterator<Item = T>) {
+    pub(crate) fn push_all(&mut self, tick: u64, records: impl ExactSizeIterator<Item = T>) {
         let mut records = records;
         if tick - self.base > self.mask {
             return records.for_each(|record| *self.allocate_in_overflow(tick) = record);
@@ -186,7 +186,7 @@ impl<T: Copy + Default> TimingWheel<T> {
     }
 
     /// Iterates over the records due in `tick`, one slice per block. Call [`Self::advance`] first.
-    pub fn slices(&self, tick: u64) -> impl Iterator<Item = &[T]> + Clone {
+    pub(crate) fn slices(&self, tick: u64) -> impl Iterator<Item = &[T]> + Clone {
         let bucket = self.buckets[(tick & self.mask) as usize];
         let last = bucket.cursor.wrapping_sub(1) / RECORDS_PER_BLOCK as u32;
         let mut block = bucket.first;
@@ -207,7 +207,7 @@ impl<T: Copy + Default> TimingWheel<T> {
 
     /// Moves the wheel to `tick`. All earlier buckets must be empty.
     #[inline]
-    pub fn advance(&mut self, tick: u64) {
+    pub(crate) fn advance(&mut self, tick: u64) {
         debug_assert!(tick >= self.base);
         self.base = tick;
         if tick >= self.first_overflow_tick {
@@ -237,13 +237,13 @@ impl<T: Copy + Default> TimingWheel<T> {
 
     /// Returns whether a record is due in `tick`. Call [`Self::advance`] first.
     #[inline]
-    pub fn has(&self, tick: u64) -> bool {
+    pub(crate) fn has(&self, tick: u64) -> bool {
         self.buckets[(tick & self.mask) as usize].first != NONE
     }
 
     /// Discards the records due in `tick` and frees their blocks.
     #[inline]
-    pub fn clear(&mut self, tick: u64) {
+    pub(crate) fn clear(&mut self, tick: u64) {
         let slot = (tick & self.mask) as usize;
         let bucket = std::mem::replace(&mut self.buckets[slot], EMPTY);
         if bucket.first != NONE {
@@ -259,7 +259,7 @@ impl<T: Copy + Default> TimingWheel<T> {
 
     /// Advances to `tick` and moves its records to the end of `out`.
     #[inline]
-    pub fn take(&mut self, tick: u64, out: &mut Vec<T>) {
+    pub(crate) fn take(&mut self, tick: u64, out: &mut Vec<T>) {
         self.advance(tick);
         for slice in self.slices(tick) {
             out.extend_from_slice(slice);
@@ -273,7 +273,7 @@ impl<T: Copy + Default> TimingWheel<T> {
     /// Records can still be added to an open tick. Any records left in the previously open tick are
     /// dropped.
     #[inline]
-    pub fn open(&mut self, tick: u64) {
+    pub(crate) fn open(&mut self, tick: u64) {
         self.advance(tick);
         self.open_records.clear();
         self.sorted = 0;
@@ -286,13 +286,13 @@ impl<T: Copy + Default> TimingWheel<T> {
     }
 
     /// Returns the remaining records of the open tick, in no particular order.
-    pub fn open_records(&self) -> &[T] {
+    pub(crate) fn open_records(&self) -> &[T] {
         &self.open_records
     }
 
     /// Returns the smallest record of the open tick according to `less`.
     #[inline]
-    pub fn first(&mut self, less: impl Fn(&T, &T) -> bool) -> Option<&T> {
+    pub(crate) fn first(&mut self, less: impl Fn(&T, &T) -> bool) -> Option<&T> {
         if self.sorted < self.open_records.len() {
             if self.open_records.len() > 1 {
                 self.sort(less);
@@ -320,13 +320,13 @@ impl<T: Copy + Default> TimingWheel<T> {
 
     /// Removes the record that [`Self::first`] has just returned.
     #[inline]
-    pub fn take_first(&mut self) -> T {
+    pub(crate) fn take_first(&mut self) -> T {
         self.sorted -= 1;
         self.open_records.pop().expect("`first` returned a record")
     }
 
     /// Iterates over all records in no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         let due = self.base..=self.base + self.mask;
         let near = due.flat_map(|tick| self.slices(tick).flatten());
         near.chain(&self.open_records)
@@ -334,7 +334,7 @@ impl<T: Copy + Default> TimingWheel<T> {
     }
 
     /// Returns the earliest tick in which a record is due, not counting the open tick.
-    pub fn next_due(&self) -> Option<u64> {
+    pub(crate) fn next_due(&self) -> Option<u64> {
         let far = Some(self.first_overflow_tick).filter(|&tick| tick != u64::MAX);
         self.next_occupied().into_iter().chain(far).min()
     }

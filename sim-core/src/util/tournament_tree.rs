@@ -4,7 +4,7 @@
 
 /// Items ordered by key, then rank, then index.
 #[derive(Clone, Debug)]
-pub struct TournamentTree {
+pub(crate) struct TournamentTree {
     /// Key (high half) and rank (low half) of each item, encoded by [`to_ordered_bits`], or
     /// [`NO_KEY`].
     orders: Vec<u128>,
@@ -18,7 +18,7 @@ const NO_KEY: u128 = u128::MAX;
 
 /// Encodes a float as an integer with the same order, which is cheaper to compare.
 #[inline]
-pub const fn to_ordered_bits(number: f64) -> u64 {
+pub(crate) const fn to_ordered_bits(number: f64) -> u64 {
     // Adding 0 turns -0 into 0, so that the two are equal.
     let bits = (number + 0.0).to_bits();
     if bits >> 63 == 0 {
@@ -30,7 +30,7 @@ pub const fn to_ordered_bits(number: f64) -> u64 {
 
 /// Decodes the result of [`to_ordered_bits`].
 #[inline]
-pub const fn from_ordered_bits(ordered: u64) -> f64 {
+pub(crate) const fn from_ordered_bits(ordered: u64) -> f64 {
     f64::from_bits(if ordered >> 63 == 0 {
         !ordered
     } else {
@@ -40,7 +40,7 @@ pub const fn from_ordered_bits(ordered: u64) -> f64 {
 
 impl TournamentTree {
     /// Creates a tree for the items `0..items`. No item has a key yet.
-    pub fn new(items: usize) -> Self {
+    pub(crate) fn new(items: usize) -> Self {
         let size = items.next_power_of_two().max(2);
         let mut matches = vec![[0; 2]; size];
         for i in (0..size).rev() {
@@ -61,7 +61,7 @@ impl TournamentTree {
 
     /// Sets the `(key, rank)` of an item, or removes the item for `None`. Returns whether anything
     /// changed.
-    pub fn set(&mut self, item: u32, new: Option<(f64, f64)>) -> bool {
+    pub(crate) fn set(&mut self, item: u32, new: Option<(f64, f64)>) -> bool {
         let order = new.map_or(NO_KEY, |(key, rank)| {
             u128::from(to_ordered_bits(key)) << 64 | u128::from(to_ordered_bits(rank))
         });
@@ -88,7 +88,7 @@ impl TournamentTree {
 
     /// Returns the `(key, rank)` of an item, or `None` if it has no key or does not exist.
     #[inline]
-    pub fn get(&self, item: u32) -> Option<(f64, f64)> {
+    pub(crate) fn get(&self, item: u32) -> Option<(f64, f64)> {
         let &order = self
             .orders
             .get(item as usize)
@@ -101,7 +101,7 @@ impl TournamentTree {
 
     /// Returns the smallest item with its `(key, rank)`, or `None` if no item has a key.
     #[inline]
-    pub fn first(&self) -> Option<(u32, (f64, f64))> {
+    pub(crate) fn first(&self) -> Option<(u32, (f64, f64))> {
         let [_, first] = *self.matches.first()?;
         Some((first, self.get(first)?))
     }

@@ -83,14 +83,14 @@ const fn layer_of(bits: u64) -> usize {
 ///
 /// The result is an odd multiple of 2^-53, so that its mean is exactly 1/2.
 #[inline]
-pub fn unit_interval(bits: u64) -> f64 {
+pub(crate) fn unit_interval(bits: u64) -> f64 {
     const STEP: f64 = 1.0 / (1u64 << 53) as f64;
     ((bits >> 11) | 1) as f64 * STEP
 }
 
 /// The exponential distribution with mean 1.
 #[derive(Clone, Copy, Debug)]
-pub struct Exponential(&'static Layers);
+pub(crate) struct Exponential(&'static Layers);
 
 impl Default for Exponential {
     fn default() -> Self {
@@ -101,7 +101,7 @@ impl Default for Exponential {
 impl Exponential {
     /// Returns the positive sample for the random `bits`. Calls `more_bits` in 2.2% of cases.
     #[inline]
-    pub fn sample(self, bits: u64, more_bits: &mut impl FnMut() -> u64) -> f64 {
+    pub(crate) fn sample(self, bits: u64, more_bits: &mut impl FnMut() -> u64) -> f64 {
         let layer = layer_of(bits);
         let x = unit_interval(bits) * self.0.x[layer];
         if x < self.0.x[layer + 1] {
@@ -113,7 +113,7 @@ impl Exponential {
 
     /// Draws a sample from `stream`.
     #[inline]
-    pub fn draw(self, stream: &mut SimRng) -> f64 {
+    pub(crate) fn draw(self, stream: &mut SimRng) -> f64 {
         self.sample(stream.next_u64(), &mut || stream.next_u64())
     }
 
@@ -144,7 +144,7 @@ impl Exponential {
 
 /// The normal distribution with mean 0 and variance 1.
 #[derive(Clone, Copy, Debug)]
-pub struct Normal(&'static Layers);
+pub(crate) struct Normal(&'static Layers);
 
 impl Default for Normal {
     fn default() -> Self {
@@ -155,7 +155,7 @@ impl Default for Normal {
 impl Normal {
     /// Returns the sample for the random `bits`. Calls `more_bits` in 1.5% of cases.
     #[inline]
-    pub fn sample(self, mut bits: u64, more_bits: &mut impl FnMut() -> u64) -> f64 {
+    pub(crate) fn sample(self, mut bits: u64, more_bits: &mut impl FnMut() -> u64) -> f64 {
         loop {
             let layer = layer_of(bits);
             let x = (2.0 * unit_interval(bits) - 1.0) * self.0.x[layer];
@@ -177,7 +177,7 @@ impl Normal {
 
     /// Draws a sample from `stream`.
     #[cfg(test)]
-    pub fn draw(self, stream: &mut SimRng) -> f64 {
+    pub(crate) fn draw(self, stream: &mut SimRng) -> f64 {
         self.sample(stream.next_u64(), &mut || stream.next_u64())
     }
 }

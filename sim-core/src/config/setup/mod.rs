@@ -3,9 +3,9 @@
 //! Each request carries 64 random *demand bits*, from which a server computes its service time. The
 //! same request therefore needs the same work under every policy.
 
-pub mod server_behavior;
-pub mod work;
-pub mod zones;
+pub(crate) mod server_behavior;
+pub(crate) mod work;
+pub(crate) mod zones;
 
 use std::ops::{Deref, Range};
 
@@ -38,96 +38,96 @@ use work::KindParams;
 #[derive(Clone, Debug, Resource)]
 pub struct RunParams {
     /// What load balancers know about the fleet. `RunParams` dereferences to it.
-    pub fleet: PolicyContext,
+    pub(crate) fleet: PolicyContext,
     /// The scenario's random seed.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// Index of this replication.
-    pub replication: u32,
+    pub(crate) replication: u32,
     /// Start of the measurement window, a multiple of the quantum.
-    pub window_start_ns: Nanos,
+    pub(crate) window_start_ns: Nanos,
     /// End of the measurement window, a multiple of the quantum. Requests keep arriving until the
     /// run ends.
     pub window_end_ns: Nanos,
     /// Latest possible end of the run, a multiple of the quantum.
     pub limit_ns: Nanos,
     /// Time until traffic moves away from a crashed load balancer or back to a recovered one.
-    pub failover_delay_ns: Nanos,
+    pub(crate) failover_delay_ns: Nanos,
     /// How arriving requests are split among the load balancers.
-    pub split: TrafficSplit,
+    pub(crate) split: TrafficSplit,
     /// The server groups, in ID order.
     pub groups: Vec<GroupParams>,
     /// The groups that have an autoscaler.
-    pub scaled: Vec<ScaledGroup>,
+    pub(crate) scaled: Vec<ScaledGroup>,
     /// Delay from a load balancer to a server. Draw it with [`Self::to_server_ns`].
-    pub node_server: DelaySampler,
+    pub(crate) node_server: DelaySampler,
     /// Delay from a server to a load balancer. Draw it with [`Self::to_node_ns`].
-    pub server_node: DelaySampler,
+    pub(crate) server_node: DelaySampler,
     /// Delay between load balancers. Draw it with [`Self::between_nodes_ns`].
-    pub node_node: DelaySampler,
+    pub(crate) node_node: DelaySampler,
     /// How each load balancer picks its subset of the servers, if it does.
-    pub subset: Option<SubsetConfig>,
+    pub(crate) subset: Option<SubsetConfig>,
     /// Session affinity, if enabled.
-    pub sticky: Option<StickyConfig>,
+    pub(crate) sticky: Option<StickyConfig>,
     /// Number of LLM servers, counted from ID 0, that only do prefill.
-    pub prefill_servers: u32,
+    pub(crate) prefill_servers: u32,
     /// Whether policies hash a request's session instead of its key.
-    pub hashes_sessions: bool,
+    pub(crate) hashes_sessions: bool,
     /// Whether each request has its own key.
     has_request_keys: bool,
     /// Draws request keys. `None` if requests have no keys or a trace provides them.
-    pub keys: Option<KeySampler>,
+    pub(crate) keys: Option<KeySampler>,
     /// Whether servers have caches. If so, the upper 32 demand bits of a request hold its key.
-    pub has_cache: bool,
+    pub(crate) has_cache: bool,
     /// Whether servers receive a service time in nanoseconds instead of demand bits.
     pub demand_is_service: bool,
     /// See [`Scenario::nodes_compute_service_time`].
     nodes_compute_service_time: bool,
     /// The request kinds, with the default kind last.
-    pub kinds: Vec<KindParams>,
+    pub(crate) kinds: Vec<KindParams>,
     /// Timing of the membership protocol, if enabled.
-    pub membership: Option<MembershipTiming>,
+    pub(crate) membership: Option<MembershipTiming>,
     /// Whether load balancers send each other messages.
-    pub has_peer_messages: bool,
+    pub(crate) has_peer_messages: bool,
     /// Gossip settings, if enabled.
-    pub gossip: Option<GossipConfig>,
+    pub(crate) gossip: Option<GossipConfig>,
     /// Heartbeat settings. They describe the polls if the policy polls servers instead.
-    pub heartbeat: HeartbeatConfig,
+    pub(crate) heartbeat: HeartbeatConfig,
     /// Service discovery, health checks and circuit breakers.
     pub health: HealthConfig,
     /// How load balancers treat the load reports that they receive.
-    pub reports: ReportHandling,
+    pub(crate) reports: ReportHandling,
     /// Number of quanta between herding measurements.
-    pub herd_quanta: u64,
+    pub(crate) herd_quanta: u64,
     /// Number of quanta between time series samples.
-    pub sample_quanta: u64,
+    pub(crate) sample_quanta: u64,
     /// Request arrivals and client behavior.
     pub workload: WorkloadConfig,
     /// See [`WorkloadConfig::has_advanced_clients`].
-    pub has_advanced_clients: bool,
+    pub(crate) has_advanced_clients: bool,
     /// Heartbeats that load balancers receive per request. NaN if the request rate is unknown.
     heartbeats_per_request: f64,
     /// The features that the policy requires.
-    pub needs: Requirements,
+    pub(crate) needs: Requirements,
     /// Whether the run tracks per-client state: sessions, connections or cached keys.
-    pub tracks_clients: bool,
+    pub(crate) tracks_clients: bool,
     /// Whether load balancers track where sessions or prompts went, or responses stream as tokens.
-    pub has_affinity: bool,
+    pub(crate) has_affinity: bool,
     /// See [`Scenario::needs_general_loop`].
-    pub needs_general_loop: bool,
+    pub(crate) needs_general_loop: bool,
     /// See [`Scenario::all_servers_need_event_model`].
-    pub all_servers_need_event_model: bool,
+    pub(crate) all_servers_need_event_model: bool,
     /// The changes that faults make during the run.
     pub plan: FaultSchedule,
     /// The calling servers, if this fleet is a dependency.
-    pub callers: Option<Callers>,
+    pub(crate) callers: Option<Callers>,
 }
 
 /// The servers of another fleet that act as this fleet's clients.
 #[derive(Clone, Copy, Debug)]
-pub struct Callers {
+pub(crate) struct Callers {
     count: u32,
     /// Whether a caller can abandon a call before it gets the response.
-    pub can_cancel: bool,
+    pub(crate) can_cancel: bool,
 }
 
 /// The demand bits that hold the key when servers have caches.
@@ -137,17 +137,17 @@ const KEY_BITS: u64 = !0 << 32;
 #[derive(Clone, Debug)]
 pub struct GroupParams {
     /// ID of the group's first server.
-    pub first: u32,
+    pub(crate) first: u32,
     /// Number of servers.
     pub count: u32,
     /// Number of requests that each server can serve concurrently.
     pub capacity: u32,
     /// Maximum number of requests in service or waiting at one server. `u32::MAX` means unbounded.
-    pub max_in_system: u32,
+    pub(crate) max_in_system: u32,
     /// Service time at speed 1.
-    pub service: ServiceSampler,
+    pub(crate) service: ServiceSampler,
     /// The factor applied to service times: 1 divided by the group's speed.
-    pub inverse_speed: f64,
+    pub(crate) inverse_speed: f64,
     handshake_ns: Nanos,
     /// Optional behaviors. `None` for a plain FIFO server at constant speed.
     pub behavior: Option<Box<BehaviorParams>>,
@@ -216,13 +216,13 @@ impl RunParams {
     }
 
     /// Returns a time after the end of the run. Events scheduled at or after it never happen.
-    pub fn after_end_ns(&self) -> Nanos {
+    pub(crate) fn after_end_ns(&self) -> Nanos {
         self.limit_ns.saturating_add(self.ticks.quantum_ns)
     }
 
     /// Returns whether every heartbeat reaches all load balancers at the same moment, with no
     /// randomness involved.
-    pub fn is_broadcast(&self) -> bool {
+    pub(crate) fn is_broadcast(&self) -> bool {
         self.heartbeat.fanout == Fanout::All
             && self.heartbeat.loss == 0.0
             && self.server_node.constant_ns().is_some()
@@ -231,7 +231,7 @@ impl RunParams {
     /// Returns whether per-server columns should be ordered by heartbeat phase. That is faster when
     /// load balancers receive more heartbeats than requests and the policy does not scan all
     /// servers.
-    pub fn orders_servers_by_phase(&self) -> bool {
+    pub(crate) fn orders_servers_by_phase(&self) -> bool {
         self.heartbeats_per_request > 1.0
             && self.policy.selection_cost() == SelectionCost::Sublinear
     }
@@ -374,7 +374,7 @@ impl RunParams {
 
     /// Turns these parameters into those of a dependency whose clients are the servers of `caller`.
     #[must_use]
-    pub fn called_by(self, caller: &Self) -> Self {
+    pub(crate) fn called_by(self, caller: &Self) -> Self {
         let hang_up = caller.workload.attempts.can_cancel()
             || !caller.plan.servers.is_empty()
             || caller.can_crash_from_overload();
@@ -391,12 +391,12 @@ impl RunParams {
 
     /// Returns whether the last measured request schedules the control step that ends the run. This
     /// avoids polling for the end, because an LLM response takes thousands of quanta.
-    pub const fn ends_with_last_request(&self) -> bool {
+    pub(crate) const fn ends_with_last_request(&self) -> bool {
         self.fleet.parts.counts_tokens() && self.callers.is_none()
     }
 
     /// Returns whether overload can crash a server or make it fail its liveness probe.
-    pub fn can_crash_from_overload(&self) -> bool {
+    pub(crate) fn can_crash_from_overload(&self) -> bool {
         let mut behaviors = self
             .groups
             .iter()
@@ -406,13 +406,13 @@ impl RunParams {
 
     /// Returns whether clients can use any load balancer. Otherwise each client is a calling server
     /// with a load balancer of its own.
-    pub fn callers_share_nodes(&self) -> bool {
+    pub(crate) fn callers_share_nodes(&self) -> bool {
         self.callers
             .is_none_or(|callers| self.fleet.nodes < callers.count)
     }
 
     /// Derives the key of a call from its demand bits. Returns 0 if requests have no keys.
-    pub fn key_of_call(&self, demand: u64) -> u64 {
+    pub(crate) fn key_of_call(&self, demand: u64) -> u64 {
         let stream = || stream(self.seed ^ demand, self.replication, Purpose::Keys, 0);
         self.keys
             .as_ref()
@@ -421,7 +421,7 @@ impl RunParams {
 
     /// Returns whether a load balancer and a server are in different zones.
     #[inline]
-    pub fn crosses_zones(&self, node: u32, server: u32) -> bool {
+    pub(crate) fn crosses_zones(&self, node: u32, server: u32) -> bool {
         self.zones.as_ref().is_some_and(|zones| {
             zones.node_zones[node as usize] != zones.server_zones[server as usize]
         })
@@ -429,14 +429,14 @@ impl RunParams {
 
     /// Draws the one-way delay of a message from a load balancer to a server.
     #[inline]
-    pub fn to_server_ns(&self, node: u32, server: u32, stream: &mut SimRng) -> Nanos {
+    pub(crate) fn to_server_ns(&self, node: u32, server: u32, stream: &mut SimRng) -> Nanos {
         let constant_ns = self.node_server.constant_ns();
         constant_ns.unwrap_or_else(|| self.draw_link_ns(&self.node_server, node, server, stream))
     }
 
     /// Draws the one-way delay of a message from a server to a load balancer.
     #[inline]
-    pub fn to_node_ns(&self, server: u32, node: u32, stream: &mut SimRng) -> Nanos {
+    pub(crate) fn to_node_ns(&self, server: u32, node: u32, stream: &mut SimRng) -> Nanos {
         let constant_ns = self.server_node.constant_ns();
         constant_ns.unwrap_or_else(|| self.draw_link_ns(&self.server_node, node, server, stream))
     }
@@ -455,7 +455,7 @@ impl RunParams {
     }
 
     /// Draws the one-way delay of a message between two load balancers.
-    pub fn between_nodes_ns(&self, nodes: [u32; 2], stream: &mut SimRng) -> Nanos {
+    pub(crate) fn between_nodes_ns(&self, nodes: [u32; 2], stream: &mut SimRng) -> Nanos {
         let zones = self.zones.as_ref();
         let [from, to] = nodes.map(|node| zones.map(|zones| zones.node_zones[node as usize]));
         self.node_node.sample_link_ns(from != to, stream)
@@ -463,12 +463,12 @@ impl RunParams {
 
     /// Returns the bits that identify a request's prompt to a policy, for use with
     /// [`PolicyContext::parts`].
-    pub const fn prompt(&self, demand: u64, key: u64) -> u64 {
+    pub(crate) const fn prompt(&self, demand: u64, key: u64) -> u64 {
         if self.has_cache { demand } else { key << 32 }
     }
 
     /// Returns a request's demand bits with its key embedded, if servers have caches.
-    pub fn demand_with_key(
+    pub(crate) fn demand_with_key(
         &self,
         demand: u64,
         key: u64,
@@ -498,7 +498,7 @@ impl RunParams {
     ///
     /// The first attempt uses the request's own bits. Later attempts derive theirs by hashing, so
     /// that retries do not affect other requests.
-    pub fn attempt_demand(&self, request: u64, earlier_attempts: usize) -> u64 {
+    pub(crate) fn attempt_demand(&self, request: u64, earlier_attempts: usize) -> u64 {
         let is_fixed = || mix(!request) % 1_000_000 < u64::from(self.workload.fixed_ppm);
         // An LLM prompt has the same length on every attempt.
         if earlier_attempts == 0
@@ -518,7 +518,7 @@ impl RunParams {
 
     /// Returns whether an attempt sent at `sent_ns` went to an unreachable host and is waiting for
     /// its `connect_timeout`.
-    pub fn is_connecting(&self, server: ServerId, sent_ns: Nanos) -> bool {
+    pub(crate) fn is_connecting(&self, server: ServerId, sent_ns: Nanos) -> bool {
         self.workload.attempts.retries.connect_timeout_ns.is_some()
             && self
                 .plan
@@ -536,7 +536,7 @@ impl RunParams {
     }
 
     /// Returns the index in `groups` of the server's group.
-    pub fn group_of(&self, server: ServerId) -> usize {
+    pub(crate) fn group_of(&self, server: ServerId) -> usize {
         self.groups.partition_point(|group| group.first <= server.0) - 1
     }
 }

@@ -9,33 +9,33 @@ use crate::util::time::{Nanos, SECOND, round_to_u64};
 
 /// Work done per nanosecond at full speed. Speeds are integers so that sums of work are exact. 48
 /// bits give a precision of 4e-15.
-pub const FULL_SPEED: u64 = 1 << 48;
+pub(crate) const FULL_SPEED: u64 = 1 << 48;
 /// Maximum factor by which overload slows a server down.
 const MAX_OVERLOAD_SLOWDOWN: f64 = 1e6;
 
 /// The run parameters of a server's cache. See [`CacheConfig`].
 #[derive(Clone, Debug)]
-pub struct CacheParams {
+pub(crate) struct CacheParams {
     /// Size and time to live.
-    pub limits: CacheLimits,
+    pub(crate) limits: CacheLimits,
     /// Extra service time on a miss. `None` on LLM servers.
-    pub miss: Option<ServiceSampler>,
+    pub(crate) miss: Option<ServiceSampler>,
 }
 
 /// The run parameters of an LLM server, scaled by its group's speed. See [`LlmConfig`].
 #[derive(Clone, Copy, Debug)]
-pub struct LlmParams {
+pub(crate) struct LlmParams {
     /// Prefill time per prompt token.
-    pub prefill_ns: f64,
+    pub(crate) prefill_ns: f64,
     /// Base duration of a decode step.
-    pub step_ns: f64,
+    pub(crate) step_ns: f64,
     /// Extra duration of a decode step per token in the KV cache.
-    pub context_ns: f64,
+    pub(crate) context_ns: f64,
     /// Number of prompt tokens between decode steps. `None` prefills each prompt without
     /// interruption.
-    pub chunk: Option<u32>,
+    pub(crate) chunk: Option<u32>,
     /// The KV cache in main memory, if any.
-    pub offload: Option<Offload>,
+    pub(crate) offload: Option<Offload>,
 }
 
 /// The run parameters of a group's [`ServerBehavior`], to which this type dereferences.
@@ -44,15 +44,15 @@ pub struct BehaviorParams {
     config: ServerBehavior,
     /// For a noisy neighbor: samplers for the periods at full speed and at reduced speed, and the
     /// reduced speed.
-    pub antagonist: Option<([ServiceSampler; 2], u64)>,
+    pub(crate) antagonist: Option<([ServiceSampler; 2], u64)>,
     /// Fraction of the time spent at reduced speed.
-    pub antagonist_share: f64,
+    pub(crate) antagonist_share: f64,
     /// Samplers for the time between pauses and for the length of a pause, in that order.
-    pub pauses: Option<[ServiceSampler; 2]>,
+    pub(crate) pauses: Option<[ServiceSampler; 2]>,
     /// The cache, if any.
-    pub cache: Option<CacheParams>,
+    pub(crate) cache: Option<CacheParams>,
     /// The LLM parameters, if this is an LLM server.
-    pub tokens: Option<LlmParams>,
+    pub(crate) tokens: Option<LlmParams>,
 }
 
 impl Deref for BehaviorParams {
@@ -132,13 +132,13 @@ impl BehaviorParams {
     }
 
     /// Returns whether all requests in the server are served concurrently.
-    pub fn is_processor_sharing(&self) -> bool {
+    pub(crate) fn is_processor_sharing(&self) -> bool {
         self.discipline == Discipline::ProcessorSharing
     }
 
     /// Returns whether the speed can change during service, so that a request's completion time is
     /// unknown when it starts.
-    pub fn has_variable_speed(&self) -> bool {
+    pub(crate) fn has_variable_speed(&self) -> bool {
         self.is_processor_sharing()
             || self.antagonist.is_some()
             || self.pauses.is_some()
@@ -149,7 +149,7 @@ impl BehaviorParams {
     ///
     /// `available` is the speed that remains after noisy neighbors and pauses. The server holds
     /// `in_server` requests, of which `active` are in service on `slots` slots.
-    pub fn speed(&self, available: u64, slots: u32, active: u32, in_server: u32) -> u64 {
+    pub(crate) fn speed(&self, available: u64, slots: u32, active: u32, in_server: u32) -> u64 {
         if available == 0 {
             return 0;
         }
@@ -167,7 +167,7 @@ impl BehaviorParams {
 
     /// Returns each active request's part of `amount`. That is all of it, unless processor sharing
     /// has more active requests than slots.
-    pub fn share(&self, amount: u64, slots: u32, active: u32) -> u64 {
+    pub(crate) fn share(&self, amount: u64, slots: u32, active: u32) -> u64 {
         if self.is_processor_sharing() && active > slots {
             (u128::from(amount) * u128::from(slots) / u128::from(active)) as u64
         } else {
@@ -177,7 +177,7 @@ impl BehaviorParams {
 
     /// Returns the service time of a request that starts `age_ns` after its server did.
     /// `service_ns` is the time on a warm server.
-    pub fn cold_ns(&self, service_ns: Nanos, age_ns: Nanos) -> Nanos {
+    pub(crate) fn cold_ns(&self, service_ns: Nanos, age_ns: Nanos) -> Nanos {
         match self.cold_start {
             None => service_ns,
             Some(ColdStart { factor, decay_ns }) => {

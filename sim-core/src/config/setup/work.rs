@@ -11,19 +11,19 @@ use crate::util::time::Nanos;
 
 /// The run parameters of one request kind. In a list of them, the default kind comes last.
 #[derive(Clone, Debug)]
-pub struct KindParams {
+pub(crate) struct KindParams {
     /// Cumulative share of this kind and all earlier ones, in parts per million.
     shares_ppm: u32,
     /// Cumulative number of closed-loop clients of this kind and all earlier ones.
-    pub clients_end: u32,
+    pub(crate) clients_end: u32,
     /// Think time of this kind's closed-loop clients, if it has any.
-    pub think: Option<ServiceSampler>,
+    pub(crate) think: Option<ServiceSampler>,
     /// Service time of this kind. If `None`, the server's own distribution applies.
-    pub service: Option<ServiceSampler>,
+    pub(crate) service: Option<ServiceSampler>,
 }
 
 /// Returns the run parameters of each request kind, followed by those of the default kind.
-pub fn kinds(scenario: &Scenario) -> Vec<KindParams> {
+pub(crate) fn kinds(scenario: &Scenario) -> Vec<KindParams> {
     let (mut shares_ppm, mut clients_end) = (0, 0_u32);
     let kinds = scenario
         .closed_loops()
@@ -46,19 +46,19 @@ pub fn kinds(scenario: &Scenario) -> Vec<KindParams> {
 }
 
 /// Picks a kind according to the shares, using a request's demand bits as the random number.
-pub fn draw_kind(kinds: &[KindParams], demand: u64) -> usize {
+pub(crate) fn draw_kind(kinds: &[KindParams], demand: u64) -> usize {
     let drawn = (mix(demand.rotate_left(32)) % u64::from(ALL_PPM)) as u32;
     kinds.partition_point(|kind| kind.shares_ppm <= drawn)
 }
 
 impl RunParams {
     /// Returns whether opening a connection costs service time on any server.
-    pub fn has_handshakes(&self) -> bool {
+    pub(crate) fn has_handshakes(&self) -> bool {
         self.groups.iter().any(|group| group.handshake_ns > 0)
     }
 
     /// Returns the kind of a request, as an index into `kinds`.
-    pub fn kind_of(&self, demand: u64, client: Option<u32>) -> usize {
+    pub(crate) fn kind_of(&self, demand: u64, client: Option<u32>) -> usize {
         self.kind_of_client(client)
             .unwrap_or_else(|| match self.parts.kinds.len() {
                 0 => draw_kind(&self.kinds, demand),
@@ -79,7 +79,7 @@ impl RunParams {
     /// `earlier_attempts` counts the request's previous attempts. `opens_connection` is true if the
     /// attempt needs a new connection.
     #[inline]
-    pub fn demand_to_send(
+    pub(crate) fn demand_to_send(
         &self,
         (bits, client): (u64, Option<u32>),
         earlier_attempts: usize,

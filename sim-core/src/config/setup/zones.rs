@@ -11,7 +11,7 @@ use crate::policy::view::sets::{ServerSets, SetRule, ZoneRule, Zones};
 use crate::util::time::Nanos;
 
 /// Returns whether a load balancer is absent at the start of the run.
-pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
+pub(crate) fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
     let first = changes
         .iter()
         .find(|planned| (planned.first..planned.end).contains(&node));
@@ -20,7 +20,7 @@ pub fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
 
 /// Builds the zone of each server and load balancer, and the number of running load balancers per
 /// zone over time. Returns `None` without zones.
-pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zones> {
+pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zones> {
     let names = scenario.zone_names();
     let numbers = |zones: Vec<&str>| -> Vec<u8> {
         let number = |zone| {
@@ -61,7 +61,11 @@ pub fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zon
 
 /// Assigns each server of the calling fleet `front` to one of a dependency's `nodes` load
 /// balancers, in round-robin order. A load balancer in the server's own zone is preferred.
-pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &PolicyContext) -> Vec<u32> {
+pub(crate) fn nodes_of_callers(
+    nodes: u32,
+    zones: Option<&Zones>,
+    front: &PolicyContext,
+) -> Vec<u32> {
     let (Some(zones), Some(front_zones)) = (zones, &front.zones) else {
         return (0..front.servers).map(|server| server % nodes).collect();
     };
@@ -90,7 +94,7 @@ pub fn nodes_of_callers(nodes: u32, zones: Option<&Zones>, front: &PolicyContext
 
 /// Partitions the servers by prefill or decode role, by zone or by priority. Returns `None` if load
 /// balancers treat all servers alike.
-pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
+pub(crate) fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
     if scenario.prefill_servers > 0 {
         let set_indices =
             (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
@@ -123,7 +127,7 @@ pub fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
 
 /// Returns the delay sampler for a link whose ends may be in different zones. `inside` is the delay
 /// within a zone.
-pub fn link(network: &NetworkConfig, inside: &DelayDistribution) -> DelaySampler {
+pub(crate) fn link(network: &NetworkConfig, inside: &DelayDistribution) -> DelaySampler {
     match &network.between_zones {
         Some(between) => inside.sampler().with_cross_zone(between.sampler()),
         None => inside.sampler(),
@@ -131,7 +135,7 @@ pub fn link(network: &NetworkConfig, inside: &DelayDistribution) -> DelaySampler
 }
 
 /// Returns how arriving requests are split among the load balancers.
-pub fn split(scenario: &Scenario) -> TrafficSplit {
+pub(crate) fn split(scenario: &Scenario) -> TrafficSplit {
     let nodes = &scenario.nodes;
     let weights = |traffic| scenario.node_weights(traffic);
     let even = || vec![1.0; nodes.count as usize];

@@ -46,7 +46,7 @@ const ARRIVALS_PER_SLOT: f64 = 5.0;
 
 /// Returns whether the fleet is small enough for the event loop and uses only features that it
 /// supports.
-pub fn supports(scenario: &Scenario, setup: &RunParams) -> bool {
+pub(crate) fn supports(scenario: &Scenario, setup: &RunParams) -> bool {
     setup.plan.nodes.is_empty()
         && setup.plan.links.is_empty()
         && !setup.needs.uses_load_signals()
@@ -57,7 +57,7 @@ pub fn supports(scenario: &Scenario, setup: &RunParams) -> bool {
 
 /// Returns whether the event loop can use its fast path, provided that the request rules allow it.
 /// Attempts must arrive in the order of sending, at servers that have no events of their own.
-pub fn supports_fast_path(scenario: &Scenario, setup: &RunParams) -> bool {
+pub(crate) fn supports_fast_path(scenario: &Scenario, setup: &RunParams) -> bool {
     !setup.all_servers_need_event_model
         && !scenario.needs_event_model(&setup.policy)
         && setup.node_server.constant_ns().is_some()
@@ -66,12 +66,12 @@ pub fn supports_fast_path(scenario: &Scenario, setup: &RunParams) -> bool {
 
 /// The state of the event loop between its steps.
 #[derive(Resource, Debug)]
-pub struct EventLoop {
+pub(crate) struct EventLoop {
     /// A lower bound for the time of the next event or control step.
-    pub next_ns: Nanos,
+    pub(crate) next_ns: Nanos,
     /// On the fast path, the attempts that arrive after the next control step. Each is preceded by
     /// its arrival time, and they are in that order.
-    pub sent: VecDeque<(Nanos, Dispatch)>,
+    pub(crate) sent: VecDeque<(Nanos, Dispatch)>,
     /// The slot of the timing wheels after the one that is open.
     next_slot: u64,
     /// The shortest network delay.
@@ -88,7 +88,7 @@ pub struct EventLoop {
 impl EventLoop {
     /// Creates the event loop, and changes `setup.ticks` to the slot length of the timing wheels.
     /// A slot holds several requests, so a message can arrive in the slot in which it was sent.
-    pub fn new(scenario: &Scenario, setup: &mut RunParams) -> Self {
+    pub(crate) fn new(scenario: &Scenario, setup: &mut RunParams) -> Self {
         let arrivals = if setup.needs_general_loop {
             ARRIVALS_PER_SLOT
         } else {
@@ -115,7 +115,7 @@ impl EventLoop {
     }
 
     /// Queues a request from the calling tier for `node`.
-    pub fn push_call(&mut self, node: u32, call: Arrival) {
+    pub(crate) fn push_call(&mut self, node: u32, call: Arrival) {
         let order = |call: &Arrival| (call.at_ns, call.session, call.demand);
         if self
             .calls
@@ -131,7 +131,7 @@ impl EventLoop {
     }
 
     /// Records that `node` has work to do at `at_ns`.
-    pub fn wake_node(&mut self, node: u32, at_ns: Nanos) {
+    pub(crate) fn wake_node(&mut self, node: u32, at_ns: Nanos) {
         if at_ns < self.next_wakeup.0 {
             self.next_wakeup = (at_ns, node);
         }
@@ -171,7 +171,7 @@ type PeerData = (
 
 /// Everything that the event loop fetches from the world.
 #[derive(SystemParam)]
-pub struct EventLoopParams<'w, 's> {
+pub(crate) struct EventLoopParams<'w, 's> {
     setup: ResMut<'w, RunParams>,
     clock: ResMut<'w, Clock>,
     next_due: ResMut<'w, NextDue>,
@@ -189,17 +189,17 @@ pub struct EventLoopParams<'w, 's> {
 }
 
 /// A fleet that the event loop has borrowed: its resources, and its components as slices.
-pub struct EventLoopFleet<'w> {
+pub(crate) struct EventLoopFleet<'w> {
     /// The parameters of the run.
-    pub setup: &'w mut RunParams,
+    pub(crate) setup: &'w mut RunParams,
     /// The current tick.
-    pub clock: &'w mut Clock,
+    pub(crate) clock: &'w mut Clock,
     /// When the next control step is due.
-    pub next_due: &'w mut NextDue,
+    pub(crate) next_due: &'w mut NextDue,
     /// The state that the event loop keeps between steps.
-    pub event_loop: &'w mut EventLoop,
+    pub(crate) event_loop: &'w mut EventLoop,
     /// The buffers of the only task.
-    pub workers: &'w mut Workers,
+    pub(crate) workers: &'w mut Workers,
     links: &'w Links,
     statuses: &'w mut NodeStatuses,
     actual: &'w mut ActualState,
@@ -209,18 +209,18 @@ pub struct EventLoopFleet<'w> {
     recorders: &'w mut Recorders,
 
     /// The servers, in a single shard.
-    pub servers: &'w mut [Servers],
+    pub(crate) servers: &'w mut [Servers],
     responses: &'w mut [Responses],
     heartbeats: &'w mut [Heartbeats],
 
     /// When each node next has work to do.
-    pub wakeups: &'w mut [NextWakeup],
+    pub(crate) wakeups: &'w mut [NextWakeup],
     views: &'w mut [View],
     indexes: &'w mut [PolicyState],
     /// The request source of each node.
-    pub traffic: &'w mut [Traffic],
+    pub(crate) traffic: &'w mut [Traffic],
     /// The open requests of each node.
-    pub in_flight: &'w mut [InFlight],
+    pub(crate) in_flight: &'w mut [InFlight],
     health: &'w mut [HealthMonitor],
     streams: &'w mut [NodeStreams],
     counters: &'w mut [NodeCounters],
@@ -232,7 +232,7 @@ pub struct EventLoopFleet<'w> {
 
 impl<'w> EventLoopFleet<'w> {
     /// Turns the system parameters into plain references and slices.
-    pub fn new(params: EventLoopParams<'w, '_>) -> Self {
+    pub(crate) fn new(params: EventLoopParams<'w, '_>) -> Self {
         let (servers, responses, heartbeats) = columns(params.shards);
         let (
             (wakeups, views, indexes, traffic, in_flight, health, streams, counters),
@@ -270,7 +270,7 @@ impl<'w> EventLoopFleet<'w> {
     }
 
     /// Runs the equivalent of the control schedule, if it is due.
-    pub fn run_control(&mut self) {
+    pub(crate) fn run_control(&mut self) {
         if !self.clock.control_is_due {
             return;
         }
@@ -369,7 +369,7 @@ impl<'w> EventLoopFleet<'w> {
     }
 
     /// Moves the clock to the next control step. Returns false if the run has ended.
-    pub fn advance_clock(&mut self) -> bool {
+    pub(crate) fn advance_clock(&mut self) -> bool {
         self.clock.advance(self.setup, self.next_due, self.counters);
         !self.clock.is_finished
     }

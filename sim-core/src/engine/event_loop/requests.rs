@@ -15,7 +15,7 @@ impl EventLoopFleet<'_> {
     ///
     /// In a multi-tier run, it also stops at `until_ns`, after which another fleet can affect this
     /// one. It likewise stops one network delay after it has produced a message for another fleet.
-    pub fn run_requests(&mut self, until_ns: Nanos) {
+    pub(crate) fn run_requests(&mut self, until_ns: Nanos) {
         if self.setup.needs_general_loop {
             self.run_general_loop(until_ns);
         } else {

@@ -10,7 +10,7 @@ use crate::node::statuses::{MembershipChange, NodeStatuses};
 
 /// Tracks each membership change until all nodes know about it.
 #[derive(Clone, Debug, Default)]
-pub struct Agreement {
+pub(crate) struct Agreement {
     /// The changes that are not known yet, each with the first node that may not have seen it.
     pending: Vec<(MembershipChange, u32)>,
     result: MembershipResult,
@@ -18,7 +18,7 @@ pub struct Agreement {
 
 impl Agreement {
     /// Starts to track a change. It supersedes any pending change of the same node.
-    pub fn expect(&mut self, new: MembershipChange) {
+    pub(crate) fn expect(&mut self, new: MembershipChange) {
         self.pending.retain(|(change, _)| {
             let is_superseded = change.node == new.node;
             self.result.changes_missed += u64::from(is_superseded && !change.is_initial);
@@ -28,7 +28,7 @@ impl Agreement {
     }
 
     /// Records the changes that all nodes have seen by `quantum`.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -70,7 +70,7 @@ impl Agreement {
     }
 
     /// Returns the result. Changes that are still pending count as missed.
-    pub fn finish(mut self) -> MembershipResult {
+    pub(crate) fn finish(mut self) -> MembershipResult {
         let missed = self
             .pending
             .iter()

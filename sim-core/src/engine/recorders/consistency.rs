@@ -26,7 +26,7 @@ const UNKNOWN: u32 = u32::MAX;
 
 /// Measures the divergence and the convergence time of the nodes' views.
 #[derive(Clone, Debug, Default)]
-pub struct Consistency {
+pub(crate) struct Consistency {
     result: ConsistencyResult,
     watches: Vec<Watch>,
 }
@@ -86,7 +86,7 @@ impl Consistency {
 
     /// Starts to watch a few servers. `held(node, server)` returns the version that a node holds,
     /// or `None` if the node is down or does not know the server.
-    pub fn watch(
+    pub(crate) fn watch(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -116,7 +116,7 @@ impl Consistency {
     /// Advances the watches. `newest(server)` returns the version of the server's latest heartbeat,
     /// which is ignored with an oracle because it uses higher versions. `held(node, server)`
     /// returns the version that a node holds.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -153,7 +153,7 @@ impl Consistency {
     }
 
     /// Returns the result, including the number of heartbeats that had not reached all nodes.
-    pub fn finish(self) -> ConsistencyResult {
+    pub(crate) fn finish(self) -> ConsistencyResult {
         let unfinished = self
             .watches
             .iter()

@@ -16,9 +16,9 @@ use crate::util::time::{Nanos, SECOND};
 
 /// Produces one [`Frame`] per interval.
 #[derive(Clone, Debug)]
-pub struct FrameRecorder {
+pub(crate) struct FrameRecorder {
     /// The length of an interval, in quanta.
-    pub quanta: u64,
+    pub(crate) quanta: u64,
     start_ns: Nanos,
     /// The request counts at the start of the interval.
     counts: Counts,
@@ -33,7 +33,7 @@ pub struct FrameRecorder {
 
 impl FrameRecorder {
     /// Creates a recorder. `interval_ns` must be a positive multiple of the quantum.
-    pub fn new(setup: &RunParams, interval_ns: Nanos) -> Self {
+    pub(crate) fn new(setup: &RunParams, interval_ns: Nanos) -> Self {
         let quanta = interval_ns / setup.ticks.quantum_ns;
         assert!(quanta > 0, "a frame is at least a quantum long");
         Self {
@@ -48,7 +48,7 @@ impl FrameRecorder {
 
     /// Ends an interval and returns its frame. `latencies` has all requests that have ended since
     /// the run began. `sent` has the node and arrival time of the open requests that no node holds.
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         setup: &RunParams,
         now_ns: Nanos,

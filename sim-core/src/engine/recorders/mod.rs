@@ -21,39 +21,39 @@ use crate::util::time::Nanos;
 
 use agreement::Agreement;
 use consistency::Consistency;
-pub use frames::FrameRecorder;
+pub(crate) use frames::FrameRecorder;
 
 /// The approximate number of (node, server) pairs in one sample of the views.
 const VIEW_SAMPLES: u32 = 4_096;
 
 /// The state of one node when a sample is taken.
 #[derive(Clone, Copy)]
-pub struct NodeSample<'a> {
+pub(crate) struct NodeSample<'a> {
     /// What the node knows about the servers.
-    pub view: &'a View,
+    pub(crate) view: &'a View,
     /// What the node knows about the other nodes.
-    pub cluster: &'a ClusterView,
+    pub(crate) cluster: &'a ClusterView,
     /// The node's cumulative counters.
-    pub counters: &'a NodeCounters,
+    pub(crate) counters: &'a NodeCounters,
     /// The number of requests that wait at the node.
-    pub queued: usize,
+    pub(crate) queued: usize,
 }
 
 /// The result so far, and the state of the measurements that are in progress.
 #[derive(Resource, Clone, Debug, Default)]
 pub struct Recorders {
     /// The parts of the result that are recorded during the run.
-    pub result: RunResult,
+    pub(crate) result: RunResult,
     /// The cumulative counts at the last sample of the time series.
     totals: SeriesBin,
     /// The cumulative latencies at the last sample.
     latencies: CoarseHistogram,
     /// Measures how much the views of the nodes differ.
-    pub consistency: Consistency,
+    pub(crate) consistency: Consistency,
     /// Measures how quickly membership changes spread.
-    pub agreement: Agreement,
+    pub(crate) agreement: Agreement,
     /// The frame recorder, or `None` unless the caller asked for frames.
-    pub frames: Option<FrameRecorder>,
+    pub(crate) frames: Option<FrameRecorder>,
     /// The largest fraction of attempts that one server received in any heartbeat interval since
     /// the last sample, in parts per million.
     herd_max_ppm: u64,
@@ -62,7 +62,13 @@ pub struct Recorders {
 impl Recorders {
     /// Records one heartbeat interval, in which the busiest server got `busiest` of `total`
     /// attempts.
-    pub fn record_herding(&mut self, setup: &RunParams, at_ns: Nanos, busiest: u32, total: u64) {
+    pub(crate) fn record_herding(
+        &mut self,
+        setup: &RunParams,
+        at_ns: Nanos,
+        busiest: u32,
+        total: u64,
+    ) {
         let Some(share_ppm) = (u64::from(busiest) * 1_000_000).checked_div(total) else {
             return;
         };
@@ -75,7 +81,7 @@ impl Recorders {
 
     /// Adds an interval to the time series. `latencies` has all requests that have ended since the
     /// run began.
-    pub fn sample(
+    pub(crate) fn sample(
         &mut self,
         setup: &RunParams,
         quantum: u64,

@@ -5,7 +5,7 @@ use crate::server::ServerSnapshot;
 
 /// Adds one sample to `result`: the ratio of the highest load to the mean, and whether a request is
 /// queued while another server has a free slot. Only servers that accept new requests count.
-pub fn record(servers: &[ServerSnapshot], result: &mut SpreadResult) {
+pub(crate) fn record(servers: &[ServerSnapshot], result: &mut SpreadResult) {
     let servers = servers.iter().filter(|server| server.takes_requests());
     let loads = servers
         .clone()

@@ -3,7 +3,7 @@
 use super::prelude::*;
 
 /// Moves the [`Clock`] to the next tick in which a schedule is due, or ends the run.
-pub fn advance_clock(
+pub(crate) fn advance_clock(
     setup: Res<RunParams>,
     mut clock: ResMut<Clock>,
     mut next_due: ResMut<NextDue>,

@@ -8,7 +8,7 @@ use crate::node::counters::WorkerBuffers;
 
 /// Delivers the attempts that arrive in this tick to their servers, runs the servers to the end of
 /// the tick, and hands the responses that arrive now to [`super::selection`]. Parallel over shards.
-pub fn completion(
+pub(crate) fn completion(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,

@@ -11,13 +11,13 @@ use crate::node::traffic::Arrival;
 use crate::util::time::Nanos;
 
 /// Returns whether a node can be down at some time.
-pub fn is_needed(setup: &RunParams) -> bool {
+pub(crate) fn is_needed(setup: &RunParams) -> bool {
     !setup.plan.nodes.is_empty()
 }
 
 /// Moves the arrivals of this tick from nodes that are down into the [`Traffic`] of other nodes,
 /// where [`super::selection`] treats them like any other arrival.
-pub fn failover(
+pub(crate) fn failover(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     mut statuses: ResMut<NodeStatuses>,

@@ -11,13 +11,13 @@ use crate::node::gossip::GossipMessage;
 use crate::node::peer_messages::{Envelope, Payload, Transmission};
 
 /// Returns whether the nodes send each other messages, for gossip or for membership.
-pub const fn is_needed(setup: &RunParams) -> bool {
+pub(crate) const fn is_needed(setup: &RunParams) -> bool {
     setup.has_peer_messages
 }
 
 /// Lets each node process the messages that have arrived and start a gossip round if one is due,
 /// then routes the new messages to their inboxes. Parallel over nodes.
-pub fn gossip(
+pub(crate) fn gossip(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
@@ -47,7 +47,7 @@ pub fn gossip(
 }
 
 /// The body of [`gossip`]. Returns the next quantum with a message, a round or a probe.
-pub fn exchange_messages(
+pub(crate) fn exchange_messages(
     setup: &RunParams,
     quantum: u64,
     links: &Links,
@@ -196,7 +196,7 @@ fn send(context: &mut PeerContext<'_>, config: &GossipConfig, to: u32, message: 
 
 /// Draws the peers of `node` for one round: from the members that it believes to be alive, or from
 /// all other nodes if the scenario has no membership protocol.
-pub fn draw_peers(
+pub(crate) fn draw_peers(
     setup: &RunParams,
     config: &GossipConfig,
     node: u32,

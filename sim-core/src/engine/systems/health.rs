@@ -9,7 +9,7 @@ use crate::node::health::detection::ControlStep;
 
 /// Runs the health monitor of each node that has new information or an expired timer. Parallel over
 /// nodes.
-pub fn health(
+pub(crate) fn health(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
@@ -41,7 +41,7 @@ pub fn health(
 }
 
 /// The body of [`health`]. Returns the next quantum in which a health timer expires.
-pub fn apply_health_rules(
+pub(crate) fn apply_health_rules(
     setup: &RunParams,
     quantum: u64,
     links: &Links,

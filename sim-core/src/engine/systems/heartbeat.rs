@@ -14,7 +14,7 @@ use crate::util::ids::ServerId;
 ///
 /// It writes to [`Servers`] because taking a snapshot brings a server up to date, and to
 /// [`Responses`] because some policies get load signals along with heartbeats.
-pub fn heartbeat(
+pub(crate) fn heartbeat(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     parallelism: Res<Parallelism>,
@@ -26,7 +26,7 @@ pub fn heartbeat(
 }
 
 /// The body of [`heartbeat`]. Returns the next quantum in which a heartbeat is sent or arrives.
-pub fn send_heartbeats(
+pub(crate) fn send_heartbeats(
     setup: &RunParams,
     quantum: u64,
     parallelism: &Parallelism,

@@ -14,7 +14,7 @@ use crate::util::ids::ServerId;
 
 /// Merges the heartbeats of this quantum into every [`View`], and passes each change on to the
 /// node's policy and to its gossip log. Parallel over nodes.
-pub fn merge(
+pub(crate) fn merge(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
@@ -43,7 +43,7 @@ pub fn merge(
 }
 
 /// The body of [`merge`]. Returns the next quantum in which service discovery announces a server.
-pub fn merge_heartbeats(
+pub(crate) fn merge_heartbeats(
     setup: &RunParams,
     clock: &Clock,
     links: &Links,
@@ -113,7 +113,7 @@ pub fn merge_heartbeats(
 /// Merges `heartbeats` into one view. Notifies `policy` and `on_change` of each heartbeat that is
 /// newer than what the view held.
 #[inline]
-pub fn merge_into_view<P: Policy + ?Sized>(
+pub(crate) fn merge_into_view<P: Policy + ?Sized>(
     view: &mut View,
     policy: &mut P,
     heartbeats: &[Heartbeat],

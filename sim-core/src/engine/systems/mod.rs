@@ -11,30 +11,30 @@
 )]
 
 // The control schedule.
-pub mod gossip;
-pub mod health;
-pub mod heartbeat;
-pub mod merge;
-pub mod node_faults;
-pub mod oracle;
-pub mod sampling;
-pub mod server_faults;
-pub mod sessions;
+pub(crate) mod gossip;
+pub(crate) mod health;
+pub(crate) mod heartbeat;
+pub(crate) mod merge;
+pub(crate) mod node_faults;
+pub(crate) mod oracle;
+pub(crate) mod sampling;
+pub(crate) mod server_faults;
+pub(crate) mod sessions;
 
 // The request schedule.
-pub mod completion;
-pub mod failover;
-pub mod selection;
-pub mod trace;
+pub(crate) mod completion;
+pub(crate) mod failover;
+pub(crate) mod selection;
+pub(crate) mod trace;
 
 // After both schedules.
-pub mod advance_clock;
+pub(crate) mod advance_clock;
 
 /// The imports that nearly every system needs.
 mod prelude {
-    pub use bevy_ecs::prelude::{Query, Res, ResMut};
+    pub(crate) use bevy_ecs::prelude::{Query, Res, ResMut};
 
-    pub use crate::engine::columns::{columns, for_each_chunk, for_each_row};
-    pub use crate::engine::components::*;
-    pub use crate::engine::resources::*;
+    pub(crate) use crate::engine::columns::{columns, for_each_chunk, for_each_row};
+    pub(crate) use crate::engine::components::*;
+    pub(crate) use crate::engine::resources::*;
 }

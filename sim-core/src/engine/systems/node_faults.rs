@@ -15,13 +15,13 @@ use crate::node::{service_discovery, subset};
 use crate::util::ids::NodeId;
 
 /// Returns whether nodes, network links or subsets can change during the run.
-pub fn is_needed(setup: &RunParams) -> bool {
+pub(crate) fn is_needed(setup: &RunParams) -> bool {
     !setup.plan.nodes.is_empty() || !setup.plan.links.is_empty() || setup.subset.is_some()
 }
 
 /// Applies the node changes and partitions that are due, and recomputes the subsets if servers
 /// were added or removed.
-pub fn node_faults(
+pub(crate) fn node_faults(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     actual: Res<ActualState>,
@@ -104,7 +104,7 @@ pub fn node_faults(
 
 /// Recomputes the subset of each running node if servers join or leave in `quantum`. This is the
 /// only part of [`node_faults`] that the event loop needs.
-pub fn update_subsets(
+pub(crate) fn update_subsets(
     setup: &RunParams,
     quantum: u64,
     nodes: (

@@ -14,13 +14,13 @@ use crate::util::ids::ServerId;
 const ORACLE_VERSION: u64 = u32::MAX as u64 - 1;
 
 /// Returns whether the scenario uses the oracle view.
-pub const fn is_needed(setup: &RunParams) -> bool {
+pub(crate) const fn is_needed(setup: &RunParams) -> bool {
     setup.reports.oracle
 }
 
 /// Writes the true state of each server that has changed into every view, on every boundary.
 /// Parallel over nodes.
-pub fn oracle(
+pub(crate) fn oracle(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     parallelism: Res<Parallelism>,
@@ -42,7 +42,7 @@ pub fn oracle(
 }
 
 /// The body of [`oracle`]. Returns the next quantum.
-pub fn reveal_servers(
+pub(crate) fn reveal_servers(
     setup: &RunParams,
     quantum: u64,
     parallelism: &Parallelism,

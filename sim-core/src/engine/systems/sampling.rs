@@ -10,7 +10,7 @@ use crate::util::ids::ServerId;
 
 /// Records what is due: the busiest server's share of a heartbeat interval, the convergence of
 /// views and of membership, the time series, and frames if the caller asked for them.
-pub fn sampling(
+pub(crate) fn sampling(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     mut statuses: ResMut<NodeStatuses>,

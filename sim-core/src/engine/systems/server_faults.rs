@@ -5,13 +5,13 @@ use crate::engine::autoscale::Autoscaler;
 use crate::model::result::ServerCondition;
 
 /// Returns whether a fault or an autoscaler can change a server.
-pub fn is_needed(setup: &RunParams) -> bool {
+pub(crate) fn is_needed(setup: &RunParams) -> bool {
     !setup.plan.servers.is_empty() || !setup.scaled.is_empty()
 }
 
 /// Adds the decisions of the autoscalers to the fault schedule in [`RunParams`], then applies the
 /// server changes that are due.
-pub fn server_faults(
+pub(crate) fn server_faults(
     mut setup: ResMut<RunParams>,
     clock: Res<Clock>,
     mut faults: ResMut<ServerFaults>,
@@ -23,7 +23,7 @@ pub fn server_faults(
 }
 
 /// The body of [`server_faults`]. Returns the next quantum with a change or a scaling decision.
-pub fn change_servers(
+pub(crate) fn change_servers(
     setup: &mut RunParams,
     quantum: u64,
     faults: &mut ServerFaults,

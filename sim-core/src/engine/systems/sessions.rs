@@ -4,13 +4,13 @@ use super::prelude::*;
 use crate::node::sessions::deliver_cookies;
 
 /// Returns whether the workload has sessions.
-pub const fn is_needed(setup: &RunParams) -> bool {
+pub(crate) const fn is_needed(setup: &RunParams) -> bool {
     setup.workload.sessions.is_some()
 }
 
 /// Updates the cookies of the clients from the responses since the last control step. All nodes
 /// read the cookies, so they change only here, on a boundary.
-pub fn sessions(
+pub(crate) fn sessions(
     setup: Res<RunParams>,
     mut cookies: ResMut<LastServers>,
     nodes: Query<(&mut InFlight, &mut NodeCounters)>,
@@ -19,7 +19,7 @@ pub fn sessions(
 }
 
 /// The body of [`sessions`].
-pub fn update_cookies(
+pub(crate) fn update_cookies(
     setup: &RunParams,
     cookies: &mut LastServers,
     (in_flight, counters): (&mut [InFlight], &mut [NodeCounters]),

@@ -4,12 +4,12 @@ use super::prelude::*;
 use crate::config::Arrivals;
 
 /// Returns whether the scenario replays a trace.
-pub const fn is_needed(setup: &RunParams) -> bool {
+pub(crate) const fn is_needed(setup: &RunParams) -> bool {
     matches!(setup.workload.arrivals, Arrivals::Trace(_))
 }
 
 /// Reads the requests of the current tick from the trace and distributes them to the nodes.
-pub fn trace(
+pub(crate) fn trace(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     mut feed: ResMut<TraceFeed>,

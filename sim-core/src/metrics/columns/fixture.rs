@@ -9,7 +9,7 @@ use crate::util::histogram::LatencyHistogram;
 use crate::util::time::{MILLISECOND, SECOND};
 
 /// Returns a 10 s scenario without warm-up. Two servers have 2 slots each, and one has 4.
-pub fn scenario() -> Scenario {
+pub(crate) fn scenario() -> Scenario {
     let mut scenario = crate::tests::base_scenario_with(
         "duration = '10s'
          engine.quantum = '1ms'
@@ -32,7 +32,7 @@ pub fn scenario() -> Scenario {
 }
 
 /// Returns a run with 1,000 requests, of which 990 succeed after 1 ms to 990 ms.
-pub fn result() -> RunResult {
+pub(crate) fn result() -> RunResult {
     let mut latency = LatencyHistogram::default();
     (1..=990).for_each(|ms| _ = latency.record(ms * MILLISECOND));
     let latency_sum_ns = 990 * 991 / 2 * u128::from(MILLISECOND);

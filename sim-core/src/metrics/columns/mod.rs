@@ -29,7 +29,7 @@ pub use zones::{ZoneMetrics, zones};
 /// Size of a heartbeat on the wire, in bytes: server ID 4, incarnation 4, sequence number 8, send
 /// time 8, active requests 4, waiting requests 4, capacity 4, mean latency 8, and 28 for the IPv4
 /// and UDP headers.
-pub const HEARTBEAT_BYTES: u64 = 72;
+pub(crate) const HEARTBEAT_BYTES: u64 = 72;
 
 /// A CSV column that identifies or describes a row, rather than holding a metric.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +98,7 @@ impl MetricId {
     }
 
     /// Returns whether this is a percentile of the time to the first token.
-    pub fn is_time_to_first_token(self) -> bool {
+    pub(crate) fn is_time_to_first_token(self) -> bool {
         matches!(
             self,
             Self::FirstTokenMsP50 | Self::FirstTokenMsP90 | Self::FirstTokenMsP99
@@ -132,7 +132,7 @@ pub struct MetricRef<'a> {
     /// Identifies what is measured.
     pub id: MetricId,
     /// The dependency or request kind that is measured, or `None` for the front tier.
-    pub scope: Option<&'a str>,
+    pub(crate) scope: Option<&'a str>,
 }
 
 impl<'a> MetricRef<'a> {

@@ -31,7 +31,7 @@ pub enum Overflow {
 
 /// The state of the load bound at one load balancer.
 #[derive(Clone, Debug)]
-pub struct LoadBound {
+pub(crate) struct LoadBound {
     /// The `hash_balance_factor` in percent, at least 100.
     factor: u32,
     overflow: Overflow,
@@ -53,7 +53,7 @@ pub struct LoadBound {
 
 impl LoadBound {
     /// Creates a bound with no usable servers and no requests in flight.
-    pub fn new(factor: u32, overflow: Overflow, weights: &Arc<[f64]>) -> Self {
+    pub(crate) fn new(factor: u32, overflow: Overflow, weights: &Arc<[f64]>) -> Self {
         Self {
             factor,
             overflow,
@@ -68,17 +68,17 @@ impl LoadBound {
     }
 
     /// Counts a request that was sent.
-    pub const fn record_send(&mut self) {
+    pub(crate) const fn record_send(&mut self) {
         self.in_flight += 1;
     }
 
     /// Counts a request that has ended.
-    pub const fn record_end(&mut self) {
+    pub(crate) const fn record_end(&mut self) {
         self.in_flight -= 1;
     }
 
     /// Marks a server as usable or not. Returns whether that was a change.
-    pub fn set_usable(&mut self, server: u32, is_usable: bool) -> bool {
+    pub(crate) fn set_usable(&mut self, server: u32, is_usable: bool) -> bool {
         let has_changed =
             std::mem::replace(&mut self.usable[server as usize], is_usable) != is_usable;
         if has_changed {
@@ -94,7 +94,7 @@ impl LoadBound {
 
     /// A quick, conservative test: returns whether a server with `in_flight` requests has room even
     /// if all servers are usable, which gives it the fewest slots.
-    pub fn has_room(&self, server: u32, in_flight: u32) -> bool {
+    pub(crate) fn has_room(&self, server: u32, in_flight: u32) -> bool {
         let in_flight = f64::from(in_flight);
         let fewest = self.slots() * self.weights[server as usize] / self.total_weight;
         match self.overflow {
@@ -107,7 +107,7 @@ impl LoadBound {
     ///
     /// `sequence` yields the servers in hash order, usable or not. `in_flight` returns the load
     /// balancer's in-flight requests to a server.
-    pub fn select(
+    pub(crate) fn select(
         &mut self,
         hash: u64,
         first: u32,

@@ -14,7 +14,7 @@ use crate::util::rng::mix;
 
 /// A Maglev lookup table.
 #[derive(Clone, Debug)]
-pub struct Maglev {
+pub(crate) struct Maglev {
     /// The server in each entry.
     entries: Vec<u32>,
 }
@@ -39,7 +39,7 @@ struct FillState {
 
 impl Maglev {
     /// Builds a table for servers with these positive weights. `size` must be prime.
-    pub fn new(weights: &[f64], size: u32, hasher: &Hasher) -> Self {
+    pub(crate) fn new(weights: &[f64], size: u32, hasher: &Hasher) -> Self {
         let size = u64::from(size);
         let heaviest = weights.iter().copied().fold(0.0, f64::max);
         let mut states: Vec<FillState> = (0..)
@@ -94,12 +94,12 @@ impl HashTable for Maglev {
 }
 
 /// Returns whether `number` is prime, by trial division.
-pub fn is_prime(number: u32) -> bool {
+pub(crate) fn is_prime(number: u32) -> bool {
     number >= 2 && (2..=number.isqrt()).all(|divisor| !number.is_multiple_of(divisor))
 }
 
 /// Returns the smallest prime that is at least `number`, or `None` if it does not fit into a `u32`.
-pub fn next_prime(number: u32) -> Option<u32> {
+pub(crate) fn next_prime(number: u32) -> Option<u32> {
     (number..=u32::MAX).find(|&candidate| is_prime(candidate))
 }
 

@@ -8,17 +8,17 @@
 //! The positions of the servers depend on the seed and the replication. All policies of a scenario
 //! therefore see the same positions, and their effect averages out over replications.
 
-pub mod bound;
-pub mod maglev;
-pub mod ring;
+pub(crate) mod bound;
+pub(crate) mod maglev;
+pub(crate) mod ring;
 
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use crate::util::rng::mix;
 
-pub use maglev::Maglev;
-pub use ring::Ring;
+pub(crate) use maglev::Maglev;
+pub(crate) use ring::Ring;
 
 /// The lookup table of a run, built by the first load balancer that needs it and shared by all.
 #[derive(Clone, Debug, Default)]
@@ -27,14 +27,17 @@ pub struct SharedTable(Arc<OnceLock<Arc<dyn Any + Send + Sync>>>);
 impl SharedTable {
     /// Returns the table, calling `build` if it does not exist yet. Every call must use the same
     /// type `T`, which holds because a run has one policy.
-    pub fn get_or_build<T: Send + Sync + 'static>(&self, build: impl FnOnce() -> T) -> Arc<T> {
+    pub(crate) fn get_or_build<T: Send + Sync + 'static>(
+        &self,
+        build: impl FnOnce() -> T,
+    ) -> Arc<T> {
         let table = self.0.get_or_init(|| Arc::new(build()));
         Arc::clone(table).downcast().expect("a run has one policy")
     }
 }
 
 /// A table that maps each hash to a sequence of servers.
-pub trait HashTable {
+pub(crate) trait HashTable {
     /// Returns the servers to try for `hash`, in order. Every server in the table appears at least
     /// once, and may repeat.
     fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_;
@@ -46,7 +49,7 @@ pub struct Hasher(u64);
 
 impl Hasher {
     /// Creates hash functions that differ for each `salt`.
-    pub const fn new(salt: u64) -> Self {
+    pub(crate) const fn new(salt: u64) -> Self {
         Self(mix(salt))
     }
 
@@ -58,7 +61,7 @@ impl Hasher {
 
     /// Returns the hash with index `number` of a server.
     #[inline]
-    pub const fn server(&self, server: u32, number: u64) -> u64 {
+    pub(crate) const fn server(&self, server: u32, number: u64) -> u64 {
         // This differs from `key`, so that no key always hashes exactly onto a server's point.
         mix(mix(((server as u64) << 32) ^ !self.0) ^ number)
     }

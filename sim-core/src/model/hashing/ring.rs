@@ -12,7 +12,7 @@ use super::{HashTable, Hasher};
 
 /// A consistent hashing ring.
 #[derive(Clone, Debug)]
-pub struct Ring {
+pub(crate) struct Ring {
     /// The hashes of the points, in ascending order.
     points: Vec<u64>,
     /// The server that owns each point.
@@ -21,7 +21,7 @@ pub struct Ring {
 
 impl Ring {
     /// Builds a ring of `minimum` to `maximum` points for servers with these positive weights.
-    pub fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: &Hasher) -> Self {
+    pub(crate) fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: &Hasher) -> Self {
         let total: f64 = weights.iter().sum();
         let lightest = weights.iter().copied().fold(f64::INFINITY, f64::min) / total;
         let scale = ((lightest * f64::from(minimum)).ceil() / lightest).min(f64::from(maximum));

@@ -17,11 +17,11 @@ const MIN_ENTRIES_TO_COMPACT: usize = 64;
 
 /// The heartbeats that changed the view of one node, which gossip passes on to its peers.
 #[derive(Clone, Debug, Default)]
-pub struct ChangeLog {
+pub(crate) struct ChangeLog {
     /// The live and dead entries, sorted by LSN.
-    pub entries: Vec<LogEntry>,
+    pub(crate) entries: Vec<LogEntry>,
     /// The LSN of the newest entry, or 0 if there has been none.
-    pub last_lsn: u64,
+    pub(crate) last_lsn: u64,
     /// The length at which the log is compacted next.
     compact_at: usize,
     /// The cached result of [`ChangeLog::snapshot`], and the last LSN at the time when it was
@@ -31,21 +31,26 @@ pub struct ChangeLog {
 
 /// One heartbeat in a [`ChangeLog`].
 #[derive(Clone, Copy, Debug)]
-pub struct LogEntry {
+pub(crate) struct LogEntry {
     /// The log sequence number.
-    pub lsn: u64,
+    pub(crate) lsn: u64,
     /// The peer that sent the heartbeat, unless it has restarted since. Deltas to that peer omit
     /// the entry.
-    pub from: Option<u32>,
+    pub(crate) from: Option<u32>,
     /// The heartbeat that changed the view.
-    pub heartbeat: Heartbeat,
+    pub(crate) heartbeat: Heartbeat,
 }
 
 impl ChangeLog {
     /// Appends a heartbeat that the view has just merged. `from` is the peer that sent it, if any,
     /// and `versions` are those of the view.
     #[inline]
-    pub fn push(&mut self, heartbeat: &Heartbeat, from: Option<u32>, versions: &ByServer<u32>) {
+    pub(crate) fn push(
+        &mut self,
+        heartbeat: &Heartbeat,
+        from: Option<u32>,
+        versions: &ByServer<u32>,
+    ) {
         self.last_lsn += 1;
         if self.entries.len() >= self.compact_at {
             self.compact(versions);
@@ -66,7 +71,7 @@ impl ChangeLog {
 
     /// Maps the live entries with an LSN above `after` through `pick`, oldest first, until there
     /// are `limit` results. Returns the results and the LSN of the last entry that was examined.
-    pub fn collect<T>(
+    pub(crate) fn collect<T>(
         &self,
         after: u64,
         versions: &ByServer<u32>,
@@ -87,7 +92,7 @@ impl ChangeLog {
     }
 
     /// Returns all live heartbeats. Messages share one copy until the log or the view changes.
-    pub fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Heartbeat]> {
+    pub(crate) fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Heartbeat]> {
         let is_current = |(all, last): &&(Arc<[Heartbeat]>, u64)| {
             *last == self.last_lsn && all.iter().all(|heartbeat| is_live(heartbeat, versions))
         };

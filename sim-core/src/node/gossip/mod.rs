@@ -29,8 +29,8 @@
 //! A merge keeps the higher of two versions, and every pair of nodes meets repeatedly. All views
 //! thus converge, provided that the loss rate is below 100%.
 
-pub mod log;
-pub mod rounds;
+pub(crate) mod log;
+pub(crate) mod rounds;
 #[cfg(test)]
 mod tests;
 
@@ -64,7 +64,7 @@ const DELTA_BYTES: u64 = 24;
 /// A message of the gossip protocol. Large parts are boxed because messages are moved several
 /// times.
 #[derive(Clone, Debug, PartialEq)]
-pub enum GossipMessage {
+pub(crate) enum GossipMessage {
     /// Announces how far the sender's log extends, so that the receiver can request a delta.
     Offer {
         /// The sender's incarnation.
@@ -93,7 +93,7 @@ pub enum GossipMessage {
 
 /// A summary of what the sender already has, from which the receiver builds a [`Delta`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct Digest {
+pub(crate) struct Digest {
     incarnation: u32,
     /// The receiver's incarnation, as far as the sender knows.
     seen_incarnation: u32,
@@ -107,7 +107,7 @@ pub struct Digest {
 
 /// The heartbeats that the receiver lacks, according to its [`Digest`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct Delta {
+pub(crate) struct Delta {
     incarnation: u32,
     /// The receiver's incarnation at the time when it requested this delta.
     requester_incarnation: u32,
@@ -129,7 +129,7 @@ impl GossipMessage {
     }
 
     /// Returns the size of the message on the wire, without packet headers.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let digest = match self {
             Self::Ask(digest) | Self::Syn(digest) | Self::Ack(_, digest) => {
                 DIGEST_BYTES + DIGEST_ENTRY_BYTES * digest.listed.len() as u64
@@ -141,7 +141,7 @@ impl GossipMessage {
     }
 
     /// Returns the heartbeats that the message carries.
-    pub fn heartbeats(&self) -> &[Heartbeat] {
+    pub(crate) fn heartbeats(&self) -> &[Heartbeat] {
         match self {
             Self::Full {
                 heartbeats: reports,
@@ -164,21 +164,21 @@ struct PeerProgress {
 
 /// The gossip state of one node.
 #[derive(Clone, Component, Debug)]
-pub struct GossipState {
+pub(crate) struct GossipState {
     /// The schedule of this node's gossip rounds.
-    pub rounds: GossipTimer,
+    pub(crate) rounds: GossipTimer,
     /// The heartbeats from servers that changed the view in the current control step and are not
     /// yet logged.
-    pub unlogged: Vec<Heartbeat>,
+    pub(crate) unlogged: Vec<Heartbeat>,
     incarnation: u32,
     /// The changes of the view, which are passed on to peers.
-    pub log: ChangeLog,
+    pub(crate) log: ChangeLog,
     peers: BTreeMap<u32, PeerProgress>,
 }
 
 impl GossipState {
     /// Creates the state of `node` at time 0 and schedules its first round.
-    pub fn new(setup: &RunParams, node: NodeId) -> Self {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Self {
         Self {
             rounds: GossipTimer::new(setup, node),
             unlogged: Vec::new(),
@@ -189,7 +189,7 @@ impl GossipState {
     }
 
     /// Clears the state after a restart. `incarnation` must be higher than all earlier ones.
-    pub fn reset(&mut self, setup: &RunParams, incarnation: u32, quantum: u64) {
+    pub(crate) fn reset(&mut self, setup: &RunParams, incarnation: u32, quantum: u64) {
         debug_assert!(incarnation > self.incarnation);
         self.incarnation = incarnation;
         self.log = ChangeLog::default();
@@ -198,20 +198,20 @@ impl GossipState {
     }
 
     /// Stops starting rounds until the next [`Self::reset`].
-    pub fn pause(&mut self) {
+    pub(crate) fn pause(&mut self) {
         self.rounds.due = None;
     }
 
     /// Removes the log entries of a server that the view has dropped. This is necessary because the
     /// server's versions may start over.
-    pub fn forget(&mut self, server: ServerId) {
+    pub(crate) fn forget(&mut self, server: ServerId) {
         self.log
             .entries
             .retain(|entry| entry.heartbeat.server != server.0);
     }
 
     /// Moves the heartbeats in [`Self::unlogged`] to the log. `versions` are those of the view.
-    pub fn log_merged(&mut self, versions: &ByServer<u32>) {
+    pub(crate) fn log_merged(&mut self, versions: &ByServer<u32>) {
         // The log must not depend on the order of merging.
         self.unlogged
             .sort_unstable_by_key(|heartbeat| (heartbeat.server, heartbeat.version));
@@ -221,7 +221,7 @@ impl GossipState {
     }
 
     /// Returns the first message of an exchange with `peer`.
-    pub fn start_exchange(
+    pub(crate) fn start_exchange(
         &mut self,
         config: &GossipConfig,
         peer: u32,
@@ -248,7 +248,7 @@ impl GossipState {
 
     /// Returns a message that asks `peer` for the heartbeats that this node lacks, regardless of
     /// the gossip mode.
-    pub fn pull_request(
+    pub(crate) fn pull_request(
         &mut self,
         config: &GossipConfig,
         peer: u32,
@@ -264,7 +264,7 @@ impl GossipState {
 
     /// Merges the heartbeats in a message from the peer `from` into `view`, and returns the reply,
     /// if any. Calls `on_change` for each server whose state changed.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         config: &GossipConfig,
         view: &mut View,

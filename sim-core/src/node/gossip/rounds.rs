@@ -9,17 +9,17 @@ use crate::util::ziggurat::Exponential;
 
 /// The gossip timer of one node.
 #[derive(Clone, Debug)]
-pub struct GossipTimer {
+pub(crate) struct GossipTimer {
     stream: SimRng,
     /// The exact time of the next round, before rounding to a quantum.
     due_ns: Nanos,
     /// The quantum of the next round. `None` if the node is down or gossip is disabled.
-    pub due: Option<u64>,
+    pub(crate) due: Option<u64>,
 }
 
 impl GossipTimer {
     /// Creates the timer of `node` and schedules its first round.
-    pub fn new(setup: &RunParams, node: NodeId) -> Self {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::Gossip, node);
         let mut rounds = Self {
             stream,
@@ -31,7 +31,7 @@ impl GossipTimer {
     }
 
     /// Schedules the first round of a node that starts in `quantum`.
-    pub fn restart(&mut self, setup: &RunParams, quantum: u64) {
+    pub(crate) fn restart(&mut self, setup: &RunParams, quantum: u64) {
         let Some(config) = &setup.gossip else { return };
         let now_ns = quantum * setup.ticks.quantum_ns;
         let next_ns = match config.rounds {
@@ -49,7 +49,7 @@ impl GossipTimer {
     }
 
     /// Schedules the round after the one that has just run in `quantum`.
-    pub fn advance(&mut self, setup: &RunParams, config: &GossipConfig, quantum: u64) {
+    pub(crate) fn advance(&mut self, setup: &RunParams, config: &GossipConfig, quantum: u64) {
         let gap_ns = if config.rounds == GossipRounds::Poisson {
             self.exponential_ns(config)
         } else if config.jitter > 0.0 {
@@ -69,7 +69,7 @@ impl GossipTimer {
 
     /// Draws up to `count` distinct numbers below `bound` with Floyd's algorithm (Bentley and Floyd
     /// 1987).
-    pub fn draw(&mut self, bound: u32, count: u32) -> Vec<u32> {
+    pub(crate) fn draw(&mut self, bound: u32, count: u32) -> Vec<u32> {
         let count = count.min(bound);
         let mut drawn = Vec::with_capacity(count as usize);
         for last in bound - count..bound {

@@ -16,7 +16,7 @@ use crate::util::time::Nanos;
 use crate::util::timing_wheel::TimingWheel;
 
 /// The traffic of one check. Each direction has 40 bytes of TCP/IP headers and one line of text.
-pub const CHECK_BYTES: u64 = 160;
+pub(crate) const CHECK_BYTES: u64 = 160;
 
 /// The number of the first check. Checks are numbered above attempts, so that simultaneous messages
 /// from one node have different numbers.
@@ -29,7 +29,7 @@ const FAILED_ROUND: u32 = 1;
 
 /// Schedules the health checks of one node and evaluates their results.
 #[derive(Clone, Debug)]
-pub struct HealthChecker {
+pub(crate) struct HealthChecker {
     node: u32,
     config: HealthChecks,
     stream: SimRng,
@@ -48,7 +48,7 @@ pub struct HealthChecker {
     rounds: [CheckRound; 2],
     /// The checks to send in this control step, each with its arrival time at the server. The
     /// caller drains the list.
-    pub outgoing: Vec<(Nanos, Dispatch)>,
+    pub(crate) outgoing: Vec<(Nanos, Dispatch)>,
 }
 
 /// The health check state of one server.
@@ -110,9 +110,9 @@ struct CheckTimer {
 
 /// The result of a health check, or the loss of the connection to a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CheckResult {
+pub(crate) struct CheckResult {
     /// The server that was checked.
-    pub server: ServerId,
+    pub(crate) server: ServerId,
     /// The number of the check, or 0 for a lost connection.
     number: u32,
     at_ns: Nanos,
@@ -122,14 +122,14 @@ pub struct CheckResult {
 
 impl CheckResult {
     /// Returns whether the check succeeded.
-    pub fn passed(&self) -> bool {
+    pub(crate) fn passed(&self) -> bool {
         self.status == Some(Status::Ok)
     }
 }
 
 impl HealthChecker {
     /// Creates the checker of `node` and schedules the first checks at a random phase.
-    pub fn new(setup: &RunParams, config: &HealthChecks, node: NodeId) -> Self {
+    pub(crate) fn new(setup: &RunParams, config: &HealthChecks, node: NodeId) -> Self {
         let mut checks = Self {
             node: node.0,
             config: *config,
@@ -165,7 +165,7 @@ impl HealthChecker {
     }
 
     /// Returns the next quantum after `quantum` in which there is a result or a timer to process.
-    pub fn next_due(&self, quantum: u64) -> Option<u64> {
+    pub(crate) fn next_due(&self, quantum: u64) -> Option<u64> {
         if self.has_results() {
             Some(quantum + 1)
         } else {
@@ -175,13 +175,13 @@ impl HealthChecker {
 
     /// Returns whether a check has ended or a server was marked as down since the last control
     /// step.
-    pub const fn has_results(&self) -> bool {
+    pub(crate) const fn has_results(&self) -> bool {
         !self.results.is_empty() || !self.marked_down.is_empty()
     }
 
     /// Records that outlier detection has marked a server as down. The server must pass its checks
     /// to return, as if it had failed them.
-    pub fn mark_down(&mut self, server: ServerId, at_ns: Nanos) {
+    pub(crate) fn mark_down(&mut self, server: ServerId, at_ns: Nanos) {
         self.servers[server.index()].streak = 0;
         self.marked_down.push((server, at_ns));
     }
@@ -212,7 +212,13 @@ impl HealthChecker {
     }
 
     /// Records the response to the check `number`. A late or outdated response is ignored.
-    pub fn on_response(&mut self, server: ServerId, number: u32, at_ns: Nanos, status: Status) {
+    pub(crate) fn on_response(
+        &mut self,
+        server: ServerId,
+        number: u32,
+        at_ns: Nanos,
+        status: Status,
+    ) {
         let state = &mut self.servers[server.index()];
         if state.in_flight == number && at_ns <= state.deadline_ns {
             state.in_flight = 0;
@@ -227,7 +233,7 @@ impl HealthChecker {
 
     /// Records that the connection to `server` was lost. This matters only with
     /// [`NextCheck::Reconnect`].
-    pub fn on_connection_lost(&mut self, server: ServerId, at_ns: Nanos) {
+    pub(crate) fn on_connection_lost(&mut self, server: ServerId, at_ns: Nanos) {
         if let NextCheck::Reconnect(_) = self.config.next {
             self.results.push(CheckResult {
                 server,
@@ -240,7 +246,7 @@ impl HealthChecker {
 
     /// Schedules the loss of the connection to a server that crashes in `quantum`, one network
     /// delay later. This matters only with [`NextCheck::Reconnect`].
-    pub fn on_server_crash(&mut self, setup: &RunParams, server: ServerId, quantum: u64) {
+    pub(crate) fn on_server_crash(&mut self, setup: &RunParams, server: ServerId, quantum: u64) {
         if let NextCheck::Reconnect(_) = self.config.next {
             let delay_ns = setup.to_node_ns(server.0, self.node, &mut self.stream);
             let reset_ns = quantum * setup.ticks.quantum_ns + delay_ns;
@@ -255,7 +261,7 @@ impl HealthChecker {
 
     /// Takes the results since the last control step, including timeouts, sorted by server. Call it
     /// before [`Self::send_due`] in each control step.
-    pub fn take_results(&mut self, setup: &RunParams, quantum: u64) -> Vec<CheckResult> {
+    pub(crate) fn take_results(&mut self, setup: &RunParams, quantum: u64) -> Vec<CheckResult> {
         for (server, at_ns) in std::mem::take(&mut self.marked_down) {
             let ServerCheckState {
                 in_flight, due_ns, ..
@@ -298,7 +304,7 @@ impl HealthChecker {
 
     /// Counts a result and schedules the next check. `is_down` says whether the checks currently
     /// mark the server as down. Returns the new value of `is_down` if it changes.
-    pub fn apply_result(
+    pub(crate) fn apply_result(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -373,7 +379,7 @@ impl HealthChecker {
     ///
     /// `is_down` returns whether the checks currently mark a server as down, or `None` if the
     /// server must not be checked.
-    pub fn send_due(
+    pub(crate) fn send_due(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -473,7 +479,12 @@ impl HealthChecker {
 
     /// Schedules an early check of a newly added server. Returns whether the server counts as down
     /// until it passes a check.
-    pub fn on_server_added(&mut self, setup: &RunParams, server: ServerId, quantum: u64) -> bool {
+    pub(crate) fn on_server_added(
+        &mut self,
+        setup: &RunParams,
+        server: ServerId,
+        quantum: u64,
+    ) -> bool {
         let state = &mut self.servers[server.index()];
         (state.is_new, state.streak) = (true, 0);
         if state.in_flight == 0
@@ -485,7 +496,7 @@ impl HealthChecker {
     }
 
     /// Clears the streaks and invalidates the checks in flight, because the node has stopped.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         for state in &mut self.servers {
             (state.streak, state.is_stale) = (0, state.in_flight != 0);
         }

@@ -26,27 +26,27 @@ use crate::util::time::Nanos;
 
 /// Collects the failure detection statistics of one node.
 #[derive(Clone, Debug, Default)]
-pub struct DetectionTracker {
+pub(crate) struct DetectionTracker {
     /// The crashes and recoveries that the node has not detected yet, by server ID.
-    pub pending: BTreeMap<u32, UndetectedChange>,
+    pub(crate) pending: BTreeMap<u32, UndetectedChange>,
     /// The earliest quantum in which a heartbeat timeout can reveal a pending crash.
-    pub next_timeout: Option<u64>,
+    pub(crate) next_timeout: Option<u64>,
     /// The value of [`View::changes`] at the last scan of `pending`. `None` forces a new scan.
     scanned_changes: Option<u64>,
     /// The start time of each ongoing false failure. A false failure from a heartbeat timeout is
     /// only entered when the server's state next changes.
     false_failure_since_ns: BTreeMap<u32, Nanos>,
     /// The quantum in which each server entered the node's subset, until its first heartbeat.
-    pub entered: BTreeMap<u32, u64>,
+    pub(crate) entered: BTreeMap<u32, u64>,
     /// The quantum in which the node last started.
-    pub started: u64,
+    pub(crate) started: u64,
     /// The statistics so far.
-    pub stats: DetectionTimes,
+    pub(crate) stats: DetectionTimes,
 }
 
 /// A crash or recovery that a node's view does not reflect yet.
 #[derive(Clone, Copy, Debug)]
-pub struct UndetectedChange {
+pub(crate) struct UndetectedChange {
     /// Whether the server came up, as opposed to going down.
     is_up: bool,
     /// When the change happened.
@@ -55,31 +55,31 @@ pub struct UndetectedChange {
 
 /// The context of one control step: its time and the true state of the fleet.
 #[derive(Clone, Copy)]
-pub struct ControlStep<'a> {
+pub(crate) struct ControlStep<'a> {
     /// The parameters of the run.
-    pub setup: &'a RunParams,
+    pub(crate) setup: &'a RunParams,
     /// Which servers are actually up.
-    pub actual: &'a ActualState,
+    pub(crate) actual: &'a ActualState,
     /// The active network partitions.
-    pub links: &'a Links,
+    pub(crate) links: &'a Links,
     /// The quantum that this step starts.
-    pub quantum: u64,
+    pub(crate) quantum: u64,
 }
 
 impl ControlStep<'_> {
     /// Returns the time of this control step.
-    pub fn now_ns(&self) -> Nanos {
+    pub(crate) fn now_ns(&self) -> Nanos {
         self.quantum * self.setup.ticks.quantum_ns
     }
 
     /// Returns whether `node` receives a connection reset from a server that has just gone down or
     /// come up. It does not if the server hangs or a partition blocks the reset.
-    pub fn resets_connections(&self, node: u32, server: ServerId) -> bool {
+    pub(crate) fn resets_connections(&self, node: u32, server: ServerId) -> bool {
         !self.actual.hangs(server) && !self.links.is_blocked_to_node(server.0, node)
     }
 
     /// Returns when a server times out if its last heartbeat was sent in the quantum `stamp`.
-    pub fn heartbeat_timeout_ns(&self, stamp: u32) -> Nanos {
+    pub(crate) fn heartbeat_timeout_ns(&self, stamp: u32) -> Nanos {
         u64::from(stamp).saturating_mul(self.setup.ticks.quantum_ns)
             + self.setup.heartbeat_timeout_ns
     }
@@ -92,7 +92,7 @@ impl ControlStep<'_> {
     }
 
     /// Returns the oldest heartbeat timestamp that has not timed out, in quanta.
-    pub fn oldest_live(&self) -> u32 {
+    pub(crate) fn oldest_live(&self) -> u32 {
         Freshness::on_boundary(self.setup, self.quantum).oldest_live(self.now_ns())
     }
 
@@ -104,7 +104,7 @@ impl ControlStep<'_> {
 impl DetectionTracker {
     /// Updates the statistics after a heartbeat was merged into `view`. `heard` is the server's
     /// state before the merge.
-    pub fn on_heartbeat(&mut self, now: &ControlStep<'_>, heard: &MergeRecord, view: &View) {
+    pub(crate) fn on_heartbeat(&mut self, now: &ControlStep<'_>, heard: &MergeRecord, view: &View) {
         let MergeRecord {
             server,
             reasons,
@@ -136,7 +136,7 @@ impl DetectionTracker {
 
     /// Begins or ends a false failure after the state of a server in `view` has changed. `before`
     /// is its previous state.
-    pub fn update_false_failure(
+    pub(crate) fn update_false_failure(
         &mut self,
         now: &ControlStep<'_>,
         before: &MergeRecord,
@@ -191,7 +191,7 @@ impl DetectionTracker {
     }
 
     /// Records the servers that have actually gone down or come up in this control step.
-    pub fn on_actual_changes(&mut self, now: &ControlStep<'_>, view: &View) {
+    pub(crate) fn on_actual_changes(&mut self, now: &ControlStep<'_>, view: &View) {
         for &(server, up) in &now.actual.changed {
             self.scanned_changes = None;
             self.resolve_pending(now, view, server);
@@ -226,7 +226,7 @@ impl DetectionTracker {
     }
 
     /// Records the pending crashes and recoveries that `view` now reflects.
-    pub fn observe(&mut self, now: &ControlStep<'_>, view: &View) {
+    pub(crate) fn observe(&mut self, now: &ControlStep<'_>, view: &View) {
         if self.scanned_changes == Some(view.changes())
             && self.next_timeout.is_none_or(|due| due > now.quantum)
         {
@@ -287,7 +287,7 @@ impl DetectionTracker {
     }
 
     /// Stops tracking a server that has left the node's subset.
-    pub fn forget(&mut self, at_ns: Nanos, server: ServerId) {
+    pub(crate) fn forget(&mut self, at_ns: Nanos, server: ServerId) {
         self.entered.remove(&server.0);
         self.pending.remove(&server.0);
         self.end_false_failure(at_ns, server);
@@ -295,7 +295,7 @@ impl DetectionTracker {
 
     /// Ends all false failures and clears everything but the statistics. Call it when the node
     /// stops or the run ends.
-    pub fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
+    pub(crate) fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
         let oldest_live = now.oldest_live();
         for (server, _) in view
             .states

@@ -4,12 +4,12 @@
 //! [`HealthMonitor`] combines these mechanisms. Its result is a set of reasons to exclude each
 //! server from selection, which it stores in the node's view.
 
-pub mod checks;
-pub mod detection;
-pub mod monitor;
-pub mod outlier_detection;
-pub mod pacing;
-pub mod slow_start;
-pub mod update_batching;
+pub(crate) mod checks;
+pub(crate) mod detection;
+pub(crate) mod monitor;
+pub(crate) mod outlier_detection;
+pub(crate) mod pacing;
+pub(crate) mod slow_start;
+pub(crate) mod update_batching;
 
-pub use monitor::{Blame, HealthMonitor};
+pub(crate) use monitor::{Blame, HealthMonitor};

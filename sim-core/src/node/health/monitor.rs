@@ -34,7 +34,7 @@ const HEALTH_REASONS: BlockReasons = BlockReasons::CHECKS_FAILED.with(BlockReaso
 
 /// Whether an abandoned attempt counts against its server in outlier detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blame {
+pub(crate) enum Blame {
     /// The attempt counts as a failure of its server.
     Server,
     /// The attempt does not count.
@@ -43,7 +43,7 @@ pub enum Blame {
 
 impl Blame {
     /// Returns [`Blame::Server`] if `condition` holds, and otherwise [`Blame::None`].
-    pub const fn server_if(condition: bool) -> Self {
+    pub(crate) const fn server_if(condition: bool) -> Self {
         if condition { Self::Server } else { Self::None }
     }
 }
@@ -57,41 +57,41 @@ enum ServerHealth {
 
 /// The health state of one node. Each optional mechanism is `None` unless the scenario uses it.
 #[derive(Component, Debug, Default)]
-pub struct HealthMonitor {
+pub(crate) struct HealthMonitor {
     /// The ID of the node.
-    pub node: u32,
+    pub(crate) node: u32,
     /// Active health checks.
-    pub checks: Option<HealthChecker>,
+    pub(crate) checks: Option<HealthChecker>,
     detector: Option<OutlierDetector>,
     /// The slow starts of servers that have recently become available.
-    pub slow_start: Option<SlowStarts>,
+    pub(crate) slow_start: Option<SlowStarts>,
     /// The limits on sending queued requests to recovered servers.
-    pub pacing: Option<Pacing>,
+    pub(crate) pacing: Option<Pacing>,
     batcher: Option<UpdateBatcher>,
     /// The servers that have left, each preceded by the quantum in which the view drops it.
     tombstones: BTreeSet<(u64, u32)>,
     /// Measures how quickly and how accurately the node detects failures.
-    pub tracker: DetectionTracker,
+    pub(crate) tracker: DetectionTracker,
     /// The servers that have become usable again. The caller passes them to the policy and clears
     /// the list.
-    pub readmitted: Vec<ServerId>,
+    pub(crate) readmitted: Vec<ServerId>,
     /// The servers that the view has dropped. The caller removes them from the gossip log and
     /// clears the list.
-    pub dropped: Vec<ServerId>,
+    pub(crate) dropped: Vec<ServerId>,
     /// The fraction of usable servers below which the node enters panic mode. 0 disables panic
     /// mode.
     panic_threshold: f64,
     /// Whether the node is in panic mode, in which it also uses servers that are unhealthy or whose
     /// heartbeats are overdue.
-    pub in_panic_mode: bool,
+    pub(crate) in_panic_mode: bool,
     /// Whether outlier detection has changed the state of a server since panic mode was last
     /// evaluated.
-    pub has_outlier_changes: bool,
+    pub(crate) has_outlier_changes: bool,
     subset: Option<Subset>,
     /// The node's connections to the servers.
-    pub connections: Option<Connections>,
+    pub(crate) connections: Option<Connections>,
     /// Whether the node is running, which includes a graceful shutdown.
-    pub is_running: bool,
+    pub(crate) is_running: bool,
 }
 
 /// Returns the planned bad requests whose client errors count as failures of their servers. The
@@ -111,7 +111,7 @@ fn client_errors(setup: &RunParams) -> &[Planned<u32>] {
 
 impl HealthMonitor {
     /// Creates the mechanisms that the scenario configures for `node`.
-    pub fn new(setup: &RunParams, node: NodeId) -> Self {
+    pub(crate) fn new(setup: &RunParams, node: NodeId) -> Self {
         let health = &setup.health;
         let checks = health
             .health_checks
@@ -146,7 +146,7 @@ impl HealthMonitor {
 
     /// Recomputes the node's subset and restricts `view` to it. Returns the servers that were
     /// removed from the subset.
-    pub fn select_subset(
+    pub(crate) fn select_subset(
         &mut self,
         setup: &RunParams,
         quantum: u64,
@@ -174,7 +174,7 @@ impl HealthMonitor {
     }
 
     /// Returns the first quantum after `quantum` in which [`Self::apply`] has scheduled work.
-    pub fn next_due(&self, setup: &RunParams, quantum: u64) -> Option<u64> {
+    pub(crate) fn next_due(&self, setup: &RunParams, quantum: u64) -> Option<u64> {
         let can_exclude = self.checks.is_some() || self.detector.is_some();
         let has_pending = !self.tracker.pending.is_empty() || !self.tombstones.is_empty();
         if !can_exclude && !has_pending && !self.has_outlier_changes {
@@ -213,7 +213,7 @@ impl HealthMonitor {
 
     /// Runs one control step: processes heartbeats, health checks and outlier detection, and
     /// updates `view`. While the node is down, only its timers advance.
-    pub fn apply(&mut self, now: &ControlStep<'_>, view: &mut View) {
+    pub(crate) fn apply(&mut self, now: &ControlStep<'_>, view: &mut View) {
         if self.is_running {
             for heard in view.take_merge_records() {
                 self.on_heartbeat(now, &heard, view);
@@ -248,7 +248,7 @@ impl HealthMonitor {
     }
 
     /// Returns whether the request path has left work for the next control step.
-    pub fn needs_control_step(&self) -> bool {
+    pub(crate) fn needs_control_step(&self) -> bool {
         self.has_outlier_changes || self.checks.as_ref().is_some_and(HealthChecker::has_results)
     }
 
@@ -285,7 +285,7 @@ impl HealthMonitor {
     }
 
     /// Returns the slow start weights, or `None` if no server is in slow start at `now_ns`.
-    pub fn slow_starts(&self, now_ns: Nanos) -> Option<&dyn view::SlowStart> {
+    pub(crate) fn slow_starts(&self, now_ns: Nanos) -> Option<&dyn view::SlowStart> {
         let starts = self
             .slow_start
             .as_ref()
@@ -456,7 +456,7 @@ impl HealthMonitor {
 
     /// Returns the server of a persistent connection, or `None` if it is closed or the node has no
     /// such connections.
-    pub fn connection_server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
+    pub(crate) fn connection_server(&self, connection: u32, at_ns: Nanos) -> Option<ServerId> {
         self.connections.as_ref()?.server(connection, at_ns)
     }
 
@@ -464,7 +464,7 @@ impl HealthMonitor {
     /// handshake. `connection` is `None` for a hedge, which does not use the persistent connection
     /// of its request.
     #[inline]
-    pub fn connect(
+    pub(crate) fn connect(
         &mut self,
         setup: &RunParams,
         connection: Option<u32>,
@@ -483,7 +483,7 @@ impl HealthMonitor {
     /// Records that an attempt was sent. If it is the trial of an ejected server, excludes the
     /// server until the outcome is known.
     #[inline]
-    pub fn on_send(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
+    pub(crate) fn on_send(&mut self, server: ServerId, at_ns: Nanos, view: &mut View) {
         if let Some(detector) = &mut self.detector
             && detector.on_send(server, at_ns)
         {
@@ -493,14 +493,14 @@ impl HealthMonitor {
     }
 
     /// Records that an attempt has ended in a way that says nothing about the health of its server.
-    pub fn abandon(&mut self, server: ServerId, sent_ns: Nanos) {
+    pub(crate) fn abandon(&mut self, server: ServerId, sent_ns: Nanos) {
         if let Some(detector) = &mut self.detector {
             self.has_outlier_changes |= detector.abandon(server, sent_ns);
         }
     }
 
     /// Records that the node has stopped waiting for an attempt.
-    pub fn on_timeout(
+    pub(crate) fn on_timeout(
         &mut self,
         server: ServerId,
         sent_ns: Nanos,
@@ -515,7 +515,7 @@ impl HealthMonitor {
     }
 
     /// Records the response to a health check.
-    pub fn on_check_response(
+    pub(crate) fn on_check_response(
         &mut self,
         server: ServerId,
         number: u32,
@@ -600,7 +600,7 @@ impl HealthMonitor {
     /// Records the end of an attempt that was sent at `sent_ns`. `status` is `None` if it timed
     /// out.
     #[inline]
-    pub fn on_attempt_end(
+    pub(crate) fn on_attempt_end(
         &mut self,
         sent_ns: Nanos,
         server: ServerId,
@@ -662,14 +662,14 @@ impl HealthMonitor {
     }
 
     /// Stops the node at the end of the run, and takes its detection statistics.
-    pub fn finish(&mut self, now: &ControlStep<'_>, view: &View) -> DetectionTimes {
+    pub(crate) fn finish(&mut self, now: &ControlStep<'_>, view: &View) -> DetectionTimes {
         self.stop(now, view);
         std::mem::take(&mut self.tracker.stats)
     }
 
     /// Clears all state except the statistics, because the node has stopped. Does nothing if it is
     /// already stopped.
-    pub fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
+    pub(crate) fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
         if !std::mem::replace(&mut self.is_running, false) {
             return;
         }
@@ -693,7 +693,7 @@ impl HealthMonitor {
     }
 
     /// Records that the node starts in `quantum`.
-    pub const fn start(&mut self, quantum: u64) {
+    pub(crate) const fn start(&mut self, quantum: u64) {
         self.is_running = true;
         self.tracker.started = quantum;
     }

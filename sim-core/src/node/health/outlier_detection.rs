@@ -18,7 +18,7 @@ use crate::util::time::Nanos;
 
 /// The outlier detection state of one node.
 #[derive(Clone, Debug)]
-pub struct OutlierDetector {
+pub(crate) struct OutlierDetector {
     config: OutlierDetection,
     stream: SimRng,
     servers: Vec<ServerRecord>,
@@ -57,16 +57,16 @@ enum TrialState {
 
 /// The changes that [`OutlierDetector::sweep`] has made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SweepResult {
+pub(crate) struct SweepResult {
     /// The servers whose ejection has expired.
-    pub readmitted: Vec<ServerId>,
+    pub(crate) readmitted: Vec<ServerId>,
     /// The servers that were newly ejected.
-    pub ejected: Vec<ServerId>,
+    pub(crate) ejected: Vec<ServerId>,
 }
 
 impl OutlierDetector {
     /// Creates a detector whose first sweep is at a random time within one interval.
-    pub fn new(setup: &RunParams, config: &OutlierDetection, mut stream: SimRng) -> Self {
+    pub(crate) fn new(setup: &RunParams, config: &OutlierDetection, mut stream: SimRng) -> Self {
         let phase = stream.random::<f64>();
         let mut config = *config;
         if config.ends == EjectionEnd::Checks && setup.health.health_checks.is_none() {
@@ -86,7 +86,7 @@ impl OutlierDetector {
     ///
     /// Returns `Some(true)` if the server is ejected or has failed its trial, `Some(false)` if it
     /// has passed its trial, and `None` if nothing changes.
-    pub fn record_outcome(
+    pub(crate) fn record_outcome(
         &mut self,
         server: ServerId,
         is_ok: bool,
@@ -122,7 +122,7 @@ impl OutlierDetector {
 
     /// Records an attempt to `server`. Returns whether it is the trial, in which case the caller
     /// must block further attempts.
-    pub fn on_send(&mut self, server: ServerId, at_ns: Nanos) -> bool {
+    pub(crate) fn on_send(&mut self, server: ServerId, at_ns: Nanos) -> bool {
         let trial = &mut self.servers[server.index()].trial;
         let is_trial = *trial == TrialState::Open;
         if is_trial {
@@ -133,7 +133,7 @@ impl OutlierDetector {
 
     /// Records that the outcome of an attempt will never be known. If it was the trial, a new trial
     /// becomes due and the function returns `true`.
-    pub fn abandon(&mut self, server: ServerId, sent_ns: Nanos) -> bool {
+    pub(crate) fn abandon(&mut self, server: ServerId, sent_ns: Nanos) -> bool {
         let record = &mut self.servers[server.index()];
         let was_trial = record.trial == TrialState::Sent(sent_ns);
         if was_trial {
@@ -162,7 +162,7 @@ impl OutlierDetector {
     }
 
     /// Returns whether only health checks can end an ejection.
-    pub fn ends_by_checks(&self) -> bool {
+    pub(crate) fn ends_by_checks(&self) -> bool {
         self.config.ends == EjectionEnd::Checks
     }
 
@@ -183,13 +183,13 @@ impl OutlierDetector {
     }
 
     /// Ends the ejection of a server. Returns whether the server was ejected.
-    pub fn release(&mut self, server: ServerId) -> bool {
+    pub(crate) fn release(&mut self, server: ServerId) -> bool {
         self.servers[server.index()].trial = TrialState::None;
         self.ejected.remove(&server.0)
     }
 
     /// Returns the quantum of the next sweep, or of the next trial if that is earlier.
-    pub fn next_due(&self, setup: &RunParams) -> u64 {
+    pub(crate) fn next_due(&self, setup: &RunParams) -> u64 {
         let has_trials = self.config.ends == EjectionEnd::Trial;
         let ejected = self
             .ejected
@@ -207,7 +207,7 @@ impl OutlierDetector {
     /// Starts the trials that are due. At the end of an interval, also ends expired ejections and
     /// ejects servers with a low success rate. `known` is the number of servers that the node
     /// knows.
-    pub fn sweep(&mut self, now_ns: Nanos, known: u32) -> SweepResult {
+    pub(crate) fn sweep(&mut self, now_ns: Nanos, known: u32) -> SweepResult {
         let mut decision = SweepResult::default();
         let is_sweep = self.next_sweep_ns <= now_ns;
         let has_expired = |server: &u32| {
@@ -309,7 +309,7 @@ impl OutlierDetector {
     }
 
     /// Clears all statistics and ejections, but keeps the time of the next sweep.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.servers.fill(ServerRecord::default());
         self.ejected.clear();
     }

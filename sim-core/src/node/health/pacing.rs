@@ -16,11 +16,11 @@ use crate::util::ids::ServerId;
 
 /// The number of times that a node may select a full server in one pass over its queue before it
 /// leaves the remaining requests waiting.
-pub const MAX_FULL_SELECTIONS: u32 = 4;
+pub(crate) const MAX_FULL_SELECTIONS: u32 = 4;
 
 /// How many queued requests one node may still send to each server.
 #[derive(Clone, Debug)]
-pub struct Pacing {
+pub(crate) struct Pacing {
     nodes: u32,
     shares: BTreeMap<u32, Allowance>,
 }
@@ -36,7 +36,7 @@ struct Allowance {
 
 impl Pacing {
     /// Creates the state of a node that has not sent any queued request.
-    pub fn new(setup: &RunParams) -> Self {
+    pub(crate) fn new(setup: &RunParams) -> Self {
         Self {
             nodes: setup.nodes,
             shares: BTreeMap::new(),
@@ -45,7 +45,7 @@ impl Pacing {
 
     /// Records that a queued request was sent to a server with `free_slots` free slots. Marks the
     /// server as full in `view` if this uses up the node's share.
-    pub fn on_send(&mut self, server: ServerId, free_slots: u32, view: &mut View) {
+    pub(crate) fn on_send(&mut self, server: ServerId, free_slots: u32, view: &mut View) {
         let version = view.versions[server];
         let remaining = match self.shares.get(&server.0) {
             Some(share) if share.version == version => share.remaining,
@@ -61,7 +61,7 @@ impl Pacing {
 
     /// Allows one more request after a response from a server whose share is used up. A view that
     /// counts the node's own requests needs no such correction.
-    pub fn on_response(&self, server: ServerId, view: &mut View) {
+    pub(crate) fn on_response(&self, server: ServerId, view: &mut View) {
         let is_spent = self
             .shares
             .get(&server.0)
@@ -72,7 +72,7 @@ impl Pacing {
     }
 
     /// Discards all shares.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.shares.clear();
     }
 }

@@ -16,7 +16,7 @@ use crate::util::time::Nanos;
 
 /// The slow starts that one node applies.
 #[derive(Clone, Debug)]
-pub struct SlowStarts {
+pub(crate) struct SlowStarts {
     config: SlowStart,
     stream: SimRng,
     /// When the latest slow start of each server began.
@@ -27,7 +27,7 @@ pub struct SlowStarts {
 
 impl SlowStarts {
     /// Creates the state of `node`, with no server in slow start.
-    pub fn new(setup: &RunParams, config: &SlowStart, node: NodeId) -> Self {
+    pub(crate) fn new(setup: &RunParams, config: &SlowStart, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::SlowStart, node);
         Self {
             config: *config,
@@ -38,25 +38,25 @@ impl SlowStarts {
     }
 
     /// Begins or restarts the slow start of `server`.
-    pub fn begin(&mut self, server: ServerId, now_ns: Nanos) {
+    pub(crate) fn begin(&mut self, server: ServerId, now_ns: Nanos) {
         self.since_ns.insert(server.0, now_ns);
         self.until_ns = now_ns.saturating_add(self.config.window_ns);
     }
 
     /// Returns whether any server is in slow start at `now_ns`.
-    pub const fn is_active(&self, now_ns: Nanos) -> bool {
+    pub(crate) const fn is_active(&self, now_ns: Nanos) -> bool {
         now_ns < self.until_ns
     }
 
     /// Randomly decides whether to accept the selection of `server`. A server that is not in slow
     /// start is always accepted.
-    pub fn accepts(&mut self, server: ServerId, now_ns: Nanos) -> bool {
+    pub(crate) fn accepts(&mut self, server: ServerId, now_ns: Nanos) -> bool {
         let share = self.slow_start_factor(server, now_ns);
         share >= 1.0 || self.stream.random::<f64>() < share
     }
 
     /// Ends all slow starts.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.since_ns.clear();
         self.until_ns = 0;
     }

@@ -9,19 +9,19 @@ use crate::util::time::Nanos;
 
 /// The health changes that a node has decided but not yet applied to its view.
 #[derive(Clone, Debug)]
-pub struct UpdateBatcher {
+pub(crate) struct UpdateBatcher {
     window_ns: Nanos,
     /// When the last batch was applied.
     flushed_ns: Option<Nanos>,
     /// When the pending changes are due. `None` if there are none.
-    pub due_ns: Option<Nanos>,
+    pub(crate) due_ns: Option<Nanos>,
     /// The new exclusion reasons of each server that has a pending change.
     pending: BTreeMap<u32, BlockReasons>,
 }
 
 impl UpdateBatcher {
     /// Creates an empty batcher with a merge window of `window_ns`.
-    pub const fn new(window_ns: Nanos) -> Self {
+    pub(crate) const fn new(window_ns: Nanos) -> Self {
         Self {
             window_ns,
             flushed_ns: None,
@@ -31,19 +31,19 @@ impl UpdateBatcher {
     }
 
     /// Discards all pending changes.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         *self = Self::new(self.window_ns);
     }
 
     /// Returns the exclusion reasons that `server` will have after the next batch, or `None` if it
     /// has no pending change.
-    pub fn pending(&self, server: ServerId) -> Option<BlockReasons> {
+    pub(crate) fn pending(&self, server: ServerId) -> Option<BlockReasons> {
         self.pending.get(&server.0).copied()
     }
 
     /// Queues a change. It is due immediately, unless a batch was applied within the last window.
     /// In that case it is due one window later, or with a batch that is already pending.
-    pub fn push(&mut self, server: ServerId, reasons: BlockReasons, at_ns: Nanos) {
+    pub(crate) fn push(&mut self, server: ServerId, reasons: BlockReasons, at_ns: Nanos) {
         let is_soon = self
             .flushed_ns
             .is_some_and(|flushed_ns| at_ns <= flushed_ns + self.window_ns);
@@ -60,7 +60,7 @@ impl UpdateBatcher {
     }
 
     /// Takes the pending changes, by server ID, if they are due at `now_ns`.
-    pub fn take_due(&mut self, now_ns: Nanos) -> BTreeMap<u32, BlockReasons> {
+    pub(crate) fn take_due(&mut self, now_ns: Nanos) -> BTreeMap<u32, BlockReasons> {
         if self.due_ns.is_none_or(|due_ns| due_ns > now_ns) {
             return BTreeMap::new();
         }

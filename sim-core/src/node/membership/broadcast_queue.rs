@@ -6,7 +6,7 @@ use super::message::Claim;
 
 /// Pending claims. Those with the fewest transmissions are sent first, and the newest among those.
 #[derive(Clone, Debug, Default)]
-pub struct BroadcastQueue {
+pub(crate) struct BroadcastQueue {
     pending: Vec<Pending>,
     /// The sequence number of the next claim that is added.
     number: u64,
@@ -21,12 +21,12 @@ struct Pending {
 
 impl BroadcastQueue {
     /// Returns whether no claim is waiting to be sent.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
     /// Queues a claim, replacing any earlier claim about the same node.
-    pub fn add(&mut self, claim: Claim) {
+    pub(crate) fn add(&mut self, claim: Claim) {
         self.pending
             .retain(|pending| pending.claim.node != claim.node);
         self.pending.push(Pending {
@@ -39,7 +39,7 @@ impl BroadcastQueue {
 
     /// Appends up to `max_claims` claims to `out`. Removes the claims that have been sent
     /// `max_transmissions` times.
-    pub fn take(&mut self, max_claims: usize, max_transmissions: u32, out: &mut Vec<Claim>) {
+    pub(crate) fn take(&mut self, max_claims: usize, max_transmissions: u32, out: &mut Vec<Claim>) {
         self.pending
             .sort_by_key(|pending| (pending.transmissions, Reverse(pending.number)));
         for pending in self.pending.iter_mut().take(max_claims) {

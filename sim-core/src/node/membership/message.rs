@@ -13,7 +13,7 @@ const CLAIM_BYTES: u64 = 17;
 /// The state of a member. Of two claims with the same incarnation, the one with the later variant
 /// wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum MemberState {
+pub(crate) enum MemberState {
     /// The member is running.
     #[default]
     Alive,
@@ -27,44 +27,44 @@ pub enum MemberState {
 
 impl MemberState {
     /// Returns whether the member still counts as part of the cluster.
-    pub const fn is_live(self) -> bool {
+    pub(crate) const fn is_live(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
     }
 }
 
 /// An entry of a member list.
 #[derive(Clone, Copy, Debug)]
-pub struct MemberEntry {
+pub(crate) struct MemberEntry {
     /// The highest claim about the member so far.
-    pub claim: Claim,
+    pub(crate) claim: Claim,
     /// The quantum in which the claim was accepted.
-    pub since: u64,
+    pub(crate) since: u64,
 }
 
 /// A statement about the state of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Claim {
+pub(crate) struct Claim {
     /// The member that the claim is about.
-    pub node: u32,
+    pub(crate) node: u32,
     /// The incarnation of the member to which the claim applies.
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// The claimed state.
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// The node that made the claim.
-    pub author: u32,
+    pub(crate) author: u32,
 }
 
 impl Claim {
     /// Returns the precedence of the claim. A claim overrides those about the same member that have
     /// a lower rank.
-    pub const fn rank(&self) -> (u64, u8) {
+    pub(crate) const fn rank(&self) -> (u64, u8) {
         (self.incarnation, self.state as u8)
     }
 }
 
 /// The purpose of a membership message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageKind {
+pub(crate) enum MessageKind {
     /// Probes the receiver, which responds with an `Ack`.
     Ping {
         /// Identifies the probe.
@@ -97,27 +97,27 @@ pub enum MessageKind {
 
 impl MessageKind {
     /// Returns whether messages of this kind carry the full member list.
-    pub const fn has_full_list(self) -> bool {
+    pub(crate) const fn has_full_list(self) -> bool {
         matches!(self, Self::Join | Self::State)
     }
 }
 
 /// A message of the membership protocol. Each is also a claim that its sender is alive or has left.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MembershipMessage {
+pub(crate) struct MembershipMessage {
     /// The purpose of the message.
     pub kind: MessageKind,
     /// The sender's incarnation.
-    pub incarnation: u64,
+    pub(crate) incarnation: u64,
     /// Whether the sender is leaving the cluster.
-    pub leaving: bool,
+    pub(crate) leaving: bool,
     /// The full member list or some recent claims, depending on the kind.
-    pub claims: Vec<Claim>,
+    pub(crate) claims: Vec<Claim>,
 }
 
 impl MembershipMessage {
     /// Returns the size of the message on the wire, without packet headers.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         MESSAGE_BYTES + CLAIM_BYTES * self.claims.len() as u64
     }
 }

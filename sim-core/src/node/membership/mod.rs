@@ -22,7 +22,7 @@
 //! claims from before its restart, so it does not have to refute them.
 
 mod broadcast_queue;
-pub mod message;
+pub(crate) mod message;
 mod probe;
 mod suspicion;
 #[cfg(test)]
@@ -42,16 +42,16 @@ const MAX_HEALTH_SCORE: u32 = 7;
 
 /// The effects of calls to a [`Membership`], which the caller must process and clear.
 #[derive(Clone, Debug, Default)]
-pub struct MembershipOutput {
+pub(crate) struct MembershipOutput {
     /// The messages to send, in order, each preceded by its receiver.
-    pub messages: Vec<(u32, MembershipMessage)>,
+    pub(crate) messages: Vec<(u32, MembershipMessage)>,
     /// The changes of the member list.
-    pub events: Vec<MembershipEvent>,
+    pub(crate) events: Vec<MembershipEvent>,
 }
 
 /// A change of the member list. Each variant holds the ID of the affected node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MembershipEvent {
+pub(crate) enum MembershipEvent {
     /// The node was unknown, dead or had left, and is now live.
     Joined(u32),
     /// This node has started a suspicion of the node. Suspicions by others cause no event.
@@ -61,20 +61,20 @@ pub enum MembershipEvent {
 }
 
 /// The context of one call to a [`Membership`].
-pub struct MembershipContext<'a> {
+pub(crate) struct MembershipContext<'a> {
     /// The parameters of the protocol.
-    pub rules: &'a MembershipTiming,
+    pub(crate) rules: &'a MembershipTiming,
     /// The current time.
-    pub quantum: u64,
+    pub(crate) quantum: u64,
     /// The node's random stream.
-    pub stream: &'a mut SimRng,
+    pub(crate) stream: &'a mut SimRng,
     /// Receives the messages and events that the call produces.
-    pub out: &'a mut MembershipOutput,
+    pub(crate) out: &'a mut MembershipOutput,
 }
 
 /// The member list of one node, and the state machine that maintains it.
 #[derive(Clone, Debug, Default)]
-pub struct Membership {
+pub(crate) struct Membership {
     me: u32,
     /// Whether the node has started and has neither crashed nor left since.
     is_running: bool,
@@ -98,7 +98,7 @@ pub struct Membership {
 
 impl Membership {
     /// Creates the stopped protocol of node `me`, in a cluster of at most `nodes` nodes.
-    pub fn new(me: u32, nodes: u32) -> Self {
+    pub(crate) fn new(me: u32, nodes: u32) -> Self {
         Self {
             me,
             members: vec![None; nodes as usize],
@@ -108,7 +108,7 @@ impl Membership {
 
     /// Starts the protocol with an empty list. `generation` is the number of the node's earlier
     /// starts.
-    pub fn start(&mut self, generation: u32, cx: &mut MembershipContext<'_>) {
+    pub(crate) fn start(&mut self, generation: u32, cx: &mut MembershipContext<'_>) {
         let MembershipContext { rules, quantum, .. } = *cx;
         self.stop();
         self.is_running = true;
@@ -129,7 +129,7 @@ impl Membership {
     }
 
     /// Stops the protocol and clears the list without notifying the other members.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         let sequence = self.prober.sequence;
         *self = Self::new(self.me, self.members.len() as u32);
         // Sequence numbers continue, so that an `Ack` from before a restart cannot match a new
@@ -138,7 +138,7 @@ impl Membership {
     }
 
     /// Announces to all live members that this node is leaving, and stops the protocol.
-    pub fn leave(&mut self, cx: &mut MembershipContext<'_>) {
+    pub(crate) fn leave(&mut self, cx: &mut MembershipContext<'_>) {
         if !self.is_running {
             return;
         }
@@ -149,7 +149,7 @@ impl Membership {
     }
 
     /// Handles a message from the node `from`: merges its claims and replies if necessary.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         from: u32,
         message: &MembershipMessage,
@@ -208,7 +208,7 @@ impl Membership {
     }
 
     /// Runs the timers that are due: probes, suspicion timeouts, gossip, joins and list exchanges.
-    pub fn tick(&mut self, cx: &mut MembershipContext<'_>) {
+    pub(crate) fn tick(&mut self, cx: &mut MembershipContext<'_>) {
         if !self.is_running {
             return;
         }
@@ -231,7 +231,7 @@ impl Membership {
 
     /// Returns the quantum in which [`Self::tick`] next has work to do, or `u64::MAX` if the
     /// protocol is stopped.
-    pub fn next_due(&self, rules: &MembershipTiming) -> u64 {
+    pub(crate) fn next_due(&self, rules: &MembershipTiming) -> u64 {
         if !self.is_running {
             return u64::MAX;
         }
@@ -463,12 +463,12 @@ impl Membership {
     }
 
     /// Returns the live members other than this node, sorted.
-    pub fn others(&self) -> &[u32] {
+    pub(crate) fn others(&self) -> &[u32] {
         &self.others
     }
 
     /// Returns whether `node` is alive or suspected according to this list.
-    pub fn considers_alive(&self, node: u32) -> bool {
+    pub(crate) fn considers_alive(&self, node: u32) -> bool {
         self.state_of(node).is_some_and(MemberState::is_live)
     }
 

@@ -17,7 +17,7 @@ use crate::util::rng::{SimRng, uniform_below};
 
 /// The probing state of one node.
 #[derive(Clone, Debug, Default)]
-pub struct Prober {
+pub(crate) struct Prober {
     /// The targets of the current pass, in order.
     ring: Vec<u32>,
     /// The index of the next target in `ring`.
@@ -55,7 +55,7 @@ struct Relay {
 impl Prober {
     /// Inserts a new member at a random position, so that the nodes do not all probe it at the same
     /// time.
-    pub fn admit(&mut self, node: u32, stream: &mut SimRng) {
+    pub(crate) fn admit(&mut self, node: u32, stream: &mut SimRng) {
         if !self.ring.contains(&node) {
             let index = uniform_below(stream, self.ring.len() as u32 + 1) as usize;
             self.ring.insert(index, node);
@@ -64,7 +64,7 @@ impl Prober {
     }
 
     /// Counts a helper's `Nack` for the current probe.
-    pub fn nack(&mut self, sequence: u32) {
+    pub(crate) fn nack(&mut self, sequence: u32) {
         if let Some(probe) = self
             .probe
             .as_mut()
@@ -75,7 +75,7 @@ impl Prober {
     }
 
     /// Returns the quantum of the next probe timer.
-    pub fn next_due(&self) -> u64 {
+    pub(crate) fn next_due(&self) -> u64 {
         let ask = self.probe.map_or(u64::MAX, |probe| probe.ask_at);
         self.relays
             .iter()

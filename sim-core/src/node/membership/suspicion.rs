@@ -8,11 +8,11 @@ use crate::config::membership_rules::MembershipTiming;
 
 /// An open suspicion of one member.
 #[derive(Clone, Debug)]
-pub struct Suspicion {
+pub(crate) struct Suspicion {
     /// The suspected member.
-    pub node: u32,
+    pub(crate) node: u32,
     /// The quantum in which the member is declared dead.
-    pub expires: u64,
+    pub(crate) expires: u64,
     /// The quantum in which the suspicion started.
     opened: u64,
     /// The size of the cluster when the suspicion started.
@@ -23,7 +23,13 @@ pub struct Suspicion {
 impl Suspicion {
     /// Starts a suspicion of `node` in `quantum`, in a cluster of `members` nodes. `by` is the
     /// first accuser.
-    pub fn new(node: u32, by: u32, members: u32, quantum: u64, rules: &MembershipTiming) -> Self {
+    pub(crate) fn new(
+        node: u32,
+        by: u32,
+        members: u32,
+        quantum: u64,
+        rules: &MembershipTiming,
+    ) -> Self {
         let ends = quantum + rules.suspicion_timeout(members, 0);
         Self {
             node,
@@ -36,7 +42,7 @@ impl Suspicion {
 
     /// Adds the accuser `by` and shortens the timeout. Returns `false` if that accuser is already
     /// known or the timeout is at its minimum.
-    pub fn confirm(&mut self, by: u32, rules: &MembershipTiming) -> bool {
+    pub(crate) fn confirm(&mut self, by: u32, rules: &MembershipTiming) -> bool {
         let accusers = self.accusers.len() as u32;
         let is_counted =
             accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);

@@ -8,15 +8,15 @@ use crate::util::time::Nanos;
 
 /// One try of a request at one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Attempt {
+pub(crate) struct Attempt {
     /// The sequence number among the attempts of the node.
-    pub number: u32,
+    pub(crate) number: u32,
     /// The server that the attempt was sent to.
-    pub server: ServerId,
+    pub(crate) server: ServerId,
     /// When the attempt was sent.
-    pub sent_ns: Nanos,
+    pub(crate) sent_ns: Nanos,
     /// Whether the attempt is a hedge, as opposed to a first attempt or a retry.
-    pub is_hedge: bool,
+    pub(crate) is_hedge: bool,
 }
 
 /// An attempt, and whether the node is still waiting for its response.
@@ -28,24 +28,24 @@ struct TrackedAttempt {
 
 /// A request and all its attempts so far.
 #[derive(Clone, Debug)]
-pub struct RequestHistory {
+pub(crate) struct RequestHistory {
     /// The request as it arrived.
-    pub request: ClientRequest,
+    pub(crate) request: ClientRequest,
     /// The number of the first attempt. It distinguishes the request from others that use the same
     /// slot before or after it.
-    pub id: u32,
+    pub(crate) id: u32,
     /// Whether the request is still open. Otherwise the slot is free.
-    pub is_open: bool,
+    pub(crate) is_open: bool,
     /// The number of retries so far.
-    pub retries: u32,
+    pub(crate) retries: u32,
     /// The number of hedges so far.
-    pub hedges: u32,
+    pub(crate) hedges: u32,
     /// The reason for the latest failed attempt. It is meaningless until an attempt has failed.
-    pub last_failure: FailureKind,
+    pub(crate) last_failure: FailureKind,
     /// The server of the latest failed attempt. It is meaningless until an attempt has failed.
-    pub last_server: ServerId,
+    pub(crate) last_server: ServerId,
     /// The number of attempts so far.
-    pub attempt_count: u32,
+    pub(crate) attempt_count: u32,
     /// The newest attempt. It is stored inline because most requests have only one.
     newest: TrackedAttempt,
     /// All other attempts, oldest first.
@@ -73,9 +73,9 @@ impl RequestHistory {
 
 /// The open requests of one node, in a slab. The index of a request is called its *slot*.
 #[derive(Clone, Debug, Default)]
-pub struct RequestTable {
+pub(crate) struct RequestTable {
     /// The requests by slot. A free slot keeps its allocation for the next request.
-    pub slots: Vec<RequestHistory>,
+    pub(crate) slots: Vec<RequestHistory>,
     /// The free slots. The most recently freed one is reused first, because it is still in the CPU
     /// cache.
     free: Vec<u32>,
@@ -84,7 +84,7 @@ pub struct RequestTable {
 impl RequestTable {
     /// Adds a request whose first attempt will have the number `id`, and returns its slot.
     #[inline]
-    pub fn open(&mut self, id: u32, request: &ClientRequest) -> u32 {
+    pub(crate) fn open(&mut self, id: u32, request: &ClientRequest) -> u32 {
         let slot = self.free.pop().unwrap_or(self.slots.len() as u32);
         if slot as usize == self.slots.len() {
             self.slots.push(RequestHistory {
@@ -117,7 +117,7 @@ impl RequestTable {
 
     /// Frees the slot of a request that has ended, and returns what remains of its history.
     #[inline]
-    pub fn close(&mut self, slot: u32) -> &RequestHistory {
+    pub(crate) fn close(&mut self, slot: u32) -> &RequestHistory {
         self.free.push(slot);
         let history = self.history_mut(slot);
         history.earlier.clear();
@@ -126,18 +126,18 @@ impl RequestTable {
     }
 
     /// Returns the history of the request in `slot`.
-    pub fn history(&self, slot: u32) -> &RequestHistory {
+    pub(crate) fn history(&self, slot: u32) -> &RequestHistory {
         &self.slots[slot as usize]
     }
 
     /// Returns the history of the request in `slot` for modification.
-    pub fn history_mut(&mut self, slot: u32) -> &mut RequestHistory {
+    pub(crate) fn history_mut(&mut self, slot: u32) -> &mut RequestHistory {
         &mut self.slots[slot as usize]
     }
 
     /// Adds an attempt that has just been sent to the request in `slot`.
     #[inline]
-    pub fn add(&mut self, slot: u32, attempt: Attempt) {
+    pub(crate) fn add(&mut self, slot: u32, attempt: Attempt) {
         let history = self.history_mut(slot);
         if history.attempt_count > 0 {
             history.earlier.push(history.newest);
@@ -151,29 +151,29 @@ impl RequestTable {
 
     /// Returns the attempt `number` of the request in `slot`, if it is still in flight.
     #[inline]
-    pub fn awaited(&self, slot: u32, number: u32) -> Option<Attempt> {
+    pub(crate) fn awaited(&self, slot: u32, number: u32) -> Option<Attempt> {
         self.history(slot)
             .awaited(|attempt| attempt.number == number)
     }
 
     /// Returns the newest attempt in flight of the request in `slot`.
     #[inline]
-    pub fn newest_awaited(&self, slot: u32) -> Option<Attempt> {
+    pub(crate) fn newest_awaited(&self, slot: u32) -> Option<Attempt> {
         self.history(slot).awaited(|_| true)
     }
 
     /// Returns whether `number` is the newest attempt of the request in `slot`.
-    pub fn is_newest(&self, slot: u32, number: u32) -> bool {
+    pub(crate) fn is_newest(&self, slot: u32, number: u32) -> bool {
         self.history(slot).newest.attempt.number == number
     }
 
     /// Returns whether the request in `slot` has an attempt in flight.
-    pub fn is_awaiting(&self, slot: u32) -> bool {
+    pub(crate) fn is_awaiting(&self, slot: u32) -> bool {
         self.newest_awaited(slot).is_some()
     }
 
     /// Returns when the first attempt of the request in `slot` was sent.
-    pub fn first_sent_ns(&self, slot: u32) -> Nanos {
+    pub(crate) fn first_sent_ns(&self, slot: u32) -> Nanos {
         let RequestHistory {
             newest, earlier, ..
         } = self.history(slot);
@@ -182,7 +182,7 @@ impl RequestTable {
 
     /// Returns the servers of all attempts of the request in `slot`, newest first. A server can
     /// appear more than once.
-    pub fn tried(&self, slot: u32) -> impl Iterator<Item = ServerId> {
+    pub(crate) fn tried(&self, slot: u32) -> impl Iterator<Item = ServerId> {
         self.history(slot)
             .attempts()
             .map(|tracked| tracked.attempt.server)
@@ -190,7 +190,7 @@ impl RequestTable {
 
     /// Marks the attempt `number` of the request in `slot` as no longer in flight.
     #[inline]
-    pub fn end(&mut self, slot: u32, number: u32) {
+    pub(crate) fn end(&mut self, slot: u32, number: u32) {
         let RequestHistory {
             newest, earlier, ..
         } = self.history_mut(slot);

@@ -11,7 +11,7 @@ const MAX_GROWTH_STEPS: u32 = 1_000;
 impl Backoff {
     /// Returns the delay before the retry with the index `retry`, counted from 0, with random
     /// jitter.
-    pub fn wait_ns(&self, retry: u32, stream: &mut SimRng) -> Nanos {
+    pub(crate) fn wait_ns(&self, retry: u32, stream: &mut SimRng) -> Nanos {
         let longest_ns = self.longest_ns(retry);
         if self.jitter == 0.0 {
             return longest_ns;

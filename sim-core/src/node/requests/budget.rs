@@ -13,7 +13,7 @@ const MAX_BALANCE: u64 = 100;
 
 /// The retry budget or the hedge budget of one node.
 #[derive(Clone, Debug)]
-pub struct Budget {
+pub(crate) struct Budget {
     /// The deposit per request, in millionths of an attempt. `None` means that there is no limit.
     share_ppm: Option<u32>,
     balance_ppm: u64,
@@ -22,7 +22,7 @@ pub struct Budget {
 impl Budget {
     /// Creates a budget that earns `share_ppm` millionths of an attempt per request. `None` creates
     /// an unlimited budget.
-    pub const fn new(share_ppm: Option<u32>) -> Self {
+    pub(crate) const fn new(share_ppm: Option<u32>) -> Self {
         Self {
             share_ppm,
             balance_ppm: INITIAL_BALANCE * ATTEMPT_PPM,
@@ -30,19 +30,19 @@ impl Budget {
     }
 
     /// Restores the initial balance.
-    pub const fn reset(&mut self) {
+    pub(crate) const fn reset(&mut self) {
         *self = Self::new(self.share_ppm);
     }
 
     /// Makes the deposit for one new request.
     #[inline]
-    pub fn deposit(&mut self) {
+    pub(crate) fn deposit(&mut self) {
         let share_ppm = u64::from(self.share_ppm.unwrap_or(0));
         self.balance_ppm = (self.balance_ppm + share_ppm).min(MAX_BALANCE * ATTEMPT_PPM);
     }
 
     /// Withdraws one attempt. Returns `false`, and withdraws nothing, if the balance is too low.
-    pub const fn try_withdraw(&mut self) -> bool {
+    pub(crate) const fn try_withdraw(&mut self) -> bool {
         let remaining = self.balance_ppm.checked_sub(ATTEMPT_PPM);
         if let (Some(_), Some(remaining)) = (self.share_ppm, remaining) {
             self.balance_ppm = remaining;

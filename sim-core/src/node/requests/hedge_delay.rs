@@ -18,7 +18,7 @@ const REFRESH_NS: Nanos = 3 * SECOND;
 
 /// The current hedge delay of one node.
 #[derive(Clone, Debug)]
-pub struct HedgeDelay {
+pub(crate) struct HedgeDelay {
     after: HedgeAfter,
     table: CoarseHistogram,
     count: u32,
@@ -29,7 +29,7 @@ pub struct HedgeDelay {
 
 impl HedgeDelay {
     /// Creates the delay for the hedging rule `hedge`.
-    pub fn new(hedge: &Hedge) -> Self {
+    pub(crate) fn new(hedge: &Hedge) -> Self {
         let current_ns = if let HedgeAfter::Delay(ns) = hedge.after {
             Some(ns)
         } else {
@@ -46,7 +46,7 @@ impl HedgeDelay {
     }
 
     /// Records the latency of an attempt that ended at `at_ns`.
-    pub fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
+    pub(crate) fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
             self.refresh(at_ns);
             self.table.record(bucket_index(latency_ns));
@@ -56,7 +56,7 @@ impl HedgeDelay {
 
     /// Returns the hedge delay for an attempt that is sent at `at_ns`, or `None` if no percentile
     /// is available yet.
-    pub fn delay_ns(&mut self, at_ns: Nanos) -> Option<Nanos> {
+    pub(crate) fn delay_ns(&mut self, at_ns: Nanos) -> Option<Nanos> {
         self.refresh(at_ns);
         self.current_ns
     }
@@ -72,7 +72,7 @@ impl HedgeDelay {
     }
 
     /// Discards the latencies and the percentile, but keeps the time of the last computation.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
             (self.table, self.count, self.current_ns) = (CoarseHistogram::default(), 0, None);
         }

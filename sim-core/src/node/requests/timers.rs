@@ -8,7 +8,7 @@ use crate::util::time::Nanos;
 
 /// What a timer triggers. Simultaneous timers run in the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TimerKind {
+pub(crate) enum TimerKind {
     /// The whole request times out.
     Deadline,
     /// One attempt times out.
@@ -23,16 +23,16 @@ pub enum TimerKind {
 
 /// A timer of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Timer {
+pub(crate) struct Timer {
     /// When the timer expires.
-    pub at_ns: Nanos,
+    pub(crate) at_ns: Nanos,
     /// What the timer triggers.
     pub kind: TimerKind,
     /// The request ID for `Deadline` and `Retry`, the attempt number for `AttemptTimeout` and
     /// `Hedge`, and the caller's admission number for `CallerCanceled`.
-    pub number: u32,
+    pub(crate) number: u32,
     /// The slot of the request. For `CallerCanceled`, it is the calling server instead.
-    pub slot: u32,
+    pub(crate) slot: u32,
 }
 
 /// The pending timers of one node, ordered by time.
@@ -40,7 +40,7 @@ pub struct Timer {
 /// All requests have the same timeouts, so deadlines and attempt timeouts are nearly always set in
 /// time order. They use plain queues, which are faster than the heap.
 #[derive(Clone, Debug)]
-pub struct Timers {
+pub(crate) struct Timers {
     deadlines: VecDeque<Timer>,
     attempt_timeouts: VecDeque<Timer>,
     others: BinaryHeap<Reverse<Timer>>,
@@ -62,7 +62,7 @@ impl Default for Timers {
 impl Timers {
     /// Adds a timer.
     #[inline]
-    pub fn set(&mut self, timer: Timer) {
+    pub(crate) fn set(&mut self, timer: Timer) {
         self.next_ns = self.next_ns.min(timer.at_ns);
         let queue = match timer.kind {
             TimerKind::Deadline => &mut self.deadlines,
@@ -82,7 +82,7 @@ impl Timers {
     }
 
     /// Returns when the next timer expires, or `Nanos::MAX` if there is none.
-    pub const fn next_ns(&self) -> Nanos {
+    pub(crate) const fn next_ns(&self) -> Nanos {
         self.next_ns
     }
 
@@ -97,7 +97,7 @@ impl Timers {
     }
 
     /// Removes and returns the next timer.
-    pub fn take(&mut self) -> Option<Timer> {
+    pub(crate) fn take(&mut self) -> Option<Timer> {
         let timer = match self.next()?.kind {
             TimerKind::Deadline => self.deadlines.pop_front(),
             TimerKind::AttemptTimeout => self.attempt_timeouts.pop_front(),

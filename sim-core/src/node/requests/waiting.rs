@@ -11,27 +11,27 @@ use crate::util::time::Nanos;
 
 /// A request as a node stores it.
 #[derive(Clone, Copy, Debug)]
-pub struct ClientRequest {
+pub(crate) struct ClientRequest {
     /// When the request arrived at the node.
-    pub arrived_ns: Nanos,
+    pub(crate) arrived_ns: Nanos,
     /// The random bits that determine the request's work, or its service time in nanoseconds if a
     /// trace specifies it.
-    pub demand: u64,
+    pub(crate) demand: u64,
     /// The closed-loop client that sent the request, if any.
-    pub client: Option<u32>,
+    pub(crate) client: Option<u32>,
     /// The key that hashing policies use.
     pub key: u64,
     /// The session of the request. In a called tier, it identifies the caller.
-    pub session: Session,
+    pub(crate) session: Session,
     /// The index of the persistent connection that carries the request.
-    pub connection: u32,
+    pub(crate) connection: u32,
 }
 
 /// The requests that wait at one node.
 #[derive(Clone, Debug)]
-pub struct RequestQueue {
+pub(crate) struct RequestQueue {
     /// The waiting requests, oldest first.
-    pub requests: VecDeque<ClientRequest>,
+    pub(crate) requests: VecDeque<ClientRequest>,
     limit: usize,
     timeout_ns: Nanos,
     /// Whether requests wait only if all servers are full. If no server is healthy, they are then
@@ -39,15 +39,15 @@ pub struct RequestQueue {
     only_when_full: bool,
     /// The outcome of a request that has waited too long: a timeout if its deadline comes first,
     /// and otherwise a rejection.
-    pub timeout_outcome: Outcome,
+    pub(crate) timeout_outcome: Outcome,
     /// The time of the node's latest event. The event loop uses it to retry the queue only once per
     /// quantum boundary.
-    pub last_event_ns: Nanos,
+    pub(crate) last_event_ns: Nanos,
 }
 
 impl RequestQueue {
     /// Creates an empty queue with the limits of the scenario.
-    pub fn new(setup: &RunParams) -> Self {
+    pub(crate) fn new(setup: &RunParams) -> Self {
         let (limit, queue_ns) = match setup.health.on_no_server {
             OnNoServer::Queue {
                 limit, timeout_ns, ..
@@ -80,7 +80,7 @@ impl RequestQueue {
 
     /// Queues a request that found no eligible server, and returns whether it was accepted.
     /// `has_servers` says whether any server is healthy.
-    pub fn push(&mut self, request: ClientRequest, has_servers: bool) -> bool {
+    pub(crate) fn push(&mut self, request: ClientRequest, has_servers: bool) -> bool {
         let fits = self.requests.len() < self.limit && (has_servers || !self.only_when_full);
         if fits {
             self.requests.push_back(request);
@@ -91,7 +91,7 @@ impl RequestQueue {
     /// Returns when the oldest request times out, or `Nanos::MAX` if it never does or the queue is
     /// empty.
     #[inline]
-    pub fn next_ns(&self) -> Nanos {
+    pub(crate) fn next_ns(&self) -> Nanos {
         let first = self.requests.front();
         first.map_or(Nanos::MAX, |first| {
             first.arrived_ns.saturating_add(self.timeout_ns)

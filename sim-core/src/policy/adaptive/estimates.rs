@@ -60,7 +60,7 @@ const MIN_WEIGHT: f32 = 0.02;
 
 /// The load of a server according to the view.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub(crate) struct Load {
     /// The server's capacity, at least 1.
     pub slots: f32,
     /// In-flight requests of this node per slot. Always exact.
@@ -71,7 +71,7 @@ pub struct Load {
 
 impl Load {
     /// Converts a server's known state to per-slot loads.
-    pub fn from_state(state: &ServerState) -> Self {
+    pub(crate) fn from_state(state: &ServerState) -> Self {
         let slots = f32::from(state.capacity.max(1));
         Self {
             slots,
@@ -83,7 +83,7 @@ impl Load {
 
 /// A node's estimates of one server.
 #[derive(Clone, Debug)]
-pub struct ServerEstimate {
+pub(crate) struct ServerEstimate {
     /// Probability that a draw of this server is accepted.
     pub weight: f32,
     /// Mean service time according to heartbeats; 0 before the first.
@@ -122,7 +122,7 @@ impl Default for ServerEstimate {
 impl ServerEstimate {
     /// Adds the newest heartbeat to the mean service time, unless it is already in it or its
     /// latency is not a positive number.
-    pub fn read_report(
+    pub(crate) fn read_report(
         &mut self,
         state: &ServerState,
         load: Load,
@@ -147,7 +147,7 @@ impl ServerEstimate {
 
     /// Returns the estimated service time, or `None` before the first heartbeat or response and
     /// while the server is failing and looks fast.
-    pub fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
+    pub(crate) fn service_ns(&self, fleet: &FleetEstimate) -> Option<f32> {
         let service_ns = fast_max(self.reported_ns, MEASURED_SHARE * self.measured_ns);
         let lowest_ns = if fleet.knows_service() {
             fleet.service_ns / MAX_SPEEDUP
@@ -159,7 +159,7 @@ impl ServerEstimate {
     }
 
     /// Records a request that was sent at `at_ns`. `in_flight` includes this request.
-    pub fn add_request(&mut self, at_ns: Nanos, in_flight: u32) {
+    pub(crate) fn add_request(&mut self, at_ns: Nanos, in_flight: u32) {
         self.mean_sent_ns += (at_ns as f64 - self.mean_sent_ns) / f64::from(in_flight.max(1));
     }
 
@@ -167,7 +167,7 @@ impl ServerEstimate {
     ///
     /// It is exact for a single in-flight request. For several, their sum is exact. This spares the
     /// node a list of its requests.
-    pub fn response_time_ns(&self, at_ns: Nanos, round_trip_ns: f32) -> f32 {
+    pub(crate) fn response_time_ns(&self, at_ns: Nanos, round_trip_ns: f32) -> f32 {
         fast_max(
             (at_ns as f64 - self.mean_sent_ns) as f32 - round_trip_ns,
             1.0,
@@ -175,7 +175,7 @@ impl ServerEstimate {
     }
 
     /// Records the response time of a successful request.
-    pub fn add_response_time(&mut self, took_ns: f32, at_ns: Nanos, fleet: &FleetEstimate) {
+    pub(crate) fn add_response_time(&mut self, took_ns: f32, at_ns: Nanos, fleet: &FleetEstimate) {
         (self.last_response_ns, self.responded_at_ns) = (took_ns, at_ns);
         if self.measured_ns == 0.0 {
             self.measured_ns = if fleet.knows_service() {
@@ -189,7 +189,7 @@ impl ServerEstimate {
 
     /// Returns by how many service times the last response was late (negative if early), discounted
     /// by its age.
-    pub fn lateness(&self, at_ns: Nanos, service_ns: f32) -> f32 {
+    pub(crate) fn lateness(&self, at_ns: Nanos, service_ns: f32) -> f32 {
         if self.last_response_ns == 0.0 {
             return 0.0;
         }
@@ -200,7 +200,7 @@ impl ServerEstimate {
 
     /// Returns whether the server appears to hang. This is detected long before a request times
     /// out.
-    pub fn is_stalled(&self, in_flight: u32, at_ns: Nanos, fleet: &FleetEstimate) -> bool {
+    pub(crate) fn is_stalled(&self, in_flight: u32, at_ns: Nanos, fleet: &FleetEstimate) -> bool {
         let limit_ns = STALL_TIME * fleet.service_ns;
         in_flight > 0
             && (at_ns as f64 - self.mean_sent_ns) as f32 > limit_ns
@@ -208,13 +208,13 @@ impl ServerEstimate {
     }
 
     /// Returns the fraction of recent attempts that failed.
-    pub fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
+    pub(crate) fn failure_rate(&self, fleet: &FleetEstimate) -> f32 {
         let rate = (self.failures_end_round - fleet.rounds) as f32 / FAILURE_MEMORY as f32;
         fast_min(fast_max(rate, 0.0), MAX_FAILURE_RATE)
     }
 
     /// Updates the failure rate with the outcome of one attempt.
-    pub fn add_outcome(&mut self, failed: bool, fleet: &FleetEstimate) {
+    pub(crate) fn add_outcome(&mut self, failed: bool, fleet: &FleetEstimate) {
         let rate = self.failure_rate(fleet);
         let rate = rate + FAILURE_WEIGHT * (f32::from(failed) - rate);
         self.failures_end_round = fleet.rounds + f64::from(rate) * FAILURE_MEMORY;
@@ -222,14 +222,14 @@ impl ServerEstimate {
 
     /// Returns by how much the failure rate exceeds the fleet's. Errors that all servers share are
     /// no reason to avoid one of them.
-    pub fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
+    pub(crate) fn excess_failure_rate(&self, fleet: &FleetEstimate) -> f32 {
         fast_max(self.failure_rate(fleet) - fleet.failure_rate, 0.0)
     }
 }
 
 /// The typical server: moving averages over the servers that were drawn.
 #[derive(Clone, Debug)]
-pub struct FleetEstimate {
+pub(crate) struct FleetEstimate {
     /// The typical service time, approximately a geometric mean. It is a placeholder before the
     /// first sample.
     pub service_ns: f32,
@@ -272,7 +272,7 @@ impl FleetEstimate {
     }
 
     /// Adds a drawn server to the moving averages.
-    pub fn add_server(
+    pub(crate) fn add_server(
         &mut self,
         load: Load,
         service_ns: Option<f32>,
@@ -305,7 +305,7 @@ impl FleetEstimate {
     }
 
     /// Returns the probability of accepting a draw of a server with this throughput.
-    pub fn weight(&self, throughput: f32) -> f32 {
+    pub(crate) fn weight(&self, throughput: f32) -> f32 {
         fast_max(
             fast_min(TYPICAL_WEIGHT * throughput / self.throughput, 1.0),
             MIN_WEIGHT,
@@ -315,7 +315,7 @@ impl FleetEstimate {
     /// Predicts the current load from other nodes, given that it was `reported` `age` service times
     /// ago. The prediction moves toward the typical load at the rate at which all nodes together
     /// act on the same report.
-    pub fn predict_remote(&self, reported: f32, age: f32) -> f32 {
+    pub(crate) fn predict_remote(&self, reported: f32, age: f32) -> f32 {
         let drained = reported - DRAIN_RATE * age;
         let filled = reported + FILL_RATE * age;
         fast_max(fast_min(self.remote, filled), drained)
@@ -323,7 +323,7 @@ impl FleetEstimate {
 }
 
 /// Like `f32::min` for numbers that are not NaN, in one instruction instead of six.
-pub fn fast_min(a: f32, b: f32) -> f32 {
+pub(crate) fn fast_min(a: f32, b: f32) -> f32 {
     if a < b { a } else { b }
 }
 
@@ -334,6 +334,6 @@ fn fast_max(a: f32, b: f32) -> f32 {
 
 /// Converts a duration through `i64`, because processors convert signed integers in one instruction
 /// and unsigned ones in several.
-pub fn to_f32(duration_ns: Nanos) -> f32 {
+pub(crate) fn to_f32(duration_ns: Nanos) -> f32 {
     duration_ns.cast_signed() as f32
 }

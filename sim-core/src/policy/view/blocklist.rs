@@ -18,11 +18,11 @@ use crate::messages::{Heartbeat, Lifecycle};
 use crate::util::ids::ServerId;
 
 /// The `sent_quantum` of a blocked server. No real heartbeat has this value.
-pub const BLOCKED: u32 = 0;
+pub(crate) const BLOCKED: u32 = 0;
 
 /// The `sent_quantum` of a server that is known from the start but has not yet sent a heartbeat. It
 /// is treated as if it had sent one at time 0.
-pub const KNOWN_AT_START: u32 = 1;
+pub(crate) const KNOWN_AT_START: u32 = 1;
 
 /// A bit set of reasons not to use a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,44 +30,44 @@ pub struct BlockReasons(u8);
 
 impl BlockReasons {
     /// The empty set.
-    pub const NONE: Self = Self(0);
+    pub(crate) const NONE: Self = Self(0);
     /// No heartbeat has arrived yet.
-    pub const UNKNOWN: Self = Self(1);
+    pub(crate) const UNKNOWN: Self = Self(1);
     /// The server announced that it accepts no new requests.
-    pub const DRAINING: Self = Self(2);
+    pub(crate) const DRAINING: Self = Self(2);
     /// The server announced that it is leaving permanently.
-    pub const GONE: Self = Self(4);
+    pub(crate) const GONE: Self = Self(4);
     /// The server failed its health checks.
-    pub const CHECKS_FAILED: Self = Self(8);
+    pub(crate) const CHECKS_FAILED: Self = Self(8);
     /// Outlier detection ejected the server.
     pub const EJECTED: Self = Self(16);
     /// The server is down. Only a view with perfect information has this reason.
-    pub const DOWN: Self = Self(64);
+    pub(crate) const DOWN: Self = Self(64);
     /// The current request was already sent to the server. It is set for one selection only.
-    pub const TRIED: Self = Self(128);
+    pub(crate) const TRIED: Self = Self(128);
     /// The reasons that depend only on the newest heartbeat: `UNKNOWN`, `DRAINING` and `GONE`. They
     /// apply even in panic mode.
-    pub const UNUSABLE: Self = Self(1 | 2 | 4);
+    pub(crate) const UNUSABLE: Self = Self(1 | 2 | 4);
 
     /// Returns the union of the two sets.
     #[must_use]
-    pub const fn with(self, other: Self) -> Self {
+    pub(crate) const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
     /// Returns this set without the reasons in `other`.
     #[must_use]
-    pub const fn without(self, other: Self) -> Self {
+    pub(crate) const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
     /// Returns whether the two sets have any reason in common.
-    pub const fn has(self, other: Self) -> bool {
+    pub(crate) const fn has(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
     /// Returns whether there is no reason to block the server.
-    pub const fn is_empty(self) -> bool {
+    pub(crate) const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
@@ -91,7 +91,7 @@ pub(super) struct BlockEntry {
 
 /// The blocked servers of one view.
 #[derive(Clone, Debug, Default)]
-pub struct Blocklist {
+pub(crate) struct Blocklist {
     /// Entries by server ID, for servers that have any reason other than `UNKNOWN`.
     pub(super) table: BTreeMap<u32, BlockEntry>,
     /// Number of unknown servers.
@@ -102,14 +102,14 @@ pub struct Blocklist {
 
 impl View {
     /// Returns the reasons not to use `server`, including waived ones. O(log blocked servers).
-    pub fn reasons(&self, server: ServerId) -> BlockReasons {
+    pub(crate) fn reasons(&self, server: ServerId) -> BlockReasons {
         self.block_entry(server, self.states[server].sent_quantum)
             .reasons
     }
 
     /// Returns when the server's newest heartbeat was sent, in quanta by its clock, or 0 before the
     /// first. Unlike [`ServerState::sent_quantum`], this is also valid for a blocked server.
-    pub fn sent_quantum(&self, server: ServerId) -> u32 {
+    pub(crate) fn sent_quantum(&self, server: ServerId) -> u32 {
         let BlockEntry {
             sent_quantum: stamp,
             ..
@@ -137,26 +137,26 @@ impl View {
     }
 
     /// Returns the number of known servers.
-    pub const fn known_count(&self) -> u32 {
+    pub(crate) const fn known_count(&self) -> u32 {
         self.states.len() as u32 - self.blocklist.unknown
     }
 
     /// Returns the number of known servers that have no lasting reason to be blocked. Servers whose
     /// heartbeats have timed out are included. O(blocked servers).
-    pub fn healthy_count(&self) -> u32 {
+    pub(crate) fn healthy_count(&self) -> u32 {
         let lasting = BlockReasons(u8::MAX).without(BlockReasons::TRIED);
         self.known_count()
             .saturating_sub(self.count_blocked(lasting))
     }
 
     /// Returns whether any reasons are currently waived.
-    pub const fn has_waived_reasons(&self) -> bool {
+    pub(crate) const fn has_waived_reasons(&self) -> bool {
         !self.blocklist.waived.is_empty()
     }
 
     /// Returns the number of servers with any of these reasons, excluding those that are merely
     /// unknown.
-    pub fn count_blocked(&self, reasons: BlockReasons) -> u32 {
+    pub(crate) fn count_blocked(&self, reasons: BlockReasons) -> u32 {
         self.blocklist
             .table
             .values()
@@ -185,7 +185,7 @@ impl View {
 
     /// Makes exactly these reasons ineffective, replacing any earlier waiver. Returns the servers
     /// that this unblocked, in ID order. O(n log n) for n blocked servers if the waiver changes.
-    pub fn waive(&mut self, reasons: BlockReasons) -> Vec<ServerId> {
+    pub(crate) fn waive(&mut self, reasons: BlockReasons) -> Vec<ServerId> {
         debug_assert!(
             !reasons.has(BlockReasons::UNUSABLE),
             "reasons that come from heartbeats cannot be waived"
@@ -203,7 +203,7 @@ impl View {
 
     /// Forgets all heartbeats of a server, which makes it unknown. Its local in-flight count is
     /// kept.
-    pub fn forget(&mut self, server: ServerId) {
+    pub(crate) fn forget(&mut self, server: ServerId) {
         self.changes += 1;
         let before = self.reasons(server);
         self.blocklist.unknown += u32::from(!before.has(BlockReasons::UNKNOWN));

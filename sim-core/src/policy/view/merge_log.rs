@@ -15,7 +15,7 @@ use crate::util::ids::ServerId;
 
 /// What the view knew about a server, usually just before a heartbeat was merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MergeRecord {
+pub(crate) struct MergeRecord {
     /// The server that the record describes.
     pub server: ServerId,
     /// Why the server was blocked, if it was.
@@ -28,7 +28,7 @@ pub struct MergeRecord {
 
 /// The state of a view's slow merge path.
 #[derive(Clone, Debug)]
-pub struct MergeLog {
+pub(crate) struct MergeLog {
     /// A merge takes the slow path if the previous heartbeat was sent before this quantum.
     /// `u32::MAX` sends every merge there. Always greater than [`super::blocklist::BLOCKED`].
     pub(super) slow_path_below: u32,
@@ -38,7 +38,7 @@ pub struct MergeLog {
 
 impl MergeLog {
     /// Creates an empty log, with a plausibility checker if the scenario has `[trust]`.
-    pub fn new(context: &PolicyContext) -> Self {
+    pub(crate) fn new(context: &PolicyContext) -> Self {
         Self {
             slow_path_below: if context.trust.is_some() {
                 u32::MAX
@@ -56,7 +56,7 @@ impl MergeLog {
 impl View {
     /// Starts a control step. From now on, a merge is logged if the server's previous heartbeat is
     /// older than `oldest_live`.
-    pub fn start_control_step(&mut self, oldest_live: u32) {
+    pub(crate) fn start_control_step(&mut self, oldest_live: u32) {
         self.recently_seen.take();
         if self.merge_log.slow_path_below != u32::MAX {
             self.merge_log.slow_path_below = oldest_live;
@@ -64,7 +64,7 @@ impl View {
     }
 
     /// Removes and returns the first record of each server since the last call, in ID order.
-    pub fn take_merge_records(&mut self) -> Vec<MergeRecord> {
+    pub(crate) fn take_merge_records(&mut self) -> Vec<MergeRecord> {
         let mut records = std::mem::take(&mut self.merge_log.records);
         records.sort_by_key(|record| record.server);
         records.dedup_by_key(|record| record.server);
@@ -72,7 +72,7 @@ impl View {
     }
 
     /// Returns what the view currently knows about `server`, in the form of a log record.
-    pub fn current_record(&self, server: ServerId) -> MergeRecord {
+    pub(crate) fn current_record(&self, server: ServerId) -> MergeRecord {
         let BlockEntry {
             sent_quantum: stamp,
             reasons,
@@ -86,24 +86,24 @@ impl View {
     }
 
     /// Returns whether [`Self::take_merge_records`] would return any records.
-    pub const fn has_merge_records(&self) -> bool {
+    pub(crate) const fn has_merge_records(&self) -> bool {
         !self.merge_log.records.is_empty()
     }
 
     /// Returns the plausibility checker for modification, if checks are enabled.
-    pub fn plausibility_checker_mut(&mut self) -> Option<&mut PlausibilityChecker> {
+    pub(crate) fn plausibility_checker_mut(&mut self) -> Option<&mut PlausibilityChecker> {
         self.merge_log.checker.as_deref_mut()
     }
 
     /// Returns the plausibility checker, if checks are enabled.
-    pub fn plausibility_checker(&self) -> Option<&PlausibilityChecker> {
+    pub(crate) fn plausibility_checker(&self) -> Option<&PlausibilityChecker> {
         self.merge_log.checker.as_deref()
     }
 
     /// Overwrites a server's known state with its true state, regardless of versions. Scenarios
     /// with perfect information (`view.oracle`) use this instead of heartbeats.
     #[inline]
-    pub fn set_ground_truth(&mut self, heartbeat: &Heartbeat, is_up: bool) {
+    pub(crate) fn set_ground_truth(&mut self, heartbeat: &Heartbeat, is_up: bool) {
         let server = ServerId(heartbeat.server);
         self.versions[server] = 0;
         self.merge(heartbeat);

@@ -9,10 +9,10 @@
 
 pub mod blocklist;
 mod candidates;
-pub mod merge_log;
-pub mod plausibility;
+pub(crate) mod merge_log;
+pub(crate) mod plausibility;
 pub mod sets;
-pub mod subset;
+pub(crate) mod subset;
 
 pub use candidates::{Candidates, MAX_RANDOM_DRAWS, ScanValidity, SlowStart, draw_weighted};
 
@@ -67,7 +67,7 @@ impl ServerState {
 
     /// Returns the estimated number of requests at the server. `corrects_load` must equal
     /// [`View::corrects_load`]; policies can call [`Candidates::load`] instead.
-    pub const fn load(&self, corrects_load: bool) -> u32 {
+    pub(crate) const fn load(&self, corrects_load: bool) -> u32 {
         self.remote_load as u32
             + if corrects_load {
                 self.local_in_flight
@@ -77,7 +77,7 @@ impl ServerState {
     }
 
     /// Returns whether the estimated [`load`](Self::load) is below the server's capacity.
-    pub const fn has_room(&self, corrects_load: bool) -> bool {
+    pub(crate) const fn has_room(&self, corrects_load: bool) -> bool {
         self.load(corrects_load) < self.capacity as u32
     }
 }
@@ -123,7 +123,7 @@ pub struct Freshness {
 
 impl Freshness {
     /// A cutoff under which no heartbeat times out.
-    pub const ALL: Self = Self {
+    pub(crate) const ALL: Self = Self {
         oldest_live: KNOWN_AT_START,
         until_ns: Nanos::MAX,
     };
@@ -141,7 +141,7 @@ impl Freshness {
     }
 
     /// Returns the cutoff at the start of `quantum`.
-    pub fn on_boundary(context: &PolicyContext, quantum: u64) -> Self {
+    pub(crate) fn on_boundary(context: &PolicyContext, quantum: u64) -> Self {
         Self::new(
             &context.ticks,
             quantum * context.ticks.quantum_ns,
@@ -151,7 +151,7 @@ impl Freshness {
 
     /// Advances the cutoff, if necessary, so that it is valid at the later time `at_ns`.
     #[inline]
-    pub fn renew(&mut self, context: &PolicyContext, at_ns: Nanos) {
+    pub(crate) fn renew(&mut self, context: &PolicyContext, at_ns: Nanos) {
         if at_ns > self.until_ns {
             *self = Self::new(&context.ticks, at_ns, context.heartbeat_timeout_ns);
         }
@@ -159,13 +159,13 @@ impl Freshness {
 
     /// Returns the oldest quantum whose heartbeats still count at `at_ns`. A heartbeat that is
     /// exactly one timeout old counts.
-    pub const fn oldest_live(&self, at_ns: Nanos) -> u32 {
+    pub(crate) const fn oldest_live(&self, at_ns: Nanos) -> u32 {
         self.oldest_live + (at_ns > self.until_ns) as u32
     }
 }
 
 /// The largest view, in servers, that fits into the CPU's L2 cache. Larger views are prefetched.
-pub const MAX_CACHED_SERVERS: usize = 4_096;
+pub(crate) const MAX_CACHED_SERVERS: usize = 4_096;
 
 impl View {
     /// Creates the view at the start of a run. It knows the initial servers and considers them
@@ -190,7 +190,7 @@ impl View {
     }
 
     /// Creates a view that knows no server.
-    pub fn empty(context: &PolicyContext, corrects_load: bool) -> Self {
+    pub(crate) fn empty(context: &PolicyContext, corrects_load: bool) -> Self {
         Self {
             states: ByServer::new(
                 &context.column_layout,
@@ -217,7 +217,7 @@ impl View {
     /// Loads into the CPU cache the data that merging `heartbeats` will read, if the view is too
     /// large to stay cached. Returns whether it prefetched.
     #[inline]
-    pub fn prefetch(&self, heartbeats: &[Heartbeat]) -> bool {
+    pub(crate) fn prefetch(&self, heartbeats: &[Heartbeat]) -> bool {
         let is_scattered = self.states.len() > MAX_CACHED_SERVERS && !self.states.is_by_phase();
         if is_scattered {
             let touch = |sum, heartbeat: &Heartbeat| {
@@ -235,7 +235,7 @@ impl View {
         reason = "a call per heartbeat costs time, and there are many callers"
     )]
     #[inline(always)]
-    pub fn merge(&mut self, heartbeat: &Heartbeat) -> bool {
+    pub(crate) fn merge(&mut self, heartbeat: &Heartbeat) -> bool {
         let index = self.states.position(ServerId(heartbeat.server));
         self.changes += 1;
         let version = self.versions.at_position_mut(index);
@@ -257,7 +257,7 @@ impl View {
 
     /// Returns the servers that are not blocked but whose newest heartbeat is older than
     /// `oldest_live`. O(servers).
-    pub fn timed_out(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
+    pub(crate) fn timed_out(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
         let has_timed_out =
             move |sent_quantum: u32| sent_quantum != BLOCKED && sent_quantum < oldest_live;
         let servers = self
@@ -278,25 +278,25 @@ impl View {
 
     /// Returns the number of changes to the known states, excluding requests that were sent or have
     /// ended.
-    pub const fn changes(&self) -> u64 {
+    pub(crate) const fn changes(&self) -> u64 {
         self.changes
     }
 
     /// Returns an exclusive upper bound on the IDs of known servers. Without autoscalers, this is
     /// the total number of servers.
     #[inline]
-    pub const fn id_limit(&self) -> u32 {
+    pub(crate) const fn id_limit(&self) -> u32 {
         self.id_limit
     }
 
     /// Returns the estimated number of requests at a server with this state.
-    pub fn load(&self, state: &ServerState) -> u32 {
+    pub(crate) fn load(&self, state: &ServerState) -> u32 {
         state.load(self.corrects_load)
     }
 
     /// Lowers the server's estimated load by one, so that it appears to have room for one more
     /// request than it reported.
-    pub fn decrement_remote_load(&mut self, server: ServerId) {
+    pub(crate) fn decrement_remote_load(&mut self, server: ServerId) {
         self.changes += 1;
         let state = &mut self.states[server];
         state.remote_load = state.remote_load.saturating_sub(1);
@@ -304,7 +304,7 @@ impl View {
 
     /// Counts a request as sent to `server` (`begins`) or as ended. Returns the server's new state.
     #[inline]
-    pub fn update_in_flight(&mut self, server: ServerId, begins: bool) -> ServerState {
+    pub(crate) fn update_in_flight(&mut self, server: ServerId, begins: bool) -> ServerState {
         let state = &mut self.states[server];
         state.local_in_flight = if begins {
             state.local_in_flight + 1
@@ -316,7 +316,11 @@ impl View {
 
     /// Starts (`begins`) or stops counting a request as in flight while it waits for a retry on the
     /// same server. The caller must pass the returned state to the policy.
-    pub fn update_retry_reservation(&mut self, server: ServerId, begins: bool) -> ServerState {
+    pub(crate) fn update_retry_reservation(
+        &mut self,
+        server: ServerId,
+        begins: bool,
+    ) -> ServerState {
         self.changes += 1;
         self.update_in_flight(server, begins)
     }
@@ -326,14 +330,14 @@ impl View {
     ///
     /// A policy detects missed changes by comparing the view's change count with the number of
     /// notifications. A notification without a counted change would hide a missed one.
-    pub fn count_notification(&mut self, server: ServerId) -> ServerState {
+    pub(crate) fn count_notification(&mut self, server: ServerId) -> ServerState {
         self.changes += 1;
         self.states[server]
     }
 
     /// Records that `server` rejected a request, so that it counts as full until its next
     /// heartbeat. Without heartbeats, the load is left unchanged.
-    pub fn mark_full(&mut self, server: ServerId) {
+    pub(crate) fn mark_full(&mut self, server: ServerId) {
         self.changes += 1;
         if !self.has_heartbeats {
             return;

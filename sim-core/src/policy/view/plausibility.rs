@@ -46,7 +46,7 @@ settings! {
 /// A way in which a heartbeat can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Flaw {
+pub(crate) enum Flaw {
     /// The capacity is 0. The heartbeat is rejected.
     ZeroCapacity,
     /// The latency is negative, NaN or above one hour. The previous latency is kept.
@@ -65,7 +65,7 @@ pub enum Flaw {
 }
 
 /// Number of variants of [`Flaw`].
-pub const FLAW_COUNT: usize = 7;
+pub(crate) const FLAW_COUNT: usize = 7;
 
 /// The highest valid reported latency: one hour.
 const MAX_LATENCY_NS: f32 = 3_600.0 * SECOND as f32;
@@ -73,7 +73,7 @@ const MAX_LATENCY_NS: f32 = 3_600.0 * SECOND as f32;
 /// Checks the heartbeats that one load balancer receives, and quarantines servers whose reports are
 /// implausible.
 #[derive(Clone, Debug)]
-pub struct PlausibilityChecker {
+pub(crate) struct PlausibilityChecker {
     config: TrustConfig,
     context: PolicyContext,
     servers: Vec<ServerRecord>,
@@ -100,7 +100,7 @@ struct ServerRecord {
 
 impl PlausibilityChecker {
     /// Creates a checker with no measurements.
-    pub fn new(context: &PolicyContext, config: TrustConfig) -> Self {
+    pub(crate) fn new(context: &PolicyContext, config: TrustConfig) -> Self {
         let servers = vec![ServerRecord::default(); context.servers as usize];
         Self {
             config,
@@ -113,7 +113,7 @@ impl PlausibilityChecker {
 
     /// Returns the latency to use instead of the reported one if `server` is quarantined, decayed
     /// to the quantum `now`.
-    pub fn quarantine_latency_ns(&self, server: u32, now: u32) -> Option<f32> {
+    pub(crate) fn quarantine_latency_ns(&self, server: u32, now: u32) -> Option<f32> {
         let record = &self.servers[server as usize];
         let decay = self.context.latency_decay_ns.map_or(1.0, |decay_ns| {
             let decay_quanta = decay_ns as f64 / self.context.ticks.quantum_ns as f64;
@@ -125,7 +125,7 @@ impl PlausibilityChecker {
     }
 
     /// Records a response that arrived at `at_ns`, `took_ns` after its request was sent.
-    pub fn record_response(&mut self, server: u32, at_ns: Nanos, took_ns: Nanos) {
+    pub(crate) fn record_response(&mut self, server: u32, at_ns: Nanos, took_ns: Nanos) {
         let record = &mut self.servers[server as usize];
         let at_server_ns = (took_ns as f32 - self.context.round_trip_ns as f32).max(1.0);
         record.measured_ns = if record.responses == 0 {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use crate::settings::prelude::*;
 
 /// Pairs of zone name and weight.
-pub type ZoneWeights = Vec<(String, f64)>;
+pub(crate) type ZoneWeights = Vec<(String, f64)>;
 
 settings! {
     /// How a load balancer splits its requests among zones. Its *local* zone is the one it runs in.
@@ -110,7 +110,7 @@ pub struct Zones {
 
 impl Zones {
     /// Returns the number of running load balancers in each zone during `quantum`.
-    pub fn nodes_up(&self, quantum: u64) -> &[u32] {
+    pub(crate) fn nodes_up(&self, quantum: u64) -> &[u32] {
         let next = self
             .nodes_up_history
             .partition_point(|&(from, _)| from <= quantum);
@@ -133,7 +133,7 @@ pub struct SetScope<'a> {
 
 /// The server counts of one set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SetHealth {
+pub(crate) struct SetHealth {
     /// Number of available servers.
     pub healthy: u32,
     /// Number of known servers that are not draining or leaving, healthy or not.
@@ -142,7 +142,7 @@ pub struct SetHealth {
 
 /// The traffic that one set receives.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct SetShare {
+pub(crate) struct SetShare {
     /// Fraction of the requests, from 0 to 1.
     pub share: f64,
     /// Whether the set is in panic mode, in which unhealthy servers may be used too.
@@ -150,7 +150,7 @@ pub struct SetShare {
 }
 
 /// Splits the requests among priority levels. The shares sum to 1 unless there are no servers.
-pub fn split_by_priority(
+pub(crate) fn split_by_priority(
     levels: &[SetHealth],
     overprovisioning: f64,
     panic_threshold: f64,
@@ -186,7 +186,7 @@ pub fn split_by_priority(
 
 /// The inputs from which a [`ZoneRule`] splits requests. Slices are indexed by zone.
 #[derive(Clone, Copy, Debug)]
-pub struct ZoneState<'a> {
+pub(crate) struct ZoneState<'a> {
     /// The name of each zone.
     pub names: &'a [String],
     /// The server counts of each zone.
@@ -211,7 +211,7 @@ impl ZoneRule {
     }
 
     /// Returns each zone's share of the requests. The shares sum to 1 unless no server is healthy.
-    pub fn split(&self, state: &ZoneState<'_>) -> Vec<f64> {
+    pub(crate) fn split(&self, state: &ZoneState<'_>) -> Vec<f64> {
         let weights = self.weights(state).unwrap_or_else(|| {
             state
                 .servers

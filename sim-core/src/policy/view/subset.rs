@@ -69,7 +69,7 @@ impl ServerSubset {
 
     /// Draws a random member. A server at the end of an arc is drawn in proportion to the part of
     /// its segment that the arc covers.
-    pub fn draw(&self, stream: &mut SimRng) -> u32 {
+    pub(crate) fn draw(&self, stream: &mut SimRng) -> u32 {
         let members = self.members.len();
         let position = match self.slice {
             None => uniform_below(stream, members as u32) as usize,
@@ -91,25 +91,25 @@ const OUTSIDE_SUBSET: u32 = u32::MAX;
 
 impl View {
     /// Returns whether `server` is outside this load balancer's subset.
-    pub fn is_outside_subset(&self, server: ServerId) -> bool {
+    pub(crate) fn is_outside_subset(&self, server: ServerId) -> bool {
         self.versions[server] == OUTSIDE_SUBSET
     }
 
     /// Returns the version of the server's newest heartbeat (0 before the first), or `None` if the
     /// server is outside the subset.
-    pub fn known_version(&self, server: ServerId) -> Option<u32> {
+    pub(crate) fn known_version(&self, server: ServerId) -> Option<u32> {
         Some(self.versions[server]).filter(|_| !self.is_outside_subset(server))
     }
 
     /// Increments `counts[server]` for each server in the subset. Does nothing without a subset.
-    pub fn count_subset_members(&self, counts: &mut [u64]) {
+    pub(crate) fn count_subset_members(&self, counts: &mut [u64]) {
         for &server in self.subset.iter().flat_map(|subset| &subset.members) {
             counts[server as usize] += 1;
         }
     }
 
     /// Returns whether a server has joined the subset since the last call.
-    pub const fn take_subset_grew(&mut self) -> bool {
+    pub(crate) const fn take_subset_grew(&mut self) -> bool {
         std::mem::replace(&mut self.subset_grew, false)
     }
 
@@ -117,7 +117,7 @@ impl View {
     ///
     /// The view forgets the servers that left. Those that joined are unknown until their next
     /// heartbeat. O(servers).
-    pub fn set_subset(&mut self, subset: ServerSubset) -> (Vec<ServerId>, Vec<ServerId>) {
+    pub(crate) fn set_subset(&mut self, subset: ServerSubset) -> (Vec<ServerId>, Vec<ServerId>) {
         let servers = self.states.len() as u32;
         let mut is_member = vec![false; servers as usize];
         subset

@@ -8,7 +8,7 @@ use crate::util::time::Nanos;
 
 /// The state of the CoDel algorithm, as Facebook's `folly::Codel` implements it.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct CoDelState {
+pub(crate) struct CoDelState {
     /// The shortest queue wait in the current interval, or `None` before the first.
     min_wait_ns: Option<Nanos>,
     /// The interval ends with the first attempt after this time.
@@ -20,7 +20,7 @@ pub struct CoDelState {
 impl CoDelState {
     /// Records the wait of an attempt that could start now, and returns whether to shed it. The
     /// first attempt of an interval is never shed.
-    pub fn should_shed(&mut self, codel: CoDel, at_ns: Nanos, wait_ns: Nanos) -> bool {
+    pub(crate) fn should_shed(&mut self, codel: CoDel, at_ns: Nanos, wait_ns: Nanos) -> bool {
         if let Some(min_wait_ns) = self.min_wait_ns
             && at_ns > self.end_ns
         {

@@ -165,7 +165,12 @@ impl EventServer {
     }
 
     /// Sends detailed load figures to `node`, attached to a heartbeat that arrives at `arrival_ns`.
-    pub fn send_with_heartbeat(&mut self, cx: &mut Context<'_>, node: u32, arrival_ns: Nanos) {
+    pub(crate) fn send_with_heartbeat(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: u32,
+        arrival_ns: Nanos,
+    ) {
         let (load, counters) = (self.load(), self.counters(cx));
         let memory_used = self.memory_used(cx);
         let Some(signals) = &mut self.signals else {
@@ -200,7 +205,7 @@ impl EventServer {
     /// random node learns that the server became idle. The same node learns when it is busy again,
     /// unless the new attempt came `from` that node.
     #[inline]
-    pub fn after_change(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
+    pub(crate) fn after_change(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
         if self.work_clock.is_some() || self.batch.is_some() || self.signals.is_some() {
             self.after_change_slow(cx, from);
         }

@@ -27,7 +27,7 @@ pub(super) struct WorkClock {
     /// The noisy neighbor and the pauses, in this order.
     disturbances: [Option<Disturbance>; 2],
     /// For each disturbance, how long it was active within the measurement window.
-    pub disturbed_ns: [Nanos; 2],
+    pub(crate) disturbed_ns: [Nanos; 2],
     /// The time up to which the clock has been advanced.
     at_ns: Nanos,
     /// The clock's reading: the work done for an attempt that has been in service all along.
@@ -41,11 +41,11 @@ pub(super) struct WorkClock {
     share: u64,
     load: Load,
     /// Busy time of all slots within the measurement window.
-    pub busy_ns: u128,
+    pub(crate) busy_ns: u128,
     /// Busy time of all slots since the start of the run.
-    pub total_busy_ns: Nanos,
+    pub(crate) total_busy_ns: Nanos,
     /// The `(reading at which it finishes, admission number)` of each attempt in service.
-    pub finishing: BinaryHeap<Reverse<(u128, u32)>>,
+    pub(crate) finishing: BinaryHeap<Reverse<(u128, u32)>>,
     /// When the next poll is scheduled.
     next_poll_ns: Option<Nanos>,
     /// Sequence number of the latest poll. Earlier polls are ignored.
@@ -55,9 +55,9 @@ pub(super) struct WorkClock {
 /// The counts that determine a server's speed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Load {
-    pub slots: u32,
-    pub active: u32,
-    pub in_server: u32,
+    pub(crate) slots: u32,
+    pub(crate) active: u32,
+    pub(crate) in_server: u32,
 }
 
 /// Something that slows the server, and turns on and off independently of its load.

@@ -81,7 +81,10 @@ pub fn paired_difference(
 /// Returns the values and baseline values of the replications that both inputs contain.
 ///
 /// Each input holds `(replication, value)` in ascending order of replication.
-pub fn pair_by_replication(values: &[(u32, f64)], baseline: &[(u32, f64)]) -> (Vec<f64>, Vec<f64>) {
+pub(crate) fn pair_by_replication(
+    values: &[(u32, f64)],
+    baseline: &[(u32, f64)],
+) -> (Vec<f64>, Vec<f64>) {
     let both = values.iter().filter_map(|(replication, value)| {
         let at = baseline.binary_search_by_key(replication, |(replication, _)| *replication);
         Some((*value, baseline[at.ok()?].1))
@@ -151,7 +154,7 @@ fn central_probability(degrees: u32, theta: f64) -> f64 {
 /// Returns the Gini coefficient of non-negative values, or `None` if their sum is 0.
 ///
 /// It is 0 if all values are equal, and approaches 1 if a single value holds the whole sum.
-pub fn gini(values: &[f64]) -> Option<f64> {
+pub(crate) fn gini(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let n = sorted.len() as f64;
@@ -165,7 +168,7 @@ pub fn gini(values: &[f64]) -> Option<f64> {
 }
 
 /// Returns the maximum of non-negative values divided by their mean, or `None` if their sum is 0.
-pub fn max_over_mean(values: &[f64]) -> Option<f64> {
+pub(crate) fn max_over_mean(values: &[f64]) -> Option<f64> {
     let total: f64 = values.iter().sum();
     let largest = values.iter().copied().fold(0.0, f64::max);
     (total > 0.0).then(|| largest * values.len() as f64 / total)

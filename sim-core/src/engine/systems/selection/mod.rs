@@ -34,7 +34,7 @@ use crate::util::timing_wheel::TimingWheel;
 /// order. The attempts go into the outboxes in [`Workers`]. Parallel over nodes.
 ///
 /// It has no access to [`Servers`]: a node decides from its [`View`] alone.
-pub fn selection(
+pub(crate) fn selection(
     setup: Res<RunParams>,
     clock: Res<Clock>,
     links: Res<Links>,
@@ -144,32 +144,32 @@ fn next_busy_tick(setup: &RunParams, wakeups: &[NextWakeup], workers: &[WorkerBu
 #[derive(Clone, Copy)]
 pub(in crate::engine) struct TickContext<'a> {
     /// The parameters of the run.
-    pub setup: &'a RunParams,
+    pub(crate) setup: &'a RunParams,
     /// The start of the tick. Messages store their arrival time as an offset from it.
-    pub start_ns: Nanos,
+    pub(crate) start_ns: Nanos,
     /// Which heartbeats are recent enough to count.
-    pub freshness: &'a Freshness,
+    pub(crate) freshness: &'a Freshness,
     /// The active network partitions.
-    pub links: &'a Links,
+    pub(crate) links: &'a Links,
     /// The session cookies of the clients.
-    pub cookies: &'a LastServers,
+    pub(crate) cookies: &'a LastServers,
     /// The responses of each shard.
-    pub responses: &'a [Responses],
+    pub(crate) responses: &'a [Responses],
 }
 
 /// The columns of the node query of [`selection`].
 pub(in crate::engine) struct NodeColumns<'a> {
     /// When each node next has work to do.
-    pub wakeups: &'a mut [NextWakeup],
+    pub(crate) wakeups: &'a mut [NextWakeup],
     views: &'a mut [View],
     indexes: &'a mut [PolicyState],
     /// The request source of each node.
-    pub traffic: &'a mut [Traffic],
+    pub(crate) traffic: &'a mut [Traffic],
     in_flight: &'a mut [InFlight],
     health: &'a mut [HealthMonitor],
     streams: &'a mut [NodeStreams],
     /// The counters of each node.
-    pub counters: &'a mut [NodeCounters],
+    pub(crate) counters: &'a mut [NodeCounters],
 }
 
 /// One row of [`NodeColumns`].
@@ -187,7 +187,7 @@ pub(in crate::engine) struct NodeRow<'a> {
 impl<'a> NodeColumns<'a> {
     /// Slices all columns to one length, so that [`Self::get`] needs only one bounds check.
     #[inline(always)]
-    pub fn new(
+    pub(crate) fn new(
         (wakeups, views, indexes, traffic, in_flight, health, streams, counters): (
             &'a mut [NextWakeup],
             &'a mut [View],
@@ -214,7 +214,7 @@ impl<'a> NodeColumns<'a> {
 
     /// Returns the components of the node in row `i`.
     #[inline(always)]
-    pub fn get(&mut self, i: usize) -> NodeRow<'_> {
+    pub(crate) fn get(&mut self, i: usize) -> NodeRow<'_> {
         NodeRow {
             wakeup: &mut self.wakeups[i],
             view: &mut self.views[i],

@@ -11,7 +11,7 @@ use crate::util::time::Nanos;
 
 /// An event at a node. Simultaneous events are processed in the order of the variants.
 #[derive(Clone, Copy)]
-pub enum NodeEvent {
+pub(crate) enum NodeEvent {
     /// A response from a server arrives.
     Response(Response),
     /// The time in the node's `NextWakeup` is reached. The reason may no longer exist.
@@ -23,7 +23,7 @@ pub enum NodeEvent {
 /// Processes one event in the general loop. Returns whether the node has left work for the next
 /// control step.
 #[inline(always)]
-pub fn on_event(
+pub(crate) fn on_event(
     shared: &TickContext<'_>,
     id: u32,
     node: NodeRow<'_>,
@@ -38,7 +38,7 @@ pub fn on_event(
 
 /// Processes one response on the fast path.
 #[inline(always)]
-pub fn on_response_fast(
+pub(crate) fn on_response_fast(
     shared: &TickContext<'_>,
     nodes: &mut NodeColumns<'_>,
     worker: &mut WorkerBuffers,
@@ -54,7 +54,7 @@ pub fn on_response_fast(
 /// Processes the next request of node `id` on the fast path. Returns the time at which the attempt
 /// reaches its server and the attempt, or `None` if the request was rejected.
 #[inline(always)]
-pub fn on_arrival_fast(
+pub(crate) fn on_arrival_fast(
     shared: &TickContext<'_>,
     nodes: &mut NodeColumns<'_>,
     worker: &mut WorkerBuffers,
