@@ -10,7 +10,7 @@
 
 pub(crate) mod checker;
 pub(crate) mod combinators;
-pub(crate) mod error;
+pub mod error;
 pub mod one_of;
 pub mod overrides;
 pub mod prelude;

@@ -40,8 +40,11 @@ pub struct SelectedTest {
 
 /// Returns the built-in tests that apply to the fleet, followed by the user's custom tests.
 pub fn select(builder: &ScenarioBuilder<'_>) -> ConfigResult<Suite<SelectedTest>> {
-    builder.build_without_fault(&builder.current)?;
     let variables = front_variables(builder);
+    // Other tests are skipped if their scenario is invalid, but a drill needs its baseline.
+    for baseline in instantiate_all(builder, &BUILT_IN_TESTS[0], &variables) {
+        builder.build(&baseline, &builder.current)?;
+    }
     let mut selected = Vec::new();
     let mut scenarios = Vec::new();
     for template in BUILT_IN_TESTS.iter() {
@@ -82,7 +85,9 @@ pub fn counterpart(builder: &ScenarioBuilder<'_>, other: &SelectedTest) -> Optio
             Some(replacement) => replacement.clone(),
             None => instantiate_all(builder, template, &front_variables(builder))
                 .into_iter()
-                .find(|test| test.dependency == other.test.dependency)?,
+                .find(|test| test.dependency == other.test.dependency)
+                // A custom ID such as `cache/slow` may only resemble that of a built-in test.
+                .or_else(|| other.template.is_none().then(|| other.test.clone()))?,
         },
     };
     survivable_scenario(builder, &test).map(|_| test)
@@ -294,4 +299,34 @@ fn client_timeout_ns(base: &Scenario) -> Option<Nanos> {
 
 fn parse_value(toml: &str) -> Value {
     toml.parse().expect("the value of a setting is valid TOML")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::drill::fixtures::{FLEET, with_builder};
+    use crate::scenario::{Overrides, parse};
+
+    #[test]
+    fn an_invalid_baseline_is_an_error() {
+        let too_long = |scenario: &Scenario| {
+            (scenario.duration_ns > 15 * SECOND).then(|| ConfigError::new("duration", "too long"))
+        };
+        let read =
+            |overrides: &Overrides| parse(FLEET, overrides, &|_| Ok(String::new()), &too_long);
+        let short = [("duration".to_owned(), "10s".to_owned())];
+        let builder = ScenarioBuilder::new(FLEET, &short, &read).expect("the scenario is short");
+        assert!(select(&builder).is_err());
+    }
+
+    #[test]
+    fn a_custom_test_whose_id_resembles_a_template_has_a_counterpart() {
+        let custom = "[{ id = 'cache/slow', traffic = 1.1 }]";
+        with_builder(&[("drill.tests", custom)], |builder| {
+            let suite = select(builder).expect("valid tests");
+            let custom = suite.failure_tests.last().expect("custom tests come last");
+            let paired = counterpart(builder, custom).map(|test| test.id);
+            assert_eq!(paired.as_deref(), Some("cache/slow"));
+        });
+    }
 }

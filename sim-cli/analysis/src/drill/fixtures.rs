@@ -20,7 +20,7 @@ use super::target::{DrillTarget, Simulate};
 use crate::scenario::{Overrides, parse};
 
 /// Ten servers that can handle 1,000 req/s together and receive 500, measured for 10 s.
-const FLEET: &str = "name = 'app'\nduration = '10s'\nwarmup = '0s'\npolicy = 'haproxy_leastconn'\n\
+pub const FLEET: &str = "name = 'app'\nduration = '10s'\nwarmup = '0s'\npolicy = 'haproxy_leastconn'\n\
                      workload.arrivals.poisson.rate = '500/s'\n\
                      servers = [{ count = 10, concurrency = 10, service_time.constant.mean = '100ms' }]";
 /// The number of requests in each invented run.
