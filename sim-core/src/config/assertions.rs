@@ -63,7 +63,7 @@ fn refuse_name(
     let place = reader.key_location(&item.path);
     let error = reader.reject_at(&item.path, place.as_ref(), problem);
     error.allowed = Some(allowed);
-    error.fix = nearest(name, known).map(|suggestion| format!("did you mean `{suggestion}`?"));
+    error.fix = did_you_mean(name, known);
 }
 
 /// Splits `name` into an optional policy and a metric. Returns `None` if either is unknown.
@@ -78,8 +78,8 @@ fn split_metric_name<'n>(
 ) -> Option<(Option<&'n str>, &'n str)> {
     let (prefix, metric) = name.rsplit_once('.').unwrap_or(("", name));
     if let Some(metrics) = reader.metrics.filter(|metrics| !metrics.contains(&metric)) {
-        let problem = format!("there is no metric `{metric}`");
-        let allowed = "a metric of `lbsim list metrics`".into();
+        let problem = format!("unknown metric `{metric}`");
+        let allowed = "a metric from `lbsim list metrics`".into();
         refuse_name(reader, item, metric, metrics, problem, allowed);
         return None;
     }
@@ -105,7 +105,8 @@ fn split_metric_name<'n>(
     }
     // An override may deselect a policy. Bounds on that policy are then dropped silently.
     if !reader.is_overridden("policy") {
-        let problem = format!("the scenario has no policy `{prefix}`, and no such fleet");
+        let problem =
+            format!("`{prefix}` is not a policy, dependency or request class of this scenario");
         refuse_name(reader, item, prefix, &names, problem, names.join(", "));
     }
     None
@@ -169,7 +170,7 @@ impl ValueType<Vec<PrecisionTarget>> for HalfWidths {
                 number @ (Value::Float(_) | Value::Integer(Some(_))) => {
                     HalfWidth::parse(&number.to_string())
                 }
-                _ => Err("must be a half-width".to_owned()),
+                _ => Err("must be the half-width of a confidence interval".to_owned()),
             };
             match read {
                 Ok(half_width) => targets.push(PrecisionTarget { metric, half_width }),
@@ -212,8 +213,9 @@ impl ValueType<Vec<Expectation>> for Bounds<'_> {
                     bound,
                 });
             } else {
-                reader.reject(&item, "is no bound").allowed =
-                    Some("<, <=, > or >= and a number: \">= 0.99\"".into());
+                reader.reject(&item, "is not a valid bound").allowed = Some(
+                    "<, <=, > or >= followed by a number or a percentage, such as \"<= 1%\"".into(),
+                );
             }
         }
         Some(expectations)

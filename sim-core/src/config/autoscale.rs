@@ -78,7 +78,7 @@ fn percent<const MIN: u32, const MAX: u32>(
     };
     let [parsed, suggestion] = [parsed, suggestion].map(|n| n.filter(|n| (MIN..=MAX).contains(n)));
     if parsed.is_none() {
-        let error = reader.reject(item, "is no share in whole percents");
+        let error = reader.reject(item, "must be a whole percentage");
         error.allowed = Some(format!("\"{MIN}%\" to \"{MAX}%\""));
         error.fix = suggestion.map(|n| format!("write \"{n}%\""));
     }
@@ -89,8 +89,7 @@ impl Autoscale {
     fn check(&self, checker: &mut Checker) {
         let max_percent = 100_000_000 / (1_000_000 + u64::from(self.tolerance_ppm));
         let message = ErrorMessage::new(
-            "would never add a server: slots are 100 % busy at most, and that is within the \
-             tolerance",
+            "is too high: with this tolerance, even 100% utilization would not add a server",
         )
         .allowed(format!("at most {max_percent}%"));
         let is_valid = u64::from(self.target_percent) <= max_percent;
@@ -113,18 +112,18 @@ impl ServerGroup {
         let min_count = min.unwrap_or(self.count).max(1);
         let default = if min.is_none() { " (count)" } else { "" };
         let message =
-            ErrorMessage::new("is below min").allowed(format!("at least {min_count}{default}"));
+            ErrorMessage::new("is below `min`").allowed(format!("at least {min_count}{default}"));
         checker.check(
             min_count <= max,
             "autoscale.max",
             &["count", "autoscale.min"],
             message,
         );
-        let message = ErrorMessage::new("is no size that the autoscaler permits")
+        let message = ErrorMessage::new("is outside the autoscaler's range")
             .allowed(format!(
                 "{min_count} to {max} (autoscale.min to autoscale.max)"
             ))
-            .help("the fleet starts with count servers: change it too");
+            .help("change `count`, which is the initial size, or change the range");
         let is_valid = (min_count..=max).contains(&self.count);
         checker.check(is_valid, "count", &["autoscale"], message);
     }

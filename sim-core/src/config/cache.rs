@@ -174,12 +174,14 @@ impl Scenario {
             return;
         }
         let WorkloadConfig { keys, .. } = &self.workload;
-        let message = ErrorMessage::new("servers remember keys, and requests have none")
-            .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload], or sessions");
+        let message = ErrorMessage::new(
+            "a server cache needs request keys, but requests have none",
+        )
+        .help("add sessions or keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
         let has_keys = self.workload.has_keys() || self.workload.tokens.is_some();
         checker.check(has_keys, "servers", &["workload"], message);
         let message =
-            ErrorMessage::new("are too many for servers that remember them").allowed("up to 2^32");
+            ErrorMessage::new("has too many keys for a server cache").allowed("at most 2^32 keys");
         let is_valid = keys
             .as_ref()
             .is_none_or(|keys| keys.popularity.count() <= 1 << 32);
@@ -188,9 +190,9 @@ impl Scenario {
             let Some(memory) = &group.behavior.cache else {
                 continue;
             };
-            let message = ErrorMessage::new(
-                "is missing: how much longer does a request take that finds nothing? help: \
-                 write miss_penalty.constant.mean = \"50ms\"",
+            let message = ErrorMessage::new("is missing").help(
+                "set the extra time of a cache miss, for example \
+                 miss_penalty.constant.mean = \"50ms\"",
             );
             let is_valid = memory.miss_penalty.is_some() || group.behavior.tokens.is_some();
             checker.check(
@@ -200,9 +202,10 @@ impl Scenario {
                 message,
             );
         }
-        let message =
-            ErrorMessage::new("the trace states how long requests take, whatever servers remember")
-                .help("leave `service_time` out of the trace, or take servers.N.cache out");
+        let message = ErrorMessage::new(
+            "cannot be combined with a server cache, which changes service times",
+        )
+        .help("remove `service_time` from the trace, or remove servers.N.cache");
         let is_valid = !self.workload.has_traced_service_times();
         checker.check(
             is_valid,

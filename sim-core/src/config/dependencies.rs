@@ -243,21 +243,21 @@ fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>
             let error = reader.reject_at(
                 &path,
                 Some(&node.location),
-                "is the name of the fleet in front",
+                "this name is reserved for the front tier",
             );
             error.fix = Some("choose another name".to_owned());
         }
         let rejection = Rejection {
-            problem: "is the same for all fleets".into(),
-            fix: "write it for the whole file, outside of [dependency]".into(),
+            problem: "cannot be set per dependency".into(),
+            fix: "move it out of [dependency.NAME] to the top level of the file".into(),
         };
         let keys = [&INHERITED_KEYS[..], &FILE_ONLY_KEYS].concat();
         remove_forbidden_keys(reader, &path, node, &keys, &rejection);
         if let Some(workload) = node.entry_mut("workload") {
             let rejection = Rejection {
-                problem: "is not for a fleet that others call: their requests are its arrivals"
+                problem: "cannot be set for a dependency, whose requests come from its callers"
                     .into(),
-                fix: "leave it out".into(),
+                fix: "remove this key".into(),
             };
             let path = join(&path, "workload");
             let keys = ["arrivals", "sessions"];
@@ -282,13 +282,12 @@ fn check_call(
 ) -> Option<Rejection> {
     let names: Vec<&str> = all.iter().map(|entry| &*entry.key).collect();
     if !names.contains(&name) {
-        let suggestion =
-            nearest(name, &names).map(|suggestion| format!("did you mean `{suggestion}`?"));
+        let suggestion = did_you_mean(name, &names);
         let fix = suggestion.unwrap_or_else(|| {
             format!("add a section [dependency.{}]", toml_tree::format_key(name))
         });
         return Some(Rejection {
-            problem: "there is no such fleet".to_owned(),
+            problem: "unknown dependency".to_owned(),
             fix,
         });
     }
@@ -296,9 +295,9 @@ fn check_call(
     let mut callers =
         std::iter::successors(Some(caller), |at| Some(known[at.checked_sub(1)?].caller));
     if callers.any(|at| at == other + 1) {
-        let fix = "take out one of the calls of the circle".to_owned();
+        let fix = "remove one of the calls that form the cycle".to_owned();
         return Some(Rejection {
-            problem: format!("`{name}` would wait for itself"),
+            problem: format!("`{name}` would call itself, directly or indirectly"),
             fix,
         });
     }
@@ -306,13 +305,14 @@ fn check_call(
     (other_caller != caller).then(|| {
         let by = other_caller
             .checked_sub(1)
-            .map_or("the fleet in front".to_owned(), |index| {
+            .map_or("the front tier".to_owned(), |index| {
                 format!("`{}`", known[index].name)
             });
-        let fix =
-            format!("write a second fleet that is like `{name}`, with its share of the servers");
+        let fix = format!("split `{name}` into two dependencies, one for each caller");
         Rejection {
-            problem: format!("{by} calls `{name}` too, and that is not possible yet"),
+            problem: format!(
+                "{by} already calls `{name}`, and a dependency can have only one caller"
+            ),
             fix,
         }
     })
@@ -344,10 +344,14 @@ pub fn discover(
     // Report an unused dependency only if there is no other error, such as a typo in `calls`.
     if let (Some(unused), true) = (entries.iter().find(is_unused), reader.errors.is_empty()) {
         let path = join("dependency", &toml_tree::format_key(&unused.key));
-        let error = reader.reject_at(&path, Some(&unused.key_location), "nobody calls this fleet");
+        let error = reader.reject_at(
+            &path,
+            Some(&unused.key_location),
+            "no server calls this dependency",
+        );
         let name = quoted(&unused.key);
         error.fix = Some(format!(
-            "add calls = {name} to the [[servers]] that need it"
+            "add calls = {name} to the [[servers]] group that calls it"
         ));
     }
     // Go back to front, because a fleet's cost includes that of its own dependencies.
@@ -413,8 +417,8 @@ pub fn read(
         let mut scenario = Scenario::read(&mut reader, &table.tree, source.custom);
         let mut fleet_errors = proxy_profiles::errors(&mut scenario, &table.tree, &mut reader);
         if fleet_errors.is_empty() && scenario.policies.len() > 1 {
-            let problem = "names several policies, and a fleet behind has one so far";
-            let fix = "compare them by a sweep over this key, or one by one with --set";
+            let problem = "a dependency can have only one policy";
+            let fix = "to compare policies, sweep this key or run each one with --set";
             fleet_errors.push(reader.locate(ConfigError::new("policy", problem).fix(fix)));
         }
         let has_reconnecting_clients =
@@ -435,9 +439,9 @@ pub fn read(
         fleet_errors.extend(clients.into_iter().filter_map(|(key, index)| {
             let error = ConfigError::new(
                 format!("{key}.{}", index?),
-                "has clients, and only servers call this fleet",
+                "a dependency cannot have closed-loop clients",
             );
-            Some(reader.locate(error.fix("move it to the fleet in front")))
+            Some(reader.locate(error.fix("move the clients to the front tier")))
         }));
         // Errors in inherited or derived keys are already reported for the front tier.
         let is_local = |key: &str| {

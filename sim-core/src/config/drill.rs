@@ -145,7 +145,7 @@ fn read_faults(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<T
         .ok()?
         .try_into();
     faults
-        .map_err(|_| reader.reject(item, "is no list of faults"))
+        .map_err(|_| reader.reject(item, "must be a list of faults"))
         .ok()
 }
 

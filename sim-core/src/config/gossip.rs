@@ -64,16 +64,19 @@ settings! {
 impl GossipConfig {
     fn check(&self, checker: &mut Checker) {
         let nodes = checker.limits.nodes;
-        let message = ErrorMessage::new("exponential gaps have a spread of their own")
-            .help("leave jitter out, or write gossip.rounds = \"spread\"");
+        let message = ErrorMessage::new(
+            "cannot be combined with exponential rounds, which are already random",
+        )
+        .help("remove `jitter`, or set gossip.rounds = \"spread\"");
         let is_valid = self.jitter == 0.0 || self.rounds != GossipRounds::Poisson;
         checker.check(is_valid, "jitter", &["rounds"], message);
-        let message = ErrorMessage::new("a single node has no other to gossip with")
-            .help("leave [gossip] out, or write nodes.count = 2 or more");
+        let message = ErrorMessage::new("needs at least 2 load balancers")
+            .help("remove [gossip], or set nodes.count to 2 or more");
         checker.check(nodes > 1, "", &["nodes.count"], message);
-        let message = ErrorMessage::new("each round needs a peer, and no peer twice").allowed(
-            format!("1 to {} (the other nodes)", nodes.saturating_sub(1)),
-        );
+        let message = ErrorMessage::new("is out of range").allowed(format!(
+            "1 to {} (the number of other load balancers)",
+            nodes.saturating_sub(1)
+        ));
         checker.check(
             (1..nodes).contains(&self.fanout),
             "fanout",

@@ -308,8 +308,8 @@ impl HealthConfig {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("no request waits for a connection")
-            .help("add max_connections, or leave it out");
+        let message = ErrorMessage::new("has no effect without `max_connections`")
+            .help("add `max_connections`, or remove this key");
         let is_valid = self.max_pending.is_none() || self.max_connections.is_some();
         checker.check(is_valid, "max_pending", &["max_connections"], message);
     }
@@ -379,10 +379,11 @@ impl HealthChecks {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let message =
-            ErrorMessage::new("the next check would be sent before this one has failed").allowed(
-                format!("to {} (the interval)", format_duration(self.interval_ns)),
-            );
+        let message = ErrorMessage::new("is longer than the interval, so checks would overlap")
+            .allowed(format!(
+                "at most {} (the interval)",
+                format_duration(self.interval_ns)
+            ));
         let fits = self.next != NextCheck::FixedRate || self.timeout_ns <= self.interval_ns;
         checker.check(fits, "timeout", &["interval"], message);
     }
@@ -413,7 +414,7 @@ impl OutlierDetection {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("is shorter than the first ejection").allowed(format!(
+        let message = ErrorMessage::new("is shorter than `base_time`").allowed(format!(
             "at least {} (base_time)",
             format_duration(self.base_time_ns)
         ));

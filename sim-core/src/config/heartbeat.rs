@@ -98,16 +98,17 @@ impl HeartbeatConfig {
 
     fn check(&self, checker: &mut Checker) {
         let longest_ns = self.interval_ns as f64 * (1.0 + self.jitter);
-        let message =
-            ErrorMessage::new("every server would look failed between two of its heartbeats")
-                .allowed(format!(
-                    "above interval x (1 + jitter), {}",
-                    format_duration(longest_ns as Nanos)
-                ))
-                .help(format!(
-                    "write \"{}\" (3.5 intervals) or leave it out",
-                    format_duration(self.interval_ns.saturating_mul(7) / 2)
-                ));
+        let message = ErrorMessage::new(
+            "is too short: every server would be marked down between two heartbeats",
+        )
+        .allowed(format!(
+            "more than interval x (1 + jitter), which is {}",
+            format_duration(longest_ns as Nanos)
+        ))
+        .help(format!(
+            "set it to \"{}\" (3.5 intervals), or remove it",
+            format_duration(self.interval_ns.saturating_mul(7) / 2)
+        ));
         let is_long_enough = self.failure_timeout_ns as f64 > longest_ns;
         checker.check(
             is_long_enough,
@@ -121,9 +122,9 @@ impl HeartbeatConfig {
             Fanout::Home(receivers) => ("fanout.home", receivers),
         };
         let nodes = checker.limits.nodes;
-        let message =
-            ErrorMessage::new("each heartbeat needs a node that hears it, and no node twice")
-                .allowed(format!("1 to {nodes} (the nodes), or fanout = \"all\""));
+        let message = ErrorMessage::new("is out of range").allowed(format!(
+            "1 to {nodes} (the number of load balancers), or fanout = \"all\""
+        ));
         checker.check(
             (1..=nodes.max(1)).contains(&receivers),
             key,

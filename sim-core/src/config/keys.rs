@@ -58,7 +58,7 @@ pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
             misplaced.push(key.to_owned());
             error.allowed = None;
             error.fix = Some(format!(
-                "move it above the first [section]: {key} is for the whole file"
+                "`{key}` is a top-level key; move it above the first [section]"
             ));
         }
     }

@@ -237,10 +237,10 @@ impl Scenario {
 
     fn check_prefill_servers(&self, checker: &mut Checker) {
         let (key, attempts) = ("prefill_servers", &self.workload.attempts);
-        let message = ErrorMessage::new("is for servers of a language model").help("leave it out");
+        let message = ErrorMessage::new("applies only to LLM servers").help("remove this key");
         checker.check(self.workload.tokens.is_some(), key, &[], message);
         let max_prefill_servers = self.configured_count().saturating_sub(1);
-        let message = ErrorMessage::new("leaves no server to write answers")
+        let message = ErrorMessage::new("leaves no decode server")
             .allowed(format!("0 to {max_prefill_servers}"));
         checker.check(
             self.prefill_servers <= max_prefill_servers,
@@ -263,11 +263,10 @@ impl Scenario {
                 self.health.on_no_server == OnNoServer::LeastBad,
             ),
         ] {
-            let message = ErrorMessage::new(format!(
-                "needs a router that selects both servers of each request, and does not go with \
-                 `{other}`"
-            ))
-            .help("take a policy such as `dynamo`, or leave that out");
+            let message = ErrorMessage::new(format!("cannot be combined with `{other}`")).help(
+                "remove that setting, or use a policy that selects \
+             both servers, such as `dynamo`",
+            );
             checker.check(!is_used, key, &[], message);
         }
     }
@@ -279,22 +278,22 @@ impl Scenario {
         let has_tokens = self
             .all_groups()
             .any(|group| group.behavior.tokens.is_some());
-        let message =
-            ErrorMessage::new("say how long prompts and answers are, and no server counts tokens")
-                .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]");
+        let message = ErrorMessage::new("needs LLM servers, but no server group has `tokens`")
+            .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to [[servers]]");
         let is_valid = has_tokens || self.workload.tokens.is_none();
         checker.check(is_valid, "workload.tokens", &["servers"], message);
-        let message = ErrorMessage::new(
-            "servers count tokens: how long are prompts and answers? help: add tokens = { \
-             prompt = 500, output = 200 } to [workload]",
-        );
+        let message = ErrorMessage::new("is required for LLM servers")
+            .help("add tokens = { prompt = 500, output = 200 } to [workload]");
         let is_valid = !has_tokens || self.workload.tokens.is_some();
         checker.check(is_valid, "workload", &["servers"], message);
         let all_have_tokens = self
             .all_groups()
             .all(|group| group.behavior.tokens.is_some());
-        let message = ErrorMessage::new("some groups count tokens, and others do not")
-            .help("add tokens = { prefill = \"16000/s\", step = \"15ms\" } to each");
+        let message = ErrorMessage::new("some server groups have `tokens`, but others do not")
+            .help(
+                "add tokens = { prefill = \"16000/s\", step = \"15ms\" \
+             } to every [[servers]] group",
+            );
         checker.check(all_have_tokens || !has_tokens, "servers", &[], message);
         let TokenCounts { prompt, output, .. } = self.workload.tokens.unwrap_or_default();
         let shared = self.workload.keys.as_ref().map_or(0, KeysConfig::size);
@@ -308,15 +307,13 @@ impl Scenario {
             let Some(tokens) = group.behavior.tokens else {
                 continue;
             };
-            let message = ErrorMessage::new("is no time for a step").allowed("1us to 10s");
+            let message = ErrorMessage::new("is out of range").allowed("1us to 10s");
             let (step, context) = (1e3..=1e10, 0.0..=1e10);
             let key = format!("servers.{index}.tokens");
             let is_valid = step.contains(&tokens.step_ns) && context.contains(&tokens.context_ns);
             checker.check(is_valid, &key, &[], message);
-            let message = ErrorMessage::new(
-                "one prompt with its answer does not fit into the memory of a server",
-            )
-            .allowed(format!("a memory of at least {max_tokens} tokens"));
+            let message = ErrorMessage::new("is too small for one prompt and its output")
+                .allowed(format!("at least {max_tokens} tokens"));
             let memory = group.behavior.cache.as_ref();
             let is_valid = memory.is_none_or(|memory| memory.size >= max_tokens);
             checker.check(
@@ -326,9 +323,9 @@ impl Scenario {
                 message,
             );
             let message = ErrorMessage::new(
-                "has no effect where servers count tokens: they read again what they miss",
+                "has no effect on LLM servers, where a cache miss costs prefill time",
             )
-            .help("leave it out");
+            .help("remove this key");
             let is_valid = memory.is_none_or(|memory| memory.miss_penalty.is_none());
             checker.check(
                 is_valid,
@@ -336,9 +333,9 @@ impl Scenario {
                 &[],
                 message,
             );
-            let message = ErrorMessage::new(
-                "is missing: how many tokens fit into the GPU's memory? vLLM prints it at its \
-                 start: \"GPU KV cache size\"",
+            let message = ErrorMessage::new("is required for LLM servers").help(
+                "set cache.size to the KV cache size in tokens, which vLLM logs as \
+                 \"GPU KV cache size\"",
             );
             let key = format!("servers.{index}.cache");
             checker.check(group.behavior.cache.is_some(), &key, &[], message);
@@ -352,10 +349,9 @@ impl Scenario {
                 tokens,
                 ..ServerBehavior::default()
             };
-            let message = ErrorMessage::new(
-                "servers that count tokens have no other rules of service",
-            )
-            .help("leave out discipline, shed, antagonist, cold_start, pauses, slowdown and crash");
+            let message = ErrorMessage::new("has settings that LLM servers do not support").help(
+                "remove discipline, shed, antagonist, cold_start, pauses, slowdown and crash",
+            );
             checker.check(
                 group.behavior == supported,
                 &format!("servers.{index}.tokens"),

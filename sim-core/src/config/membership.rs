@@ -58,12 +58,12 @@ impl MembershipConfig {
 
     fn check(&self, checker: &mut Checker) {
         let seeds = &self.seeds;
-        let message = ErrorMessage::new("names no node: none could join")
-            .help("the end is excluded: 0..1 is node 0");
+        let message = ErrorMessage::new("is an empty range, so no load balancer could join")
+            .help("the end is excluded, so \"0..1\" selects only load balancer 0");
         checker.check(seeds.start < seeds.end, "seeds", &["nodes.count"], message);
         let nodes = checker.limits.nodes;
-        let message =
-            ErrorMessage::new("there are no such nodes").allowed(format!("ids within 0..{nodes}"));
+        let message = ErrorMessage::new("includes load balancers that do not exist")
+            .allowed(format!("IDs within 0..{nodes}"));
         checker.check(seeds.end <= nodes, "seeds", &["nodes.count"], message);
     }
 }
@@ -80,7 +80,7 @@ fn read_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Range<u3
             reader,
             item,
             "nodes",
-            "ids from the first to before the last, \"0..3\"",
+            "an ID range such as \"0..3\" (end excluded)",
         );
     }
     ids

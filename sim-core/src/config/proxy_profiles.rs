@@ -224,7 +224,7 @@ fn read(
                 && is_in_tables(&error.key, &BALANCER_KEYS)
                 && !root.has(&error.key)
             {
-                error.fix = Some(format!("write {} below [policy.{name}]", error.key));
+                error.fix = Some(format!("set {} under [policy.{name}]", error.key));
             }
             errors.push(error);
         }
@@ -235,9 +235,9 @@ fn read(
             |entry: &&Entry| SHARED_KEYS.contains(&format!("workload.{}", entry.key));
         for Entry { key, node, .. } in entries.iter().filter(is_client_key) {
             let path = join(&format!("policy.{name}.workload"), key);
-            let problem = "is the same for all policies";
+            let problem = "cannot be set per policy";
             let error = reader.reject_at(&path, Some(&node.location), problem);
-            error.fix = Some("write it below [workload]".to_owned());
+            error.fix = Some("move it to [workload]".to_owned());
             errors.append(&mut reader.errors);
         }
         scenario.systems.insert(name, resolved.default_balancer());

@@ -109,28 +109,30 @@ impl Scenario {
                     .policies
                     .iter()
                     .any(|policy| policy.name() == kind.name);
-            let message = ErrorMessage::new("cannot stand before a metric").allowed(
-                "1 to 100 letters, digits, `-` and `_`, other than `default`, `front` and the \
-                 names of other kinds and of policies",
+            let message = ErrorMessage::new("is not a valid name for a request class").allowed(
+                "1 to 100 letters, digits, `-` and `_`; not `default`, `front`, or \
+                 the name of a policy or another class",
             );
             let is_valid = is_valid_name(&kind.name) && !kind.name.contains('.') && !is_taken;
             checker.check(is_valid, &format!("{key}.name"), &[], message);
-            let message =
-                ErrorMessage::new("nobody sends these").help("write share = 0.1, or closed_loop");
+            let message = ErrorMessage::new("has no traffic")
+                .help("add a `share`, for example share = 0.1, or a `closed_loop`");
             let is_valid = kind.share_ppm > 0 || kind.closed_loop.is_some();
             checker.check(is_valid, &key, &[&format!("{key}.share")], message);
             let (is_valid, message) = if self.workload.tokens.is_some() {
-                let message = ErrorMessage::new("servers count tokens")
-                    .help("write tokens = { prompt = 4000, output = 500 }, and no `service_time`");
+                let message = ErrorMessage::new(
+                    "needs `tokens` and no `service_time`, because the servers are LLM servers",
+                )
+                .help("for example, tokens = { prompt = 4000, output = 500 }");
                 (
                     kind.tokens.is_some() && kind.service_time.is_none(),
                     message,
                 )
             } else {
-                let message = ErrorMessage::new("no server counts tokens").help(
-                    "write service_time.exponential.mean = \"1s\", and neither `tokens` nor \
-                     `priority`",
-                );
+                let message = ErrorMessage::new(
+                    "needs `service_time`; `tokens` and `priority` apply only to LLM servers",
+                )
+                .help("for example, service_time.exponential.mean = \"1s\"");
                 (
                     kind.service_time.is_some() && kind.tokens.is_none() && kind.priority == 0,
                     message,
@@ -144,17 +146,16 @@ impl Scenario {
             .map(|kind| u64::from(kind.share_ppm))
             .sum();
         let message =
-            ErrorMessage::new("their shares are more than all requests").allowed("1 together");
+            ErrorMessage::new("the shares add up to more than 1").allowed("a total of at most 1");
         checker.check(shares <= ALL_PPM.into(), "requests", &[], message);
-        let message = ErrorMessage::new("the trace states how long requests take")
-            .help("leave `service_time` out of the trace");
+        let message = ErrorMessage::new("cannot be combined with a trace that has service times")
+            .help("remove `service_time` from the trace");
         let is_valid = self.requests.is_empty() || !self.workload.has_traced_service_times();
         checker.check(is_valid, "requests", &[], message);
         let message = ErrorMessage::new(
-            "`handshake`, and [[requests]] with a `service_time`, are not possible yet where servers \
-             have a memory",
+            "`cache` cannot be combined with `handshake` or requests.N.service_time",
         )
-        .help("take them out, or `cache`");
+        .help("remove either the cache or those keys");
         checker.check(
             !self.nodes_compute_service_time() || !self.has_cache(),
             "servers",

@@ -422,12 +422,15 @@ impl Scenario {
 
     /// Runs the checks that involve several keys.
     fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("cannot be part of a file name")
+        let message = ErrorMessage::new("cannot be used in a file name")
             .allowed("1 to 100 letters, digits, `-`, `_` and `.`, not starting with `.`");
         let is_valid_name = is_valid_name(&self.name) && !self.name.starts_with('.');
         checker.check(is_valid_name, "name", &[], message);
-        let message = ErrorMessage::new("nothing would be measured: it must be below the duration")
-            .allowed(format!("0s to below {}", format_duration(self.duration_ns)));
+        let message = ErrorMessage::new("must be shorter than `duration`, or nothing is measured")
+            .allowed(format!(
+                "at least 0s and less than {}",
+                format_duration(self.duration_ns)
+            ));
         checker.check(
             self.warmup_ns < self.duration_ns,
             "warmup",
@@ -436,8 +439,7 @@ impl Scenario {
         );
         let window = self.window();
         let message = ErrorMessage::new(format!(
-            "nothing would be measured: warm-up and duration are rounded up to the control \
-             interval of {}",
+            "leaves nothing to measure after rounding up to engine.quantum ({})",
             format_duration(self.engine.quantum_ns)
         ))
         .allowed(format!("above {}", format_duration(window.start)));
@@ -448,7 +450,7 @@ impl Scenario {
         let message = ErrorMessage::new("is out of range").allowed("a whole number, 2 to 1000000");
         checker.check(has_spread, "replications", &[], message);
         let message = ErrorMessage::new("is out of range").allowed(format!(
-            "a whole number, {} (the replications) to 1000000",
+            "a whole number from {} (`replications`) to 1000000",
             self.replications
         ));
         let is_in_range = (self.replications..=1_000_000).contains(&self.replications_max);
@@ -469,9 +471,9 @@ impl Scenario {
 
     fn check_fleet(&self, checker: &mut Checker) {
         let groups = self.servers.len();
-        let message = ErrorMessage::new(format!("{groups} groups are too many"))
+        let message = ErrorMessage::new(format!("has too many groups ({groups})"))
             .allowed(format!("{MAX_GROUPS}"))
-            .help("servers that are alike are one group: write their `count`");
+            .help("combine identical servers into one group with a `count`");
         checker.check(groups <= MAX_GROUPS, "servers", &[], message);
         for (index, group) in self.servers.iter().enumerate() {
             let mut earlier = self.servers[..index].iter();
@@ -480,10 +482,10 @@ impl Scenario {
                 .as_ref()
                 .and_then(|name| earlier.position(|other| other.name.as_ref() == Some(name)));
             let message = ErrorMessage::new(format!(
-                "is also the name of servers.{}",
+                "is already the name of servers.{}",
                 duplicate.unwrap_or_default()
             ))
-            .help("a fault must know which group is meant: give each its own name");
+            .help("give each group a unique name");
             checker.check(
                 duplicate.is_none(),
                 &format!("servers.{index}.name"),
@@ -492,8 +494,8 @@ impl Scenario {
             );
         }
         let message =
-            ErrorMessage::new("is nobody: without heartbeats no server makes itself known")
-                .help("take it out");
+            ErrorMessage::new("needs heartbeats, or load balancers never discover a server")
+                .help("remove this key, or turn heartbeats on");
         let can_discover_servers = self.health.discovery.starts_configured || self.heartbeat.is_on;
         checker.check(
             can_discover_servers,
@@ -502,16 +504,16 @@ impl Scenario {
             message,
         );
         let (servers, nodes) = (checker.limits.max_servers, self.nodes.count);
-        let message = ErrorMessage::new("are too many").allowed(format!(
-            "{MAX_SERVERS} in all groups and add faults together"
+        let message = ErrorMessage::new("the scenario has too many servers").allowed(format!(
+            "at most {MAX_SERVERS}, including those that `add` faults create"
         ));
         checker.check(servers <= MAX_SERVERS, "servers", &[], message);
         // A billion server states take about 30 GB.
         let states = servers.saturating_mul(nodes.into());
         let message = ErrorMessage::new(format!(
-            "every node has a view of every server: {states} states"
+            "is too large: load balancers x servers is {states}"
         ))
-        .allowed("nodes x servers at most 1000000000");
+        .allowed("load balancers x servers up to 1,000,000,000");
         checker.check(
             states <= 1_000_000_000,
             "nodes.count",
@@ -521,7 +523,8 @@ impl Scenario {
     }
 
     fn check_policies(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("there is none").help("add [policy.lowest_latency]");
+        let message = ErrorMessage::new("must name at least one policy")
+            .help("for example, policy = \"lowest_latency\"");
         checker.check(!self.policies.is_empty(), "policy", &[], message);
         for (index, policy) in self.policies.iter().enumerate() {
             let name = policy.name();
@@ -529,22 +532,23 @@ impl Scenario {
                 let is_new = self.policies[..index]
                     .iter()
                     .all(|earlier| earlier.name() != name);
-                let message = ErrorMessage::new("is there twice: its results would share a name")
-                    .help("run the variants one by one, with --set");
+                let message = ErrorMessage::new("is listed twice").help(
+                    "give each variant its own [policy.NAME] table with \
+                     `of`, or run each one with --set",
+                );
                 checker.check(is_new, "", &[], message);
                 let is_name = (1..=1000).contains(&name.chars().count());
-                let message = ErrorMessage::new("is no name").allowed("1 to 1000 characters");
-                checker.check(is_name, "", &[], message);
                 let message =
-                    ErrorMessage::new("routes requests by their keys, and they have none")
-                        .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
+                    ErrorMessage::new("is not a valid name").allowed("1 to 1000 characters");
+                checker.check(is_name, "", &[], message);
+                let message = ErrorMessage::new("needs request keys, but requests have none")
+                    .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
                 let needs = policy.requirements();
                 let has_prompts = needs.prompts && self.workload.tokens.is_some();
                 let has_keys = !needs.keys || has_prompts || self.workload.has_keys();
                 checker.check(has_keys, "", &["workload"], message);
-                let message =
-                    ErrorMessage::new("uses what servers report with heartbeats, and they are off")
-                        .help("leave out heartbeat = \"off\"");
+                let message = ErrorMessage::new("needs heartbeats, but they are off")
+                    .help("remove heartbeat = \"off\"");
                 let gets_reports = self.heartbeat.is_on || needs.poll_interval_ns.is_some();
                 let has_needed_reports = gets_reports
                     || !(needs.heartbeats || needs.push_signals == Some(SignalTrigger::Heartbeats));

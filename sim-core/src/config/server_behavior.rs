@@ -180,11 +180,13 @@ impl ServerBehavior {
         let is_sharing = self.discipline == Discipline::ProcessorSharing;
         let is_fifo = self.discipline == Discipline::Fifo;
         let message = if is_sharing {
-            ErrorMessage::new("needs a queue, and processor_sharing has none")
-                .help("take it out, or discipline = \"fifo\"; a smaller backlog refuses sooner")
+            ErrorMessage::new("needs a queue, but processor_sharing has none").help(
+                "remove this key or set discipline = \"fifo\"; to reject \
+                 requests sooner, lower `backlog`",
+            )
         } else {
-            ErrorMessage::new("switches to what discipline = \"lifo\" does always")
-                .help("take it out, or discipline = \"fifo\"")
+            ErrorMessage::new("has no effect with discipline = \"lifo\"")
+                .help("remove this key, or set discipline = \"fifo\"")
         };
         for (key, is_valid) in [
             (
@@ -196,8 +198,8 @@ impl ServerBehavior {
         ] {
             checker.check(is_valid, key, &["discipline"], message.clone());
         }
-        let message = ErrorMessage::new("is not possible yet where servers count tokens")
-            .help("let the proxies before them call");
+        let message = ErrorMessage::new("is not supported on LLM servers")
+            .help("move `calls` to a tier in front of the LLM servers");
         let is_valid = self.calls.is_none() || self.tokens.is_none();
         checker.check(is_valid, "calls", &["tokens"], message);
     }
@@ -205,13 +207,9 @@ impl ServerBehavior {
 
 impl CoDel {
     fn check(&self, checker: &mut Checker) {
-        let message =
-            ErrorMessage::new("is no longer than the target: one long wait would shed the next")
-                .allowed(format!(
-                    "above {}, the target",
-                    format_duration(self.target_ns)
-                ))
-                .help("twenty times the target is usual");
+        let message = ErrorMessage::new("must be longer than `target`")
+            .allowed(format!("more than {}", format_duration(self.target_ns)))
+            .help("a typical interval is 20 times the target");
         checker.check(
             self.interval_ns > self.target_ns,
             "interval",

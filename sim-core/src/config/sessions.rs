@@ -123,18 +123,18 @@ impl Scenario {
         }) = sessions
         {
             let is_open_loop = *arrivals != Arrivals::Nothing;
-            let message = ErrorMessage::new(
-                "is missing: how many sessions are open at any time? help: write sessions = { \
-                 count = 10000 }",
-            );
+            let message = ErrorMessage::new("is missing")
+                .help("set the number of open sessions, for example sessions = { count = 10000 }");
             checker.check(
                 count.is_some() || !is_open_loop,
                 "workload.sessions.count",
                 &[],
                 message,
             );
-            let message =
-                ErrorMessage::new("each client of closed_loop is a session").help("leave it out");
+            let message = ErrorMessage::new(
+                "cannot be set with closed-loop arrivals, where each client is one session",
+            )
+            .help("remove this key");
             checker.check(
                 count.is_none() || is_open_loop,
                 "workload.sessions.count",
@@ -142,9 +142,9 @@ impl Scenario {
                 message,
             );
             let message = ErrorMessage::new(
-                "is of questions and answers, and nobody says how long they are",
+                "applies only to LLM requests, but workload.tokens is not set",
             )
-            .help("add tokens = { prompt = 500, output = 200 } to [workload], or leave it out");
+            .help("add tokens = { prompt = 500, output = 200 } to [workload], or remove this key");
             let is_valid = !history || self.workload.tokens.is_some();
             checker.check(
                 is_valid,
@@ -152,9 +152,10 @@ impl Scenario {
                 &["workload"],
                 message,
             );
-            let message =
-                ErrorMessage::new("adds what was said to prompts, and those of the trace have it")
-                    .help("leave it out");
+            let message = ErrorMessage::new(
+                "cannot be used with a trace, whose prompts already include the history",
+            )
+            .help("remove this key");
             let is_valid = !history || !has_traced_tokens(arrivals);
             checker.check(
                 is_valid,
@@ -162,9 +163,10 @@ impl Scenario {
                 &["workload.arrivals"],
                 message,
             );
-            let message =
-                ErrorMessage::new("is missing: conversations that never end outgrow any memory")
-                    .help("write requests = 5, the mean number of questions");
+            let message = ErrorMessage::new(
+                "is required with `history`, or prompts would grow without limit",
+            )
+            .help("set the mean number of requests per session, for example requests = 5");
             let is_valid = !history || requests.is_some();
             checker.check(
                 is_valid,
@@ -172,7 +174,7 @@ impl Scenario {
                 &["workload"],
                 message,
             );
-            let message = ErrorMessage::new("requests have no keys that a session could keep")
+            let message = ErrorMessage::new("needs request keys, but requests have none")
                 .help("add keys.uniform = { count = 10000 } to [workload]");
             let has_keys = !keep_key || self.workload.has_request_keys();
             checker.check(
@@ -183,11 +185,11 @@ impl Scenario {
             );
         }
         let has_sessions = sessions.is_some();
-        let message = ErrorMessage::new("hashes sessions, and there are none")
+        let message = ErrorMessage::new("needs sessions, but the workload has none")
             .help("add sessions = { count = 10000 } to [workload]");
         let is_valid = has_sessions || self.workload.hash_on == HashOn::Key;
         checker.check(is_valid, "workload.hash_on", &[], message);
-        let message = ErrorMessage::new("keeps sessions at their server, and there are none")
+        let message = ErrorMessage::new("needs sessions, but the workload has none")
             .help("add sessions = { count = 10000 } to [workload]");
         checker.check(
             self.sticky.is_none() || has_sessions,

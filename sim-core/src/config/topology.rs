@@ -139,12 +139,8 @@ fn service_time_key(service_time: &mut ServiceDistribution, keys: &mut KeyVisito
         _ => false,
     };
     if counts_tokens {
-        let help = "leave it out: tokens.prefill and tokens.step say how long they take";
-        keys.forbid(
-            "service_time",
-            "has no effect where servers count tokens",
-            help,
-        );
+        let help = "remove this key; tokens.prefill and tokens.step determine the service time";
+        keys.forbid("service_time", "has no effect on LLM servers", help);
     } else {
         rows! { keys; "service_time" => service_time = DEFAULT_SERVICE, OneOf, "required"; }
     }
@@ -160,9 +156,8 @@ impl ServerGroup {
     fn check(&self, checker: &mut Checker) {
         self.check_size(checker);
         let Some(name) = &self.name else { return };
-        let message =
-            ErrorMessage::new("cannot name a group: faults would take it for ids or a share")
-                .allowed("1 to 100 letters, digits, `-`, `_` and `.`, a letter first");
+        let message = ErrorMessage::new("is not a valid group name")
+            .allowed("1 to 100 letters, digits, `-`, `_` and `.`, starting with a letter");
         let is_valid_name =
             is_valid_name(name) && name.starts_with(|c: char| c.is_ascii_alphabetic());
         checker.check(is_valid_name, "name", &[], message);
@@ -188,10 +183,11 @@ pub(super) fn server_groups(
         calls.for_each(|calls| calls.set_cost(&reader.call_costs));
     }
     keys.check(|checker| {
-        let message = ErrorMessage::new("there are none").help("add a [[servers]] group");
-        checker.check(!groups.is_empty(), "servers", &[], message);
         let message =
-            ErrorMessage::new("no group has a server").allowed("1 or more in one of them");
+            ErrorMessage::new("must have at least one group").help("add a [[servers]] group");
+        checker.check(!groups.is_empty(), "servers", &[], message);
+        let message = ErrorMessage::new("must have at least one server")
+            .allowed("a `count` of 1 or more in at least one group");
         let has_server = groups.is_empty() || checker.limits.servers > 0;
         checker.check(has_server, "servers.0.count", &["servers.N.count"], message);
     });
@@ -264,26 +260,22 @@ impl EngineConfig {
         } = *self;
         let (lookahead, quantum) = (format_duration(lookahead_ns), format_duration(quantum_ns));
         let is_multiple = |value: Nanos, step: Nanos| step > 0 && value.is_multiple_of(step);
-        let message = ErrorMessage::new(
-            "is longer than the smallest one-way delay: what is sent in one tick would have to \
-             arrive in the same one",
-        )
-        .allowed(format!("at most {lookahead}"))
-        .help("leave it out, or raise the smallest delay of [network]");
+        let message = ErrorMessage::new("must not exceed the smallest one-way network delay")
+            .allowed(format!("at most {lookahead}"))
+            .help("remove this key, or raise the smallest delay in [network]");
         checker.check(
             tick_ns <= lookahead_ns,
             "engine.tick",
             &["network"],
             message,
         );
-        let message = ErrorMessage::new("is longer than moments inside a tick can tell apart")
-            .allowed("at most 536870912ns (2^29)");
+        let message = ErrorMessage::new("is too long").allowed("at most 536870912ns (2^29)");
         checker.check(tick_ns <= MAX_TICK_NS, "engine.tick", &[], message);
         let message = ErrorMessage::new("is too long").allowed("at most 1h");
         checker.check(quantum_ns <= MAX_QUANTUM_NS, "engine.quantum", &[], message);
-        let message = ErrorMessage::new("must divide the control quantum")
+        let message = ErrorMessage::new("must divide engine.quantum")
             .allowed(format!("a divisor of {quantum}"))
-            .help("leave it out: the largest one is taken");
+            .help("remove this key to use the largest valid tick");
         let fits = is_multiple(quantum_ns, tick_ns);
         checker.check(fits, "engine.tick", &["engine.quantum"], message);
         let depends_on = [
@@ -293,13 +285,13 @@ impl EngineConfig {
             "drain",
             "network",
         ];
-        let message = ErrorMessage::new("must be a multiple of the control quantum")
+        let message = ErrorMessage::new("must be a multiple of engine.quantum")
             .allowed(format!("a multiple of {quantum}"));
         let fits = is_multiple(sample_interval_ns, quantum_ns);
         checker.check(fits, "engine.sample_interval", &depends_on[..2], message);
         let bins = duration_ns / sample_interval_ns.max(1);
-        let message = ErrorMessage::new(format!("makes {bins} bins of the time series"))
-            .allowed("at most 1000000 bins");
+        let message = ErrorMessage::new(format!("would create {bins} bins in the time series"))
+            .allowed("at most 1,000,000 bins");
         checker.check(
             bins <= 1_000_000,
             "engine.sample_interval",
@@ -308,9 +300,11 @@ impl EngineConfig {
         );
         // Quanta are counted in 32 bits.
         let (quanta, quanta_max) = (longest_ns / quantum_ns.max(1), u32::MAX);
-        let message = ErrorMessage::new(format!("duration and drain hold {quanta} control quanta"))
-            .allowed(format!("at most {quanta_max} quanta of {quantum}"))
-            .help("raise engine.quantum");
+        let message = ErrorMessage::new(format!(
+            "is too long: the run would last {quanta} quanta (engine.quantum)"
+        ))
+        .allowed(format!("at most {quanta_max} quanta of {quantum}"))
+        .help("raise engine.quantum");
         checker.check(
             quanta <= quanta_max.into(),
             "duration",

@@ -35,8 +35,8 @@ settings! {
             |tokens: &mut Option<TokenCounts>, keys: &mut KeyVisitor<'_, '_, '_>| {
                 if has_traced_tokens(arrivals) {
                     *tokens = tokens.or_else(|| Some(TokenCounts::default()));
-                    let problem = "has no effect: the trace states how long prompts and answers are";
-                    keys.forbid("tokens", problem, "leave it out");
+                    let problem = "has no effect, because the trace has prompt and output lengths";
+                    keys.forbid("tokens", problem, "remove this key");
                 } else {
                     rows! { keys; "tokens" => tokens = None, optional(Table); }
                 }
@@ -211,8 +211,8 @@ settings! {
 
 impl Backoff {
     fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("is shorter than the first wait, `base`")
-            .help("raise max, or lower base");
+        let message =
+            ErrorMessage::new("is shorter than `base`").help("raise `max`, or lower `base`");
         checker.check(self.base_ns <= self.max_ns, "max", &["base"], message);
     }
 }
@@ -242,11 +242,12 @@ impl HedgeAfter {
                 return Some(Self::Percentile(percent));
             }
             (None, Ok(ns)) if ns > 0 => return Some(Self::Delay(ns)),
-            (None, Err(reason)) => format!("neither a duration nor a percentile: {reason}"),
+            (None, Err(reason)) => format!("is neither a duration nor a percentile ({reason})"),
             _ => "is out of range".into(),
         };
         reader.reject(item, problem).allowed = Some(format!(
-            "above 0, {DURATION_SYNTAX}; or a percentile such as \"p95\", above p0, below p100"
+            "a duration above 0 such as \"50ms\", or a percentile \
+             between p0 and p100 such as \"p95\""
         ));
         None
     }
@@ -364,12 +365,12 @@ impl WorkloadConfig {
             attempts: AttemptConfig { retries, .. },
             ..
         } = self;
-        let message = ErrorMessage::new("the trace brings its own keys")
-            .help("leave out workload.keys, or the trace's `key`");
+        let message = ErrorMessage::new("cannot be combined with a trace that has keys")
+            .help("remove workload.keys, or remove `key` from the trace");
         let has_keys = self.has_traced_keys();
         checker.check(keys.is_none() || !has_keys, "keys", &["arrivals"], message);
-        let message = ErrorMessage::new("the trace states service times, and clients know none")
-            .help("leave `service_time` out of the trace: the servers' distributions decide then");
+        let message = ErrorMessage::new("cannot be combined with a trace that has service times")
+            .help("remove `service_time` from the trace to use the servers' distributions");
         let is_open_loop = closed_loop.is_none();
         let is_valid = is_open_loop || !self.has_traced_service_times();
         checker.check(
@@ -378,24 +379,28 @@ impl WorkloadConfig {
             &["arrivals.trace.service_time"],
             message,
         );
-        let message = ErrorMessage::new("are for the tokens of answers, and there are none")
-            .help("add tokens = { prompt = 500, output = 200 }, or leave them out");
+        let message = ErrorMessage::new(
+            "applies only to LLM requests, but workload.tokens is not set",
+        )
+        .help("add tokens = { prompt = 500, output = 200 } to [workload], or remove the goals");
         checker.check(
             self.goals.is_none() || self.tokens.is_some(),
             "goals",
             &["tokens"],
             message,
         );
-        let message = ErrorMessage::new("nothing arrives")
-            .help("write arrivals.poisson = { rate = \"70%\" }, or arrivals.closed_loop");
+        let message = ErrorMessage::new("the workload has no requests").help(
+            "add arrivals.poisson = { rate = \"70%\" } or \
+             arrivals.closed_loop to [workload]",
+        );
         checker.check(
             !is_open_loop || *arrivals != Arrivals::Nothing,
             "arrivals",
             &[],
             message,
         );
-        let message = ErrorMessage::new("no attempt times out: `timeout` ends the whole request")
-            .help("add attempt_timeout to workload.retries, or leave \"timed_out\" out");
+        let message = ErrorMessage::new("retrying on \"timed_out\" needs `attempt_timeout`")
+            .help("add `attempt_timeout` to workload.retries, or remove \"timed_out\"");
         let can_time_out =
             !retries.on.contains(&FailureKind::TimedOut) || retries.attempt_timeout_ns.is_some();
         checker.check(

@@ -101,9 +101,9 @@ impl ValueType<TrafficWeights> for Weights {
                 .read(reader, item)
                 .map(TrafficWeights::ByZone),
             _ => {
-                let error = reader.reject(item, "says not which load balancers get how much");
-                error.allowed = Some("weights by zone, or a number for each load balancer".into());
-                error.fix = Some("write { a = 2, b = 1 } or [2, 1, 1], say".into());
+                let error = reader.reject(item, "must be a table or a list of weights");
+                error.allowed = Some("a weight per zone, or a weight per load balancer".into());
+                error.fix = Some("for example, { a = 2, b = 1 } or [2, 1, 1]".into());
                 None
             }
         }
@@ -127,7 +127,7 @@ impl ValueType<TrafficWeights> for Weights {
             is_valid,
             "",
             &[],
-            ErrorMessage::new("must be weights of 0 or more, and one above 0"),
+            ErrorMessage::new("weights must not be negative, and at least one must be above 0"),
         );
     }
 
@@ -282,8 +282,8 @@ pub(super) fn ranges(ids: impl Iterator<Item = u32>) -> Vec<Range<u32>> {
 pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
     let Scenario { network, zones, .. } = scenario;
     let names = scenario.zone_names();
-    let message = ErrorMessage::new("needs zones, and there are none")
-        .help("write count = { a = 2, b = 2 }, say, in [nodes] and in each [[servers]]");
+    let message = ErrorMessage::new("needs zones, but the scenario has none")
+        .help("set `count` per zone in [nodes] and each [[servers]], for example { a = 2, b = 2 }");
     for (key, is_used) in [
         ("zones", *zones != ZoneRule::All),
         ("network.between_zones", network.between_zones.is_some()),
@@ -300,9 +300,8 @@ pub(super) fn check(scenario: &Scenario, checker: &mut Checker) {
         check_counts(scenario, &names, checker);
         check_zone_names(scenario, &names, checker);
         check_heartbeat_delay(scenario, checker);
-        let message =
-            ErrorMessage::new("says which servers are used, and so does servers.N.priority")
-                .help("write zones = \"all\", or take the priorities out");
+        let message = ErrorMessage::new("cannot be combined with servers.N.priority")
+            .help("set zones = \"all\", or remove the priorities");
         let is_unambiguous = *zones == ZoneRule::All || !scenario.has_priorities();
         checker.check(is_unambiguous, "zones", &["servers"], message);
         check_zone_rule(scenario, &names, checker);
@@ -330,18 +329,16 @@ fn check_counts(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         servers.chain([("nodes.count".to_owned(), &nodes.by_zone, nodes.count)])
     {
         let (first, second) = (names[0], names.get(1).unwrap_or(&"b"));
-        let message = ErrorMessage::new(
-            "does not say in which zones they are, and other counts do",
-        )
-        .help(format!(
-            "write {{ {first} = {}, {second} = {} }}, say",
-            count.div_ceil(2),
-            count / 2
-        ));
+        let message =
+            ErrorMessage::new("must be given per zone, because other counts are").help(format!(
+                "for example, {{ {first} = {}, {second} = {} }}",
+                count.div_ceil(2),
+                count / 2
+            ));
         checker.check(!by_zone.is_empty() || count == 0, &key, &[], message);
     }
-    let message = ErrorMessage::new(format!("in {} zones are too many", names.len()))
-        .allowed(format!("{MAX_ZONES} zones"));
+    let message = ErrorMessage::new(format!("the scenario has too many zones ({})", names.len()))
+        .allowed(format!("at most {MAX_ZONES} zones"));
     checker.check(
         names.len() <= MAX_ZONES,
         "nodes.count",
@@ -372,7 +369,7 @@ fn check_zone_rule(scenario: &Scenario, names: &[&str], checker: &mut Checker) {
         let is_served = to
             .iter()
             .any(|(zone, weight)| *weight > 0.0 && !is_empty(zone));
-        let message = ErrorMessage::new("sends requests nowhere")
+        let message = ErrorMessage::new("gives no weight to any zone that has servers")
             .allowed("a weight above 0 for a zone with servers");
         checker.check(is_served, &key, &["servers"], message);
     }
@@ -394,19 +391,19 @@ fn check_zone_names(scenario: &Scenario, names: &[&str], checker: &mut Checker) 
         let usable = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         let is_valid =
             name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(usable);
-        let message = ErrorMessage::new("cannot name a zone")
-            .allowed("letters, digits, `-` and `_`, a letter first");
+        let message = ErrorMessage::new("is not a valid zone name")
+            .allowed("letters, digits, `-` and `_`, starting with a letter");
         checker.check(is_valid, &key, &[], message);
         let is_group = |group: &ServerGroup| group.name.as_deref() == Some(name);
-        let message = ErrorMessage::new("is also the name of a group of servers")
-            .help("a fault must know which is meant: give one of them another name");
+        let message = ErrorMessage::new("is the name of both a zone and a server group")
+            .help("rename one of them");
         checker.check(!scenario.all_groups().any(is_group), &key, &[], message);
     }
 }
 
 /// Checks that `name` is one of the zone `names`.
 fn check_zone_exists(names: &[&str], name: &str, key: &str, checker: &mut Checker) {
-    let mut message = ErrorMessage::new("there is no such zone").allowed(names.join(", "));
+    let mut message = ErrorMessage::new("unknown zone").allowed(names.join(", "));
     if let Some(help) = did_you_mean(name, names) {
         message = message.help(help);
     }
@@ -424,13 +421,12 @@ fn check_heartbeat_delay(scenario: &Scenario, checker: &mut Checker) {
     let Some(oldest_ns) = delay.and_then(|delay| scenario.stale_heartbeat_age_ns(delay)) else {
         return;
     };
-    let message = ErrorMessage::new(
-        "servers of other zones would look failed between two of their heartbeats",
-    )
-    .help(format!(
-        "write a heartbeat.failure_timeout above {}",
-        format_duration(oldest_ns)
-    ));
+    let message =
+        ErrorMessage::new("servers in other zones would be marked down between two heartbeats")
+            .help(format!(
+                "raise heartbeat.failure_timeout above {}",
+                format_duration(oldest_ns)
+            ));
     checker.check(false, "network.between_zones", &["heartbeat"], message);
 }
 
@@ -450,29 +446,36 @@ fn check_traffic(scenario: &Scenario, checker: &mut Checker) {
         .as_ref()
         .is_none_or(|shift| shift.at_ns < scenario.duration_ns);
     let end = format_duration(scenario.duration_ns);
-    let message =
-        ErrorMessage::new("the run has ended by then").allowed(format!("0s to below {end}"));
+    let message = ErrorMessage::new("is at or after the end of the run")
+        .allowed(format!("at least 0s and less than {end}"));
     checker.check(is_in_time, "nodes.shift.at", &["duration"], message);
     for (key, traffic) in first.into_iter().chain(later) {
         match traffic {
             TrafficWeights::ByNode(weights) => {
                 let (actual, expected) = (weights.len(), nodes.count);
-                let message = ErrorMessage::new(format!("has {actual} weights"))
-                    .allowed(format!("one for each of {expected} nodes"));
+                let message = ErrorMessage::new(format!("has {actual} weights")).allowed(format!(
+                    "one weight for each of the {expected} load balancers"
+                ));
                 checker.check(actual == expected as usize, key, &["nodes.count"], message);
             }
             TrafficWeights::ByZone(weights) => {
                 let names = scenario.zone_names();
-                let message = ErrorMessage::new("is by zone, and there are no zones")
-                    .help("write a list with a weight for each node, or nodes.count by zone");
+                let message = ErrorMessage::new("is given per zone, but the scenario has no zones")
+                    .help(
+                        "use a list with one weight per load balancer, \
+                     or set nodes.count per zone",
+                    );
                 checker.check(!names.is_empty(), key, &["nodes.count"], message);
                 for (zone, weight) in weights.iter().filter(|_| !names.is_empty()) {
                     let key = join(key, zone);
                     check_zone_exists(&names, zone, &key, checker);
                     let has_node = nodes.by_zone.iter().any(|(name, n)| name == zone && *n > 0);
                     let message =
-                        ErrorMessage::new("requests would enter where no load balancer is")
-                            .help("add one to nodes.count, or take this out");
+                        ErrorMessage::new("sends traffic to a zone that has no load balancer")
+                            .help(
+                                "add a load balancer for this zone to nodes.count, \
+                             or remove the zone's weight",
+                            );
                     checker.check(has_node || *weight <= 0.0, &key, &["nodes.count"], message);
                 }
             }

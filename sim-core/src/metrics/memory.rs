@@ -273,7 +273,7 @@ pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError>
     let allowed = format!("at most {} of memory", format_bytes(memory_bytes));
     if runs > 0 {
         let problem = format!(
-            "the results of all runs need {} each",
+            "the results need {} of memory per run",
             format_bytes(run.result_bytes)
         );
         let error = ConfigError::new(key, problem).found(replications);
@@ -281,7 +281,7 @@ pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError>
         return Some(
             error
                 .allowed(allowed)
-                .fix(format!("write at most {replications}")),
+                .fix(format!("use at most {replications} replications")),
         );
     }
     let servers = scenario.server_count();
@@ -301,8 +301,7 @@ pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError>
             "simulate fewer sessions",
         )
     } else if let Some(index) = unbounded_group.filter(|_| run.queues_bytes > run.total_bytes / 2) {
-        let fix =
-            "write a number of requests that may wait, or lower workload.arrivals or the duration";
+        let fix = "limit the backlog, or lower the request rate or the duration";
         (
             format!("servers.{index}.backlog"),
             "unbounded".to_owned(),
@@ -327,7 +326,7 @@ pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError>
         )
     };
     let problem = format!(
-        "a run needs about {} of memory ({} for views, {} for queues)",
+        "a run needs about {} of memory ({} for server views, {} for queues)",
         format_bytes(run.total_bytes),
         format_bytes(run.views_bytes),
         format_bytes(run.queues_bytes)

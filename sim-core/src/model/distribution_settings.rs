@@ -20,12 +20,9 @@ impl DelayDistribution {
             } => (("min", min_ns), ("mean", mean_ns), "above"),
         };
         checker.within(self.word(), |checker| {
-            let message = ErrorMessage::new(
-                "the smallest delay must be above 0: it is the lookahead that lets servers and \
-                 nodes run independently of each other",
-            )
-            .allowed("1ns or more; the larger, the faster the run")
-            .help(format!("write {} = \"10us\", say", lower.0));
+            let message = ErrorMessage::new("the smallest network delay must be above 0")
+                .allowed("1ns or more; longer delays simulate faster")
+                .help(format!("for example, {} = \"10us\"", lower.0));
             checker.check(lower.1 > 0, lower.0, &[], message);
             let message = ErrorMessage::new(format!("must be {relation} `{}`", lower.0))
                 .allowed(format!("{relation} {}", format_duration(lower.1)));
@@ -79,8 +76,11 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '
         let given = ["mean", "cv"].map(|key| section.get(reader, key));
         for extra in given.iter().flatten() {
             reader
-                .reject(extra, "over-determines the distribution")
-                .allowed = Some("mean and cv, or median and sd".into());
+                .reject(
+                    extra,
+                    "conflicts with the other parameters of the distribution",
+                )
+                .allowed = Some("either `mean` and `cv`, or `median` and `sd`".into());
         }
         let stated =
             ["median", "sd"].map(|key| section.require(reader, key, "\"5ms\"", positive_ns));
@@ -176,13 +176,16 @@ impl Percentiles {
 
     fn check(&self, checker: &mut Checker) {
         let given = self.given();
-        let message = ErrorMessage::new("two of them make one log-normal distribution")
-            .allowed("exactly two of mean, p50, p90, p95, p99, p999")
-            .help("for more of them write service_time.empirical");
+        let message =
+            ErrorMessage::new("needs exactly two values to define a log-normal distribution")
+                .allowed("exactly two of mean, p50, p90, p95, p99, p999")
+                .help("to give more percentiles, use service_time.empirical");
         let count = given.len() + usize::from(self.mean_ns.is_some());
         checker.check(count == 2, "", &[], message);
-        let message = ErrorMessage::new("no log-normal distribution has both")
-            .allowed("the higher percentile is longer, and a p99 at most 15 times the mean");
+        let message = ErrorMessage::new("no log-normal distribution matches both values").allowed(
+            "values that increase with the percentile, with a p99 \
+             of at most 15 times the mean",
+        );
         let is_rising = given.is_sorted_by(|low, high| low.1 < high.1);
         checker.check(is_rising && self.moments().cv <= 1000.0, "", &[], message);
     }
@@ -209,7 +212,7 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
         let file = text(reader, item)?;
         let read = reader
             .read_file
-            .ok_or_else(|| "no file can be named here".to_owned());
+            .ok_or_else(|| "files cannot be read here".to_owned());
         let csv = if file.contains('\n') {
             Ok(file)
         } else {
@@ -219,8 +222,8 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
             Ok(quantiles) => Some(quantiles),
             Err(problem) => {
                 reader.reject(item, problem).allowed = Some(
-                    "a CSV file with the columns `probability` (from 0 to 1) and `value_ms` (or \
-                     _ns, _us, _s), both increasing"
+                    "a CSV file with two increasing columns: `probability` (0 to 1) \
+                     and `value_ms` (or _ns, _us, _s)"
                         .into(),
                 );
                 None
@@ -245,13 +248,13 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
             spans_0_to_1,
             "",
             &[],
-            ErrorMessage::new("its probabilities must run from 0 to 1"),
+            ErrorMessage::new("the probabilities must run from 0 to 1"),
         );
         let falling = quantiles
             .windows(2)
             .position(|q| !(q[0].0 < q[1].0 && q[0].1 <= q[1].1));
         let message = ErrorMessage::new(format!(
-            "its probabilities and values must increase; row {} does not",
+            "probabilities and values must increase, but row {} does not",
             falling.unwrap_or_default() + 2
         ));
         checker.check(falling.is_none(), "", &[], message);
@@ -262,8 +265,7 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
         .mean_ns();
         let is_valid =
             quantiles.iter().all(|q| possible(q.1)) && possible(mean_ns) && mean_ns > 0.0;
-        let message =
-            ErrorMessage::new("its values must be service times: not negative, not all 0");
+        let message = ErrorMessage::new("the service times must not be negative or all 0");
         checker.check(is_valid, "", &[], message);
     }
 
@@ -289,7 +291,7 @@ fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
         Some((index, unit.1))
     });
     let (Some(probability), Some((value, unit_ns))) = (probability, value) else {
-        return Err("the file's header lacks a column".into());
+        return Err("a required column is missing from the header".into());
     };
     lines
         .map(|(number, line)| {
@@ -297,10 +299,7 @@ fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
             let cell = |index: usize| -> Option<f64> { cells.get(index)?.parse().ok() };
             match (cell(probability), cell(value)) {
                 (Some(p), Some(v)) if p.is_finite() && v.is_finite() => Ok((p, v * unit_ns)),
-                _ => Err(format!(
-                    "line {} of the file is not two numbers",
-                    number + 1
-                )),
+                _ => Err(format!("line {} must contain two numbers", number + 1)),
             }
         })
         .collect()

@@ -78,10 +78,12 @@ impl KeysConfig {
             is_valid,
             "parts",
             &[],
-            ErrorMessage::new("are too many").allowed("up to 64"),
+            ErrorMessage::new("has too many parts").allowed("at most 64"),
         );
-        let message = ErrorMessage::new("are found only from the first on")
-            .help("write those first that more keys share (shared_by)");
+        let message = ErrorMessage::new(
+            "must be ordered from most to least shared, because caches match prefixes",
+        )
+        .help("sort the parts by `shared_by`, largest first");
         let is_valid = self
             .parts
             .is_sorted_by(|part, next| part.shared_by >= next.shared_by);

@@ -61,8 +61,14 @@ fn format_keys(format: &mut TraceFormat, keys: &mut KeyVisitor<'_, '_, '_>) {
                 let Some(item) = section.get(reader, key) else {
                     continue;
                 };
-                let error = reader.reject(&item, format!("`{}` knows its columns", format.word()));
-                error.fix = Some("leave it out, or write format = \"csv\"".into());
+                let error = reader.reject(
+                    &item,
+                    format!(
+                        "has no effect, because the format `{}` has fixed columns",
+                        format.word()
+                    ),
+                );
+                error.fix = Some("remove this key, or set format = \"csv\"".into());
             }
         }
         _ => {}
@@ -160,7 +166,7 @@ settings! {
     }
 }
 
-const WINDOW_FORM: &str = "two times such as \"10s..70s\", the first one earlier";
+const WINDOW_FORM: &str = "a time range such as \"10s..70s\"";
 /// The unit value that means "infer the unit from the log".
 pub const AUTO_UNIT: Nanos = 0;
 const UNITS: &[(&str, Nanos)] = &[
@@ -179,12 +185,12 @@ impl TraceConfig {
         let is_window = self
             .window_ns
             .is_none_or(|(from_ns, to_ns)| from_ns < to_ns);
-        let message = ErrorMessage::new("is empty: its end is not after its start")
+        let message = ErrorMessage::new("is empty: the end must be after the start")
             .allowed(format!("{WINDOW_FORM}"));
         checker.check(is_window, "window", &[], message);
         if let TraceFormat::Csv(CsvColumns { prompt, output, .. }) = &self.format {
-            let message = ErrorMessage::new("is only half of what servers need that count tokens")
-                .help("name both columns, prompt and output");
+            let message = ErrorMessage::new("LLM servers need both prompt and output lengths")
+                .help("set both `prompt` and `output` to columns of the trace");
             let key = if prompt.is_some() { "prompt" } else { "output" };
             checker.check(prompt.is_some() == output.is_some(), key, &[], message);
         }
@@ -242,7 +248,8 @@ impl TraceConfig {
             ""
         };
         Err(format!(
-            "{}: the first request arrives at {first}, and the run ends at {end}: write {zero}a window",
+            "{}: the first request arrives at {first}, but the run ends \
+             at {end}; set {zero}a `window`",
             self.file
         ))
     }
@@ -256,12 +263,12 @@ impl TraceConfig {
 fn read_window(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<(Nanos, Nanos)> {
     let written = text(reader, item)?;
     let parse = || -> Result<(Nanos, Nanos), String> {
-        let (from, to) = written.split_once("..").ok_or("there is no `..` in it")?;
+        let (from, to) = written.split_once("..").ok_or("`..` is missing")?;
         Ok((parse_duration(from.trim())?, parse_duration(to.trim())?))
     };
     let refuse = |reason: String| {
         reader
-            .reject(item, format!("not a window: {reason}"))
+            .reject(item, format!("is not a valid time range ({reason})"))
             .allowed = Some(WINDOW_FORM.into());
     };
     parse().map_err(refuse).ok()

@@ -15,7 +15,7 @@ pub enum RunError {
     #[error("cannot read the trace: {0}")]
     Trace(String),
     /// The scenario replays a trace, but the caller did not provide one.
-    #[error("the scenario's arrivals are a trace, and no trace was given")]
+    #[error("the scenario replays a trace, but no trace was provided")]
     NoTrace,
     /// The run was aborted because it would have run out of memory. The value is the full message.
     #[error("{0}")]

@@ -41,11 +41,11 @@ impl CustomPolicy {
         let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
         assert!(
             !name.is_empty() && name.chars().all(is_allowed),
-            "a policy cannot have the name `{name}`: use lower-case letters, digits and `_`"
+            "`{name}` is not a valid policy name; use lowercase letters, digits and `_`"
         );
         assert!(
             name != "preset" && PolicyConfig::resolve(name).is_none(),
-            "there is a built-in policy `{name}`: give yours another name"
+            "`{name}` is a built-in policy; choose another name"
         );
         Self {
             name,

@@ -38,7 +38,7 @@ impl Parameters for MaglevConfig {
                 .filter(|&prime| prime <= MAX_TABLE_SIZE)
                 .unwrap_or(MAX_TABLE_SIZE)
         };
-        let message = ErrorMessage::new("is not a prime number: some servers would get no keys")
+        let message = ErrorMessage::new("must be a prime number")
             .help(format!("write {}", prime(size.into())));
         checker.check(is_prime(size), "table_size", &[], message);
         let message = ErrorMessage::new(format!("is too small for {servers} servers"))

@@ -282,9 +282,9 @@ impl System {
     /// Describes a version and configuration, for example `HAProxy 3.0, usual configuration (...)`.
     pub fn describe(&self, variant: &SystemVariant) -> String {
         let configuration = match (self.typical_description, variant.is_plain) {
-            ("", _) => "as shipped".to_owned(),
-            (_, true) => "a list of servers and nothing else".to_owned(),
-            (typical, false) => format!("usual configuration ({typical})"),
+            ("", _) => "default configuration".to_owned(),
+            (_, true) => "minimal configuration (only a list of servers)".to_owned(),
+            (typical, false) => format!("typical configuration ({typical})"),
         };
         let version = if variant.version.is_empty() { "" } else { " " };
         format!(

@@ -82,10 +82,8 @@ settings! {
 
 impl Parameters for ScoreConfig {
     fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new(
-            "draws in proportion to sums, and raw ones are better the lower they are",
-        )
-        .help("leave out scale = \"raw\"");
+        let message = ErrorMessage::new("cannot be combined with scale = \"raw\"")
+            .help("remove scale = \"raw\"");
         checker.check(
             !(self.pick == Pick::Weighted && self.is_raw),
             "pick",

@@ -8,10 +8,14 @@
 
 use super::presets::{self, PRESETS, SYSTEMS, System, SystemVariant};
 use super::registry::{POLICIES, PolicyConfig, PresetPolicy};
+use crate::settings::did_you_mean_any;
+use crate::settings::error::ConfigError;
 use crate::settings::prelude::*;
 use crate::settings::reader::enter;
 use crate::util::format::intern;
 
+/// What an error says instead of listing all policies.
+const ALLOWED_NAMES: &str = "a name from `lbsim list policies`";
 /// The key in `[policy]` that lists presets by name.
 const PRESET: &str = "preset";
 /// The key that names the underlying policy, preset or system in a table with a custom name.
@@ -94,8 +98,31 @@ fn read_names(
         node,
     });
     items
-        .filter_map(|item| resolve(word(reader, &item, names.iter().copied())?, custom))
+        .filter_map(|item| resolve(read_name(reader, &item, &names)?, custom))
         .collect()
+}
+
+/// Reads a string that must be one of `names`.
+fn read_name(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+    names: &[&'static str],
+) -> Option<&'static str> {
+    let name = word(reader, item, names.iter().copied());
+    if let (None, Some(error)) = (name, reader.errors.last_mut()) {
+        match &item.node.value {
+            Value::Text(text) => explain_unknown_policy(error, text, names),
+            _ => error.allowed = Some(ALLOWED_NAMES.to_owned()),
+        }
+    }
+    name
+}
+
+/// Replaces the list of all policies in `error`, which is too long to read, with suggestions.
+fn explain_unknown_policy(error: &mut ConfigError, name: &str, known: &[&str]) {
+    error.problem = format!("unknown policy `{name}`");
+    error.allowed = Some(ALLOWED_NAMES.to_owned());
+    error.fix = did_you_mean_any(name, known);
 }
 
 /// Reads `[policy]` in table form, with one sub-table of settings per policy.
@@ -114,7 +141,13 @@ fn read_tables(
         .iter()
         .filter(|entry| entry.node.get(OF).is_some() || is_expression(entry, custom));
     section.allow(renamed.map(|entry| intern(&entry.key)));
+    let known: Vec<_> = names(custom).collect();
+    let first_error = reader.errors.len();
     section.close(reader);
+    for error in &mut reader.errors[first_error..] {
+        let name = error.key.rsplit('.').next().unwrap_or_default().to_owned();
+        explain_unknown_policy(error, &name, &known);
+    }
     let mut policies = Vec::new();
     for entry in entries {
         let inner = enter(reader, join(&item.path, &entry.key), entry);
@@ -126,7 +159,7 @@ fn read_tables(
             continue;
         }
         let mut section = Section::open(reader, &inner);
-        let of = section.read(reader, OF, |reader, item| word(reader, item, names(custom)));
+        let of = section.read(reader, OF, |reader, item| read_name(reader, item, &known));
         let of = of.or_else(|| is_expression(entry, custom).then_some("expression"));
         let name = of.unwrap_or(&entry.key);
         if let Some(mut policy) = resolve(name, custom) {
@@ -174,8 +207,8 @@ fn read_variant(
             number.bytes().all(|byte| byte.is_ascii_digit()) && number.parse::<u32>().is_ok()
         });
         if !is_version {
-            let fix = format!("write version = \"{}\", say", system.version);
-            reader.reject(item, "is no version").fix = Some(fix);
+            let fix = format!("for example, version = \"{}\"", system.version);
+            reader.reject(item, "is not a valid version").fix = Some(fix);
         }
         is_version.then_some(version)
     });

@@ -67,15 +67,15 @@ impl LoadMetric {
 
 impl Parameters for TwoChoicesConfig {
     fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("a server must be chosen")
+        let message = ErrorMessage::new("must be at least 1")
             .allowed("a whole number, at least 1, or \"all\"");
         checker.check(self.choices != Some(0), "choices", &[], message);
         let servers = checker.limits.servers;
         let is_valid = self.replacement != Some(false)
             || self.choices.is_none_or(|drawn| u64::from(drawn) <= servers);
-        let message = ErrorMessage::new("there are not that many different servers")
+        let message = ErrorMessage::new("exceeds the number of servers")
             .allowed(format!("1 to {servers}, or \"all\""))
-            .help("write choices = \"all\", or replacement = true");
+            .help("set choices = \"all\" or replacement = true");
         checker.check(is_valid, "choices", &SERVER_COUNT_KEYS, message);
     }
 

@@ -65,7 +65,7 @@ fn also_allow(word: &str, item: &Item<'_>, error: Option<&mut ConfigError>) {
     let Some(error) = error else { return };
     // A string is not the wrong type here, because `word` is one.
     if error.kind == ErrorKind::WrongType && matches!(item.node.value, Value::Text(_)) {
-        error.problem = "unknown choice".into();
+        error.problem = "unknown value".into();
     }
     let also = error
         .allowed
@@ -216,7 +216,7 @@ pub struct ByName<K>(pub K);
 impl<T, K: ValueType<T>> ValueType<Vec<(String, T)>> for ByName<K> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<(String, T)>> {
         let Value::Table(entries) = &item.node.value else {
-            reader.reject_type(item, "a table").fix = Some("write { a = 2, b = 1 }, say".into());
+            reader.reject_type(item, "a table").fix = Some("for example, { a = 2, b = 1 }".into());
             return None;
         };
         let named = entries.iter().map(|entry| {
@@ -253,8 +253,8 @@ pub struct ListOf<K>(pub K);
 impl<T, K: ValueType<T>> ValueType<Vec<T>> for ListOf<K> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<T>> {
         let Value::List(nodes) = &item.node.value else {
-            reader.reject_type(item, "a list of words").fix =
-                Some("write [\"refused\"], say".into());
+            reader.reject_type(item, "a list of strings").fix =
+                Some("for example, [\"refused\"]".into());
             return None;
         };
         let read_element = |node| {

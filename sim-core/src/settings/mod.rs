@@ -26,6 +26,7 @@ pub mod values;
 pub use overrides::{Overlay, split_key};
 pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_covers};
 pub use schema::KeyDeclaration;
+pub(crate) use suggest::did_you_mean_any;
 pub use suggest::{did_you_mean, nearest};
 pub use toml_tree::{Entry, Location, SourceLayer, TomlNode, Value, parse_file};
 pub use units::{RawRate, parse_rate};

@@ -158,12 +158,9 @@ impl KeyVisitor<'_, '_, '_> {
                     // An unknown key may be a misspelled variant name, and is reported separately.
                     [] if section.unknown().next().is_some() => {}
                     [] => {
-                        self.reject_table("nothing is chosen: it is not clear what holds", &allowed)
+                        self.reject_table("is empty, but needs one of the allowed keys", &allowed)
                     }
-                    _ => self.reject_table(
-                        "says two things: with a second choice it is not clear what holds",
-                        &allowed,
-                    ),
+                    _ => self.reject_table("has several keys that exclude each other", &allowed),
                 }
             }
             Self::List(..) => for_each_variant(value, &mut |variant| variant.chosen(self)),

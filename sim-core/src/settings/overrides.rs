@@ -64,7 +64,8 @@ pub(crate) fn apply(
             let span = Some(start..start + value.len());
             // Shells strip quotes and expand `{a,b}` into several words.
             let fix = format!(
-                "write it as in a file, and all of it in single quotes: --set '{key}={{ name = \"text\" }}'"
+                "use TOML syntax and quote the whole argument: --set \
+                 '{key}={{ name = \"text\" }}'"
             );
             Some(
                 ConfigError {
@@ -181,8 +182,8 @@ pub(crate) fn set(
         ..ConfigError::new(key, problem)
     };
     let Some(segments) = split_key(key) else {
-        let allowed = "names and numbers joined by dots: servers.0.concurrency";
-        return Some(error("not a key").allowed(allowed));
+        let allowed = "names and indexes joined by dots, such as servers.0.concurrency";
+        return Some(error("is not a valid key").allowed(allowed));
     };
     let table = || TomlNode {
         location: key_place.clone(),
@@ -213,7 +214,7 @@ pub(crate) fn set(
                     if let Some(last) = last {
                         let is_number = segment.parse::<usize>().is_ok();
                         let rest = segments[depth + usize::from(is_number)..].join(".");
-                        error.allowed = Some(format!("the number of an element, 0 to {last}"));
+                        error.allowed = Some(format!("an index from 0 to {last}"));
                         error.fix = Some(format!("write {}", join(&format!("{list}.0"), &rest)));
                     }
                     return Some(error);

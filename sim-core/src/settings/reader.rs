@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 
 use super::error::{ConfigError, ErrorKind, Origin, QuickFix};
-use super::suggest::nearest;
+use super::suggest::{did_you_mean, nearest};
 use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value};
 
 /// Maximum number of source characters quoted in an error.
@@ -126,10 +126,10 @@ impl<'a> SettingsReader<'a> {
     /// Records that `item` has the wrong TOML type. `expected` is a phrase such as "a table".
     pub fn reject_type(&mut self, item: &Item<'_>, expected: &str) -> &mut ConfigError {
         let actual = match &item.node.value {
-            Value::Text(_) => "a text",
+            Value::Text(_) => "a string",
             Value::Integer(_) => "a whole number",
             Value::Float(_) => "a number",
-            Value::Bool(_) => "true or false",
+            Value::Bool(_) => "a boolean",
             Value::Other => "a date",
             Value::List(_) => "a list",
             Value::Table(_) => "a table",
@@ -301,7 +301,7 @@ impl<'t> Section<'t> {
                 "" => format!("add a section [[{key}]]"),
                 _ if self.is_word => {
                     let table = self.path.rsplit('.').next().unwrap_or_default();
-                    format!("write {table} = {{ {key} = {example} }}")
+                    format!("use {table} = {{ {key} = {example} }}")
                 }
                 _ if !self.path.is_empty() => format!("add {key} = {example}"),
                 table if table.starts_with('{') => format!("add a section [{key}]"),
@@ -333,8 +333,8 @@ impl<'t> Section<'t> {
             let error = reader.reject_at(&path, Some(&entry.key_location), "unknown key");
             error.kind = ErrorKind::UnknownKey;
             error.allowed = Some(self.known.join(", "));
+            error.fix = did_you_mean(&entry.key, &self.known);
             if let Some(suggestion) = nearest(&entry.key, &self.known) {
-                error.fix = Some(format!("did you mean `{suggestion}`?"));
                 error.quick_fixes = vec![QuickFix::Replace(suggestion.to_owned())];
                 // Do not also report the intended key as missing.
                 reader.invalid.push(join(&self.path, suggestion));
@@ -356,7 +356,7 @@ pub fn enter<'t>(reader: &mut SettingsReader<'_>, path: String, entry: &'t Entry
 /// Returns the elements of an array of tables. Records an error if `item` is not an array.
 pub fn list<'t>(reader: &mut SettingsReader<'_>, item: &Item<'t>) -> Option<Vec<Item<'t>>> {
     let Value::List(nodes) = &item.node.value else {
-        let fix = format!("write [[{}]] above each of them", item.path);
+        let fix = format!("start each entry with [[{}]]", item.path);
         reader.reject_type(item, "a list of tables").fix = Some(fix);
         return None;
     };

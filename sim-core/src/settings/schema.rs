@@ -463,7 +463,7 @@ impl KeyVisitor<'_, '_, '_> {
                     error.found.get_or_insert_with(|| typed.write().to_string());
                     if has_derived_default && error.key.ends_with(key) && typed.is_default() {
                         error.problem =
-                            format!("{default_text} by default, which {}", error.problem);
+                            format!("{} (the default is {default_text})", error.problem);
                     }
                 }
             }

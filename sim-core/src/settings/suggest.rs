@@ -1,5 +1,9 @@
 //! "Did you mean" suggestions for misspelled words.
 
+use crate::util::format::unique;
+
+/// Maximum number of names in one hint.
+const MAX_SUGGESTIONS: usize = 3;
 /// Minimum length in bytes for a word to match as a substring of a known word.
 const MIN_SUBSTRING_BYTES: usize = 4;
 
@@ -36,12 +40,39 @@ pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
 
 /// Formats a "did you mean" hint for the [`nearest`] entry of `known`, if there is one.
 pub fn did_you_mean(word: &str, known: &[&str]) -> Option<String> {
-    nearest(word, known).map(|suggestion| format!("did you mean \"{suggestion}\"?"))
+    nearest(word, known).map(|suggestion| format!("did you mean `{suggestion}`?"))
+}
+
+/// Formats a "did you mean" hint with up to [`MAX_SUGGESTIONS`] entries of `known`: the [`nearest`]
+/// one, then those that contain `word`. Use it if `known` is too long to print.
+pub(crate) fn did_you_mean_any(word: &str, known: &[&str]) -> Option<String> {
+    let word = word.to_lowercase().replace('-', "_");
+    let containing = known
+        .iter()
+        .copied()
+        .filter(|known| !word.is_empty() && known.contains(&word));
+    let suggestions = unique(nearest(&word, known).into_iter().chain(containing));
+    let quoted = suggestions.iter().take(MAX_SUGGESTIONS);
+    let quoted: Vec<String> = quoted.map(|name| format!("`{name}`")).collect();
+    Some(match quoted.split_last()? {
+        (only, []) => format!("did you mean {only}?"),
+        (last, others) => format!("did you mean {} or {last}?", others.join(", ")),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use crate::settings::suggest::*;
+
+    #[test]
+    fn suggests_several_names_that_contain_the_word() {
+        let known = ["random", "finagle_p2c", "traefik_p2c"];
+        let hint = |word| did_you_mean_any(word, &known);
+        let both = "did you mean `finagle_p2c` or `traefik_p2c`?";
+        assert_eq!(hint("P2C").as_deref(), Some(both));
+        assert_eq!(hint("randon").as_deref(), Some("did you mean `random`?"));
+        assert_eq!((hint("weather"), hint("")), (None, None));
+    }
 
     #[test]
     fn suggests_for_typos_but_not_for_unrelated_words() {

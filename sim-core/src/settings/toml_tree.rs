@@ -201,7 +201,7 @@ pub fn parse_override(value: &str, layer: SourceLayer, offset: usize) -> Result<
     match DeValue::parse(value) {
         Ok(parsed) => Ok(node(&parsed, layer, offset, MAX_DEPTH)),
         Err(error) if value.starts_with(['[', '{']) => {
-            Err(format!("not TOML: {}", error.message()))
+            Err(format!("invalid TOML: {}", error.message()))
         }
         Err(_) => {
             let span = offset..offset + value.len();
@@ -226,7 +226,7 @@ fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> Conf
     // has
     // both a value and a table, as in `policy = "nginx"` followed by `[policy.nginx]`.
     let redefines_value = error.message().contains("cannot extend value");
-    let error = ConfigError::new("", format!("not TOML: {}", error.message()));
+    let error = ConfigError::new("", format!("invalid TOML: {}", error.message()));
     let key = span.clone().filter(|_| redefines_value);
     let fix = key.map(|key| {
         let key = &text[key];
@@ -237,8 +237,8 @@ fn syntax_error(error: &toml::de::Error, text: &str, layer: SourceLayer) -> Conf
         let line = text
             .lines()
             .position(assigns_key)
-            .map_or(String::new(), |at| format!(" in line {}", at + 1));
-        format!("`{key}` has a value{line}: delete that, and keep this table")
+            .map_or(String::new(), |at| format!(" on line {}", at + 1));
+        format!("`{key}` is already set{line}; delete that line and keep this table")
     });
     ConfigError {
         origin,

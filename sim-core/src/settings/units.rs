@@ -9,7 +9,7 @@ pub(crate) const MAX_DURATION_NS: Nanos = u64::MAX / 4;
 
 /// Description of the duration syntax, for error messages.
 pub(crate) const DURATION_SYNTAX: &str =
-    "a number with a unit in quotes: \"500us\", \"1.5ms\", \"20s\" (ns, us, ms, s, min, h)";
+    "a quoted number with a unit (ns, us, ms, s, min, h), such as \"500us\" or \"1.5s\"";
 
 /// A rate as written in a file, before percentages are resolved.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,9 +39,9 @@ pub fn parse_duration(text: &str) -> Result<Nanos, String> {
         }
         humantime::DurationError::UnknownUnit { unit, .. } => format!("unknown unit `{unit}`"),
         humantime::DurationError::NumberOverflow => {
-            "too large, or finer than a nanosecond".to_owned()
+            "too large, or more precise than a nanosecond".to_owned()
         }
-        _ => "not a duration".into(),
+        _ => "expected a number with a unit".into(),
     })?;
     u64::try_from(duration.as_nanos())
         .ok()

@@ -171,10 +171,11 @@ impl ValueType<Nanos> for Time {
             ErrorMessage::new("is longer than 146 years"),
         );
         let is_long_enough = ns >= quantum_ns.max(1) || *self != Self::Quantum;
-        let message =
-            ErrorMessage::new("is too short: it happens on boundaries of the control quantum")
-                .allowed(format!("at least {}", format_duration(quantum_ns)))
-                .help("raise it, or write a shorter engine.quantum");
+        let message = ErrorMessage::new(
+            "is shorter than engine.quantum, the time resolution of periodic events",
+        )
+        .allowed(format!("at least {}", format_duration(quantum_ns)))
+        .help("raise it, or lower engine.quantum");
         checker.check(is_long_enough, "", &["engine", "network"], message);
     }
 
@@ -430,26 +431,31 @@ impl ValueType<f64> for Rate {
             Value::Text(text) => match parse_rate(text) {
                 Ok(RawRate::PerSecond(rate)) => return Some(rate),
                 Ok(RawRate::Percent(_)) if accepts_percent && reader.capacity_per_s.is_none() => {
-                    let problem = "is a share of a capacity that depends on what servers remember";
-                    let fix = "write \"10/s\", say: `lbsim check` then says the capacity";
+                    let problem = "cannot be a percentage, because the capacity \
+                     depends on the cache hit ratio";
+                    let fix = "use an absolute rate such as \"10/s\"; `lbsim \
+                     check` then prints the capacity";
                     (problem.to_owned(), Some(fix.to_owned()))
                 }
                 Ok(RawRate::Percent(percent)) if accepts_percent => {
                     return Some(percent / 100.0 * reader.capacity_per_s.unwrap_or_default());
                 }
-                Ok(RawRate::Percent(_)) => (format!("is no rate of {counts}, but a share"), None),
-                Err(reason) => (format!("not a rate: {reason}"), None),
+                Ok(RawRate::Percent(_)) => (
+                    format!("must be a rate of {counts}, not a percentage"),
+                    None,
+                ),
+                Err(reason) => (format!("is not a valid rate ({reason})"), None),
             },
             Value::Integer(Some(n)) => (
                 "a rate needs a unit".into(),
                 Some(format!("write \"{n}/s\"")),
             ),
-            _ => ("must be a rate in quotes".into(), None),
+            _ => ("must be a quoted rate".into(), None),
         };
         let error = reader.reject(item, problem);
-        let per_time = format!("{counts} in time (\"1000/s\", \"2.5/ms\", \"600/min\")");
+        let per_time = format!("{counts} per unit of time (\"1000/s\", \"2.5/ms\", \"600/min\")");
         error.allowed = Some(if accepts_percent {
-            format!("{per_time} or a share of the fleet's capacity (\"70%\")")
+            format!("{per_time}, or a percentage of capacity (\"70%\")")
         } else {
             per_time
         });
@@ -472,7 +478,7 @@ impl ValueType<f64> for Rate {
             ErrorMessage::new("is out of range").allowed(ValueType::<f64>::allowed(&self.range).1);
         checker.check(self.range.contains(*rate), "", depends_on, message);
         let max_rate = checker.limits.max_rate;
-        let message = ErrorMessage::new("no node can receive that: its clock ticks in nanoseconds")
+        let message = ErrorMessage::new("exceeds one request per nanosecond at a load balancer")
             .allowed(format!("above 0, to {max_rate}/s"));
         checker.check(*rate <= max_rate, "", depends_on, message);
     }

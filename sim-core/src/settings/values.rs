@@ -12,7 +12,7 @@ pub fn text(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String> 
     if let Value::Text(text) = &item.node.value {
         return Some(text.clone());
     }
-    reader.reject_type(item, "a text in quotes");
+    reader.reject_type(item, "a quoted string");
     None
 }
 
@@ -41,13 +41,13 @@ pub(super) fn duration(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Opti
     let error = match &item.node.value {
         Value::Text(text) => match parse_duration(text) {
             Ok(ns) => return Some(ns),
-            Err(reason) => reader.reject(item, format!("not a duration: {reason}")),
+            Err(reason) => reader.reject(item, format!("is not a valid duration ({reason})")),
         },
         Value::Integer(Some(integer)) => {
             let error = reader.reject(item, "a duration needs a unit");
             let with_unit = |unit| QuickFix::Replace(format!("\"{integer}{unit}\""));
             error.quick_fixes = vec![with_unit("ms"), with_unit("s")];
-            error.fix = Some(format!("write \"{integer}ms\" or \"{integer}s\", say"));
+            error.fix = Some(format!("for example, \"{integer}ms\" or \"{integer}s\""));
             error
         }
         _ => reader.reject_type(item, "a duration"),
@@ -66,8 +66,8 @@ pub fn reject_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, 
         _ => None,
     };
     let problem = match number {
-        Some(_) => format!("may mean how many {noun}, or which one"),
-        None => format!("names no {noun}"),
+        Some(_) => format!("is ambiguous: it could be a number of {noun} or an ID"),
+        None => format!("is not a valid selection of {noun}"),
     };
     let error = reader.reject(item, problem);
     error.allowed = Some(allowed.to_owned());
@@ -81,10 +81,10 @@ pub fn reject_ids(reader: &mut SettingsReader<'_>, item: &Item<'_>, noun: &str, 
     error.fix = number.map(|number| {
         let count = match number {
             0 => String::new(),
-            _ => format!("\"0..{number}\" for {number} of them, "),
+            _ => format!("\"0..{number}\" for the first {number}, or "),
         };
         format!(
-            "write {count}\"{number}..{}\" for number {number}",
+            "use {count}\"{number}..{}\" for ID {number}",
             u64::from(number) + 1
         )
     });
@@ -101,13 +101,13 @@ pub fn word(
         if let Some(word) = names.iter().find(|name| *name == text) {
             return Some(word);
         }
-        let error = reader.reject(item, "unknown choice");
+        let error = reader.reject(item, "unknown value");
         error.fix = did_you_mean(text, &names);
         let closest = nearest(text, &names).map(|name| QuickFix::Replace(format!("\"{name}\"")));
         error.quick_fixes.extend(closest);
         error
     } else {
-        reader.reject_type(item, "one of a few words")
+        reader.reject_type(item, "a string")
     };
     error.allowed = Some(format!("\"{}\"", names.join("\", \"")));
     None

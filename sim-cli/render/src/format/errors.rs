@@ -7,8 +7,12 @@ use std::path::Path;
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use sim_core::config::{ConfigError, Origin};
 
+use super::wrap::break_line;
 use super::{MAX_WIDTH, number};
 use crate::error::{CliError, EXIT_BAD_INPUT};
+
+/// What precedes a note or a help text, in a file with up to 9,999 lines.
+const NOTE_PREFIX: &str = "     = note: ";
 
 /// The path of a file as the user would write it, and its content.
 pub type Source<'a> = (&'a Path, &'a str);
@@ -50,7 +54,8 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     } = error;
     let (path, text) = source_of(base, sweep, error);
     let path = path.to_string_lossy();
-    let mut group = Group::with_title(Level::ERROR.primary_title(error.to_string()));
+    let mut group =
+        Group::with_title(Level::ERROR.primary_title(wrap_beside("error: ", &error.to_string())));
     if let Some(span) = span {
         let annotation = AnnotationKind::Primary.span(visible_span(text, span));
         group = group.element(Snippet::source(text).path(&*path).annotation(annotation));
@@ -61,12 +66,18 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
         }
     }
     if let Some(allowed) = allowed {
-        group = group.element(Level::NOTE.message(format!("allowed: {allowed}")));
+        group = group
+            .element(Level::NOTE.message(wrap_beside(NOTE_PREFIX, &format!("allowed: {allowed}"))));
     }
     if let Some(fix) = fix {
-        group = group.element(Level::HELP.message(fix.as_str()));
+        group = group.element(Level::HELP.message(wrap_beside(NOTE_PREFIX, fix)));
     }
     Renderer::styled().term_width(MAX_WIDTH).render(&[group])
+}
+
+/// Wraps `text` so that it fits to the right of `prefix`, which the renderer adds.
+fn wrap_beside(prefix: &str, text: &str) -> String {
+    break_line(text, MAX_WIDTH - prefix.len()).join("\n")
 }
 
 /// Extends an empty span to the next character, so that there is something to underline.

@@ -41,7 +41,8 @@ impl Scenario {
             let kinds: Vec<_> = chaos.kinds.iter().map(SettingsEnum::word).collect();
             let (kinds, lasts) = (kinds.join(", "), format_duration(chaos.for_ns));
             format!(
-                "at random, {}/s: {kinds}; each hits one target, on average for {lasts}",
+                "random faults at {}/s ({kinds}); each affects one \
+                 target for {lasts} on average",
                 chaos.rate
             )
         });
@@ -64,7 +65,9 @@ impl Fault {
     pub fn describe_effect(&self, scenario: &Scenario, index: usize) -> String {
         let lasts = match self.for_ns {
             Some(ns) => format!(" for {}", format_duration(ns)),
-            None if self.kind.no_duration_hint().is_none() => " until the end".to_owned(),
+            None if self.kind.no_duration_hint().is_none() => {
+                " until the end of the run".to_owned()
+            }
             None => String::new(),
         };
         if let FaultKind::Partition { a, b, one_way } = &self.kind {
@@ -84,7 +87,7 @@ impl Fault {
                 pluralize(clients.into(), "client"),
                 format_duration(within_ns),
             );
-            return format!("all connections are closed ({clients} back within {within})");
+            return format!("all connections close; {clients} reconnect within {within}");
         }
         let (machine, target_ids) = self.affected(scenario, index);
         let TargetText { count, ids } = describe_targets(scenario, &target_ids, machine);
@@ -148,7 +151,7 @@ impl Fault {
     }
 
     /// Formats the fault's parameters other than time and targets, such as `factor = 10`. Switches
-    /// that are off are omitted.
+    /// that are off and the default crash mode are omitted.
     fn parameters(&self) -> Vec<String> {
         let written = KeyVisitor::serialize(|keys| self.kind.clone().keys(keys));
         let tables = written.into_iter().filter_map(|(_, table)| match table {
@@ -160,7 +163,7 @@ impl Fault {
             .map(|(key, value)| (key, value.to_string().replace('"', "")));
         let is_shown = |(key, value): &(String, String)| {
             !["servers", "nodes"].contains(&key.as_str())
-                && !["false", "fail"].contains(&value.as_str())
+                && !["false", "fail", "exit"].contains(&value.as_str())
         };
         let text =
             |(key, value): (String, String)| format!("{key} = {}", value.trim_end_matches(".0"));
@@ -174,17 +177,17 @@ impl FaultKind {
         match self {
             Self::Crash { .. } | Self::NodeCrash { .. } => "crash",
             Self::Slow { .. } => "slow down",
-            Self::FailFast { .. } => "answer with errors at once",
-            Self::BadRequests { .. } => "refuse bad requests",
+            Self::FailFast { .. } => "return errors instantly",
+            Self::BadRequests { .. } => "reject bad requests",
             Self::Flap { .. } => "flap",
-            Self::Concurrency { .. } => "get another number of slots",
+            Self::Concurrency { .. } => "change concurrency",
             Self::Add { .. } => "are added",
             Self::Drain { .. } => "drain",
             Self::Remove { .. } => "are removed",
-            Self::Restart { .. } => "restart one after the other",
+            Self::Restart { .. } => "restart one after another",
             Self::HeartbeatLoss { .. } => "lose heartbeats",
-            Self::HeartbeatDelay { .. } => "send heartbeats that arrive late",
-            Self::Lie { .. } => "report a false load and latency",
+            Self::HeartbeatDelay { .. } => "send delayed heartbeats",
+            Self::Lie { .. } => "misreport load and latency",
             Self::Inconsistent { .. } => "report impossible values",
             Self::NodeLeave { .. } => "leave",
             Self::NodeJoin { .. } => "join",
@@ -199,7 +202,7 @@ fn id_count(ids: &[Range<u32>]) -> usize {
 }
 
 /// Describes how long a server accepts requests after it announces its shutdown. If policies
-/// differ, all values are listed: `300 ms or 1 s after load balancers are told`.
+/// differ, all values are listed: `stops 300 ms or 1 s after load balancers are notified`.
 fn describe_notice(scenario: &Scenario) -> String {
     let policies = 0..scenario.policies.len();
     let notice_ns = |policy: usize| scenario.resolved_for(policy).notification_delay_ns();
@@ -213,9 +216,10 @@ fn describe_notice(scenario: &Scenario) -> String {
     let unnotified: Vec<&str> = unnotified
         .map(|policy| scenario.policies[policy].name())
         .collect();
-    let notified = (!delays.is_empty()).then(|| format!("{delays} after load balancers are told"));
+    let notified =
+        (!delays.is_empty()).then(|| format!("stops {delays} after load balancers are notified"));
     let unnotified =
-        (!unnotified.is_empty()).then(|| format!("nobody tells {}", unnotified.join(", ")));
+        (!unnotified.is_empty()).then(|| format!("not notified: {}", unnotified.join(", ")));
     notified
         .into_iter()
         .chain(unnotified)

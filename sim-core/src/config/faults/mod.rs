@@ -243,7 +243,7 @@ impl Side {
             has_members,
             "",
             &[],
-            ErrorMessage::new("is empty").allowed("nodes, servers, or both"),
+            ErrorMessage::new("is empty").allowed("`nodes`, `servers` or both"),
         );
     }
 }
@@ -340,9 +340,9 @@ fn added_group_keys(group: &mut ServerGroup, keys: &mut KeyVisitor<'_, '_, '_>) 
         _ => group.keys(keys),
     }
     if group.autoscale.take().is_some() {
-        let allowed = "a group without autoscale; or a higher autoscale.max instead of this fault";
+        let allowed = "a group without `autoscale`; to allow more servers, raise autoscale.max";
         keys.reject_table(
-            "an autoscaler adds servers when the load asks for them",
+            "cannot add servers to a group that has an autoscaler",
             allowed,
         );
     }
@@ -367,12 +367,12 @@ fn read_named_group(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<
     }
     let known: Vec<_> = reader.named_groups.keys().map(String::as_str).collect();
     let allowed = match &known[..] {
-        [] => "the name of a [[servers]] group; none of them has one".into(),
+        [] => "the name of a [[servers]] group (no group has a name yet)".into(),
         known => known.join(", "),
     };
-    let fix =
-        did_you_mean(&name, &known).unwrap_or_else(|| format!("give a group name = \"{name}\""));
-    let error = reader.reject(item, "there is no such group");
+    let fix = did_you_mean(&name, &known)
+        .unwrap_or_else(|| format!("add name = \"{name}\" to a [[servers]] group"));
+    let error = reader.reject(item, "unknown server group");
     (error.allowed, error.fix) = (Some(allowed), Some(fix));
     None
 }
@@ -386,12 +386,14 @@ impl FaultKind {
     /// For a kind that does not accept `for`, returns a hint on what to use instead.
     pub const fn no_duration_hint(&self) -> Option<&'static str> {
         Some(match self {
-            Self::Add { .. } => "take what was added away with a remove fault",
-            Self::Remove { .. } => "for a while, use drain",
-            Self::Restart { .. } => "it is over when the last server is back",
-            Self::NodeJoin { .. } => "take the node away with a node_leave fault",
-            Self::BadRequests { .. } => "they come at once; `count` says how many",
-            Self::Reconnect { .. } => "`within` says how long clients take to come back",
+            Self::Add { .. } => "to remove the servers later, add a `remove` fault",
+            Self::Remove { .. } => "to take servers out temporarily, use `drain`",
+            Self::Restart { .. } => "the fault ends when the last server has restarted",
+            Self::NodeJoin { .. } => "to remove the load balancer later, add a `node_leave` fault",
+            Self::BadRequests { .. } => {
+                "all requests are sent immediately, and `count` sets their number"
+            }
+            Self::Reconnect { .. } => "`within` sets how long clients take to reconnect",
             _ => return None,
         })
     }

@@ -123,8 +123,8 @@ impl ValueType<Targets> for Selector {
                 ""
             };
             let allowed = format!(
-                "ids from the first to before the last, \"0..5\", a share, \"10%\", or the name of \
-                 {group}a zone"
+                "an ID range (\"0..5\", end excluded), a percentage \
+                 (\"10%\"), or the name of {group}a zone"
             );
             reject_ids(reader, item, self.noun(), &allowed);
         }
@@ -147,15 +147,16 @@ impl ValueType<Targets> for Selector {
         match targets {
             Targets::Ids(ids) => {
                 let message = ErrorMessage::new("the range is empty")
-                    .help("the end is excluded: 3..4 is 3 alone");
+                    .help("the end is excluded, so \"3..4\" selects only ID 3");
                 checker.check(ids.start < ids.end, "", &[], message);
-                let message = ErrorMessage::new(format!("there are no such {}", self.noun()))
-                    .allowed(format!("ids within 0..{total}"));
+                let message =
+                    ErrorMessage::new(format!("includes {} that do not exist", self.noun()))
+                        .allowed(format!("IDs within 0..{total}"));
                 checker.check(u64::from(ids.end) <= total, "", counts, message);
             }
             Targets::Percent(percent) => {
                 let is_share = *percent > 0.0 && *percent <= 100.0;
-                let message = ErrorMessage::new("is out of range").allowed("above 0 %, to 100 %");
+                let message = ErrorMessage::new("is out of range").allowed("above 0%, up to 100%");
                 checker.check(is_share, "", &[], message);
             }
             Targets::Group(name) => self.check_name(name, checker),
@@ -188,14 +189,15 @@ impl Selector {
             Self::Servers => (
                 &checker.server_selectors,
                 "group",
-                "no [[servers]] group has a name",
-                format!("give a group name = \"{name}\", or write ids"),
+                "an ID range such as \"0..2\" or a percentage (no \
+                 [[servers]] group has a name)",
+                format!("add name = \"{name}\" to a [[servers]] group, or use an ID range"),
             ),
             Self::Nodes => (
                 &checker.node_selectors,
                 "zone",
-                "ids, \"0..2\", or a share, \"10%\"",
-                "give nodes.count by zone".to_owned(),
+                "an ID range such as \"0..2\", or a percentage such as \"10%\"",
+                "set nodes.count per zone, for example { a = 2, b = 2 }".to_owned(),
             ),
         };
         let known: Vec<&str> = known.iter().map(String::as_str).collect();
@@ -204,7 +206,7 @@ impl Selector {
         } else {
             known.join(", ")
         };
-        let message = ErrorMessage::new(format!("there is no {noun} of this name"))
+        let message = ErrorMessage::new(format!("unknown {noun}"))
             .allowed(allowed)
             .help(did_you_mean(name, &known).unwrap_or(fallback_help));
         let is_known = known.contains(&name);

@@ -48,7 +48,7 @@ pub(in crate::config) fn check(scenario: &Scenario, checker: &mut Checker) {
                         is_new,
                         "name",
                         &[],
-                        ErrorMessage::new("is the name of another group"),
+                        ErrorMessage::new("is already the name of another group"),
                     );
                     names.push(name);
                 }
@@ -63,8 +63,8 @@ pub(in crate::config) fn check(scenario: &Scenario, checker: &mut Checker) {
 
 /// Checks the start time and the duration.
 fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
-    let message = ErrorMessage::new("the run's arrivals are over by then").allowed(format!(
-        "below the duration, {}",
+    let message = ErrorMessage::new("is at or after the end of the run").allowed(format!(
+        "less than `duration` ({})",
         format_duration(scenario.duration_ns)
     ));
     checker.check(
@@ -76,8 +76,8 @@ fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
     let Some(instead) = fault.kind.no_duration_hint() else {
         return;
     };
-    let message = ErrorMessage::new(format!("{} has no end", fault.kind.name()))
-        .help(format!("leave it out; {instead}"));
+    let message = ErrorMessage::new(format!("`{}` faults have no duration", fault.kind.name()))
+        .help(format!("remove `for`; {instead}"));
     checker.check(fault.for_ns.is_none(), "for", &[], message);
 }
 
@@ -87,12 +87,13 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
         FaultKind::Flap { period_ns, up, .. } => {
             let quantum_ns = scenario.engine.quantum_ns;
             let shorter_ns = *period_ns as f64 * up.min(1.0 - up);
-            let message =
-                ErrorMessage::new("is too short: servers crash and recover on control quanta")
-                    .allowed(format!(
-                        "up and down for at least {} each",
-                        format_duration(quantum_ns)
-                    ));
+            let message = ErrorMessage::new(
+                "is too short: the up and down times must each be at least engine.quantum",
+            )
+            .allowed(format!(
+                "up and down for at least {} each",
+                format_duration(quantum_ns)
+            ));
             let is_long_enough = shorter_ns >= quantum_ns as f64;
             checker.check(
                 is_long_enough,
@@ -102,7 +103,7 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             );
             let repeats =
                 scenario.duration_ns.saturating_add(scenario.drain_ns) / (*period_ns).max(1);
-            let message = ErrorMessage::new(format!("makes {repeats} crashes in the run"))
+            let message = ErrorMessage::new(format!("would cause {repeats} crashes in one run"))
                 .allowed(format!("at most {MAX_REPEATS}"));
             checker.check(
                 repeats <= MAX_REPEATS,
@@ -115,23 +116,23 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             slowdown: Slowdown::Fixed(_),
             ..
         } => {
-            let message = ErrorMessage::new("has no effect where servers count tokens")
-                .help("write factor = 3, say");
+            let message = ErrorMessage::new("has no effect on LLM servers")
+                .help("use a factor instead, for example factor = 3");
             let counts_tokens = scenario
                 .all_groups()
                 .any(|group| group.behavior.tokens.is_some());
             checker.check(!counts_tokens, "service_time", &["servers"], message);
         }
         FaultKind::Lie { load, latency, .. } => {
-            let message = ErrorMessage::new("says the truth")
-                .help("write a factor other than 1: load = 0.1, say");
+            let message = ErrorMessage::new("has no effect, because both factors are 1")
+                .help("set a factor other than 1, for example load = 0.1");
             let is_false = |factor: &f64| (factor - 1.0).abs() > 0.0;
             let lies = is_false(load) || is_false(latency);
             checker.check(lies, "", &["load", "latency"], message);
         }
         FaultKind::Reconnect { clients, .. } => {
-            let message = ErrorMessage::new("the trace has all requests")
-                .help("write clients = 0, or other arrivals");
+            let message = ErrorMessage::new("cannot add requests to a trace")
+                .help("set clients = 0, or use arrivals other than a trace");
             let is_trace = matches!(scenario.workload.arrivals, Arrivals::Trace(_));
             checker.check(
                 *clients == 0 || !is_trace,
@@ -141,8 +142,10 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             );
         }
         FaultKind::Partition { a, b, .. } => {
-            let message = ErrorMessage::new("cuts nothing: servers send nothing to servers")
-                .help("name nodes on one side at least");
+            let message = ErrorMessage::new(
+                "has no effect, because servers do not send messages to each other",
+            )
+            .help("add `nodes` to at least one side");
             checker.check(a.nodes.is_some() || b.nodes.is_some(), "", &[], message);
             let splits = |from: &Side, to: &Side| from.nodes.is_some() && to.servers.is_some();
             if splits(a, b) || splits(b, a) {
@@ -157,9 +160,9 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
 /// partition.
 fn check_has_timeout(scenario: &Scenario, key: &str, checker: &mut Checker) {
     let message = ErrorMessage::new(
-        "keeps nodes from servers, and a request sent across would wait for ever",
+        "needs a timeout, or requests sent across the partition would wait forever",
     )
-    .help("write workload.timeout = \"1s\", say");
+    .help("set a timeout, for example workload.timeout = \"1s\"");
     let has_timeout = scenario.workload.attempts.deadline_ns().is_some();
     checker.check(has_timeout, key, &["workload.timeout"], message);
 }
@@ -188,15 +191,19 @@ fn check_targets_exist(
                 let (added, (name, at)) =
                     (first..first.saturating_add(group.count), key_and_time());
                 first = added.end;
-                let message = ErrorMessage::new(format!("some of these come only with {name}"))
-                    .allowed(format!("{added:?} from {at} on"));
+                let message =
+                    ErrorMessage::new(format!("includes servers that {name} adds only later"))
+                        .allowed(format!(
+                            "a start time of {at} or later for servers {added:?}"
+                        ));
                 let is_early = fault.at_ns < other.at_ns && overlap(target_ids, &[added]);
                 checker.check(!is_early, "servers", &[&format!("{name}.at")], message);
             }
             FaultKind::Remove { .. } => {
                 let (name, at) = key_and_time();
-                let message = ErrorMessage::new(format!("some of these are removed by {name}"))
-                    .allowed(format!("before {at}"));
+                let message =
+                    ErrorMessage::new(format!("includes servers that {name} has already removed"))
+                        .allowed(format!("a start time before {at}"));
                 let is_late = (fault.at_ns, index) > (other.at_ns, other_index)
                     && overlap(target_ids, &all_target_ids[other_index]);
                 checker.check(!is_late, "servers", &[&name], message);
@@ -218,8 +225,8 @@ fn check_not_autoscaled(
         .filter(|(_, group)| group.autoscale.is_some());
     let is_autoscaled =
         fault.kind.changes_lifecycle() && scaled.any(|(ids, _)| overlap(target_ids, &[ids]));
-    let message = ErrorMessage::new("some of these are added and removed by an autoscaler")
-        .help("name servers of another group, or take `autoscale` out of theirs");
+    let message = ErrorMessage::new("includes servers that an autoscaler adds and removes")
+        .help("select servers of another group, or remove `autoscale` from their group");
     checker.check(!is_autoscaled, "servers", &["servers.N.autoscale"], message);
 }
 
@@ -241,11 +248,13 @@ fn check_conflicts(
     let state = match fault.kind {
         FaultKind::Crash { .. } | FaultKind::Flap { .. } => "down",
         FaultKind::Slow { .. } => "slow",
-        _ => "changed in the same way",
+        _ => "affected in the same way",
     };
     let other = format!("faults.{other}");
-    let message = ErrorMessage::new(format!("some of these are {state} already, by {other}"))
-        .help("let the earlier fault end first, or name others");
+    let message = ErrorMessage::new(format!(
+        "includes targets that are already {state} because of {other}"
+    ))
+    .help("end the earlier fault first, or select other targets");
     let key = if fault.kind.targets_servers() {
         "servers"
     } else {
@@ -258,7 +267,7 @@ fn check_conflicts(
 fn check_chaos(scenario: &Scenario, checker: &mut Checker) {
     let Some(chaos) = &scenario.chaos else { return };
     let faults = chaos.rate * seconds(scenario.duration_ns);
-    let message = ErrorMessage::new(format!("makes {faults:.0} faults in the run"))
+    let message = ErrorMessage::new(format!("would cause {faults:.0} faults in one run"))
         .allowed(format!("at most {MAX_REPEATS}"));
     checker.check(
         faults <= MAX_REPEATS as f64,
@@ -266,11 +275,11 @@ fn check_chaos(scenario: &Scenario, checker: &mut Checker) {
         &["duration"],
         message,
     );
-    let message = ErrorMessage::new("a campaign needs a kind of fault")
-        .help("write kinds = [\"crash\"], say");
+    let message = ErrorMessage::new("must list at least one kind of fault")
+        .help("for example, kinds = [\"crash\"]");
     checker.check(!chaos.kinds.is_empty(), "chaos.kinds", &[], message);
-    let message = ErrorMessage::new("drain servers that an autoscaler adds and removes")
-        .help("take drain out, or `autoscale` out of the servers");
+    let message = ErrorMessage::new("cannot drain servers that an autoscaler adds and removes")
+        .help("remove \"drain\" from the kinds, or remove `autoscale` from the servers");
     let is_valid =
         !(scenario.is_autoscaled() && chaos.kinds.iter().any(FaultKind::changes_lifecycle));
     checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);

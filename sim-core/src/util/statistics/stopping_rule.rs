@@ -34,7 +34,8 @@ pub enum HalfWidth {
 
 impl HalfWidth {
     /// Describes the accepted syntax, for error messages.
-    pub const FORM: &str = "a share of the mean (\"5%\") or a number in the metric's unit (0.5)";
+    pub const FORM: &str =
+        "a percentage of the mean (\"5%\"), or a number in the metric's unit (0.5)";
 
     /// Parses `"5%"`, or a number in the metric's unit.
     ///
@@ -44,7 +45,7 @@ impl HalfWidth {
         let text = text.trim();
         let percentage = text.strip_suffix('%').map(str::trim_end);
         let value = percentage.unwrap_or(text).parse::<f64>();
-        match value.map_err(|_| format!("`{text}` is no number or percentage"))? {
+        match value.map_err(|_| format!("`{text}` is not a number or a percentage"))? {
             value if !value.is_finite() || value <= 0.0 => Err("must be above 0".to_owned()),
             value if percentage.is_some() => Ok(Self::Percent(value)),
             value => Ok(Self::Absolute(value)),
