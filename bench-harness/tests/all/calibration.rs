@@ -373,10 +373,10 @@ fn failure_counts_match_real_proxies() {
 /// column are known deviations and are skipped.
 #[test]
 fn failure_tests_match_real_proxies() {
-    let file: toml::Table = include_str!("../../data/calibration/accidents.toml")
+    let file: toml::Table = include_str!("../../data/calibration/failure_tests.toml")
         .parse()
         .expect("TOML");
-    let rows = include_str!("../../data/calibration/accidents.csv").as_bytes();
+    let rows = include_str!("../../data/calibration/failure_tests.csv").as_bytes();
     let rows = csv::Reader::from_reader(rows)
         .into_deserialize()
         .map(|row| row.expect("a row"));
@@ -386,7 +386,7 @@ fn failure_tests_match_real_proxies() {
         deviation.is_empty() && (REAL.is_none() || real::is_selected(&name, &file["cells"][cell]))
     });
     let mismatches = rows.par_iter().filter_map(|(cell, test, real, ..)| {
-        let settings = [&file["accidents"][test], &file["cells"][cell]["lbsim"]];
+        let settings = [&file["tests"][test], &file["cells"][cell]["lbsim"]];
         let scenario = scenario(&file, &settings);
         let failed_percent = [2, 3].into_par_iter().map(|seed: u32| {
             let scenario = Scenario {

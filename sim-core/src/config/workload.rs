@@ -7,7 +7,6 @@ use crate::model::failure::FailureKind;
 use crate::model::key_parts::KeysConfig;
 use crate::model::trace::TraceConfig;
 use crate::settings::prelude::*;
-use crate::settings::units::DURATION_SYNTAX;
 use crate::util::time::{MILLISECOND, Nanos};
 
 settings! {

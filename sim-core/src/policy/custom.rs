@@ -129,7 +129,7 @@ mod tests {
             (
                 "\"nine\"",
                 "",
-                "policy: unknown choice did you mean \"mine\"?",
+                "policy: unknown policy `nine` did you mean `mine`?",
             ),
             (
                 "{ mine = { sample = 3 } }",

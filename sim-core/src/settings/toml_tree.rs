@@ -331,7 +331,7 @@ mod tests {
             .collect();
         assert_eq!(
             fixes,
-            ["`policy` has a value in line 2: delete that, and keep this table"]
+            ["`policy` is already set on line 2; delete that line and keep this table"]
         );
     }
 }

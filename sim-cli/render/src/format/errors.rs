@@ -126,7 +126,7 @@ mod tests {
             ("servers: is missing", [None; 4]),
             ("sp\u{e9}ed: unknown key", [3, 1, 3, 8].map(Some)),
             (
-                "seed: must be a whole number, not a text",
+                "seed: must be a whole number, not a string",
                 [4, 8, 5, 5].map(Some),
             ),
         ] {

@@ -264,7 +264,7 @@ fn describe_targets(scenario: &Scenario, ids: &[Range<u32>], machine: Machine) -
     let parts = ids.iter().flat_map(|ids| {
         groups.iter().filter_map(|(group, name)| {
             let part = ids.start.max(group.start)..ids.end.min(group.end);
-            (!part.is_empty()).then(|| (name.unwrap_or("number"), part))
+            (!part.is_empty()).then(|| (name.unwrap_or("ID"), part))
         })
     });
     let count = id_count(ids);
