@@ -79,14 +79,22 @@ impl Display for CliError {
 
 impl Error for CliError {}
 
+/// Says why a drill could not finish, without the `error:` prefix of the terminal.
+pub fn describe_drill_error(error: &DrillError) -> String {
+    match error {
+        DrillError::InvalidScenario { test, errors } => {
+            let describe = |error: &ConfigError| format!("{}: {}", error.key, error.problem);
+            let problems: Vec<String> = errors.iter().map(describe).collect();
+            format!("{test}: {}", problems.join("; "))
+        }
+        DrillError::Simulation(cause) => cause.to_string(),
+    }
+}
+
 impl From<DrillError> for CliError {
     fn from(error: DrillError) -> Self {
         match error {
-            DrillError::InvalidScenario { test, errors } => {
-                let describe = |error: &ConfigError| format!("{}: {}", error.key, error.problem);
-                let problems: Vec<String> = errors.iter().map(describe).collect();
-                format!("{test}: {}", problems.join("; ")).into()
-            }
+            DrillError::InvalidScenario { .. } => describe_drill_error(&error).into(),
             // A `CliError` from the simulation keeps its message and its exit code.
             DrillError::Simulation(cause) => match cause.downcast::<Self>() {
                 Ok(error) => *error,

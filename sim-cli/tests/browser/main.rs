@@ -305,7 +305,7 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
 fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     let servers = (1..=4).map(|number| format!(" server s{number} 10.0.0.{number}:80 check\n"));
     let text =
-        "# secret\nbackend app\n mode http # secret\n balance leastconn\n default-server inter 3s\n"
+        "# secret\nbackend app\n mode http\n balance leastconn # secret\n default-server inter 3s # secret\n"
             .to_owned() + &servers.collect::<String>();
     page.run(&format!(
         "$('#open-create').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
@@ -331,7 +331,6 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     );
     let added = "[...document.querySelectorAll('#recommendation .added')].map(line => line.textContent).join()";
     has(&page.run(added), "retries 2");
-    has(&page.run("$('#recommendation').textContent"), "secret");
     let test = page.run("current.test.id");
     // Each test has a name, and a status, an error rate and a p99 without and with the change.
     assert_eq!(page.run("$('#list button').children.length"), 7);

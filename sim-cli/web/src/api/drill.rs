@@ -1,14 +1,16 @@
 //! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
 use lbsim_analysis::drill::{
-    self, Change, DrillReport, DrillTarget, Measurement, Slo, SloStatus, TestId,
+    self, Change, DrillError, DrillReport, DrillTarget, Measurement, Slo, TestResult,
 };
 use lbsim_analysis::scenario::has_any_key;
 use lbsim_import::proxy::patch::ConfigFile;
-use lbsim_render::error::CliError;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::style;
 use lbsim_render::html::animation_sides;
-use lbsim_render::text::drill::format::slo_bounds;
-use lbsim_render::text::drill::table::Cell;
+use lbsim_render::text::drill::diff::DiffLine;
+use lbsim_render::text::drill::format::status_word;
+use lbsim_render::text::drill::table::{self, Cell};
 use lbsim_render::text::drill::{page, steps, summary};
 use serde::Serialize;
 use sim_core::config::FailureTest;
@@ -36,9 +38,15 @@ enum Stage {
     Finished,
 }
 
+/// Pairs of a label and a text.
+type Rows = Vec<(String, String)>;
+
+fn to_rows(facts: &Facts) -> Rows {
+    let to_row = |(label, text): (&str, &str)| (label.to_owned(), style::plain(text));
+    facts.iter().map(to_row).collect()
+}
+
 /// Everything that the page shows about a drill. Each update replaces the previous one.
-///
-/// The renamed fields are also stored in shared links, so their serialized names must not change.
 #[derive(Serialize)]
 pub struct Update {
     /// The tests so far, worst first.
@@ -48,45 +56,114 @@ pub struct Update {
     has_searched_for_change: bool,
     /// What the drill is working on. `None` in the last update.
     status: Option<String>,
-    slo: String,
+    /// The sentences that explain the table of tests.
+    legend: Vec<&'static str>,
     /// The simulated time at which the faults begin.
-    #[serde(rename = "begin_s")]
-    fault_start_s: f64,
-    /// The steps that apply the best recommendation.
-    steps: Vec<StepJson>,
-    /// The warnings about the best recommendation.
-    #[serde(rename = "careful")]
-    caveats: Option<String>,
-    /// How to validate and load the changed configuration.
-    reload: Option<String>,
-    /// The sentences about the headroom and the minimum server count.
-    capacity: Vec<String>,
+    begin_s: f64,
+    /// `None` until the search for a change has ended.
+    recommendation: Option<RecommendationJson>,
+    /// The headroom and the minimum server count.
+    capacity: Rows,
+}
+
+/// The best change, or the reason why there is none.
+#[derive(Serialize)]
+struct RecommendationJson {
+    /// The change as a diff against the user's file. Links and images omit it, because it quotes
+    /// that file.
+    patch: Option<PatchJson>,
+    /// The change without reference to a file. It is empty if no change is recommended.
+    directives: Vec<DirectivesJson>,
+    /// The effects of the change, and how to apply it.
+    facts: Rows,
+    /// The warnings for a shared image, which has no room for `facts`.
+    caveats: Vec<String>,
+}
+
+impl RecommendationJson {
+    fn new(report: &DrillReport, file: Option<&ConfigFile>) -> Self {
+        let change = report.best().map(|best| &best.change);
+        let diff = change.and_then(|change| steps::diff(change, file?));
+        Self {
+            patch: diff.as_deref().map(PatchJson::new),
+            directives: change.map(DirectivesJson::list).unwrap_or_default(),
+            facts: to_rows(&page::change_facts(report, file)),
+            caveats: report.best().map(page::caveats).unwrap_or_default(),
+        }
+    }
 }
 
 #[derive(Serialize)]
-struct StepJson {
-    #[serde(rename = "what")]
+struct PatchJson {
+    lines: Vec<DiffLineJson>,
+    /// The whole diff, as `patch` reads it.
+    text: String,
+}
+
+#[derive(Serialize)]
+struct DiffLineJson {
+    kind: &'static str,
+    /// The line without its `+` or `-`.
+    text: String,
+}
+
+impl PatchJson {
+    fn new(diff: &[DiffLine]) -> Self {
+        let lines = diff.iter().map(|line| {
+            let (kind, text) = match line {
+                DiffLine::Header(text) => ("header", text),
+                DiffLine::Removed(text) => ("removed", text),
+                DiffLine::Added(text) => ("added", text),
+            };
+            let text = text.trim_end().to_owned();
+            DiffLineJson { kind, text }
+        });
+        Self {
+            lines: lines.collect(),
+            text: diff.iter().map(|line| line.to_string() + "\n").collect(),
+        }
+    }
+}
+
+/// The lines to write in one place of a configuration.
+#[derive(Serialize)]
+struct DirectivesJson {
     instruction: String,
     lines: Vec<String>,
 }
 
+impl DirectivesJson {
+    fn list(change: &Change) -> Vec<Self> {
+        let steps = steps::steps(change, None).into_iter();
+        steps
+            .zip(change.directives_by_location())
+            .map(|(step, directives)| Self {
+                instruction: step.instruction,
+                lines: directives.iter().map(|line| line.text.clone()).collect(),
+            })
+            .collect()
+    }
+}
+
 #[derive(Serialize)]
 struct TestJson {
-    name: String,
-    title: String,
-    /// What the best recommendation does. `None` until that is known.
-    outcome: Option<String>,
+    id: String,
+    description: String,
+    /// Whether all tests have run, and this is the worst of those that fail.
+    is_worst: bool,
     /// The result with the current configuration, then the one with the best recommendation.
     results: Vec<ResultJson>,
+    /// The cause of the failure and the SLO.
+    facts: Rows,
     animations: Vec<AnimationJson>,
 }
 
 #[derive(Serialize)]
 struct ResultJson {
-    status: SloStatus,
-    symbol: &'static str,
-    /// Whether the error rate is high enough to show. Otherwise the page shows the p99.
-    has_errors: bool,
+    /// `pass`, `warn` or `fail`.
+    status: &'static str,
+    /// The status as the table shows it.
+    label: &'static str,
     error_rate: String,
     p99: String,
 }
@@ -95,9 +172,8 @@ impl ResultJson {
     fn new(slo: &Slo, measurement: &Measurement) -> Self {
         let cell = Cell::new(slo, measurement);
         Self {
-            status: measurement.status,
-            symbol: cell.status,
-            has_errors: measurement.has_errors(),
+            status: status_word(measurement.status),
+            label: cell.status,
             error_rate: cell.error_rate,
             p99: cell.p99,
         }
@@ -134,7 +210,7 @@ impl PageDrill<'_> {
     /// Runs the drill in stages and calls `send` after each.
     ///
     /// Each stage starts from scratch. That is cheap, because the runs of earlier stages are cached.
-    pub fn run(&self, send: &dyn Fn(&Update) -> Result<(), CliError>) -> Result<(), CliError> {
+    pub fn run(&self, send: &dyn Fn(&Update) -> Result<(), DrillError>) -> Result<(), DrillError> {
         let target = self.target;
         let total = target.tests().count();
         let tests_per_update = (REQUESTS_PER_UPDATE / target.builder.requests_per_test) as usize;
@@ -162,21 +238,23 @@ impl PageDrill<'_> {
         }
         let file = file.as_ref();
 
-        let tests = report.worst_first().enumerate().map(|(rank, (id, _))| {
-            let mut test = self.test_json(report, id, stage);
-            if rank == 0 && stage >= Stage::AllTests {
-                test.title = summary::headline(report);
-                if report.failing_count() == 0 {
-                    test.outcome = Some(page::all_tests_pass(report, &report.tests[id]));
-                }
-            }
-            test
-        });
-        let steps = report.best().map(|best| steps::steps(&best.change, file));
-        let steps = steps.into_iter().flatten().map(|step| StepJson {
-            instruction: step.instruction,
-            lines: step.lines.iter().map(ToString::to_string).collect(),
-        });
+        let has_all_tests = stage >= Stage::AllTests;
+        let tests = report
+            .worst_first()
+            .enumerate()
+            .map(|(rank, (_, result))| TestJson {
+                id: result.test.id.clone(),
+                description: result.test.description.clone(),
+                is_worst: has_all_tests && rank == 0 && result.fails(),
+                results: (result.measurements())
+                    .map(|measurement| ResultJson::new(&report.slo, measurement))
+                    .collect(),
+                facts: to_rows(&page::test_facts(report, result, has_all_tests)),
+                animations: animation_sides(report, &self.target.builder)
+                    .iter()
+                    .map(|sides| self.animation_json(&result.test, sides))
+                    .collect(),
+            });
         let status = match stage {
             Stage::SomeTests => {
                 let total = self.target.tests().count();
@@ -186,41 +264,22 @@ impl PageDrill<'_> {
             Stage::Recommendation => Some(page::SEARCHING_FOR_HEADROOM.to_owned()),
             Stage::Finished => None,
         };
-        let capacity = [
-            summary::traffic_headroom(report),
-            summary::min_servers(report),
-            report.is_load_assumed().then(|| page::LOAD_ASSUMED.into()),
-        ];
+        let has_searched_for_change = stage >= Stage::Recommendation;
+        let results: Vec<_> = report
+            .tests
+            .iter()
+            .flat_map(TestResult::measurements)
+            .collect();
         Update {
             tests: tests.collect(),
             has_failing_test: report.failing_count() > 0,
-            has_all_tests: stage >= Stage::AllTests,
-            has_searched_for_change: stage >= Stage::Recommendation,
+            has_all_tests,
+            has_searched_for_change,
             status,
-            slo: slo_bounds(&report.slo),
-            fault_start_s: seconds(self.target.builder.fault_start_ns()),
-            steps: steps.collect(),
-            caveats: report.best().map(page::caveats),
-            reload: steps::reload_instructions(report, file),
-            capacity: capacity.into_iter().flatten().collect(),
-        }
-    }
-
-    fn test_json(&self, report: &DrillReport, id: TestId, stage: Stage) -> TestJson {
-        let result = &report.tests[id];
-        let has_outcome = stage >= Stage::Recommendation && report.failing_count() > 0;
-        TestJson {
-            name: result.test.id.clone(),
-            title: page::test_title(report, result),
-            outcome: has_outcome.then(|| page::test_outcome(report, id)),
-            results: result
-                .measurements()
-                .map(|measurement| ResultJson::new(&report.slo, measurement))
-                .collect(),
-            animations: animation_sides(report, &self.target.builder)
-                .iter()
-                .map(|sides| self.animation_json(&result.test, sides))
-                .collect(),
+            legend: table::legend(&report.slo, &results),
+            begin_s: seconds(self.target.builder.fault_start_ns()),
+            recommendation: has_searched_for_change.then(|| RecommendationJson::new(report, file)),
+            capacity: to_rows(&summary::capacity(report)),
         }
     }
 

@@ -22,15 +22,14 @@ mod session;
 use std::cell::RefCell;
 use std::io::{self, Write};
 
-use anstream::adapter::strip_str;
 use bench_harness::animation::{self, Animation};
 use bench_harness::execute::Executor;
 use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::replications::Shard;
-use lbsim_analysis::drill::{DrillTarget, Simulate};
+use lbsim_analysis::drill::{DrillError, DrillTarget, Simulate};
 use lbsim_analysis::scenario::Overrides;
 use lbsim_import::proxy::patch::ConfigFile;
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::error::describe_drill_error;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sim_core::config::TraceConfig;
@@ -214,18 +213,15 @@ impl Session {
             let traces = |config: &TraceConfig| self.open_trace(config);
             let simulate: &Simulate<'_> = &|scenarios| {
                 let plan = self.plan_failure_tests(scenarios, &toml);
-                let plan = plan.map_err(|_| {
-                    CliError::from("the trace file can no longer be read".to_owned())
-                })?;
+                let plan = plan.map_err(|_| "the trace file can no longer be read")?;
                 let task = Task::new(&plan, executor, &traces);
                 let results = Task {
                     shard,
                     cache: Some(&earlier),
                     ..task
                 }
-                .run_and_exchange(&exchange)
-                .map_err(CliError::from)?;
-                Ok(results.ok_or_else(|| CliError::new(EXIT_TEMPORARY, &SUPERSEDED))?)
+                .run_and_exchange(&exchange)?;
+                Ok(results.ok_or(SUPERSEDED)?)
             };
             let target = &match DrillTarget::new(&toml, &[], &read, simulate) {
                 Ok(target) => target,
@@ -237,22 +233,15 @@ impl Session {
                 .and_then(|file| ConfigFile::new(file.name, &file.text, &target.builder.base.name));
             let send = |update: &Update| {
                 let line = serde_json::to_string(update).expect("an update has only string keys");
-                Ok(write(&line)?)
+                write(&line).map_err(|error| DrillError::Simulation(error.into()))
             };
-            PageDrill {
-                target,
-                toml: &toml,
-                file,
-            }
-            .run(&send)
-            .or_else(|CliError { text, .. }| {
-                let text = strip_str(&text).to_string();
-                write(
-                    &ApiError::unprocessable(text.trim().trim_start_matches("error: "))
-                        .body
-                        .to_string(),
-                )
-            })
+            let toml = &toml;
+            PageDrill { target, toml, file }
+                .run(&send)
+                .or_else(|error| {
+                    let response = ApiError::unprocessable(describe_drill_error(&error));
+                    write(&response.body.to_string())
+                })
         })))
     }
 }

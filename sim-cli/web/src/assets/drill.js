@@ -103,9 +103,9 @@ async function ensureDrill(wait_ms = 0) {
  * returns the worst test.
  */
 function findTest(id) {
-  const { tests = [], summary, recommendation, begin_s } = drill.progress ?? {};
+  const { tests = [], recommendation, begin_s } = drill.progress ?? {};
   const test = tests.find(candidate => !id || candidate.id === id);
-  return test && { ...test, summary, recommendation, begin_s };
+  return test && { ...test, recommendation, begin_s };
 }
 
 /**
@@ -186,8 +186,8 @@ function showDrill() {
     button.ariaPressed = button.value === current.test?.id;
   $('#legend').replaceChildren(...(problem ? [problem] : (progress?.legend ?? [])).flatMap(paragraphs));
   const isSizing = progress?.has_searched_for_change && isRunning;
-  $('#headroom dl').replaceChildren(
-    ...factRows(isSizing ? [['Headroom', activity]] : (progress?.headroom ?? [])),
+  $('#capacity dl').replaceChildren(
+    ...factRows(isSizing ? [['Status', activity]] : (progress?.capacity ?? [])),
   );
 }
 
@@ -195,8 +195,8 @@ function showDrill() {
 const CONFIGURATIONS = ['Current', 'With change'];
 const RESULT_COLUMNS = ['Status', 'Errors', 'p99'];
 /** Returns the contents of the `RESULT_COLUMNS`. */
-const resultCells = ({ status, error_rate, p99 }) => [
-  createElement('b', { className: `status ${status}` }, status.toUpperCase()),
+const resultCells = ({ status, label, error_rate, p99 }) => [
+  createElement('b', { className: `status ${status}` }, label),
   error_rate,
   p99,
 ];
@@ -217,7 +217,7 @@ function showTestList({ tests }) {
       createElement(
         'button',
         { value: id, onclick: () => playTest(id) },
-        createElement('span', { className: 'name' }, createElement('code', {}, id), description),
+        createElement('span', { className: 'name' }, createElement('code', {}, id), ' ', description),
         ...results.flatMap(resultCells).map(cell),
       ),
     ),
@@ -228,7 +228,7 @@ function showTestList({ tests }) {
 
 /** Shows the results of a failure test and the recommended change above the animation. */
 function showVerdict(test = {}, activity) {
-  const { id, description, is_worst, results = [], summary = [], animations = [] } = test,
+  const { id, description, is_worst, results = [], facts = [], animations = [] } = test,
     { recommendation, side, isLinked } = test;
   $('#verdict').hidden = !isUserFleet && !current.test;
   $('#verdict').classList.toggle(
@@ -240,14 +240,14 @@ function showVerdict(test = {}, activity) {
   );
   setText(
     $('#verdict h2'),
-    description ?? (drill.problem ? 'The failure tests could not run' : 'Testing your setup'),
+    description || id || (drill.problem ? 'The failure tests could not run' : 'Testing your setup'),
   );
   renderIfChanged($('#outcome'), results, () => [
     ...(id ? [tableRow('', ...RESULT_COLUMNS)] : []),
     ...results.map((result, index) => tableRow(CONFIGURATIONS[index], ...resultCells(result))),
   ]);
-  const facts = drill.problem ? [['Error', drill.problem]] : summary;
-  renderIfChanged($('#summary'), facts, () => factRows(facts));
+  const rows = drill.problem ? [['Error', drill.problem]] : facts;
+  renderIfChanged($('#summary'), rows, () => factRows(rows));
   const isSearching = !recommendation && !drill.progress?.has_searched_for_change;
   $('#searching').textContent = isSearching ? activity : '';
   renderIfChanged($('#recommendation'), [recommendation, isLinked], () =>
@@ -268,7 +268,7 @@ function showVerdict(test = {}, activity) {
 }
 
 /** The character that starts each kind of line in a diff. */
-const DIFF_MARKERS = { header: '', context: ' ', removed: '-', added: '+' };
+const DIFF_MARKERS = { header: '', removed: '-', added: '+' };
 
 /**
  * Returns the elements of a recommendation: its `patch` of the user's file if there is one, and

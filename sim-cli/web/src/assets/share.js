@@ -77,7 +77,7 @@ function drawPoster(animation, title, { recommendation, begin_s }) {
   const heading = fitText(title, { size: 2.2, weight: 700, color: 'ink' }, 100);
   heading.write(38);
   const { directives = [], caveats = [] } = recommendation ?? {};
-  const comment = text => `# ${text.replaceAll('`', '')}`;
+  const comment = text => text.replaceAll('`', '').replace(/^/gm, '# ');
   const advice = directives
     .flatMap(({ instruction, lines }) => [comment(instruction), ...lines])
     .concat(caveats.map(comment))

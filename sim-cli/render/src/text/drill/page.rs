@@ -1,15 +1,16 @@
 //! The sentences that only the web page shows. It displays one test at a time, and updates while
 //! the drill runs.
 
-use lbsim_analysis::drill::{DrillReport, Recommendation, TestId, TestResult};
+use lbsim_analysis::drill::{DrillReport, Recommendation, TestResult};
+use lbsim_import::proxy::patch::ConfigFile;
 
-use super::changes::{fixed_count, hazard, risk, why_no_change};
-use super::format::{id_and_description, slo_bounds};
-use super::summary::user_impact;
+use super::changes::{effects, hazard, risk, why_no_change};
+use super::format::slo_bounds;
+use super::steps::reload_instructions;
+use super::summary;
+use crate::format::facts::Facts;
 use crate::format::number::pluralize;
 
-/// Replaces the headroom and the minimum server count if the load is only assumed.
-pub const LOAD_ASSUMED: &str = "Capacity estimates need measured values. Import an access log.";
 /// The status message while the drill searches for a change.
 pub const SEARCHING_FOR_CHANGE: &str = "Trying configuration changes";
 /// The status message while the drill searches for the headroom and the minimum server count.
@@ -20,45 +21,34 @@ pub fn tests_done(done: usize, total: usize) -> String {
     format!("Simulated {done} of {}", pluralize(total as u64, "test"))
 }
 
-/// Names a test and says what users notice with the current configuration.
-pub fn test_title(report: &DrillReport, result: &TestResult) -> String {
-    let impact = user_impact(report, &result.current);
-    format!("{}: {impact}.", id_and_description(&result.test))
+/// Says why a test fails, and against which SLO. The number of failing tests is included only if
+/// the report `has_all_tests`.
+pub fn test_facts(report: &DrillReport, result: &TestResult, has_all_tests: bool) -> Facts {
+    let assumed = "The server load is assumed, not measured. Import an access log.";
+    Facts::new()
+        .rows("Cause", result.fails().then(|| summary::cause(result)))
+        .row("SLO", slo_bounds(&report.slo))
+        .rows("Overall", has_all_tests.then(|| summary::result(report)))
+        .rows("Baseline", summary::baseline_problem(report))
+        .rows("Warning", report.is_load_assumed().then_some(assumed))
 }
 
-/// States the SLO and the test that comes `closest` to violating it, for a drill in which all tests
-/// pass.
-pub fn all_tests_pass(report: &DrillReport, closest: &TestResult) -> String {
-    format!(
-        "The SLO is {}. The closest call is {}",
-        slo_bounds(&report.slo),
-        test_title(report, closest)
-    )
+/// Says what the best recommendation achieves and how to apply it, or why there is none. It also
+/// says which changes were ruled out.
+pub fn change_facts(report: &DrillReport, file: Option<&ConfigFile>) -> Facts {
+    let facts = match report.best() {
+        Some(_) => effects(report, 0).rows("Apply", reload_instructions(report, file)),
+        None if report.failing_count() == 0 => return Facts::new().row("Reason", "No test fails."),
+        None => Facts::new().row("Reason", why_no_change(report)),
+    };
+    facts.rows("Not tried", report.hazards.iter().copied().map(hazard))
 }
 
-/// Says what the best recommendation does in one test and overall, and which changes were excluded.
-pub fn test_outcome(report: &DrillReport, test: TestId) -> String {
-    let result = &report.tests[test];
-    let mut sentences = Vec::new();
-    if let Some((best, changed)) = report.best().zip(result.with_best_change()) {
-        sentences.push(if result.fails() && best.effect_on(test).is_none() {
-            "The change does not help in this test.".to_owned()
-        } else {
-            format!("With the change, {}.", user_impact(report, changed))
-        });
-        sentences.push(format!("It fixes {}.", fixed_count(report, best)));
-    } else {
-        sentences.push(why_no_change(report));
-    }
-    sentences.extend(report.hazards.iter().map(|why| hazard(*why).to_owned()));
-    sentences.join(" ")
-}
-
-/// Returns the warnings that must be shown wherever the change is. Empty if there are none.
-pub fn caveats(recommendation: &Recommendation) -> String {
+/// Returns the warnings that must be shown wherever the change is, also in a shared image.
+pub fn caveats(recommendation: &Recommendation) -> Vec<String> {
     let count = recommendation.regressed.len() as u64;
     let regressions =
-        (count > 0).then(|| format!("It makes {} worse.", pluralize(count, "other test")));
+        (count > 0).then(|| format!("This change makes {} worse.", pluralize(count, "test")));
     let risks = recommendation.change.risks.iter().map(risk);
-    Vec::from_iter(regressions.into_iter().chain(risks)).join("\n")
+    regressions.into_iter().chain(risks).collect()
 }

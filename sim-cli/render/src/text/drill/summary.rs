@@ -170,7 +170,7 @@ pub fn capacity(report: &DrillReport) -> Facts {
 
 /// States the traffic headroom: `Without faults, the fleet can take 50% more traffic.` Returns
 /// `None` if it is unknown or if the baseline is unhealthy.
-pub fn traffic_headroom(report: &DrillReport) -> Option<String> {
+fn traffic_headroom(report: &DrillReport) -> Option<String> {
     let headroom = report.traffic_headroom();
     headroom
         .filter(|_| report.baseline().is_healthy())
@@ -229,7 +229,7 @@ pub(super) fn utilization_cap(headroom: &Headroom) -> Option<String> {
 
 /// States the minimum server count, which includes the best recommendation if there is one. Returns
 /// `None` if there is nothing to say or if the baseline is unhealthy.
-pub fn min_servers(report: &DrillReport) -> Option<String> {
+fn min_servers(report: &DrillReport) -> Option<String> {
     let sizing = report.min_servers.as_ref()?;
     let clause = sizing_clause(sizing).filter(|_| report.baseline().is_healthy())?;
     Some(if report.best().is_some() && sizing.is_ok() {
