@@ -37,8 +37,8 @@ pub struct GridCell {
     pub requests: u64,
 }
 
-/// One measured run: a row of the output of `bench-harness speed`. `data/README.md` describes the
-/// columns.
+/// One measured run: a row of the output of `bench-harness speed`. The columns are described in
+/// `data/scalability/README.md`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Measurement {
     pub servers: u32,

@@ -48,7 +48,7 @@ struct InitialManifest<'a> {
     inputs: &'a Inputs,
 }
 
-/// The manifest of a complete directory. `data/README.md` describes the fields.
+/// The manifest of a complete directory. `docs/reference/metrics.md` describes it.
 #[derive(Serialize)]
 struct Manifest<'a, E> {
     tool: &'static str,

@@ -16,6 +16,7 @@ mod server;
 mod simulate;
 mod terminal;
 
+pub use commands::command;
 pub use sim_core::policy::prelude as policy;
 
 use std::process::ExitCode;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{Problem, Trial, megabytes};
 use crate::measure::{GridCell, Measurement};
 
-/// `data/README.md` describes the columns. `None` becomes an empty field.
+/// `data/scalability/README.md` describes the columns. `None` becomes an empty field.
 #[derive(Debug, Serialize)]
 struct Row<'a> {
     servers: u32,

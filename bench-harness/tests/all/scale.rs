@@ -94,12 +94,12 @@ fn scale_writes_the_columns_that_the_notebook_reads() {
         recorded[0].keys().eq(rows[0].keys()),
         "record data/scalability again"
     );
-    let documentation = read("data/README.md");
-    let (_, section) = documentation.split_once("### `scale.csv`").unwrap();
+    let documentation = read("data/scalability/README.md");
+    let (_, section) = documentation.split_once("## `scale.csv`").unwrap();
     for name in rows[0].keys() {
         assert!(
             section.contains(&format!("\n| `{name}` |")),
-            "data/README.md lacks {name}"
+            "data/scalability/README.md lacks {name}"
         );
     }
 }

@@ -108,7 +108,7 @@ struct CommandGroup {
 }
 
 /// Builds the command-line parser, with examples and exit codes in the help of every command.
-fn command() -> clap::Command {
+pub fn command() -> clap::Command {
     let texts: HelpTexts = toml::from_str(include_str!("help.toml")).expect("help.toml is valid");
     let command = with_footer(Command::command(), &texts);
     let template = grouped_help_template(&command, &texts.groups);

@@ -6,16 +6,13 @@
 use std::fs;
 use std::path::Path;
 
-use crate::sandbox::ROOT;
+use crate::sandbox::{GENERATED, ROOT, repository_paths};
 
 /// A word with one of these extensions is a file name.
 const EXTENSIONS: [&str; 19] = [
     "css", "csv", "html", "ipynb", "js", "json", "jsonl", "lock", "md", "png", "py", "rs", "sh",
     "svg", "toml", "tsv", "txt", "yaml", "yml",
 ];
-
-/// Directories that `.gitignore` excludes. They hold generated files.
-const GENERATED: [&str; 4] = ["target", "out", "__pycache__", ".ipynb_checkpoints"];
 
 /// File names in the documentation that are not in the repository on purpose.
 const EXTERNAL: &[&str] = &[
@@ -56,29 +53,6 @@ const EXTERNAL: &[&str] = &[
 
 /// The changelog names files that earlier versions had, so only its links are checked.
 const HISTORY: &str = "CHANGELOG.md";
-
-/// Returns all files and directories of the repository, relative to its root, with a leading slash.
-fn repository_paths() -> Vec<String> {
-    let mut paths = Vec::new();
-    let mut directories = vec![String::new()];
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(format!("{ROOT}{directory}"))
-            .unwrap()
-            .map(Result::unwrap)
-        {
-            let name = entry.file_name().into_string().unwrap();
-            if name != ".git" && !GENERATED.contains(&name.as_str()) {
-                let path = format!("{directory}/{name}");
-                // This does not follow symbolic links.
-                if entry.file_type().unwrap().is_dir() {
-                    directories.push(path.clone());
-                }
-                paths.push(path);
-            }
-        }
-    }
-    paths
-}
 
 /// Returns the targets of the links and images in a document, without URLs and fragments.
 fn link_targets(text: &str) -> impl Iterator<Item = &str> {

@@ -7,6 +7,9 @@ use std::process::Command;
 /// The root directory of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
+/// Directories that `.gitignore` excludes. They hold generated files.
+pub const GENERATED: [&str; 4] = ["target", "out", "__pycache__", ".ipynb_checkpoints"];
+
 const BASE: &str = include_str!("../base.toml");
 
 /// A small sweep over `base.toml`, with 6 points and 18 runs.
@@ -65,6 +68,29 @@ pub fn files(folder: &Path) -> Vec<PathBuf> {
         .map(|entry| entry.expect("readable").path())
         .collect();
     paths.sort();
+    paths
+}
+
+/// Returns all files and directories of the repository, relative to its root, with a leading slash.
+pub fn repository_paths() -> Vec<String> {
+    let mut paths = Vec::new();
+    let mut directories = vec![String::new()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(format!("{ROOT}{directory}"))
+            .unwrap()
+            .map(Result::unwrap)
+        {
+            let name = entry.file_name().into_string().unwrap();
+            if name != ".git" && !GENERATED.contains(&name.as_str()) {
+                let path = format!("{directory}/{name}");
+                // This does not follow symbolic links.
+                if entry.file_type().unwrap().is_dir() {
+                    directories.push(path.clone());
+                }
+                paths.push(path);
+            }
+        }
+    }
     paths
 }
 

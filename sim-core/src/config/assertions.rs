@@ -135,6 +135,7 @@ fn list(unit: &'static str, range: &'static str, key: KeyDoc, keys: &mut Vec<Key
         path: join(key.path, "METRIC").leak(),
         unit,
         range,
+        shape: Shape::Any,
         ..key
     });
 }

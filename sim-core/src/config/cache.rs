@@ -18,7 +18,7 @@ settings! {
         /// Extra service time on a cache miss, such as a fetch from the origin or a disk. The
         /// request occupies the server during this time.
         "miss_penalty" => miss_penalty: Option<ServiceDistribution> = None,
-            optional(Summarized("distribution", "as servers.N.service_time", OneOf));
+            optional(Like("servers.N.service_time", OneOf));
         /// Time to live of a cache entry.
         "ttl" => ttl_ns: Option<Nanos> = None, OrWord("forever", POSITIVE_TIME);
     }

@@ -471,8 +471,18 @@ pub fn read(
 pub fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
         KeyVisitor::Read(reader, section) => drop(section.get(reader, "dependency")),
-        // `keys.toml` documents this key.
-        KeyVisitor::Write(_) | KeyVisitor::List(..) => {}
+        KeyVisitor::Write(_) => {}
+        KeyVisitor::List(keys, _) => keys.push(KeyDoc {
+            range: "the keys of a scenario",
+            shape: Shape::Like(""),
+            ..KeyDoc::table(
+                "dependency.NAME",
+                "A service that servers call through `servers.N.calls`. It takes every scenario \
+                 key except those that apply to the whole file. By default each calling server \
+                 has its own round-robin load balancer. Set `nodes.count` for shared load \
+                 balancers, and `policy` for another policy.",
+            )
+        }),
         KeyVisitor::Check(checker) => {
             for Dependency { name, scenario, .. } in dependencies {
                 let errors = scenario.validate().err().into_iter().flatten();

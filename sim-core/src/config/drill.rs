@@ -2,10 +2,12 @@
 
 use std::sync::LazyLock;
 
+use serde::{Deserialize, Serialize};
 use toml::Table;
 
 use super::FaultKind;
 use crate::settings::prelude::*;
+use crate::settings::tables::built_in;
 use crate::util::time::{Nanos, SECOND};
 
 settings! {
@@ -14,7 +16,7 @@ settings! {
         /// IDs of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
         /// Does not affect results.
         "required" => required: Vec<String> = Vec::new(),
-            Summarized("", "[\"server-crash\"], test IDs", ListOf(NonEmptyText("a test ID")));
+            WithRangeText("[\"server-crash\"], test IDs", ListOf(NonEmptyText("a test ID")));
         /// Custom tests. One with the ID of a built-in test replaces it.
         "tests" => tests: Vec<FailureTest> = Vec::new(), Tables;
     }
@@ -39,10 +41,10 @@ settings! {
             optional(NonEmptyText("the name of a [dependency.NAME]")), "the front tier";
         /// Faults in the format of `[[faults]]`, except that `at` counts from the start of the test
         /// and both `at` and `for` are optional.
-        "faults" => faults: Vec<Table> = Vec::new(), FAULTS, "none";
+        "faults" => faults: Vec<Table> = Vec::new(), WithShape(Shape::Like("faults"), FAULTS), "none";
         /// Other scenario keys to override in this test.
         "set" => settings: Vec<(String, String)> = Vec::new(),
-            Summarized("", "{ \"workload.timeout\" = \"1s\" }", ByName(raw_toml(""))), "none";
+            WithRangeText("{ \"workload.timeout\" = \"1s\" }", ByName(raw_toml(""))), "none";
         => Self::check;
     }
 
@@ -127,6 +129,22 @@ const DESCRIPTION: CustomType<String> = CustomType {
     },
 };
 
+/// A word in braces in the built-in failure tests, which is filled in for each scenario.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Placeholder {
+    /// The word, including the braces.
+    pub token: String,
+    /// What it is replaced with.
+    pub meaning: String,
+    /// What a scenario must have for the placeholder to have a value.
+    pub requires: Option<String>,
+}
+
+/// The placeholders of [`BUILT_IN_TESTS`].
+pub static PLACEHOLDERS: LazyLock<Vec<Placeholder>> =
+    LazyLock::new(|| built_in(include_str!("failure_tests.toml"), "placeholders"));
+
 /// A list of faults kept as plain TOML, because times may be missing and placeholders are not
 /// filled in yet.
 const FAULTS: CustomType<Vec<Table>> = CustomType {
@@ -160,14 +178,15 @@ fn write_faults(faults: &[Table]) -> Serialized {
 
 /// Returns a value type that keeps any value as TOML text. The value is validated when it is
 /// applied to a scenario.
-pub(super) fn raw_toml(range: &'static str) -> CustomType<String> {
+pub(super) fn raw_toml(range: &'static str) -> impl ValueType<String> {
     let write = |value: &String| Serialized::Value(value.clone());
-    CustomType {
+    let kind = CustomType {
         unit: "",
         range_text: range,
         read: |_, item| Some(item.node.value.to_string()),
         write,
-    }
+    };
+    WithShape(Shape::Any, kind)
 }
 
 #[cfg(test)]

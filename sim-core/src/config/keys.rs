@@ -10,12 +10,9 @@ use crate::settings::tables::built_in;
 
 pub use crate::settings::schema::KeyDoc;
 
-/// Path prefixes in listing order. A key that matches none stays after the key declared before it.
-const ORDER: &str = "name replications target engine network nodes.count servers.N.name nodes \
-    servers workload.arrivals requests workload.keys workload.timeout workload.proxy_timeout \
-    workload.cancel_on_timeout workload.retries.max workload.retries.budget workload.retries.on \
-    workload.retries.avoid workload priorities zones subset policy heartbeat discovery gossip \
-    membership faults";
+/// Top-level keys in listing order. A key that matches none stays after the key declared before it.
+const ORDER: &str = "name replications target nodes servers workload requests network priorities \
+    zones subset policy heartbeat discovery gossip membership faults engine";
 
 /// Keys that are read by hand-written code and therefore documented in `keys.toml`.
 static UNDECLARED: LazyLock<Vec<KeyDescription>> =
@@ -54,7 +51,10 @@ pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
         let Some((_, key)) = error.key.rsplit_once('.') else {
             continue;
         };
-        if KEYS.iter().any(|known| known.path == key) {
+        if KEYS
+            .iter()
+            .any(|known| known.path == key && !known.shape.is_table())
+        {
             misplaced.push(key.to_owned());
             error.allowed = None;
             error.fix = Some(format!(

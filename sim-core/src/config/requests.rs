@@ -21,14 +21,14 @@ settings! {
         /// Closed-loop clients that send only this kind, in addition to `workload.arrivals`. See
         /// `workload.arrivals.closed_loop`.
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
-            optional(Summarized("", "{ clients = 4, think.constant.mean = \"1s\" }", Table));
+            optional(Like("workload.arrivals.closed_loop", Table));
         /// Service time at speed 1. It replaces the servers' own distribution.
         "service_time" => service_time: Option<ServiceDistribution> = None,
-            optional(Summarized("distribution", "as servers.N.service_time", OneOf));
+            optional(Like("servers.N.service_time", OneOf));
         /// Prompt and output lengths on LLM servers. These prompts share no prefix, and
         /// `workload.goals` do not apply to them.
         "tokens" => tokens: Option<TokenCounts> = None,
-            optional(Summarized("", "as workload.tokens", Table));
+            optional(Like("workload.tokens", Table));
         /// Scheduling priority on LLM servers, as with vLLM's `--scheduling-policy priority`. The
         /// lowest number starts first, and the highest is preempted when the KV cache is full.
         /// Requests of no kind have 0.
@@ -46,7 +46,10 @@ impl RequestKind {
 /// and `[target]` can refer to them.
 pub(super) fn request_kinds(kinds: &mut Vec<RequestKind>, keys: &mut KeyVisitor<'_, '_, '_>) {
     {
-        rows! { keys; "requests" => kinds = Vec::new(), Tables; }
+        rows! { keys;
+            /// Kinds of request that have their own service time or token counts.
+            "requests" => kinds = Vec::new(), Tables;
+        }
     }
     if let KeyVisitor::Read(reader, _) = keys {
         reader.request_kinds = names(kinds).map(str::to_owned).collect();

@@ -129,7 +129,7 @@ settings! {
         /// Distribution of the length of a pause.
         "length" => length: ServiceDistribution =
             ServiceDistribution::Exponential { mean_ns: 100e6 },
-            Summarized("distribution", "as servers.N.service_time", OneOf), "required";
+            Like("servers.N.service_time", OneOf), "required";
     }
 
     /// Slowdown under overload. With `n` requests queued or in service, the server's speed is

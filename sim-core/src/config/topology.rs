@@ -43,16 +43,16 @@ settings! {
     pub struct NetworkConfig {
         /// Delay of requests from a load balancer to a server.
         "node_server" => node_server: DelayDistribution =
-            DelayDistribution::Constant { mean_ns: 500 * MICROSECOND }, OneOf;
+            DelayDistribution::Constant { mean_ns: 500 * MICROSECOND }, OneOf, "constant 500us";
         /// Delay of responses and heartbeats from a server to a load balancer.
         "server_node" => server_node: DelayDistribution = node_server.clone(),
-            like_node_server("as node_server");
+            Like("network.node_server", OneOf), "as node_server";
         /// Delay of gossip and membership messages between load balancers.
         "node_node" => node_node: DelayDistribution = node_server.clone(),
-            like_node_server("as node_server");
+            Like("network.node_server", OneOf), "as node_server";
         /// Delay of any message between zones. It replaces the other delays.
         "between_zones" => between_zones: Option<DelayDistribution> = None,
-            optional(like_node_server("as inside a zone")), "as inside a zone";
+            optional(Like("network.node_server", OneOf)), "as inside a zone";
         /// Cost of one million cross-zone requests and their responses. For example, 50 kB each at
         /// 0.02 per GB costs 1. Does not affect results.
         "zone_price" => zone_price: Option<f64> = None, optional(at_least(0.0));
@@ -120,15 +120,6 @@ settings! {
     }
 }
 
-/// Returns the value type of a delay that is documented by reference to `network.node_server`.
-const fn like_node_server(default: &'static str) -> Like<OneOf> {
-    Like {
-        other: "network.node_server",
-        default: Some(default),
-        inner: OneOf,
-    }
-}
-
 const DEFAULT_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
 
 /// Visits the `service_time` key, which LLM servers must not set.
@@ -142,7 +133,11 @@ fn service_time_key(service_time: &mut ServiceDistribution, keys: &mut KeyVisito
         let help = "remove this key; tokens.prefill and tokens.step determine the service time";
         keys.forbid("service_time", "has no effect on LLM servers", help);
     } else {
-        rows! { keys; "service_time" => service_time = DEFAULT_SERVICE, OneOf, "required"; }
+        rows! { keys;
+            /// Distribution of the time that a server of speed 1 works on a request, without
+            /// queueing. LLM servers set `tokens` instead.
+            "service_time" => service_time = DEFAULT_SERVICE, OneOf, "required";
+        }
     }
 }
 
@@ -174,7 +169,10 @@ pub(super) fn server_groups(
     keys: &mut KeyVisitor<'_, '_, '_>,
 ) {
     {
-        rows! { keys; "servers" => groups = Vec::new(), Tables, "required"; }
+        rows! { keys;
+            /// The backend servers, as one table per group of identical servers.
+            "servers" => groups = Vec::new(), Tables, "required";
+        }
     }
     if let KeyVisitor::Read(reader, _) = keys {
         let calls = groups

@@ -18,7 +18,10 @@ settings! {
             |arrivals: &mut Arrivals, keys: &mut KeyVisitor<'_, '_, '_>| {
                 keys.table("arrivals", &mut |keys| {
                     keys.one_of(arrivals);
-                    rows! { keys; "closed_loop" => closed_loop = None, optional(Table); }
+                    rows! { keys;
+                        /// Clients that wait for each response before they send the next request.
+                        "closed_loop" => closed_loop = None, optional(Table);
+                    }
                 });
             };
         /// Closed-loop clients, read from `arrivals.closed_loop`.
@@ -37,7 +40,10 @@ settings! {
                     let problem = "has no effect, because the trace has prompt and output lengths";
                     keys.forbid("tokens", problem, "remove this key");
                 } else {
-                    rows! { keys; "tokens" => tokens = None, optional(Table); }
+                    rows! { keys;
+                        /// Prompt and output lengths, for LLM servers.
+                        "tokens" => tokens = None, optional(Table);
+                    }
                 }
             };
         /// Latency targets that an LLM response must meet to count as goodput.
@@ -118,7 +124,7 @@ settings! {
         /// Think time between a response and the client's next request, and before its first
         /// request.
         "think" => think: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 100e6 },
-            Like { other: "servers.N.service_time", default: None, inner: OneOf }, "required";
+            Like("servers.N.service_time", OneOf), "required";
     }
 
     /// Long-lived client connections. The policy selects a server per connection instead of per

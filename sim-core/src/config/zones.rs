@@ -42,6 +42,14 @@ impl<K: ValueType<u32>> ValueType<u32> for TotalCount<K> {
     fn allowed(&self) -> (&'static str, String) {
         self.0.allowed()
     }
+
+    fn shape(&self) -> Shape {
+        let by_zone = &Shape::Map(&Shape::Integer {
+            min: 0,
+            max: u64::MAX,
+        });
+        Shape::Either(self.0.shape().leak(), by_zone)
+    }
 }
 
 /// The value type that reads the counts by zone from a `count` key. See [`TotalCount`].
@@ -92,6 +100,11 @@ settings! {
 pub(super) struct Weights;
 
 impl ValueType<TrafficWeights> for Weights {
+    fn shape(&self) -> Shape {
+        let weight = ValueType::<f64>::shape(&at_least(0.0)).leak();
+        Shape::Either(Shape::Map(weight).leak(), Shape::List(weight).leak())
+    }
+
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<TrafficWeights> {
         match item.node.value {
             Value::List(_) => ListOf(at_least(0.0))

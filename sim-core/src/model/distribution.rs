@@ -3,7 +3,7 @@
 use super::distribution_settings::{Moments, Percentiles, Quantiles, mean_and_cv};
 use crate::settings::schema::settings;
 use crate::settings::value_types::{
-    POSITIVE_TIME, Summarized, TIME, Table, WithRangeText, above, at_least, count,
+    POSITIVE_TIME, TIME, Table, WithRangeText, above, at_least, count,
 };
 use crate::util::rng::{Rng, SimRng, mix};
 use crate::util::time::{MICROSECOND, Nanos};
@@ -55,7 +55,7 @@ settings! {
         /// the server's throughput.
         "quantiles" => Quantiles(
             percentiles: Percentiles = Percentiles { p50_ns: Some(42e6), p99_ns: Some(300e6), ..Percentiles::default() },
-            Summarized("time", "two of mean, p50, p90, p95, p99, p999", Table), "none"
+            WithRangeText("two of mean, p50, p90, p95, p99, p999", Table), "none"
         );
         /// A Pareto distribution that is truncated at `max`.
         "bounded_pareto" => BoundedPareto {
@@ -82,7 +82,7 @@ settings! {
         "constant" => Constant {
             /// One-way delay of every message. A higher value allows longer ticks, which makes the
             /// simulation run faster.
-            "mean" => mean_ns: Nanos = 500 * MICROSECOND, WithRangeText("above 0", TIME), "required: constant 500us";
+            "mean" => mean_ns: Nanos = 500 * MICROSECOND, WithRangeText("above 0", TIME), "required";
         };
         /// A uniform distribution between `min` and `max`.
         "uniform" => Uniform {

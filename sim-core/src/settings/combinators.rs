@@ -5,6 +5,7 @@ use super::checker::Checker;
 use super::error::{ConfigError, ErrorKind};
 use super::reader::{Item, Section, SettingsReader, enter, join, list};
 use super::schema::{KeyDoc, KeyVisitor, Serialized, Settings};
+use super::shape::Shape;
 use super::toml_tree::{Value, format_key};
 use super::value_types::ValueType;
 
@@ -56,7 +57,9 @@ impl<T, K: ValueType<T>> ValueType<Option<T>> for OrWord<K> {
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let first = keys.len();
         self.1.list(key, keys);
-        also_list(self.0, key, keys, first);
+        if !self.0.is_empty() {
+            also_list(self.0, &mut keys[first]);
+        }
     }
 }
 
@@ -74,18 +77,15 @@ fn also_allow(word: &str, item: &Item<'_>, error: Option<&mut ConfigError>) {
     error.allowed = Some(format!("\"{word}\"{also}"));
 }
 
-/// Extends the reference entries from index `first` on to say that `word` is also allowed.
-fn also_list(word: &str, key: KeyDoc, keys: &mut Vec<KeyDoc>, first: usize) {
-    match (word, keys[first]) {
-        ("", _) => {}
-        (word, KeyDoc { path, range, .. }) if path == key.path => {
-            keys[first].range = format!("{range}, or {word}").leak();
-        }
-        (word, _) => {
-            let range = format!("{word}, or the following").leak();
-            keys.insert(first, KeyDoc { range, ..key });
-        }
-    }
+/// Extends a reference entry to say that `word` is also allowed.
+fn also_list(word: &'static str, key: &mut KeyDoc) {
+    let others = if key.shape.is_table() {
+        "a table"
+    } else {
+        key.range
+    };
+    key.range = format!("{others}, or {word}").leak();
+    key.shape = Shape::Either(Shape::Words(vec![word].leak()).leak(), key.shape.leak());
 }
 
 /// Forwards `read`, `write` and `check` to the value type in the given field.
@@ -118,42 +118,32 @@ impl<T, K: ValueType<T>> ValueType<T> for WithRangeText<K> {
     }
 }
 
-/// Wraps a value type and collapses its key reference to one entry. The first two fields are the
-/// unit and the description of the allowed values.
-pub struct Summarized<K>(pub &'static str, pub &'static str, pub K);
+/// Wraps a value type that reads values by hand, and states their form in the first field.
+pub struct WithShape<K>(pub Shape, pub K);
 
-impl<T, K: ValueType<T>> ValueType<T> for Summarized<K> {
-    forward_to_inner!(2);
-
-    fn allowed(&self) -> (&'static str, String) {
-        (self.0, self.1.into())
-    }
-}
-
-/// Wraps a value type whose nested keys are already documented under another path. Each reference
-/// entry gets the description of the outer key and a pointer to its counterpart.
-pub struct Like<K> {
-    /// Dotted path of the key that has the same nested keys.
-    pub other: &'static str,
-    /// Replaces the default of the first entry, which describes the default of the whole value.
-    pub default: Option<&'static str>,
-    /// The wrapped value type.
-    pub inner: K,
-}
-
-impl<T, K: ValueType<T>> ValueType<T> for Like<K> {
-    forward_to_inner!(inner);
+impl<T, K: ValueType<T>> ValueType<T> for WithShape<K> {
+    forward_to_inner!(1);
 
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let first = keys.len();
-        self.inner.list(key, keys);
-        for entry in &mut keys[first..] {
-            let suffix = &entry.path[key.path.len()..];
-            entry.meaning = format!("{} See `{}{suffix}`.", key.meaning, self.other).leak();
-        }
-        if let Some(default) = self.default {
-            keys[first].default = default;
-        }
+        self.1.list(key, keys);
+        keys[first].shape = self.0;
+    }
+}
+
+/// Wraps a value type whose nested keys are documented under the dotted path in the first field.
+/// The reference has a single entry that points there.
+pub struct Like<K>(pub &'static str, pub K);
+
+impl<T, K: ValueType<T>> ValueType<T> for Like<K> {
+    forward_to_inner!(1);
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", format!("as for `{}`", self.0))
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::Like(self.0)
     }
 }
 
@@ -178,6 +168,10 @@ impl<T: Settings + Default> ValueType<T> for Table {
     }
 
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        keys.push(KeyDoc {
+            shape: Shape::Table,
+            ..key
+        });
         T::default().keys(&mut KeyVisitor::List(keys, key.path));
     }
 }
@@ -205,8 +199,11 @@ impl<T: Settings + Default> ValueType<Vec<T>> for Tables {
     }
 
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
-        let path = join(key.path, "N").leak();
-        ValueType::<T>::list(&Table, KeyDoc { path, ..key }, keys);
+        keys.push(KeyDoc {
+            shape: Shape::Tables,
+            ..key
+        });
+        T::default().keys(&mut KeyVisitor::List(keys, &join(key.path, "N")));
     }
 }
 
@@ -242,8 +239,15 @@ impl<T, K: ValueType<T>> ValueType<Vec<(String, T)>> for ByName<K> {
         }
     }
 
-    fn allowed(&self) -> (&'static str, String) {
-        ("", "{ NAME = number }".into())
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let first = keys.len();
+        self.0.list(key, keys);
+        let shape = Shape::Map(keys[first].shape.leak());
+        keys[first] = KeyDoc {
+            range: "{ NAME = number }",
+            shape,
+            ..key
+        };
     }
 }
 
@@ -274,6 +278,8 @@ impl<T, K: ValueType<T>> ValueType<Vec<T>> for ListOf<K> {
     }
 
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let first = keys.len();
         self.0.list(key, keys);
+        keys[first].shape = Shape::List(keys[first].shape.leak());
     }
 }

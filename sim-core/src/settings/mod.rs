@@ -16,6 +16,7 @@ pub mod overrides;
 pub mod prelude;
 pub mod reader;
 pub mod schema;
+pub mod shape;
 pub mod suggest;
 pub mod tables;
 pub mod toml_tree;

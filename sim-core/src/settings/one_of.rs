@@ -4,8 +4,9 @@
 //! the binary.
 
 use super::checker::Checker;
-use super::reader::{Item, Section, SettingsReader};
+use super::reader::{Item, Section, SettingsReader, join};
 use super::schema::{KeyDoc, KeyVisitor, Serialized};
+use super::shape::Shape;
 use super::toml_tree::Value;
 use super::value_types::ValueType;
 use super::values;
@@ -112,20 +113,41 @@ fn write_variant(value: &mut dyn SettingsEnum) -> Serialized {
     }
 }
 
+/// Appends the reference entries of an enum that is the value of `key`.
 fn list_variants(value: &mut dyn SettingsEnum, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
     let words = single_words(value);
-    if !words.is_empty() {
-        let more = match value.words().len() - words.len() {
-            0 => "",
-            1 => ", or the following",
-            _ => ", or one of the following",
-        };
-        keys.push(KeyDoc {
-            range: format!("{}{more}", words.join(", ")).leak(),
-            ..key
-        });
-    }
+    let mut tables = value.words().to_vec();
+    tables.retain(|word| !word.is_empty() && !words.contains(word));
+    let (words_text, tables_text) = (words.join(", "), tables.join(", "));
+    let range = match (&words[..], &tables[..]) {
+        (_, []) => words_text,
+        ([], _) => format!("a table with one of the keys {tables_text}"),
+        (_, [table]) => format!("{words_text}, or a table with the key {table}"),
+        _ => format!("{words_text}, or a table with one of the keys {tables_text}"),
+    };
+    let shape = if tables.is_empty() {
+        Shape::Words(value.words())
+    } else {
+        Shape::Choice(value.words())
+    };
+    keys.push(KeyDoc {
+        range: range.leak(),
+        shape,
+        ..key
+    });
     KeyVisitor::List(keys, key.path).one_of(value);
+}
+
+/// Appends the reference entries of one variant, which is a key of the table at `path`.
+fn list_variant(variant: &mut dyn SettingsEnum, path: &str, keys: &mut Vec<KeyDoc>) {
+    let first = keys.len();
+    variant.chosen(&mut KeyVisitor::List(keys, path));
+    let table = KeyDoc::table(join(path, variant.word()).leak(), variant.about().trim());
+    match keys.get_mut(first) {
+        Some(entry) if entry.path == table.path => entry.meaning = table.meaning,
+        Some(_) => keys.insert(first, table),
+        None => {}
+    }
 }
 
 impl KeyVisitor<'_, '_, '_> {
@@ -163,7 +185,9 @@ impl KeyVisitor<'_, '_, '_> {
                     _ => self.reject_table("has several keys that exclude each other", &allowed),
                 }
             }
-            Self::List(..) => for_each_variant(value, &mut |variant| variant.chosen(self)),
+            Self::List(keys, path) => {
+                for_each_variant(value, &mut |variant| list_variant(variant, path, keys));
+            }
             _ => value.chosen(self),
         }
     }

@@ -6,6 +6,7 @@ pub use super::error::ErrorMessage;
 pub use super::one_of::SettingsEnum;
 pub use super::reader::{Item, Section, SettingsReader, join, path_covers};
 pub use super::schema::{KeyDoc, KeyVisitor, Serialized, Settings, keys_of, rows, settings};
+pub use super::shape::Shape;
 pub use super::suggest::{did_you_mean, nearest};
 pub use super::toml_tree::{Entry, TomlNode, Value};
 pub(crate) use super::units::parse_ids;

@@ -10,12 +10,13 @@ use serde::Deserialize;
 
 use super::checker::Checker;
 use super::reader::{Item, Section, SettingsReader, join};
+use super::shape::Shape;
 use super::toml_tree::quoted;
 use super::value_types::ValueType;
 use crate::util::format::unique;
 
 /// The reference entry for one key, as printed by `lbsim list keys`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct KeyDoc {
     /// Dotted path of the key. `N` stands for any list index.
     pub path: &'static str,
@@ -27,6 +28,30 @@ pub struct KeyDoc {
     pub range: &'static str,
     /// Description of what the key does.
     pub meaning: &'static str,
+    /// The form of the value.
+    pub shape: Shape,
+    /// The default in TOML syntax, or `None` if the declaration only describes it.
+    pub default_toml: Option<&'static str>,
+}
+
+impl KeyDoc {
+    /// Creates the entry for a table that has no default.
+    pub const fn table(path: &'static str, meaning: &'static str) -> Self {
+        Self {
+            path,
+            unit: "",
+            default: "",
+            range: "",
+            meaning,
+            shape: Shape::Table,
+            default_toml: None,
+        }
+    }
+
+    /// Returns whether the table that contains the key must set it.
+    pub fn is_required(&self) -> bool {
+        self.default == "required"
+    }
 }
 
 /// A `keys.toml` entry, which documents a key that `settings!` does not declare.
@@ -43,6 +68,8 @@ pub struct KeyDescription {
     #[serde(default)]
     range: String,
     meaning: String,
+    #[serde(default)]
+    is_table: bool,
 }
 
 impl KeyDescription {
@@ -62,6 +89,12 @@ impl KeyDescription {
             default,
             range,
             meaning,
+            shape: if self.is_table {
+                Shape::Table
+            } else {
+                Shape::Any
+            },
+            default_toml: None,
         }
     }
 }
@@ -468,20 +501,25 @@ impl KeyVisitor<'_, '_, '_> {
                 }
             }
             Self::List(keys, path) => {
-                let default = match typed.write() {
-                    _ if !default_text.is_empty() => default_text.trim_start_matches("required: "),
-                    Serialized::Omitted => "none",
-                    written => written.to_string().replace('"', "").leak(),
+                let (default, default_toml): (&str, Option<&str>) = match typed.write() {
+                    _ if !default_text.is_empty() => {
+                        (default_text.trim_start_matches("required: "), None)
+                    }
+                    Serialized::Omitted => ("none", None),
+                    // The keys inside the table list their own defaults.
+                    Serialized::Table(_) => ("", None),
+                    written => {
+                        let toml = written.to_string();
+                        (toml.replace('"', "").leak(), Some(toml.leak()))
+                    }
                 };
-                let path = join(path, key).leak();
-                let meaning = meaning.trim();
+                let entry = KeyDoc::table(join(path, key).leak(), meaning.trim());
+                // The value type fills in the unit, the range and the shape.
                 typed.list(
                     KeyDoc {
-                        path,
-                        unit: "",
                         default,
-                        range: "",
-                        meaning,
+                        default_toml,
+                        ..entry
                     },
                     keys,
                 );

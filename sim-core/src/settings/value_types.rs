@@ -4,7 +4,7 @@
 use std::ops::{Bound, RangeBounds};
 
 pub use super::combinators::{
-    ByName, Like, ListOf, OrWord, Summarized, Table, Tables, WithRangeText, optional,
+    ByName, Like, ListOf, OrWord, Table, Tables, WithRangeText, WithShape, optional,
 };
 pub use super::one_of::OneOf;
 
@@ -12,6 +12,7 @@ use super::checker::Checker;
 use super::error::ErrorMessage;
 use super::reader::{Item, SettingsReader};
 use super::schema::{KeyDoc, Serialized};
+use super::shape::Shape;
 use super::toml_tree::Value;
 use super::units::{MAX_DURATION_NS, RawRate, format_duration, parse_rate};
 use super::values;
@@ -34,12 +35,19 @@ pub trait ValueType<T> {
         ("", String::new())
     }
 
+    /// Returns the form of the value. Like [`Self::allowed`], it is used only by the default
+    /// implementation of [`Self::list`].
+    fn shape(&self) -> Shape {
+        Shape::Text
+    }
+
     /// Appends the key's entries for `lbsim list keys`.
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let (unit, range) = self.allowed();
         keys.push(KeyDoc {
             unit,
             range: range.leak(),
+            shape: self.shape(),
             ..key
         });
     }
@@ -70,6 +78,16 @@ impl ValueType<String> for NonEmptyText {
 pub struct Words<T: 'static>(pub &'static [(&'static str, T)]);
 
 impl<T: Copy + PartialEq> ValueType<T> for Words<T> {
+    fn shape(&self) -> Shape {
+        Shape::Words(
+            self.0
+                .iter()
+                .map(|(word, _)| *word)
+                .collect::<Vec<_>>()
+                .leak(),
+        )
+    }
+
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
         let word = values::word(reader, item, self.0.iter().map(|(word, _)| *word))?;
         self.0
@@ -122,16 +140,25 @@ impl<T> ValueType<T> for CustomType<T> {
 }
 
 /// A boolean.
-#[expect(
-    non_upper_case_globals,
-    reason = "used like the value types that are unit structs"
-)]
-pub const Flag: CustomType<bool> = CustomType {
-    unit: "",
-    range_text: "true, false",
-    read: values::flag,
-    write: |flag| Serialized::Value(flag.to_string()),
-};
+pub struct Flag;
+
+impl ValueType<bool> for Flag {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<bool> {
+        values::flag(reader, item)
+    }
+
+    fn write(&self, flag: &mut bool) -> Serialized {
+        Serialized::Value(flag.to_string())
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", "true, false".into())
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::Boolean
+    }
+}
 
 /// A duration in nanoseconds. The variant sets the lower bound.
 #[derive(PartialEq)]
@@ -239,6 +266,13 @@ impl Count {
 }
 
 impl<T: Copy + Into<u64> + TryFrom<u64>> ValueType<T> for Count {
+    fn shape(&self) -> Shape {
+        Shape::Integer {
+            min: self.min,
+            max: self.max,
+        }
+    }
+
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
         let Value::Integer(integer) = item.node.value else {
             reader.reject_type(item, "a whole number");
@@ -338,6 +372,18 @@ impl Number {
 }
 
 impl ValueType<f64> for Number {
+    fn shape(&self) -> Shape {
+        let bound = |limit: f64, is_excluded| match is_excluded {
+            _ if limit >= f64::MAX => Bound::Unbounded,
+            true => Bound::Excluded(limit),
+            false => Bound::Included(limit),
+        };
+        Shape::Number {
+            min: bound(self.low, self.excludes_low),
+            max: bound(self.high, self.excludes_high),
+        }
+    }
+
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
         values::number(reader, item)
     }
@@ -374,6 +420,10 @@ impl ValueType<f64> for Number {
 
 /// Stores the number as an integer in parts per million.
 impl ValueType<u32> for Number {
+    fn shape(&self) -> Shape {
+        ValueType::<f64>::shape(self)
+    }
+
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
         let number = values::number(reader, item)?;
         if !self.contains(number) {

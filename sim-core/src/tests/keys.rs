@@ -22,11 +22,10 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "only produces warnings: config/assumptions.rs",
     ),
     (
-        "policy.SYSTEM",
+        "policy.NAME",
         "expands to other keys: config/scenario/tests.rs, preset tests",
     ),
-    ("policy.preset", "see policy.SYSTEM"),
-    ("policy.NAME", "see policy.SYSTEM"),
+    ("policy.preset", "see policy.NAME"),
     (
         "dependency.NAME",
         "has the keys of a scenario: reference/multi_tier_tests.rs",
@@ -37,8 +36,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "the file is read outside the engine: trace tests",
     ),
     (
-        "workload.arrivals.closed_loop.think",
-        "the same distributions as servers.N.service_time",
+        "servers.N.service_time.quantiles",
+        "any two of its keys give a log-normal distribution",
     ),
 ];
 

@@ -1,7 +1,6 @@
 //! Tests that run whole simulations, their shared helpers, and checks of the source tree.
 
 pub mod behavior;
-mod column_docs;
 mod coverage;
 #[expect(dead_code, reason = "the example's `main` is not called here")]
 #[path = "../../examples/digest.rs"]

@@ -227,8 +227,8 @@ fn instantiate(
     Some(builder.fit_duration(test))
 }
 
-/// Returns the values of the template variables for the front tier. The header of the file with the
-/// built-in tests describes them.
+/// Returns the values of the template variables for the front tier. They are described in
+/// [`PLACEHOLDERS`](sim_core::config::PLACEHOLDERS).
 fn front_variables(builder: &ScenarioBuilder<'_>) -> Vec<Variable> {
     let base = &builder.base;
     let servers = base.configured_count();

@@ -8,6 +8,7 @@ pub mod point;
 pub mod run;
 pub mod selftest;
 pub mod verify;
+pub mod scenario_schema;
 
 use serde::Serialize;
 use serde_json::Value;

@@ -5,6 +5,7 @@ pub mod comparison;
 pub mod diagnosis;
 pub mod drill;
 mod limits;
+pub mod list;
 pub mod run;
 pub mod scenario;
 pub mod selftest;

@@ -20,6 +20,7 @@ use crate::config::topology::MAX_SERVERS;
 use crate::config::zones::{TotalCount, ZoneCounts};
 use crate::config::{ByZone, Scenario, ServerGroup};
 use crate::settings::prelude::*;
+use crate::util::format::intern;
 use crate::util::time::{MILLISECOND, Nanos, SECOND};
 
 const CRASH_MODE: Words<CrashMode> = Words(&[
@@ -317,8 +318,18 @@ pub(super) fn expand_surges(scenario: &mut Scenario) {
 /// group to copy.
 fn added_group_keys(group: &mut ServerGroup, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
-        // `keys.toml` documents them.
-        KeyVisitor::List(..) => {}
+        KeyVisitor::List(entries, path) => {
+            entries.push(KeyDoc {
+                range: "a table with `group`, `count` and optionally `name`, or with the keys of a `[[servers]]` group",
+                shape: Shape::Extends("servers.N"),
+                ..KeyDoc::table(intern(path), "")
+            });
+            let template = &mut None::<String>;
+            rows! { keys;
+                /// Group whose settings the new servers copy.
+                "group" => template = None, optional(NonEmptyText("the name of a `[[servers]]` group"));
+            }
+        }
         KeyVisitor::Read(reader, section) => match section.get(reader, "group") {
             Some(template) => {
                 let name = section.read(reader, "name", text);

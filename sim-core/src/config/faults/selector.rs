@@ -177,6 +177,7 @@ impl ValueType<Targets> for Selector {
                 Self::Nodes => "0..5 (5 excluded), 10% or a zone",
             },
             meaning,
+            shape: Shape::Text,
             ..key
         });
     }

@@ -1,8 +1,8 @@
 //! Declares every metric with its name, unit, description and formula.
 //!
 //! The CSV files, the terminal output, the JSON, the names allowed in `[expect]` and
-//! `data/README.md` are all generated from these declarations. An unknown value, such as the mean
-//! of no samples, is `None` and becomes an empty cell rather than 0.
+//! `docs/reference/metrics.md` are all generated from these declarations. An unknown value, such as
+//! the mean of no samples, is `None` and becomes an empty cell rather than 0.
 
 mod details;
 #[cfg(test)]

@@ -1,0 +1,76 @@
+//! Finds the entries of a reference list that match a word.
+
+use super::{Example, Fault, Key, Metric, Policy, Test};
+
+/// An entry of a reference list.
+pub trait Entry {
+    /// Returns the name that users type.
+    fn name(&self) -> &str;
+
+    /// Returns the text that is searched if no name matches.
+    fn description(&self) -> &str;
+}
+
+/// Implements [`Entry`] for types with a `description` field, given the field that is the name.
+macro_rules! entries {
+    ($($type:ident.$name:ident),+) => {
+        $(impl Entry for $type {
+            fn name(&self) -> &str {
+                self.$name
+            }
+
+            fn description(&self) -> &str {
+                &self.description
+            }
+        })+
+    };
+}
+entries!(
+    Example.name,
+    Test.id,
+    Key.path,
+    Policy.name,
+    Fault.name,
+    Metric.name
+);
+
+/// Returns the entries whose name contains `word`, ignoring case. If there are none, returns those
+/// whose description contains it.
+///
+/// Names that have `word` as a whole dotted segment come first, so that `slo` finds `slo.METRIC`
+/// before `discovery.slow_start`.
+pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
+    // A user's `servers.0.count` is listed as `servers.N.count`.
+    let segments = word.split('.').enumerate().map(|(position, segment)| {
+        let is_index = position > 0 && segment.parse::<u32>().is_ok();
+        if is_index { "N" } else { segment }
+    });
+    let path = segments.collect::<Vec<_>>().join(".").to_lowercase();
+    let is_in_name = |entry: &T| entry.name().to_lowercase().contains(&path);
+    if entries.iter().any(is_in_name) {
+        entries.retain(is_in_name);
+        let whole = format!(".{path}.");
+        entries.sort_by_key(|entry| !format!(".{}.", entry.name().to_lowercase()).contains(&whole));
+    } else {
+        let word = word.to_lowercase();
+        entries.retain(|entry| entry.description().to_lowercase().contains(&word));
+    }
+    entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reference::scenario_keys;
+
+    #[test]
+    fn the_best_match_comes_first() {
+        for (word, expected) in [
+            ("slo", "slo.METRIC"),
+            ("SERVERS.0.backlog", "servers.N.backlog"),
+            ("MSER", "warmup"),
+        ] {
+            assert_eq!(search(scenario_keys(), word)[0].path, expected);
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! The lists that `lbsim list` prints.
+//!
+//! Each topic has an overview of all its entries, and a longer form for the matches of a search.
+
+use crate::format::facts::Facts;
+use crate::format::table::Table;
+use crate::format::{style, wrap, wrap_after};
+use crate::reference::search::Entry;
+use crate::reference::{Example, Fault, Key, Metric, Policy, PolicyKind, ProxySetting, Test};
+
+/// The indentation of the text below a name.
+const INDENT: &str = "    ";
+
+/// An entry that `lbsim list` can print.
+pub trait Listed: Entry + Sized {
+    /// Formats the complete list.
+    fn overview(entries: &[Self]) -> String {
+        Self::matches(entries)
+    }
+
+    /// Formats the matches of a search.
+    fn matches(entries: &[Self]) -> String;
+
+    /// Formats everything that is known about the entry. Returns `None` if [`Self::matches`]
+    /// already does.
+    fn details(&self) -> Option<String> {
+        None
+    }
+}
+
+/// Formats the matches of a search for `word`. The entry with exactly that name is shown in full.
+pub fn search_results<T: Listed>(entries: &[T], word: &str) -> String {
+    let (best, others) = entries.split_at(entries.len().min(1));
+    let exact = best.iter().find(|entry| entry.name() == word);
+    match exact.and_then(T::details) {
+        None => T::matches(entries),
+        Some(details) if others.is_empty() => details,
+        Some(details) => {
+            let heading = style::heading("See also");
+            format!("{details}\n{heading}\n{}", T::matches(others))
+        }
+    }
+}
+
+/// Formats the topics of `lbsim list`, given as pairs of name and description.
+pub fn topics(topics: &[(String, String)]) -> String {
+    let rows = topics.iter().map(|(name, about)| [name, about]);
+    let table = Table::new(["TOPIC", "CONTENTS"]).rows(rows);
+    let usage = Facts::new()
+        .row("lbsim list TOPIC", "shows all entries of a topic")
+        .row(
+            "lbsim list TOPIC WORD",
+            "searches them, as in `lbsim list keys retries`",
+        );
+    format!("{table}\n{usage}")
+}
+
+/// Formats names and descriptions as two columns, with a heading above each run of entries that
+/// have the same `group`.
+fn grouped<T>(entries: &[T], group: fn(&T) -> &str, row: impl Fn(&T) -> [String; 2]) -> Table {
+    let mut table = Table::new(["", ""]);
+    for (index, run) in entries.chunk_by(|a, b| group(a) == group(b)).enumerate() {
+        if index > 0 {
+            table.push_line("");
+        }
+        table.push_line(style::heading(group(&run[0])));
+        table = table.rows(run.iter().map(&row));
+    }
+    table
+}
+
+/// Formats names and descriptions as two columns.
+fn names_and_descriptions(entries: &[impl Entry]) -> String {
+    let rows = entries.iter().map(|e| [e.name(), e.description()]);
+    Table::new(["", ""]).rows(rows).to_string()
+}
+
+impl Listed for Example {
+    fn overview(entries: &[Self]) -> String {
+        let usage = "Run a scenario with `lbsim run NAME` or `lbsim drill NAME`, and a sweep with \
+                     `lbsim sweep NAME`.";
+        format!("{}\n{}", Self::matches(entries), wrap(usage))
+    }
+
+    fn matches(entries: &[Self]) -> String {
+        let row = |example: &Self| [format!("  {}", example.name), example.description.clone()];
+        grouped(entries, Self::heading, row).to_string()
+    }
+}
+
+impl Listed for Test {
+    fn overview(entries: &[Self]) -> String {
+        let notes = "`lbsim drill` runs the tests that apply to a scenario, and fills in the words \
+                     in braces.\n`lbsim list tests ID` shows the definition of a test.";
+        format!("{}\n{}", Self::matches(entries), wrap(notes))
+    }
+
+    fn matches(entries: &[Self]) -> String {
+        let row =
+            |test: &Self| [test.id, test.description, &test.requires.join(", ")].map(str::to_owned);
+        let table = Table::new(["ID", "DESCRIPTION", "REQUIRES"]);
+        table.rows(entries.iter().map(row)).to_string()
+    }
+
+    fn details(&self) -> Option<String> {
+        let mut facts = Facts::new().row("Requires", self.requires.join(", "));
+        for placeholder in &self.placeholders {
+            facts.push(&placeholder.token, &placeholder.meaning);
+        }
+        let gap = if facts.is_empty() { "" } else { "\n" };
+        Some(format!("{}{gap}{facts}", self.definition))
+    }
+}
+
+impl Listed for Key {
+    fn overview(entries: &[Self]) -> String {
+        let (parameters, keys): (Vec<Self>, Vec<Self>) =
+            entries.iter().cloned().partition(Self::is_parameter);
+        let mut text = Self::matches(&keys);
+        if !parameters.is_empty() {
+            text += "\n";
+            text += &wrap(
+                "N stands for a list index, and other capitals for a name.\n`lbsim list policies` \
+                 and `lbsim list faults` have the parameters of policies and faults.",
+            );
+        }
+        text
+    }
+
+    fn matches(entries: &[Self]) -> String {
+        let keys: Vec<String> = entries.iter().map(key_entry).collect();
+        keys.join("\n")
+    }
+}
+
+/// Formats a key: its name and default, then its description, then its values.
+fn key_entry(key: &Key) -> String {
+    let name = style::heading(key.header().as_deref().unwrap_or(key.path));
+    let default = match key.default {
+        _ if key.required => "(required)".to_owned(),
+        Some(default) => format!("(default: {default})"),
+        None => String::new(),
+    };
+    let mut text = wrap_after(&format!("{name} "), &default);
+    if !key.description.is_empty() {
+        text += &wrap_after(INDENT, key.description);
+    }
+    if !key.values().is_empty() {
+        text += &wrap_after(&format!("{INDENT}Values: "), &key.values());
+    }
+    text
+}
+
+impl Listed for Policy {
+    fn overview(entries: &[Self]) -> String {
+        let row = |policy: &Self| {
+            let is_nested = policy.kind == PolicyKind::Preset && policy.proxy.is_some();
+            let indent = if is_nested { INDENT } else { "  " };
+            [
+                format!("{indent}{}", policy.name),
+                policy.description.clone(),
+            ]
+        };
+        let notes = "Select one with `policy = \"NAME\"`, or compare several with `policy = [\"A\", \
+                     \"B\"]`.\nThe names under \"Real proxies\" also set that proxy's health \
+                     checks, retries and timeouts.\n`lbsim list policies NAME` shows the \
+                     parameters of an algorithm, or the defaults of a proxy.";
+        let table = grouped(entries, |policy| policy.heading(), row);
+        format!("{table}\n{}", wrap(notes))
+    }
+
+    fn matches(entries: &[Self]) -> String {
+        names_and_descriptions(entries)
+    }
+
+    fn details(&self) -> Option<String> {
+        let proxy = self.proxy.filter(|proxy| *proxy != self.name);
+        let proxy = proxy.map(|proxy| format!("health checks, retries and timeouts of {proxy}"));
+        let facts = Facts::new()
+            .row("Policy", self.name)
+            .row("Description", &self.description)
+            .row("Algorithm", self.algorithm.unwrap_or_default())
+            .row("Includes", proxy.unwrap_or_default())
+            .row(
+                "Typical configuration",
+                self.typical_configuration.unwrap_or_default(),
+            )
+            .row("Note", self.note.unwrap_or_default());
+        let mut sections = vec![facts.to_string()];
+        if !self.parameters.is_empty() {
+            let heading = style::heading(format!("Parameters in [policy.{}]", self.name));
+            sections.push(format!("{heading}\n\n{}", Key::matches(&self.parameters)));
+        }
+        for settings in self.settings.chunk_by(|a, b| a.applies == b.applies) {
+            let heading = style::heading(settings[0].applies.heading());
+            let lines: String = settings.iter().map(setting_entry).collect();
+            sections.push(format!("{heading}\n{lines}"));
+        }
+        Some(sections.join("\n"))
+    }
+}
+
+/// Formats a setting as a line of TOML, with its source below it.
+fn setting_entry(setting: &ProxySetting) -> String {
+    let since = setting
+        .since_version
+        .map(|v| format!("  (since version {v})"));
+    let source = wrap_after(&format!("  {INDENT}Source: "), setting.source);
+    let (key, value, since) = (setting.key, setting.value, since.unwrap_or_default());
+    format!("  {key} = {value}{since}\n{}", style::dim(source))
+}
+
+impl Listed for Fault {
+    fn overview(entries: &[Self]) -> String {
+        let example = "Each [[faults]] table has one kind of fault, a start time and an optional \
+                       duration:\n\n  [[faults]]\n  at = \"8s\"\n  for = \"3s\"\n  crash = { \
+                       servers = \"10%\" }\n\n`lbsim list faults NAME` shows the parameters of a \
+                       fault.";
+        format!("{}\n{}", Self::matches(entries), wrap(example))
+    }
+
+    fn matches(entries: &[Self]) -> String {
+        let rows = entries.iter().map(|fault| [fault.name, fault.description]);
+        Table::new(["FAULT", "EFFECT"]).rows(rows).to_string()
+    }
+
+    fn details(&self) -> Option<String> {
+        let duration = if self.has_duration {
+            "until the end of the run, unless you set `for`"
+        } else {
+            "cannot be set with `for`"
+        };
+        let facts = Facts::new()
+            .row("Fault", self.name)
+            .row("Effect", self.description)
+            .row("Duration", duration);
+        Some(format!("{facts}\n{}", Key::matches(&self.parameters)))
+    }
+}
+
+impl Listed for Metric {
+    fn matches(entries: &[Self]) -> String {
+        let entry = |metric: &Self| {
+            let better = metric.better.map(|better| format!(", {better} is better"));
+            let (name, better) = (style::heading(metric.name), better.unwrap_or_default());
+            let description = wrap_after(INDENT, metric.description);
+            format!("{name} ({}{better})\n{description}", metric.unit)
+        };
+        entries.iter().map(entry).collect()
+    }
+}

@@ -1,0 +1,88 @@
+//! Checks the JSON Schema of scenario files with an independent validator.
+
+use bench_harness::files::{self, SCENARIOS};
+use boon::{Compiler, Schemas};
+use serde_json::Value;
+use sim_core::config::Scenario;
+
+use crate::sandbox::{ROOT, lbsim};
+
+/// Returns the output of `lbsim list schema`.
+pub fn text() -> String {
+    lbsim(ROOT, "list schema").1
+}
+
+/// Returns a function that validates the text of a scenario file against the schema.
+fn validator() -> impl Fn(&str) -> Result<(), String> {
+    const URL: &str = "file:///scenario.schema.json";
+    let (mut schemas, mut compiler) = (Schemas::new(), Compiler::new());
+    let schema: Value = serde_json::from_str(&text()).expect("the schema is JSON");
+    compiler
+        .add_resource(URL, schema)
+        .expect("the URL is valid");
+    let index = compiler.compile(URL, &mut schemas);
+    let index = index.unwrap_or_else(|error| panic!("{error:#}"));
+    move |text| {
+        let scenario: Value = toml::from_str(text).expect(text);
+        let result = schemas.validate(&scenario, index);
+        result.map_err(|error| format!("{error:#}"))
+    }
+}
+
+/// Each example is also checked with every default written out, which covers many more keys.
+#[test]
+fn every_example_is_valid() {
+    let validate = validator();
+    for sample in files::samples(SCENARIOS) {
+        let scenario = Scenario::parse(sample.text, &[], &|name| Err(name.to_owned()));
+        let complete = scenario.expect(sample.name).to_toml();
+        for text in [sample.text, &complete] {
+            assert_eq!(validate(text), Ok(()), "{}", sample.name);
+        }
+    }
+}
+
+#[test]
+fn short_forms_are_valid() {
+    let validate = validator();
+    for text in [
+        "policy = ['haproxy', 'random']",
+        "policy.mine = { of = 'two_choices', choices = 3 }",
+        "policy.mine.lowest = 'active'",
+        "policy.haproxy = { version = '3.3', health_checks.fall = 1, workload.retries.max = 1 }",
+        "heartbeat = 'off'",
+        "on_no_server = 'queue'",
+        "nodes = { count = { a = 1, b = 2 }, traffic = [1, 2, 0.5] }",
+        "workload.arrivals.trace.format.mooncake = {}",
+        "expect = { 'random.ok' = '> 1', database.error_rate = '< 0.1' }",
+        "faults = [{ add = { count = 1, service_time.constant.mean = '1ms' } }]",
+        "drill.tests = [{ id = 'x', faults = [{ crash.servers = '10%' }], set.seed = 2 }]",
+    ] {
+        assert_eq!(validate(text), Ok(()), "{text}");
+    }
+}
+
+#[test]
+fn misspelled_keys_and_wrong_values_are_invalid() {
+    let validate = validator();
+    for text in [
+        "durtion = '1s'",
+        "duration = 20",
+        "servers = [{ concurency = 4 }]",
+        "servers = [{ concurrency = 0 }]",
+        "servers = [{ discipline = 'fifi' }]",
+        "servers = [{ service_time.exponential.men = '1ms' }]",
+        "heartbeat.intervall = '1s'",
+        "network.server_node.constant.men = '1ms'",
+        "dependency.database.nodes.cont = 1",
+        "policy = 'round_robbin'",
+        "policy.round_robbin = {}",
+        "policy.two_choices.choice = 3",
+        "policy.haproxy.health_checks.fal = 1",
+        "slo.eror_rate = '<= 0.01'",
+        "faults = [{ add.cont = 1 }]",
+        "drill.tests = [{ faults = [{ crsh.servers = '10%' }] }]",
+    ] {
+        assert!(validate(text).is_err(), "{text}");
+    }
+}

@@ -1,0 +1,58 @@
+//! The forms that values take in a settings file, from which the JSON Schema is generated.
+
+use std::ops::Bound;
+
+/// The form of a key's value. The keys inside a table have reference entries of their own.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Shape {
+    /// Any TOML value.
+    Any,
+    /// A string.
+    Text,
+    /// `true` or `false`.
+    Boolean,
+    /// An integer.
+    Integer {
+        /// The smallest allowed value.
+        min: u64,
+        /// The largest allowed value.
+        max: u64,
+    },
+    /// An integer or a float.
+    Number {
+        /// The lower bound.
+        min: Bound<f64>,
+        /// The upper bound.
+        max: Bound<f64>,
+    },
+    /// One of these strings.
+    Words(&'static [&'static str]),
+    /// One of these alternatives: its name as a string, or a table with that name as its only key.
+    Choice(&'static [&'static str]),
+    /// A table with declared keys.
+    Table,
+    /// An array of tables with declared keys.
+    Tables,
+    /// An array whose elements have this shape.
+    List(&'static Shape),
+    /// A table with user-chosen keys whose values have this shape.
+    Map(&'static Shape),
+    /// A value with either of two shapes.
+    Either(&'static Shape, &'static Shape),
+    /// The same values as the key at this dotted path. The empty path stands for the whole file.
+    Like(&'static str),
+    /// A table that has the keys of the table at this dotted path in addition to its own.
+    Extends(&'static str),
+}
+
+impl Shape {
+    /// Leaks this shape, so that another one can contain it.
+    pub fn leak(self) -> &'static Self {
+        Box::leak(Box::new(self))
+    }
+
+    /// Returns whether the key only groups other keys.
+    pub const fn is_table(self) -> bool {
+        matches!(self, Self::Table | Self::Tables)
+    }
+}
