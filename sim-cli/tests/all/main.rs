@@ -8,6 +8,7 @@ mod drill;
 mod html_report;
 mod import;
 mod incidents;
+mod list;
 mod memory;
 mod my_policy;
 mod odd_inputs;

@@ -24,10 +24,11 @@ fn every_command_knows_the_policy() {
     );
     for (arguments, expected) in [
         (
-            "list policies",
-            &["memory\nThe least", "\nsamples ", "\ntwo_choices\n"][..],
+            "list policies memory --json",
+            &["\"name\":\"memory\"", "\"key\":\"samples\""][..],
         ),
-        ("list keys", &["\npolicy.memory.samples "]),
+        ("list keys --json", &["\"key\":\"policy.memory.samples\""]),
+        ("list schema", &["\"samples\":"]),
         (
             "check base.toml --set policy=memory",
             &["\npolicies   memory\n"],

@@ -54,21 +54,13 @@ fn a_file_takes_precedence_over_a_sample() {
 
 #[test]
 fn every_sample_has_a_one_line_description() {
-    let (_, list, _) = lbsim(ROOT, "list samples");
-    for folder in ["scenarios", "sweeps"] {
-        for file in crate::sandbox::files(format!("{ROOT}/data/{folder}").as_ref()) {
-            let name = file
-                .file_stem()
-                .expect("a name")
-                .to_string_lossy()
-                .into_owned();
-            let line = list
-                .lines()
-                .find(|line| line.starts_with(&format!("  {name} ")));
-            let length = line.map_or(0, str::len);
-            assert!((45..=115).contains(&length), "{name}: {line:?}");
-        }
+    let examples = lbsim_render::reference::examples();
+    for example in &examples {
+        let length = example.description.len();
+        assert!((20..=100).contains(&length), "{}: {length}", example.name);
     }
+    let count = |name| crate::sandbox::files(&Path::new(ROOT).join("data").join(name)).len();
+    assert_eq!(examples.len(), count("scenarios") + count("sweeps"));
 }
 
 #[test]

@@ -6,9 +6,9 @@ pub mod drill;
 pub mod errors;
 pub mod point;
 pub mod run;
+pub mod scenario_schema;
 pub mod selftest;
 pub mod verify;
-pub mod scenario_schema;
 
 use serde::Serialize;
 use serde_json::Value;

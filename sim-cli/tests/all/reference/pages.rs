@@ -92,7 +92,9 @@ pub fn metrics() -> String {
     page += &heading(2, "CSV columns");
     let mut add_file =
         |name, keys: &[&[KeyColumn]], suffixes: &[KeyColumn], parts: &[PartColumn]| {
-            let row = |name: &str, unit, meaning| [&code(name), unit, meaning].map(str::to_owned);
+            let row = |name: &str, unit: &str, meaning: &str| {
+                [code(name), unit.to_owned(), meaning.to_owned()]
+            };
             let keys = keys.concat();
             let keys = keys.iter().map(|key| row(key.name, "", key.meaning));
             let suffixes = suffixes.iter();
