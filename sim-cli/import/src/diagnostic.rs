@@ -10,12 +10,25 @@ use serde::{Serialize, Serializer};
 
 /// A message for the user, which may refer to lines of an input file and to scenario keys.
 ///
-/// It displays and serializes as one string, such as `line 7: ...` or `app.yaml:7: ...`.
+/// It displays and serializes as one string, such as `line 7: ...` or `app.yaml:7: ...`, which
+/// ends with the help if there is one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diagnostic {
     segments: Vec<Segment>,
     /// The scenario keys that the message is about.
     keys: Vec<&'static str>,
+    help: Option<String>,
+    is_detail: bool,
+    translation: Option<Box<Translation>>,
+}
+
+/// A directive of a proxy and the scenario setting that it became.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Translation {
+    /// The directive with its arguments, such as `retries 3`.
+    pub directive: String,
+    /// The scenario key, followed by its value unless that is a list or a table.
+    pub setting: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,9 +40,9 @@ enum Segment {
     Location(Location),
 }
 
-/// A position in one of several input files.
+/// A line of an input file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Location {
+pub struct Location {
     /// The name of the file.
     pub file: String,
     /// The line number, counted from 1.
@@ -42,8 +55,63 @@ impl Diagnostic {
         let segments = vec![Segment::Line(line), Segment::Text(format!(": {message}"))];
         Self {
             segments,
-            keys: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// Creates a note on how the directive on `line` was translated.
+    pub(crate) fn translated(line: usize, translation: Translation) -> Self {
+        let Translation { directive, setting } = &translation;
+        let note = Self::at_line(line, format!("`{directive}` sets {setting}"));
+        Self {
+            translation: Some(Box::new(translation)),
+            ..note
+        }
+    }
+
+    /// Adds advice on how to resolve the problem.
+    pub(crate) fn with_help(mut self, help: impl Into<String>) -> Self {
+        self.help = Some(help.into());
+        self
+    }
+
+    /// Marks a note as a detail that only verbose output shows.
+    pub(crate) const fn into_detail(mut self) -> Self {
+        self.is_detail = true;
+        self
+    }
+
+    /// Returns the text without the help.
+    pub fn message(&self) -> String {
+        let text = |segment: &Segment| match segment {
+            Segment::Text(text) => text.clone(),
+            Segment::Line(line) => format!("line {line}"),
+            Segment::Location(Location { file, line }) => format!("{file}:{line}"),
+        };
+        self.segments.iter().map(text).collect()
+    }
+
+    /// Returns how to resolve the problem, if there is a way.
+    pub fn help(&self) -> Option<&str> {
+        self.help.as_deref()
+    }
+
+    /// Returns whether only verbose output should show this note.
+    pub const fn is_detail(&self) -> bool {
+        self.is_detail
+    }
+
+    /// Returns the directive and its setting if this note is about a translation.
+    pub fn translation(&self) -> Option<&Translation> {
+        self.translation.as_deref()
+    }
+
+    /// Returns the first line of a named file that the message refers to.
+    pub fn location(&self) -> Option<&Location> {
+        self.segments.iter().find_map(|segment| match segment {
+            Segment::Location(location) => Some(location),
+            _ => None,
+        })
     }
 
     /// Creates a list item that displays as `name (line 7)`.
@@ -55,7 +123,7 @@ impl Diagnostic {
         ];
         Self {
             segments,
-            keys: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -72,6 +140,7 @@ impl Diagnostic {
         let next = next.into();
         self.segments.extend(next.segments);
         self.keys.extend(next.keys);
+        self.help = next.help.or(self.help);
         self
     }
 
@@ -84,13 +153,6 @@ impl Diagnostic {
     /// Returns whether the message is about a scenario key that starts with `prefix`.
     pub(crate) fn is_about(&self, prefix: &str) -> bool {
         self.keys.iter().any(|key| key.starts_with(prefix))
-    }
-
-    /// Returns whether the message refers to a line without naming its file.
-    pub(crate) fn has_line_without_file(&self) -> bool {
-        self.segments
-            .iter()
-            .any(|segment| matches!(segment, Segment::Line(_)))
     }
 
     /// Replaces each line number with the location that `locate` returns for it, if any.
@@ -106,10 +168,17 @@ impl Diagnostic {
 
     /// Replaces newlines and other control characters with spaces.
     pub(crate) fn replace_control_characters(&mut self) {
-        for segment in &mut self.segments {
-            if let Segment::Text(text) | Segment::Location(Location { file: text, .. }) = segment {
-                *text = text.replace(char::is_control, " ");
-            }
+        let texts = self
+            .segments
+            .iter_mut()
+            .filter_map(|segment| match segment {
+                Segment::Text(text) | Segment::Location(Location { file: text, .. }) => Some(text),
+                Segment::Line(_) => None,
+            });
+        let translation = self.translation.iter_mut();
+        let translation = translation.flat_map(|it| [&mut it.directive, &mut it.setting]);
+        for text in texts.chain(&mut self.help).chain(translation) {
+            *text = text.replace(char::is_control, " ");
         }
     }
 }
@@ -118,7 +187,7 @@ impl From<String> for Diagnostic {
     fn from(text: String) -> Self {
         Self {
             segments: vec![Segment::Text(text)],
-            keys: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -130,18 +199,19 @@ impl From<&str> for Diagnostic {
 }
 
 impl From<Diagnostic> for String {
+    /// Formats the diagnostic as an error message, with the help on a line of its own.
     fn from(diagnostic: Diagnostic) -> Self {
-        diagnostic.to_string()
+        match diagnostic.help() {
+            Some(help) => format!("{}\n  help: {help}", diagnostic.message()),
+            None => diagnostic.message(),
+        }
     }
 }
 
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.segments.iter().try_for_each(|segment| match segment {
-            Segment::Text(text) => f.write_str(text),
-            Segment::Line(line) => write!(f, "line {line}"),
-            Segment::Location(Location { file, line }) => write!(f, "{file}:{line}"),
-        })
+        f.write_str(&self.message())?;
+        self.help().map_or(Ok(()), |help| write!(f, "; {help}"))
     }
 }
 

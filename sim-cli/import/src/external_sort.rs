@@ -86,7 +86,7 @@ impl<T: Copy + Ord + Serialize + DeserializeOwned> ExternalSorter<T> {
 fn temp_file_error(error: io::Error) -> String {
     let folder = std::env::temp_dir();
     format!(
-        "a temporary file in {} failed: {error}; TMPDIR names another folder",
+        "cannot use a temporary file in {}: {error}\n  help: set TMPDIR to another directory",
         folder.display()
     )
 }

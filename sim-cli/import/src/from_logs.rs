@@ -5,7 +5,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 use sim_core::settings::tables::set;
 use sim_core::settings::units::format_duration;
-use sim_core::util::format::{format_rounded_duration, pluralize};
+use sim_core::util::format::{format_rounded_duration, group_digits, pluralize};
 use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::rng::mix;
 use sim_core::util::time::{MICROSECOND, Nanos, SECOND, seconds};
@@ -15,8 +15,8 @@ use super::external_sort::ExternalSorter;
 use super::logs::{Logs, NETWORK_NS};
 use super::service_time::{ConcurrencyEstimate, ServiceTime, Span};
 use super::{
-    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, ImportedScenario, POLICY_HINT,
-    UTILIZATION_HINT, is_default_speed,
+    Assumption, CAPACITY_KEY, CONCURRENCY_HINT, COUNT_KEY, Diagnostic, ImportedScenario,
+    LOGNORMAL_SERVICE_KEY, POLICY_HINT, POLICY_KEY, UTILIZATION_HINT, is_default_speed,
 };
 
 /// With fewer requests, the p99 rests on so few samples that the import warns about it.
@@ -291,18 +291,25 @@ impl LogSummary {
         let (mut notes, mut warnings, slots) = (logs.notes, logs.warnings, model.slots);
         let mut assumptions = Vec::new();
         let (span_ns, count) = (requests.span_ns().max(1), requests.count);
-        let percent = |share: f64| format!("{:.1} %", 100.0 * share);
-        notes.push(format!(
-            "{:.1} requests/s over {}, {} of them failed ({})",
-            count as f64 / seconds(span_ns),
-            format_rounded_duration(span_ns as f64),
-            requests.failed,
-            percent(requests.failed as f64 / count as f64)
-        ));
+        let percent = |share: f64| format!("{:.1}%", 100.0 * share);
+        let rate = count as f64 / seconds(span_ns);
+        let rate = if rate < 100.0 {
+            format!("{rate:.1}")
+        } else {
+            group_digits(rate.round() as u64)
+        };
+        notes.push(
+            format!(
+                "Traffic: {rate} req/s over {}, with {} errors",
+                format_rounded_duration(span_ns as f64),
+                percent(requests.failed as f64 / count as f64)
+            )
+            .into(),
+        );
         if trace.is_none() {
-            let note = "requests arrive at random at the mean rate of the logs, without their \
-                        bursts. `lbsim import` replays the logged requests instead";
-            warnings.push(note.to_owned());
+            let warning = "requests arrive randomly at the mean rate of the logs, so bursts are not simulated";
+            let help = "`lbsim import` on the command line replays the logged requests";
+            warnings.push(Diagnostic::from(warning).with_help(help));
         }
         // For example, the night between two logs.
         let Pause {
@@ -312,96 +319,86 @@ impl LogSummary {
         if pause_ns.cast_unsigned() > span_ns / 2 && count > 100 {
             let [after, pause] = [from_ns - requests.first_ns, pause_ns]
                 .map(|ns| format_rounded_duration(ns as f64));
-            warnings.push(format!(
-                "duration: no request for {pause}, {after} after the first one; import one of the two parts alone"
-            ));
+            let warning = format!(
+                "the logs have a gap of {pause}, which starts {after} after the first request"
+            );
+            let help = "import only the part before or after the gap";
+            warnings.push(Diagnostic::from(warning).with_help(help));
         }
         if !requests.response_times.is_empty() {
             let times = describe_times(&requests.response_times);
-            notes.push(format!("response times of successful requests: {times}"));
+            notes.push(format!("Latency of successful requests: {times}").into());
         }
         if let Some(in_service) = requests.mean_in_service() {
             let per_server = in_service / servers as f64;
             let load = if is_known {
                 let shared = if model.is_shared {
-                    " that all requests share (processor sharing)"
+                    " (processor sharing)"
                 } else {
                     ""
                 };
-                let busy = percent(per_server / f64::from(slots) / speed);
-                format!(
-                    "with {}{shared}, busy {busy} of the time",
-                    pluralize(slots.into(), "slot")
-                )
+                let utilization = percent(per_server / f64::from(slots) / speed);
+                format!("a concurrency of {slots}{shared} and {utilization} utilization")
             } else {
-                format!("with {per_server:.2} requests inside on the mean and {slots} at most")
+                format!("{per_server:.2} requests in flight on average and {slots} at most")
             };
-            notes.push(format!(
-                "{} {load}; work on a request: {}",
-                pluralize(servers as u64, "server"),
-                describe_times(&requests.service_times)
-            ));
+            notes.push(format!("Servers: {servers}, each with {load}").into());
+            let times = describe_times(&requests.service_times);
+            notes.push(format!("Service time (latency without queueing): {times}").into());
         } else {
-            let help = if requests.response_times.is_empty() {
-                "The logs have no response times of successful requests; add them to the format of the log, such as $request_time"
+            let hint = if requests.response_times.is_empty() {
+                "add the response time to the log format, such as $request_time in NGINX"
             } else {
-                "The response times are too coarse or too short to show it"
+                "log response times with a finer resolution; these are too short or too coarse"
             };
-            assumptions.push(Assumption::new(
-                "servers.N.service_time.lognormal.mean",
-                format!("How long does a server work on a request? {help}"),
-            ));
+            assumptions.push(Assumption::new(LOGNORMAL_SERVICE_KEY, hint));
             if !is_known {
                 assumptions.push(Assumption::new(CAPACITY_KEY, CONCURRENCY_HINT));
             }
         }
         if requests.mean_in_service().is_some() && !is_known {
-            let help = "; or log exact times, such as $msec: they tell who waited";
-            let help = if logs.resolution_ns >= SECOND {
-                help
+            let alternative = if logs.resolution_ns >= SECOND {
+                "; timestamps in milliseconds, such as $msec in NGINX, may also reveal it"
             } else {
                 ""
             };
             assumptions.push(Assumption::new(
                 CAPACITY_KEY,
-                UTILIZATION_HINT.to_owned() + help,
+                UTILIZATION_HINT.to_owned() + alternative,
             ));
         }
         if let Some(ratio) = estimate.self_check {
             let check = format!(
-                "requests that met all slots busy needed {ratio:.2} times the work of the others"
+                "requests that queued have {ratio:.2} times the service time of the others (expected: 1)"
             );
             if estimate.fits() {
-                notes.push(format!("self-check: {check}"));
+                notes.push(Diagnostic::from(format!("Consistency check: {check}")).into_detail());
             } else {
-                let help = estimate
-                    .likely_slots
-                    .map_or("is it right?".to_owned(), |slots| {
-                        format!("the logs look like {slots}: --concurrency {slots}")
-                    });
-                warnings.push(format!(
-                    "servers.0.concurrency = {slots}: {check}, instead of 1; {help}"
-                ));
+                let help = estimate.likely_slots.map_or_else(
+                    || "check the number of workers or threads per server".to_owned(),
+                    |slots| format!("--concurrency {slots} fits the logs better"),
+                );
+                let warning = format!("a concurrency of {slots} does not fit the logs: {check}");
+                warnings.push(Diagnostic::from(warning).with_help(help));
             }
         }
         if !logs.has_servers {
-            let help =
-                "The logs name no server; add it to the format of the log, such as $upstream_addr";
-            assumptions.push(Assumption::new(
-                COUNT_KEY,
-                format!("How many servers are there? {help}"),
-            ));
+            let hint = "add the server address to the log format, such as $upstream_addr in NGINX";
+            assumptions.push(Assumption::new(COUNT_KEY, hint));
         }
-        assumptions.push(Assumption::new("policy", POLICY_HINT));
+        assumptions.push(Assumption::new(POLICY_KEY, POLICY_HINT));
         if count < MIN_REQUESTS {
-            warnings.push(format!(
-                "{count} requests are few: their p99 is that of the slowest ones"
-            ));
+            let warning = format!(
+                "{} are too few for a reliable p99",
+                pluralize(count, "request")
+            );
+            let help = format!("import at least {}", pluralize(MIN_REQUESTS, "request"));
+            warnings.push(Diagnostic::from(warning).with_help(help));
         }
         ImportedScenario {
             settings,
-            notes: notes.into_iter().map(Into::into).collect(),
-            warnings: warnings.into_iter().map(Into::into).collect(),
+            notes,
+            warnings,
             assumptions,
             fitted: None,
         }

@@ -20,9 +20,11 @@ use crate::{ConcurrencyHint, Diagnostic, ImportedScenario, Rate, Requests, serve
 const MAX_CONFIGURATION_BYTES: u64 = 1 << 24;
 
 /// The error for `--rate` if the files already provide the request rate.
-const RATE_CONFLICT_ERROR: &str = "--rate: the files say how many requests come; for more of them: `lbsim compare fleet.toml --traffic 2x`";
+const RATE_CONFLICT_ERROR: &str = "--rate conflicts with the request rate in the logs or metrics\n  \
+    help: omit --rate; to simulate more traffic, use `lbsim compare fleet.toml --traffic 2x`";
 /// The error for a utilization without a request rate.
-const RATE_MISSING_ERROR: &str = "--utilization: how busy servers are says nothing without their requests; import a log too, or add --rate 1200/s";
+const RATE_MISSING_ERROR: &str = "--utilization needs the request rate\n  \
+    help: also pass an access log, or a rate such as --rate 1200/s";
 
 /// Writes the requests of the logs to a trace file, and returns its name for the scenario.
 pub type SaveTrace<'a> = dyn FnMut(&mut Requests) -> Result<String, String> + 'a;
@@ -96,10 +98,23 @@ impl Manifests {
             .extend([text.trim_start_matches('\u{feff}'), "\n---\n"]);
     }
 
+    /// Returns the name of the configuration that the manifests form together.
+    fn name(&self) -> String {
+        let names: Vec<String> = self.files.iter().map(|(name, _)| name.clone()).collect();
+        join_truncated(&names)
+    }
+
+    /// Returns the file and the line for a line of the configuration `name`, which may or may not
+    /// be these manifests.
+    fn locate_in(&self, name: &str, line: usize) -> Location {
+        let in_manifest = self.locate(line).filter(|_| name == self.name());
+        let file = name.to_owned();
+        in_manifest.unwrap_or(Location { file, line })
+    }
+
     /// Parses the manifests. Returns `None` if there are none.
     fn parse(&self) -> Option<Result<Configuration, Diagnostic>> {
-        let names: Vec<String> = self.files.iter().map(|(name, _)| name.clone()).collect();
-        let name = join_truncated(&names);
+        let name = self.name();
         Some(match proxy::read(&self.text)? {
             Ok(upstreams) => Ok(Configuration::new(name, upstreams, &self.text)),
             Err(error) => Err(self.in_file(&name, error)),
@@ -159,7 +174,7 @@ impl Inputs {
             return Ok(());
         }
         if let Some(upstreams) = proxy::read(text) {
-            let upstreams = upstreams.map_err(|problem| in_file(&problem))?;
+            let upstreams = upstreams.map_err(|problem| in_file(&String::from(problem)))?;
             self.texts.push((name.clone(), text.to_owned()));
             self.configurations
                 .push(Configuration::new(name, upstreams, text));
@@ -213,7 +228,7 @@ impl Inputs {
         {
             let names: Vec<String> = upstreams.iter().map(|fleet| fleet.name.clone()).collect();
             return Err(format!(
-                "--backend {name}: {file} has {}",
+                "{file} has no backend `{name}`\n  help: pass one of these to --backend: {}",
                 join_truncated(&names)
             ));
         }
@@ -237,6 +252,7 @@ impl Inputs {
             Some(Configuration {
                 name: file,
                 upstreams,
+                front_name,
                 ..
             }) => {
                 let logged_backend = logs.as_ref().map(|logs| &*logs.backend);
@@ -249,9 +265,13 @@ impl Inputs {
                 let in_file = |error| manifests.in_file(file, error);
                 front_tier = proxy::import_front_tier(upstreams, name).map_err(in_file)?;
                 let mut imported = proxy::import_upstream(upstreams, name).map_err(in_file)?;
-                for tier in front_tier.iter_mut().chain([&mut imported]) {
+                for (tier, file) in front_tier
+                    .iter_mut()
+                    .zip(front_name)
+                    .chain([(&mut imported, file)])
+                {
                     for diagnostic in tier.notes.iter_mut().chain(&mut tier.warnings) {
-                        diagnostic.resolve_lines(|line| manifests.locate(line));
+                        diagnostic.resolve_lines(|line| Some(manifests.locate_in(file, line)));
                     }
                 }
                 imported
@@ -297,7 +317,7 @@ impl Inputs {
             diagnostic.replace_control_characters();
         }
         Scenario::parse(&imported.to_toml(), &[], &|_| Err(String::new()))
-            .map_err(|errors| format!("the files lead to an impossible scenario: {}", errors[0]))?;
+            .map_err(|errors| format!("the imported scenario is invalid: {}", errors[0]))?;
         Ok(imported)
     }
 }

@@ -16,10 +16,11 @@ mod logs;
 mod metrics;
 pub mod proxy;
 mod queries;
+mod scenario_file;
 mod service_time;
 pub mod trace;
 
-pub use diagnostic::Diagnostic;
+pub use diagnostic::{Diagnostic, Location, Translation};
 pub use from_logs::{REQUESTS_HEADER, Requests};
 pub use inputs::{ImportOptions, Input, Inputs};
 pub use load_fit::Rate;
@@ -31,8 +32,10 @@ pub use trace::log::NamedField;
 
 use std::str::FromStr;
 
+use serde::Serialize;
 use sim_core::settings::tables::{at, merge_into, set, take};
 use sim_core::settings::units::{RawRate, parse_rate};
+use sim_core::util::format::pluralize;
 use toml::{Table, Value};
 
 /// What is known about the concurrency of a server. `--concurrency` and `--utilization` set it.
@@ -80,13 +83,11 @@ impl FromStr for ConcurrencyHint {
 
 /// The hint for an assumed concurrency if the utilization would determine it.
 const UTILIZATION_HINT: &str =
-    "How busy are your servers at this hour? `lbsim import ... --utilization 45%`";
+    "pass the CPU utilization (--utilization 45%) or the workers per server (--concurrency 12)";
 /// The hint for an assumed concurrency if the logs have no response times.
-const CONCURRENCY_HINT: &str =
-    "How many requests does a server work on at once? `lbsim import ... --concurrency 12`";
+const CONCURRENCY_HINT: &str = "pass the workers or threads per server, such as --concurrency 12";
 /// The hint for an assumed load-balancing policy.
-const POLICY_HINT: &str =
-    "How are servers selected? Import the configuration of their load balancer too";
+const POLICY_HINT: &str = "also pass the configuration file of the load balancer";
 /// The scenario key for a server's concurrency. `N` stands for every server group.
 const CAPACITY_KEY: &str = "servers.N.concurrency";
 /// The scenario key for the number of servers.
@@ -95,6 +96,10 @@ const COUNT_KEY: &str = "servers.N.count";
 const RATE_KEY: &str = "workload.arrivals.poisson.rate";
 /// The scenario key for the mean service time if no file provides a distribution.
 const SERVICE_KEY: &str = "servers.N.service_time.exponential.mean";
+/// The scenario key for the mean service time in a scenario that was derived from logs.
+const LOGNORMAL_SERVICE_KEY: &str = "servers.N.service_time.lognormal.mean";
+/// The scenario key for the load-balancing policy.
+const POLICY_KEY: &str = "policy";
 /// The utilization that is assumed if neither the user nor a file provides one.
 const DEFAULT_UTILIZATION: f64 = 0.6;
 /// The scenario key for the number of load balancers.
@@ -104,7 +109,8 @@ const NODES_KEY: &str = "nodes.count";
 /// keeps the servers busy.
 const MIN_SLOTS: f64 = 0.75;
 /// The hint for a utilization that implies fewer than [`MIN_SLOTS`] slots.
-const BACKGROUND_LOAD_HINT: &str = "Something else than requests keeps servers busy: how many does one work on at once? `lbsim import ... --concurrency 12`";
+const BACKGROUND_LOAD_HINT: &str = "the traffic is too low to explain the utilization; pass the \
+    workers or threads per server instead, such as --concurrency 12";
 
 /// Rounds a fractional number of slots. Returns the whole number, and the server speed at which the
 /// utilization stays the same.
@@ -122,11 +128,54 @@ fn is_default_speed(speed: f64) -> bool {
 pub struct Assumption {
     /// The scenario key. `servers.N` stands for every server group.
     pub key: &'static str,
-    /// A question for the user, and how to supply the answer.
+    /// How the user can supply the real value.
+    pub hint: String,
+}
+
+/// What an assumed value stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Quantity {
+    /// The total request rate.
+    Rate,
+    /// The mean time that a server needs per request.
+    ServiceTime,
+    /// The number of requests that a server processes concurrently.
+    Concurrency,
+    /// The number of servers.
+    Servers,
+    /// The number of load balancers.
+    LoadBalancers,
+    /// The load-balancing policy.
+    Policy,
+}
+
+/// One assumed value of the finished scenario.
+#[derive(Clone, Debug, Serialize)]
+pub struct AssumedValue {
+    /// What the value stands for.
+    pub quantity: Quantity,
+    /// The scenario key, as `--set` accepts it.
+    pub key: String,
+    /// The assumed value.
+    pub value: Value,
+    /// How the user can supply the real value.
     pub hint: String,
 }
 
 impl Assumption {
+    fn quantity(&self) -> Quantity {
+        match self.key {
+            RATE_KEY => Quantity::Rate,
+            SERVICE_KEY | LOGNORMAL_SERVICE_KEY => Quantity::ServiceTime,
+            CAPACITY_KEY => Quantity::Concurrency,
+            COUNT_KEY => Quantity::Servers,
+            NODES_KEY => Quantity::LoadBalancers,
+            POLICY_KEY => Quantity::Policy,
+            other => unreachable!("an import never assumes {other}"),
+        }
+    }
+
     fn new(key: &'static str, hint: impl Into<String>) -> Self {
         let hint = hint.into();
         Self { key, hint }
@@ -241,9 +290,12 @@ impl ImportedScenario {
                 }
                 self.remove_assumption(COUNT_KEY);
             } else {
-                self.warnings.push(format!(
-                    "servers: the configuration has {configured}, and the logs name {named}; do they belong together?"
-                ).into());
+                let warning = Diagnostic::from(format!(
+                    "the configuration has {}, but the logs name {named}",
+                    pluralize(configured.unsigned_abs(), "server")
+                ));
+                self.warnings
+                    .push(warning.with_help("check that the files describe the same backend"));
             }
         }
         let mut measured_group = server_groups(&mut measured.settings)
@@ -276,7 +328,7 @@ impl ImportedScenario {
                 .any(|key| assumption.key.starts_with(key))
         });
         // The configuration provides the policy and the server count.
-        measured.remove_assumption("policy");
+        measured.remove_assumption(POLICY_KEY);
         measured.remove_assumption(COUNT_KEY);
         self.warnings.append(&mut measured.warnings);
         self.assumptions.append(&mut measured.assumptions);
@@ -296,60 +348,58 @@ impl ImportedScenario {
             .extend(nodes.map(|nodes| ("nodes".to_owned(), nodes)));
     }
 
-    /// Returns the settings, with one `[[assumptions]]` entry per assumption and server group.
-    fn settings_with_assumptions(&self) -> Table {
+    /// Returns the settings, with the number of load balancers spelled out if it is assumed.
+    fn explicit_settings(&self) -> Table {
         let mut settings = self.settings.clone();
         if self.is_assumed(NODES_KEY) && at(&settings, NODES_KEY).is_none() {
             set(&mut settings, NODES_KEY, "1");
         }
-        let rows = self
-            .assumptions
-            .iter()
-            .flat_map(|Assumption { key, hint }| {
-                let key = self.full_key(key);
-                let groups = key
-                    .split_once(".N.")
-                    .and_then(|(groups, _)| at(&settings, groups));
-                let groups = groups.and_then(Value::as_array).map_or(1, Vec::len);
-                let settings = &settings;
-                (0..groups).filter_map(move |number| {
-                    let key = key.replace(".N.", &format!(".{number}."));
-                    let value = at(settings, &key)?.clone();
-                    let row = [
-                        ("key", key.into()),
-                        ("value", value),
-                        ("hint", hint.as_str().into()),
-                    ];
-                    Some(
-                        row.map(|(key, value)| (key.to_owned(), value))
-                            .into_iter()
-                            .collect(),
-                    )
-                })
-            });
-        let rows: Vec<Table> = rows.collect();
-        if !rows.is_empty() {
-            settings.insert("assumptions".to_owned(), rows.into());
-        }
         settings
     }
 
-    /// Formats the scenario as a TOML file. The notes and warnings are comments at the top.
+    /// Returns the assumed values: one per assumption and server group.
+    pub fn assumed_values(&self) -> Vec<AssumedValue> {
+        let settings = &self.explicit_settings();
+        let values = self.assumptions.iter().flat_map(|assumption| {
+            let key = self.full_key(assumption.key);
+            let groups = key
+                .split_once(".N.")
+                .and_then(|(groups, _)| at(settings, groups));
+            let groups = groups.and_then(Value::as_array).map_or(1, Vec::len);
+            (0..groups).filter_map(move |number| {
+                let key = key.replace(".N.", &format!(".{number}."));
+                Some(AssumedValue {
+                    quantity: assumption.quantity(),
+                    value: at(settings, &key)?.clone(),
+                    hint: assumption.hint.clone(),
+                    key,
+                })
+            })
+        });
+        values.collect()
+    }
+
+    /// Formats the scenario as a TOML file. The notes and warnings are comments at the top, and the
+    /// `[[assumptions]]` come last.
     pub fn to_toml(&self) -> String {
-        let notes = self.notes.iter().map(ToString::to_string);
+        let mut settings = self.explicit_settings();
+        let row = |AssumedValue {
+                       key, value, hint, ..
+                   }| {
+            let row = [("key", key.into()), ("value", value), ("hint", hint.into())];
+            Table::from_iter(row.map(|(key, value)| (key.to_owned(), value)))
+        };
+        let rows: Vec<Table> = self.assumed_values().into_iter().map(row).collect();
+        if !rows.is_empty() {
+            settings.insert("assumptions".to_owned(), rows.into());
+        }
+        let notes = self.notes.iter().map(|note| format!("# {note}\n"));
         let warnings = self
             .warnings
             .iter()
-            .map(|warning| format!("to check: {warning}"));
-        let comments: Vec<_> = notes
-            .chain(warnings)
-            .map(|line| format!("# {line}\n"))
-            .collect();
-        format!(
-            "{}\n{}",
-            comments.concat(),
-            self.settings_with_assumptions()
-        )
+            .map(|warning| format!("# warning: {warning}\n"));
+        let comments: String = notes.chain(warnings).collect();
+        format!("{comments}\n{}", scenario_file::format(&settings))
     }
 }
 

@@ -4,8 +4,8 @@
 use std::str::FromStr;
 
 use sim_core::settings::tables::{at, set};
-use sim_core::settings::units::{RawRate, parse_rate};
-use sim_core::util::format::{format_rounded_duration, pluralize};
+use sim_core::settings::units::{RawRate, format_duration, parse_rate};
+use sim_core::util::format::{format_rounded_duration, group_digits};
 use toml::{Table, Value};
 
 use crate::{
@@ -27,7 +27,7 @@ impl FromStr for Rate {
     fn from_str(text: &str) -> Result<Self, String> {
         match parse_rate(text).or_else(|_| parse_rate(&format!("{text}/s"))) {
             Ok(RawRate::PerSecond(rate)) => Ok(Self(rate)),
-            _ => Err("write how many requests come: 1200/s, or 50000/min".to_owned()),
+            _ => Err("expected a rate such as 1200/s or 50000/min".to_owned()),
         }
     }
 }
@@ -95,24 +95,26 @@ impl ImportedScenario {
         let FittedServer { slots, service_s } = *self
             .fitted
             .insert(options.fitted.unwrap_or(FittedServer { slots, service_s }));
-        let service_us = (service_s * 1e6).round().max(1.0);
+        let service_us = (service_s * 1e6).round().max(1.0) as u64;
+        let service_time = format_duration(service_us.saturating_mul(1_000));
         for group in server_groups(&mut self.settings) {
             group.insert("concurrency".to_owned(), (slots as i64).into());
             set(
                 group,
                 "service_time.exponential.mean",
-                &format!("'{service_us}us'"),
+                &format!("'{service_time}'"),
             );
         }
         if is_stated {
             self.remove_assumption(CAPACITY_KEY);
         }
-        self.notes.push(format!(
-            "{rate:.0} requests/s keep servers {:.0} % busy if each has {} and works {} on a request",
+        let note = format!(
+            "Load: {} req/s at {:.0}% utilization, with a concurrency of {slots} and a service time of {}",
+            group_digits(rate.round() as u64),
             100.0 * rate * service_s / servers / slots,
-            pluralize(slots as u64, "slot"),
             format_rounded_duration(service_s * 1e9)
-        ).into());
+        );
+        self.notes.push(note.into());
     }
 
     /// Returns the request rate if it is known and the service time is not.

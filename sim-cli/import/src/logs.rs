@@ -14,8 +14,7 @@ use super::external_sort::ExternalSorter;
 use super::from_logs::{LogSummary, Requests};
 use super::service_time::{self, ServiceTimeSolver, Span};
 use super::{
-    BACKGROUND_LOAD_HINT, CAPACITY_KEY, ConcurrencyHint, ImportOptions, Input, MIN_SLOTS,
-    round_slots, sanitize_name,
+    ConcurrencyHint, Diagnostic, ImportOptions, Input, MIN_SLOTS, round_slots, sanitize_name,
 };
 use crate::proxy;
 use crate::trace::log::{Entry, LogFormat, Part};
@@ -70,9 +69,9 @@ pub struct Logs {
     /// The backend whose requests the scenario replays.
     pub backend: String,
     /// What was read from the logs.
-    pub notes: Vec<String>,
+    pub notes: Vec<Diagnostic>,
     /// What looks wrong in the logs.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Diagnostic>,
 }
 
 fn duration_ns(spans: &[Span]) -> Nanos {
@@ -139,7 +138,7 @@ impl Destinations {
     ///
     /// The backend named `stated` comes first, then those in the configuration. Among equals, the
     /// one with the most requests wins.
-    fn select_backend(&self, stated: Option<&str>) -> Option<(String, Option<String>)> {
+    fn select_backend(&self, stated: Option<&str>) -> Option<(String, Option<Diagnostic>)> {
         let mut backends = BTreeMap::<&str, u64>::new();
         for Destination {
             backend, requests, ..
@@ -153,21 +152,18 @@ impl Destinations {
             |(name, count): &(&&str, &u64)| (stated == Some(**name), is_configured(name), **count);
         let selected = backends.iter().max_by_key(rank)?;
         let describe = |(name, count): (&&str, &u64)| {
-            let name = if name.is_empty() {
-                "without a name"
-            } else {
-                name
-            };
+            let name = if name.is_empty() { "unnamed" } else { name };
             format!("{name} ({})", pluralize(*count, "request"))
         };
         let others = backends.iter().filter(|other| *other != selected);
         let others: Vec<String> = others.map(describe).collect();
         let left_out = (!others.is_empty()).then(|| {
-            format!(
-                "the logs are of several backends, and the scenario is of {}; left out: {}; for another one: --backend NAME",
+            let warning = format!(
+                "the logs cover several backends; imported {} and skipped {}",
                 describe(selected),
                 join_truncated(&others)
-            )
+            );
+            Diagnostic::from(warning).with_help("select another one with --backend NAME")
         });
         Some(((*selected.0).to_owned(), left_out))
     }
@@ -199,7 +195,8 @@ impl Logs {
             logs.add(file, options)?;
         }
         let chosen = logs.destinations.select_backend(options.backend.as_deref());
-        let (backend, left_out) = chosen.ok_or_else(|| format!("{}: has no request", logs.name))?;
+        let (backend, left_out) =
+            chosen.ok_or_else(|| format!("{} contains no requests", logs.name))?;
         logs.backend = backend;
         logs.warnings.extend(left_out);
         Ok(logs)
@@ -223,8 +220,8 @@ impl Logs {
                     .next()
                     .map_or("", |name| &**name);
                 return Err(format!(
-                    "{name} names more than {MAX_SERVERS} servers, such as `{example:.60}`; name the right field with \
-                     --field server=NAME"
+                    "{name} names more than {MAX_SERVERS} servers, such as `{example:.60}`\n  \
+                     help: name the field that holds the server with --field server=NAME"
                 ));
             }
         }
@@ -242,27 +239,33 @@ impl Logs {
         } else {
             "start"
         };
-        self.notes.push(format!(
-            "{name}: {}, {}, with the time of their {stamp} to {}; {}",
-            log.name,
-            pluralize(count, "request"),
+        let requests = pluralize(count, "request");
+        self.notes
+            .push(format!("Imported {requests} from {name} (format: {})", log.name).into());
+        let fields = format!(
+            "{name}: timestamps mark the {stamp} of a request, with a resolution of {}; {}",
             format_duration(log.resolution_ns),
             log.describe_response_time_field()
-        ));
+        );
+        self.notes.push(Diagnostic::from(fields).into_detail());
         let SkippedLines {
             bad_lines,
             other_lines,
             ..
         } = reader.skipped;
         if bad_lines > 0 {
-            self.warnings.extend(reader.skipped.summary());
-            self.warnings.extend(reader.skipped.details());
+            let summary = reader.skipped.summary().into_iter();
+            self.warnings.extend(
+                summary
+                    .chain(reader.skipped.details())
+                    .map(Diagnostic::from),
+            );
         }
         if other_lines > 0 {
             let others = pluralize(other_lines, "line");
-            self.notes.push(format!(
-                "{name}: {others} left out: answered without a server, or about something else than a request"
-            ));
+            let note =
+                format!("Skipped {others} of {name} without a request that reached a server");
+            self.notes.push(note.into());
         }
         Ok(())
     }
@@ -357,7 +360,7 @@ impl Logs {
         let bulk_ns = to_ns - from_ns;
         if bulk_ns == 0 {
             return Err(format!(
-                "{}: all requests arrive at once: take a longer part",
+                "{}: all requests have the same timestamp\n  help: import a longer part of the log",
                 self.name
             ));
         }
@@ -388,9 +391,9 @@ impl Logs {
         done.iter().try_for_each(|request| requests.add(request))?;
         if requests.count < count {
             let strays = pluralize(count - requests.count, "request");
-            self.warnings.push(format!(
-                "{strays} far from all others left out: was a clock wrong?"
-            ));
+            let warning = format!("skipped {strays} with a timestamp far from all others");
+            self.warnings
+                .push(Diagnostic::from(warning).with_help("check the clocks of the hosts"));
         }
         let mut speed = 1.0;
         if let (Some(ConcurrencyHint::Utilization(busy)), Some(in_service)) =
@@ -399,7 +402,10 @@ impl Logs {
             let slots = in_service / servers as f64 / busy;
             if slots < MIN_SLOTS {
                 return Err(format!(
-                    "--utilization {:.0}%: {BACKGROUND_LOAD_HINT}",
+                    "{} has too little traffic to explain --utilization {:.0}%\n  \
+                     note: together they imply a concurrency of less than 1 request per server\n  \
+                     help: set the concurrency directly instead, for example --concurrency 12",
+                    self.name,
                     100.0 * busy
                 ));
             }
@@ -407,11 +413,13 @@ impl Logs {
             if !estimate.is_known {
                 ((estimate.model.slots, speed), estimate.is_known) = (round_slots(slots), true);
             } else if estimate.model.slots != round_slots(slots).0 {
-                self.warnings.push(format!(
-                    "{CAPACITY_KEY} = {}: requests waited for these slots; servers that are {:.0} % busy would have {slots:.1}",
-                    estimate.model.slots,
+                let measured = estimate.model.slots;
+                let warning = format!(
+                    "using a concurrency of {measured}, which the queueing in the logs shows; \
+                     --utilization {:.0}% would imply {slots:.1}",
                     100.0 * busy
-                ));
+                );
+                self.warnings.push(warning.into());
             }
         }
         Ok(LogSummary {

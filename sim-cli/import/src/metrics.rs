@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 use serde_json::Value;
 use sim_core::settings::tables::{built_in, set};
-use sim_core::settings::units::parse_duration;
-use sim_core::util::format::format_rounded_duration;
+use sim_core::settings::units::{format_duration, parse_duration};
+use sim_core::util::format::{format_rounded_duration, group_digits};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 use toml::Table;
 
@@ -127,15 +127,18 @@ pub fn read(name: &str, text: &str, metrics: &mut Metrics) -> Option<Result<(), 
     if start.starts_with(['{', '[']) && is_api_response && !text.contains("\"Point\"") {
         let response: Value = serde_json::from_str(text).ok()?;
         if let Some(error) = response["error"].as_str() {
-            return Some(Err(format!("Prometheus answers: {error}")));
+            return Some(Err(format!("Prometheus returned an error: {error}")));
         }
         let result = response
             .pointer("/data/result")
             .unwrap_or(&response)
             .as_array()?;
         if result.is_empty() {
-            let help = "Prometheus has no such series: are the labels in the query right?";
-            metrics.warnings.push(format!("{name}: {help}").into());
+            let warning =
+                Diagnostic::from(format!("{name}: the Prometheus query matched no series"));
+            metrics
+                .warnings
+                .push(warning.with_help("check the labels in the query"));
             return Some(Ok(()));
         }
         for series in result {
@@ -156,14 +159,15 @@ pub fn read(name: &str, text: &str, metrics: &mut Metrics) -> Option<Result<(), 
             REPORT_MARKERS.split('|').find(|mark| text.contains(mark))?;
             metrics.add_report(text);
         }
-        let help = "this is the rate of a load test; write that of your users";
-        let warning = Diagnostic::from(format!("workload.arrivals: {help}"));
+        let warning = Diagnostic::from("the request rate is that of a load test")
+            .with_help("set `workload.arrivals.poisson.rate` to your production rate");
         metrics.warnings.push(warning.about(["workload.arrivals"]));
     }
     let is_empty = metrics.rates.is_empty() && metrics.times().is_none() && metrics.busy.is_empty();
-    let help = "these figures have no rate, no times and no share: `lbsim import --queries istio` has queries that do";
+    let help = "these metrics include no request rate, latency or utilization\n  \
+        help: `lbsim import --queries istio` prints suitable queries";
     let is_idle = metrics.rates.values().all(|rate| *rate == 0.0) && !metrics.rates.is_empty();
-    let idle = "nobody asked at that time: 0 requests/s; choose another";
+    let idle = "the request rate is 0\n  help: query a period with traffic";
     Some(match (is_empty, is_idle) {
         (true, _) => Err(help.to_owned()),
         (_, true) => Err(idle.to_owned()),
@@ -436,13 +440,17 @@ impl Metrics {
                 &format!("\"{rounded}/s\""),
             );
             let more = 100.0 * (peak / rate - 1.0);
+            let [rate, peak] = [rate, peak].map(|rate| group_digits(rate.round() as u64));
             notes.push(format!(
-                "{rate:.0} requests/s, {peak:.0} at most (+{more:.0} %)"
+                "Traffic: {rate} req/s, with a peak of {peak} req/s (+{more:.0}%)"
             ));
         }
         let times = self.times();
         if let Some((times, mean_ns)) = times {
-            let time = |ns: f64| format!("\"{}us\"", (ns / 1e3).round().max(1.0));
+            let time = |ns: f64| {
+                let rounded_ns = ((ns / 1e3).round().max(1.0) as Nanos).saturating_mul(1_000);
+                format!("\"{}\"", format_duration(rounded_ns))
+            };
             let percentiles = LOGNORMAL.iter().filter_map(|(percent, max_ratio)| {
                 Some((
                     percent,
@@ -477,7 +485,7 @@ impl Metrics {
                 .map(|(percent, _, ns)| format!(", p{percent} {}", format_rounded_duration(*ns)));
             let highest = highest.unwrap_or_default();
             notes.push(format!(
-                "response times: mean {}{highest}",
+                "Latency: mean {}{highest}",
                 format_rounded_duration(mean_ns)
             ));
         }
@@ -495,12 +503,13 @@ impl Metrics {
                 ConcurrencyHint::Slots(slots) => (slots, 1.0),
                 ConcurrencyHint::Utilization(busy) => {
                     let (percent, slots) = ((100.0 * busy).round(), in_flight / busy);
-                    notes.push(format!("a server that is {percent} % busy with {in_flight:.2} requests inside has {slots:.1} slots"));
+                    let source = if stated.is_some() { "" } else { " (assumed)" };
+                    notes.push(format!(
+                        "Servers: {in_flight:.2} requests in flight at {percent}% utilization{source} \
+                         imply a concurrency of {slots:.1}"
+                    ));
                     if stated.is_none() {
-                        assumptions.push(Assumption::new(
-                            CAPACITY_KEY,
-                            format!("{UTILIZATION_HINT}; {percent} % is a guess"),
-                        ));
+                        assumptions.push(Assumption::new(CAPACITY_KEY, UTILIZATION_HINT));
                     } else if slots < MIN_SLOTS {
                         assumptions.push(Assumption::new(CAPACITY_KEY, BACKGROUND_LOAD_HINT));
                     }
@@ -515,16 +524,20 @@ impl Metrics {
             if !is_default_speed(speed) {
                 server.insert("speed".to_owned(), speed.into());
                 notes.push(format!(
-                    "slots are whole: {slots} are as busy at speed {speed}"
+                    "Rounded the concurrency to {slots}, and set the server speed to {speed} to keep the utilization"
                 ));
             }
             let busy = (in_flight / f64::from(slots) / speed).min(0.99);
             let waits = 100.0 * relative_wait(slots.into(), busy);
             if waits > 5.0 {
                 let warning = format!(
-                    "servers.N.service_time: the times include waits in queues, some {waits:.0} % at this load; a quiet hour has fewer"
+                    "the service time is too high by about {waits:.0}%, because the latency includes queueing"
                 );
-                warnings.push(Diagnostic::from(warning).about(["servers.N.service_time"]));
+                warnings.push(
+                    Diagnostic::from(warning)
+                        .with_help("import metrics from a period with less traffic")
+                        .about(["servers.N.service_time"]),
+                );
             }
         }
         settings.insert("servers".to_owned(), vec![toml::Value::from(server)].into());

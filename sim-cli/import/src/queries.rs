@@ -1,7 +1,7 @@
 //! The Prometheus queries and `kubectl` calls that collect the data for importing a Deployment.
 //!
 //! `queries.toml` declares them. `lbsim import --queries` prints them as a shell script, and
-//! `lbsim drill --cluster` runs them directly.
+//! `lbsim drill --deployment` runs them directly.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -113,7 +113,7 @@ fn prometheus_queries(
 pub fn queries(exporter: &str) -> Result<String, String> {
     let exporter = EXPORTERS.iter().find(|known| known.name == exporter);
     let exporter =
-        exporter.ok_or_else(|| format!("write one of {}", exporter_names().join(", ")))?;
+        exporter.ok_or_else(|| format!("expected one of {}", exporter_names().join(", ")))?;
     // `queries.sh` holds the instructions for the user and defines the shell function `ask`.
     let mut script = include_str!("queries.sh").to_owned();
     let mut files = vec![OBJECTS_FILE.to_owned()];

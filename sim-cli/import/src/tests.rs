@@ -183,67 +183,55 @@ fn more_rows_than_fit_in_memory_are_sorted() {
     }
 }
 
-/// Checks an import against the expectations of a test case.
+/// Checks an import against the expectations of a test case, and appends its messages to
+/// `transcript` for a snapshot.
 ///
-/// - `error` is the start of the expected error.
-/// - `found`, `open` and `guessed` list strings that must occur in exactly one note, warning or
-///   assumption. A string that starts with `!` must occur in none.
-/// - Every other key is a scenario key with its expected value. `none` means that it is absent.
-pub fn assert_import(result: Result<ImportedScenario, String>, expected: &Table) {
-    let error = expected.get("error").and_then(Value::as_str);
+/// `fails = true` expects an error. Every other key is a scenario key with its expected value, where
+/// `none` means that it is absent.
+pub fn assert_import(
+    result: Result<ImportedScenario, String>,
+    expected: &Table,
+    transcript: &mut Vec<String>,
+) {
+    assert_eq!(
+        result.is_err(),
+        expected.contains_key("fails"),
+        "{result:?}\n{expected}"
+    );
     let imported = match result {
         Ok(imported) => imported,
-        Err(e) => {
-            return assert!(
-                error.is_some_and(|error| e.starts_with(error)),
-                "{e}\n{expected}"
-            );
-        }
+        Err(error) => return transcript.push(format!("error: {error}")),
     };
     let settings = &imported.settings;
-    assert_eq!(error, None, "{settings}");
-    let (notes, warnings) = (texts(&imported.notes), texts(&imported.warnings));
-    let assumptions = imported
-        .assumptions
-        .iter()
-        .map(|Assumption { key, hint }| format!("{key}: {hint}"))
-        .collect();
     for (key, value) in expected {
-        let lines = [
-            ("found", &notes),
-            ("open", &warnings),
-            ("guessed", &assumptions),
-        ];
-        let lines = lines.into_iter().find(|(name, _)| name == key);
-        if let Some((_, lines)) = lines {
-            for part in value
-                .as_array()
-                .expect("a list")
-                .iter()
-                .filter_map(Value::as_str)
-            {
-                let is_in = |line: &&String| line.contains(part.trim_start_matches('!'));
-                let count = lines.iter().filter(is_in).count();
-                assert_eq!(
-                    count,
-                    usize::from(!part.starts_with('!')),
-                    "{part}: {lines:#?}"
-                );
-            }
-        } else {
-            let value = Some(value).filter(|value| value.as_str() != Some("none"));
-            let whole = Value::from(settings.clone());
-            let inner = |parent: Value, key: &str| match key.parse::<usize>() {
-                Ok(number) => parent.get(number).cloned(),
-                Err(_) => parent.get(key).cloned(),
-            };
-            assert_eq!(
-                key.split('.').try_fold(whole, inner).as_ref(),
-                value,
-                "{key}\n{settings}"
-            );
-        }
+        let value = Some(value).filter(|value| value.as_str() != Some("none"));
+        assert_eq!(at(settings, key), value, "{key}\n{settings}");
     }
+    let mut file: Table = imported.to_toml().parse().expect("TOML");
+    file.remove("assumptions");
+    assert_eq!(
+        file,
+        imported.explicit_settings(),
+        "the layout changes no value"
+    );
+    transcript.extend(texts(&imported.notes));
+    transcript.extend(imported.warnings.iter().map(|it| format!("warning: {it}")));
+    let assumed: Vec<&str> = imported.assumptions.iter().map(|it| it.key).collect();
+    transcript.push(format!("assumed: {}", assumed.join(", ")));
+}
+
+/// Checks every case of the array `name` in the TOML text `cases`. Returns all their messages.
+pub fn transcript(cases: &str, name: &str, check: impl Fn(Table, &mut Vec<String>)) -> String {
+    let cases: Vec<Table> = cases.parse::<Table>().expect("TOML")[name]
+        .clone()
+        .try_into()
+        .expect("tables");
+    let mut lines = Vec::new();
+    for (number, case) in (1..).zip(cases) {
+        lines.push(format!("\n[[{name}]] {number}"));
+        check(case, &mut lines);
+    }
+    lines.join("\n")
 }
 
 fn texts(diagnostics: &[Diagnostic]) -> Vec<String> {
@@ -308,15 +296,14 @@ fn logs_complete_a_configuration() {
     let both = "name = 'web'\nduration = '9s'\nworkload = { timeout = '1s', arrivals.trace.file = 'a' }\n\
                 [policy.haproxy]\n[[servers]]\nname = 'a'\nweight = 2\nconcurrency = 16\nservice_time.lognormal.mean = '7ms'\n";
     let rate = "workload.arrivals.poisson.rate";
-    let mut merged = imported(proxy, &["web.cfg:7: not modelled"], &[rate, NODES_KEY]);
+    let mut merged = imported(proxy, &["web.cfg:7: not simulated"], &[rate, NODES_KEY]);
     assert_eq!(merged.slots(), Some(16));
     merged.merge_measured(imported(log, &["duration: a pause"], &["policy"]));
     assert_eq!(merged.settings, imported(both, &[], &[]).settings);
-    let mismatch =
-        "servers: the configuration has 1, and the logs name 3; do they belong together?";
+    let mismatch = "the configuration has 1 server, but the logs name 3; check that the files describe the same backend";
     assert_eq!(
         texts(&merged.warnings),
-        ["web.cfg:7: not modelled", mismatch, "duration: a pause"]
+        ["web.cfg:7: not simulated", mismatch, "duration: a pause"]
     );
     assert_eq!(merged.assumptions, [Assumption::new(NODES_KEY, "?")]);
     let mut assumed = imported(proxy, &[], &[CAPACITY_KEY]);
@@ -350,63 +337,64 @@ fn log(parts: &Value) -> String {
 
 #[test]
 fn logs_are_imported_as_in_the_table() {
-    let cases: Table = include_str!("tests.toml").parse().expect("TOML");
-    for case in cases["log"].as_array().expect("a list") {
-        let mut expected = case.as_table().expect("a table").clone();
-        let text = log(&case["text"]);
-        let refused = take(&mut expected, "refused");
+    let messages = transcript(include_str!("tests.toml"), "log", |mut expected, lines| {
+        let text = log(&take(&mut expected, "text").expect("a text"));
         let error = try_read(&text, &[], 0.01).err();
-        assert_eq!(refused.is_some(), error.is_some(), "{error:?}");
-        if let (Some(start), Some(error)) = (refused, error) {
-            let is_start = error.starts_with(start.as_str().expect("a text"));
-            assert!(is_start && error.ends_with("--bad-lines-max 1)"), "{error}");
-        }
-        expected.remove("text");
+        assert_eq!(
+            take(&mut expected, "refused").is_some(),
+            error.is_some(),
+            "{error:?}"
+        );
+        lines.extend(error.map(|error| format!("by default, error: {error}")));
         let imported = try_read(&text, &[], 1.0).expect("a log");
         let scenario = Scenario::parse(&imported.to_toml(), &[], &|_| Err(String::new()));
         assert!(scenario.is_ok(), "{:?}", scenario.err());
-        assert_import(Ok(imported), &expected);
-    }
+        assert_import(Ok(imported), &expected, lines);
+    });
+    insta::assert_snapshot!("logs", messages);
 }
 
 /// Imports several files together, as `lbsim import` does.
 #[test]
 fn file_sets_are_imported_as_in_the_table() {
-    let cases: Table = include_str!("tests.toml").parse().expect("TOML");
-    for case in cases["files"].as_array().expect("a list") {
-        let mut expected = case.as_table().expect("a table").clone();
-        let texts = take(&mut expected, "texts").expect("texts");
-        let mut files = Inputs::default();
-        let texts = texts
-            .as_array()
-            .expect("a list")
-            .iter()
-            .filter_map(Value::as_str)
-            .enumerate();
-        let added = texts.map(|(number, text)| {
-            let bytes = Box::new(std::io::Cursor::new(
-                text.trim_start().as_bytes().to_owned(),
-            ));
-            files.add(Input {
-                name: format!("file {number}"),
-                bytes,
-            })
-        });
-        let added = added.collect::<Result<Vec<()>, _>>();
-        let slots = take(&mut expected, "slots");
-        let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("slots"));
-        let rate = take(&mut expected, "rate");
-        let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
-        let known = ImportOptions {
-            slots,
-            rate,
-            bad_lines_max: 0.01,
-            ..ImportOptions::default()
-        };
-        let imported =
-            added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
-        assert_import(imported, &expected);
-    }
+    let messages = transcript(
+        include_str!("tests.toml"),
+        "files",
+        |mut expected, lines| {
+            let texts = take(&mut expected, "texts").expect("texts");
+            let mut files = Inputs::default();
+            let texts = texts
+                .as_array()
+                .expect("a list")
+                .iter()
+                .filter_map(Value::as_str)
+                .enumerate();
+            let added = texts.map(|(number, text)| {
+                let bytes = Box::new(std::io::Cursor::new(
+                    text.trim_start().as_bytes().to_owned(),
+                ));
+                files.add(Input {
+                    name: format!("file {number}"),
+                    bytes,
+                })
+            });
+            let added = added.collect::<Result<Vec<()>, _>>();
+            let slots = take(&mut expected, "slots");
+            let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("slots"));
+            let rate = take(&mut expected, "rate");
+            let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
+            let known = ImportOptions {
+                slots,
+                rate,
+                bad_lines_max: 0.01,
+                ..ImportOptions::default()
+            };
+            let imported =
+                added.and_then(|_| files.import(&known, Some(&mut |_| Ok("a.csv".to_owned()))));
+            assert_import(imported, &expected, lines);
+        },
+    );
+    insta::assert_snapshot!("file_sets", messages);
 }
 
 /// The import selects the busiest backend among those in the configuration. The server count shows
@@ -442,25 +430,25 @@ fn one_of_several_backends_is_imported() {
             true,
             vec![],
             3,
-            "is of web (700 requests); left out: api (200 requests)",
+            "imported web (700 requests) and skipped api (200 requests)",
         ),
         (
             true,
             vec![api.clone()],
             1,
-            "is of api (200 requests); left out: web",
+            "imported api (200 requests) and skipped web",
         ),
         (
             false,
             vec![api.clone()],
             1,
-            "is of api (200 requests); left out: without a name",
+            "imported api (200 requests) and skipped unnamed",
         ),
         (
             false,
             vec![api, web],
             3,
-            "is of web (700 requests); left out: api",
+            "imported web (700 requests) and skipped api",
         ),
         (false, vec![], 4, ""),
     ] {

@@ -10,31 +10,39 @@ use bench_harness::files::{check_replaceable, write_atomically};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_import::trace::Source;
 use lbsim_import::{
-    Assumption, ConcurrencyHint, ImportOptions, Input, Inputs, NamedField, REQUESTS_HEADER, Rate,
-    Requests,
+    ConcurrencyHint, ImportOptions, Input, Inputs, NamedField, REQUESTS_HEADER, Rate, Requests,
 };
 use lbsim_render::error::CliError;
+use lbsim_render::json::import::ImportJson;
+use lbsim_render::json::versioned_line;
+use lbsim_render::text;
 
 use crate::terminal::{print, print_status};
 
 /// The arguments of `lbsim import`.
 #[derive(clap::Args)]
 pub struct ImportArgs {
-    /// Access logs, traces, metrics, load test reports, and a configuration of HAProxy, NGINX,
-    /// Envoy, Traefik, Caddy, Kubernetes or Istio. Formats are detected, including .gz and .zst.
-    /// Use - for standard input
+    /// Proxy configurations (HAProxy, NGINX, Envoy, Traefik, Caddy, Kubernetes, Istio), access
+    /// logs, traces, Prometheus metrics or load test reports. Formats are detected, including .gz
+    /// and .zst. Use - for standard input
     #[arg(value_name = "FILE", required_unless_present = "queries")]
     files: Vec<PathBuf>,
-    /// Print a script that queries Prometheus for the metrics of istio, envoy, ingress-nginx,
-    /// haproxy, linkerd or http
-    #[arg(long, value_name = "PROGRAM", conflicts_with = "files", value_parser = lbsim_import::queries)]
+    /// Print a shell script that fetches the input files from Prometheus and kubectl. SOURCE is
+    /// istio, envoy, ingress-nginx, haproxy, linkerd or http
+    #[arg(long, value_name = "SOURCE", conflicts_with = "files", value_parser = lbsim_import::queries)]
     queries: Option<String>,
     #[command(flatten)]
     reading: ImportFlags,
-    /// Where to write the requests that the scenario replays [default: a file in the current
-    /// directory, named after the first log and its content]
+    /// Where to write the logged requests, which the scenario replays [default: a file in the
+    /// current directory, named after the first log]
     #[arg(long, value_name = "CSV")]
     requests: Option<PathBuf>,
+    /// Also report details, such as the detected log fields
+    #[arg(short, long)]
+    verbose: bool,
+    /// Print the scenario and the report as one JSON object
+    #[arg(long, conflicts_with = "queries")]
+    json: bool,
 }
 
 /// Import options that `lbsim import` and `lbsim drill` share.
@@ -43,9 +51,9 @@ pub struct ImportFlags {
     /// The backend, upstream, cluster, service or Deployment to import if the files have several
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
-    /// Name a field of a JSON or CSV log that is not detected. PART is time, took, status, backend,
+    /// Map a JSON or CSV log field that was not detected. FIELD is time, latency, status, backend,
     /// server or key
-    #[arg(long = "field", value_name = "PART=NAME[:UNIT]")]
+    #[arg(long = "field", value_name = "FIELD=NAME[:UNIT]")]
     fields: Vec<NamedField>,
     /// Requests that one server processes concurrently: its workers or threads
     #[arg(long, value_name = "N", value_parser = ConcurrencyHint::parse_concurrency)]
@@ -54,11 +62,11 @@ pub struct ImportFlags {
     #[arg(long, value_name = "PERCENT", value_parser = ConcurrencyHint::parse_utilization)]
     #[arg(conflicts_with = "concurrency")]
     utilization: Option<ConcurrencyHint>,
-    /// Total request rate, if there is no log (1200/s)
+    /// Total request rate if there is no log, such as 1200/s
     #[arg(long, value_name = "RATE")]
     rate: Option<Rate>,
     /// Largest fraction of log lines that may be malformed. They are reported and skipped
-    #[arg(long, value_name = "SHARE", default_value = "0.01", value_parser = parse_share)]
+    #[arg(long, value_name = "FRACTION", default_value = "0.01", value_parser = parse_share)]
     bad_lines_max: f64,
 }
 
@@ -82,10 +90,10 @@ fn parse_share(text: &str) -> Result<f64, String> {
         .parse()
         .ok()
         .filter(|share| (0.0..=1.0).contains(share));
-    share.ok_or_else(|| "write a number from 0 to 1".to_owned())
+    share.ok_or_else(|| "expected a number from 0 to 1".to_owned())
 }
 
-/// Runs the command. The scenario goes to standard output and the notes to standard error.
+/// Runs the command. The scenario goes to standard output and the report to standard error.
 pub fn import(args: &ImportArgs) -> Result<ExitCode, CliError> {
     if let Some(queries) = &args.queries {
         return print(queries);
@@ -98,18 +106,10 @@ pub fn import(args: &ImportArgs) -> Result<ExitCode, CliError> {
         &args.reading.to_options(),
         Some(&mut |requests| save(requests, args.requests.clone())),
     )?;
-    imported.notes.iter().for_each(print_status);
-    imported
-        .warnings
-        .iter()
-        .for_each(|line| print_status(format_args!("to check: {line}")));
-    for Assumption { key, hint } in &imported.assumptions {
-        // Spell the key as `--set` accepts it.
-        print_status(format_args!(
-            "{} is a guess: {hint}",
-            imported.full_key(key).replace(".N.", ".0.")
-        ));
+    if args.json {
+        return print(&versioned_line(&ImportJson::new(&imported)));
     }
+    print_status(text::import::report(&imported, args.verbose).trim_end());
     print(&imported.to_toml())
 }
 
@@ -118,7 +118,7 @@ pub fn open_inputs(paths: &[PathBuf]) -> Result<Inputs, String> {
     let (mut files, mut seen) = (Inputs::default(), BTreeSet::new());
     for file in paths {
         if !seen.insert(file.canonicalize().unwrap_or_else(|_| file.clone())) {
-            return Err(format!("{} is there twice", file.display()));
+            return Err(format!("{} is listed twice", file.display()));
         }
         files.add(open(file)?)?;
     }
@@ -140,7 +140,7 @@ fn open(file: &Path) -> Result<Input, String> {
         });
     }
     let name = file.display().to_string();
-    let bytes = File::open(file).map_err(|error| format!("{name}: {error}"))?;
+    let bytes = File::open(file).map_err(|error| format!("cannot read {name}: {error}"))?;
     let length = bytes
         .metadata()
         .ok()
@@ -180,10 +180,11 @@ fn save(requests: &mut Requests, stated: Option<PathBuf>) -> Result<String, Stri
     if is_default_name {
         check_requests_file(path)?;
     } else if path.exists() {
-        print_status(format_args!(
-            "{} is replaced: scenarios that name it change",
+        let message = format!(
+            "replacing {}, which changes every scenario that replays it",
             path.display()
-        ));
+        );
+        print_status(text::import::warning(&message, None).trim_end());
     }
     write(requests, path)?;
     let absolute = std::path::absolute(path)

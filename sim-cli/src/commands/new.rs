@@ -5,21 +5,28 @@ use std::io::{self, BufRead, IsTerminal, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use lbsim_import::ConcurrencyHint;
 use lbsim_render::error::CliError;
-use lbsim_render::wizard::fleet::{self, FORM};
+use lbsim_render::format::table::Table;
+use lbsim_render::format::{style, wrap};
+use lbsim_render::wizard::fleet::FORM;
 use lbsim_render::wizard::{Form, Question, gpu_estimate, llm};
-use sim_core::config::Scenario;
 use sim_core::settings::tables::at;
 
-use crate::terminal::print;
+use crate::terminal::{print, print_status};
 
+/// The heading of the LLM options in `--help`.
+const LLM_HEADING: &str = "LLM inference servers";
+/// The options that describe ordinary servers, and therefore conflict with `--llm`.
+const NON_LLM_OPTIONS: [&str; 4] = ["service_time", "concurrency", "utilization", "dependency"];
+
+/// The arguments of `lbsim new`.
 #[derive(clap::Args)]
 pub struct NewArgs {
-    /// The file to write
+    /// The scenario file to write
     #[arg(value_name = "FILE", default_value = "fleet.toml")]
     file: PathBuf,
-    /// The proxy that you run now, to compare others with: haproxy, nginx, istio, or any of `lbsim
-    /// list systems`
+    /// Your current load balancer: haproxy, nginx, istio, or another from `lbsim list policies`
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
     /// Number of load balancers
@@ -28,47 +35,57 @@ pub struct NewArgs {
     /// Number of servers
     #[arg(long, value_name = "N")]
     servers: Option<String>,
-    /// Total request rate of all clients: 4200/s
+    /// Total request rate, such as 4200/s
     #[arg(long, value_name = "RATE")]
     rate: Option<String>,
-    /// Service time of a request: the mean, 60ms, or two of mean=60ms,p50=42ms,p99=300ms
+    /// Processing time per request, without queueing: the mean (60ms), or two statistics
+    /// (mean=60ms,p99=300ms)
     #[arg(long, value_name = "TIME")]
     service_time: Option<String>,
-    /// Concurrency of a server (its threads or workers), or the utilization of the servers: 55%
-    #[arg(long, value_name = "N")]
+    /// Requests that one server processes concurrently: its workers or threads
+    #[arg(long, value_name = "N", value_parser = checked(ConcurrencyHint::parse_concurrency))]
     concurrency: Option<String>,
     /// Mean CPU utilization of the servers, such as 45%. lbsim derives the concurrency from it
     #[arg(long, value_name = "PERCENT", conflicts_with = "concurrency")]
+    #[arg(value_parser = checked(ConcurrencyHint::parse_utilization))]
     utilization: Option<String>,
-    /// A dependency that the servers call: postgres,cores=8,connections=100,pool=10,time=5ms. pool
-    /// is the connections per server; queries=2 sets the queries per request
-    #[arg(long, value_name = "DATABASE")]
+    /// A database that the servers call, such as postgres,cores=8,connections=100,time=5ms, or a
+    /// service, such as auth,servers=4,connections=12,time=20ms. Add pool=10 for the connections
+    /// per calling server, and queries=2 for the calls per request
+    #[arg(long, value_name = "SPEC")]
     dependency: Option<String>,
-    /// Describe LLM inference servers
-    #[arg(long, conflicts_with_all = ["service_time", "concurrency", "utilization", "dependency"])]
-    llm: bool,
-    /// The model and its GPUs, "config.json on 2 h100", or measured values:
-    /// prefill=15928/s,step=15.5ms,memory=320000
-    #[arg(long, value_name = "MODEL")]
-    model: Option<String>,
-    /// Shared prompt prefixes: the number of documents and the tokens in each
-    #[arg(long, value_name = "N x TOKENS")]
-    shared: Option<String>,
-    /// Number of tokens that are unique to each prompt
-    #[arg(long, value_name = "TOKENS")]
-    prompt: Option<String>,
-    /// Number of tokens in a response
-    #[arg(long, value_name = "TOKENS")]
-    output: Option<String>,
-    /// Multi-turn chats: the number of turns per chat and the time between them: "8 x 30s"
-    #[arg(long, value_name = "N x TIME")]
-    chat: Option<String>,
-    /// Target for the time to first token
-    #[arg(long, value_name = "TIME")]
-    ttft: Option<String>,
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
+    /// Describe LLM inference servers, such as vLLM
+    #[arg(long, conflicts_with_all = NON_LLM_OPTIONS, help_heading = LLM_HEADING)]
+    llm: bool,
+    /// The model and the GPUs of one server ("config.json on 2 h100"), or measured values
+    /// (prefill=15928/s,step=15.5ms,memory=320000)
+    #[arg(long, value_name = "MODEL", help_heading = LLM_HEADING)]
+    model: Option<String>,
+    /// Shared prompt prefixes: their number and the tokens in each ("150 x 6000"), or none
+    #[arg(long, value_name = "N x TOKENS", help_heading = LLM_HEADING)]
+    shared: Option<String>,
+    /// Unique tokens per prompt
+    #[arg(long, value_name = "TOKENS", help_heading = LLM_HEADING)]
+    prompt: Option<String>,
+    /// Tokens per response
+    #[arg(long, value_name = "TOKENS", help_heading = LLM_HEADING)]
+    output: Option<String>,
+    /// Multi-turn chats: the turns per chat and the time between them ("8 x 30s")
+    #[arg(long, value_name = "N x TIME", help_heading = LLM_HEADING)]
+    chat: Option<String>,
+    /// Target time to first token, such as 500ms
+    #[arg(long, value_name = "TIME", help_heading = LLM_HEADING)]
+    ttft: Option<String>,
+}
+
+/// Returns a value parser that checks an argument with `parse` and keeps its text.
+fn checked(
+    parse: fn(&str) -> Result<ConcurrencyHint, String>,
+) -> impl Fn(&str) -> Result<String, String> + Clone {
+    move |text| parse(text).map(|_| text.to_owned())
 }
 
 /// Runs `lbsim new`.
@@ -91,22 +108,17 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         ttft,
         ..
     } = args;
-    let hint = if policy.is_none() {
-        "; --policy says what you run today"
-    } else {
-        ""
-    };
     if args.llm {
         let options = [
             policy, balancers, servers, rate, shared, prompt, output, chat, model, ttft,
         ];
-        return write_scenario(&llm::FORM, args, options, hint, llm::describe_load);
+        return write_scenario(&llm::FORM, args, options);
     }
     if [model, shared, prompt, output, chat, ttft]
         .iter()
         .any(|option| option.is_some())
     {
-        let problem = "--model, --shared, --prompt, --output, --chat and --ttft are for --llm";
+        let problem = "--model, --shared, --prompt, --output, --chat and --ttft require --llm";
         return Err(problem.to_owned().into());
     }
     let concurrency = &args.concurrency.clone().or(args.utilization.clone());
@@ -119,23 +131,20 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         concurrency,
         dependency,
     ];
-    write_scenario(&FORM, args, options, hint, fleet::describe_load)
+    write_scenario(&FORM, args, options)
 }
 
-/// Asks for the missing answers, writes the file, and prints the next steps.
-///
-/// `options` has the command-line value for each question of the form. `describe` summarizes the
-/// scenario. `hint` follows the summary unless questions were asked.
+/// Asks for the missing answers, writes the file, and prints the next steps. `options` has the
+/// command-line value for each question of the form.
 fn write_scenario<const N: usize>(
     form: &Form<N>,
     args: &NewArgs,
     options: [&Option<String>; N],
-    hint: &str,
-    describe: fn(&Scenario) -> String,
 ) -> Result<ExitCode, CliError> {
     let (file, path) = (&args.file, args.file.display());
     if file.exists() && !args.force {
-        let problem = "exists: name another file, or replace it with --force";
+        let problem =
+            "already exists\n  help: choose another name, or replace the file with --force";
         return Err(format!("{path} {problem}").into());
     }
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
@@ -159,50 +168,7 @@ fn write_scenario<const N: usize>(
     };
     let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("cannot write {path}: {error}"))?;
-    // For LLM servers, repeat the comment that says where the performance numbers come from.
-    let model = text
-        .lines()
-        .find_map(|line| line.strip_prefix("[[servers]]")?.split_once("# "));
-    let model = model
-        .filter(|_| args.llm)
-        .map_or_else(String::new, |(_, source)| {
-            format!("the servers: {source}\n")
-        });
-    print(&format!(
-        "{path} is written: {}{}\n{model}{}\
-         \x20 lbsim drill {path}    what breaks it, and which line helps\n\
-         \x20 lbsim run {path}      which policy is best\n\
-         \x20 lbsim ui {path}       see it, and break a server\n\
-         \x20 lbsim check {path}    all that is assumed\n",
-        describe(&scenario),
-        if is_asked { "" } else { hint },
-        sizing_hint(&scenario, &path.to_string())
-    ))
-}
-
-/// Suggests the command that finds how many servers meet the latency goal. Returns an empty string
-/// if the scenario has no goal.
-fn sizing_hint(scenario: &Scenario, path: &str) -> String {
-    if scenario.workload.goals.is_none() {
-        return String::new();
-    }
-    let (servers, policy) = (scenario.server_count(), scenario.policies[0].name());
-    let mut counts = [
-        servers / 4,
-        servers / 2,
-        servers * 3 / 4,
-        servers,
-        servers * 3 / 2,
-        servers * 2,
-    ]
-    .map(|count| count.max(1))
-    .to_vec();
-    counts.dedup();
-    let counts: Vec<String> = counts.iter().map(u32::to_string).collect();
-    format!(
-        "\x20 lbsim compare {path} --by servers.0.count={} --metric goodput_per_s --set policy={policy}    how many servers keep the goal\n",
-        counts.join(",")
-    )
+    print(&form.summary(&path.to_string(), &scenario, &answers, &unanswered))
 }
 
 /// Returns the `[[assumptions]]` tables that mark the values of unanswered questions as assumptions.
@@ -211,11 +177,14 @@ fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[u
     let row = |number: &usize| {
         let key = form.optional_keys[*number];
         let value = at(&settings, key).expect("each question has a key");
-        let hint = toml::Value::from(&*form.questions()[*number].text);
+        let hint = toml::Value::from(format!(
+            "set this key, or pass {} to `lbsim new`",
+            form.questions()[*number].option
+        ));
         format!("\n[[assumptions]]\nkey = \"{key}\"\nvalue = {value}\nhint = {hint}\n")
     };
     let rows = unanswered.iter().map(row).collect::<String>();
-    let comment = "\n# Nobody has said these. Who sets a key settles it.";
+    let comment = "\n# Values that lbsim had to assume. An entry stops applying when you change its key above.";
     if rows.is_empty() {
         rows
     } else {
@@ -233,8 +202,18 @@ fn resolve_answer(option: &str, answer: &str) -> Result<String, String> {
     if option != "--model" || Path::new(path).extension().is_none_or(|end| end != "json") {
         return Ok(answer.to_owned());
     }
-    let config = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
+    let config =
+        fs::read_to_string(path).map_err(|error| format!("cannot read the file: {error}"))?;
     gpu_estimate::estimate(&config, gpus)
+}
+
+/// Returns the option with which `answer` was given. `--utilization` answers the same question as
+/// `--concurrency`.
+fn spelling<'a>(option: &'a str, answer: &str) -> &'a str {
+    match (option, ConcurrencyHint::parse_utilization(answer)) {
+        ("--concurrency", Ok(_)) => "--utilization",
+        _ => option,
+    }
 }
 
 /// Returns the answer to each question: from its option or else, if there is one, from the
@@ -251,31 +230,40 @@ fn collect_answers<const N: usize>(
             option,
             example,
             text: question,
+            help,
         },
     ) in form.questions().iter().enumerate()
     {
         let mut accept =
             |answer: &str| form.accept(&mut answers, number, &resolve_answer(option, answer)?);
         if let Some(answer) = options[number] {
-            accept(answer).map_err(|problem| format!("{option} {answer}: {problem}"))?;
+            accept(answer).map_err(|problem| {
+                format!(
+                    "invalid value `{answer}` for {}: {problem}",
+                    spelling(option, answer)
+                )
+            })?;
             continue;
         }
         let Some(terminal) = &mut terminal else {
             let quote = if example.contains(' ') { "'" } else { "" };
             let line = || {
-                format!(
-                    "\n  {:<30} {question}",
-                    format!("{option} {quote}{example}{quote}")
-                )
+                [
+                    format!("{option} {quote}{example}{quote}"),
+                    question.clone(),
+                ]
             };
             missing.extend(form.is_required(number).then(line));
             continue;
         };
+        if let Some(help) = help {
+            print_status(format_args!("\n{}", style::dim(wrap(help).trim_end())));
+        }
         loop {
-            let _ = write!(io::stderr(), "{question} [{example}] ");
+            let _ = write!(io::stderr(), "{question} [{example}]: ");
             let mut answer = String::new();
             match terminal.read_line(&mut answer) {
-                Ok(0) => return Err("no answer: nothing is written".to_owned()),
+                Ok(0) => return Err("the input ended, so no file was written".to_owned()),
                 Err(error) => return Err(error.to_string()),
                 Ok(_) => {}
             }
@@ -293,7 +281,10 @@ fn collect_answers<const N: usize>(
     if missing.is_empty() {
         Ok(answers)
     } else {
-        Err(format!("options are missing, such as{}", missing.concat()))
+        let table = Table::new(["", ""]).indent(4).rows(missing);
+        Err(format!(
+            "required options are missing\n  help: run `lbsim new` in a terminal, or add them with your values:\n{table}"
+        ))
     }
 }
 
@@ -312,7 +303,7 @@ mod tests {
             "70%",
             "mean=60ms, p99=400ms",
             "2",
-            "nothing",
+            "none",
         ]);
         let accepted = collect_answers(&FORM, options.each_ref(), none).expect("possible");
         let scenario = FORM.scenario("web", &accepted).expect("a scenario");
@@ -362,13 +353,10 @@ mod tests {
             (5, "101%"),
             (6, "cores=0,connections=0,time=5ms"),
         ]) {
-            options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "nothing"]);
+            options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "none"]);
             options[option] = Some(invalid.to_owned());
             let problem = collect_answers(&FORM, options.each_ref(), none).expect_err(invalid);
-            assert!(
-                problem.starts_with(&FORM.questions()[option].option),
-                "{problem}"
-            );
+            assert!(problem.contains(&format!("`{invalid}`")), "{problem}");
         }
     }
 }

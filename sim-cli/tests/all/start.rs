@@ -125,14 +125,10 @@ fn each_choice_of_the_tour_can_be_shown() {
 fn new_writes_a_valid_file_and_does_not_overwrite() {
     let sandbox = Sandbox::with_files(&[]);
     let new = "new --servers 40 --concurrency 12 --service-time 60ms --rate 4200/s";
-    assert_contains(
-        &sandbox.stdout(new),
-        &["8000 requests/s", "\n  lbsim run fleet.toml "],
-    );
-    assert_contains(
-        &sandbox.stdout("check fleet.toml"),
-        &["4200 requests/s, 52.5 % of the capacity"],
-    );
+    insta::assert_snapshot!("new_summary", sandbox.stdout(new));
+    let scenario = Scenario::parse(&sandbox.read("fleet.toml"), &[], &|_| Err(String::new()));
+    let scenario = scenario.expect("valid");
+    assert!((scenario.arrivals_per_s() / scenario.capacity_per_s() - 0.525).abs() < 1e-9);
     insta::assert_snapshot!("new", sandbox.read("fleet.toml"));
     for (arguments, code) in [
         (new.to_owned(), 2),

@@ -18,6 +18,8 @@ pub struct Configuration {
     pub upstreams: Vec<Upstream>,
     /// The ports and Unix socket paths on which the proxy listens.
     ports: Vec<String>,
+    /// The name of the configuration of the front tier, if there is one.
+    pub front_name: Option<String>,
 }
 
 /// How long each proxy keeps an idle connection to a server: the system, the directive, and its
@@ -108,6 +110,7 @@ impl Configuration {
             name,
             upstreams,
             ports: ports(text),
+            front_name: None,
         }
     }
 
@@ -130,7 +133,7 @@ impl Configuration {
     /// the other one attached to its upstreams as their front tier.
     pub fn join_tiers(mut all: Vec<Self>) -> Result<Option<Self>, String> {
         let [first, second] = &all[..] else {
-            let problem = "these are more than two configurations: import one at a time";
+            let problem = "more than two proxy configurations were given\n  help: import one, or two if one proxy forwards to the other";
             return if all.len() > 2 {
                 Err(problem.to_owned())
             } else {
@@ -142,12 +145,13 @@ impl Configuration {
             first_in_front.or_else(|| Some((second.upstream_forwarding_to(first)?, 0)))
         else {
             return Err(format!(
-                "{} and {}: neither forwards to a port on which the other listens: correct the ports, or import one at a time",
+                "neither {} nor {} forwards to a port on which the other listens\n  help: correct the ports, or import one file at a time",
                 first.name, second.name
             ));
         };
-        let front = front.clone();
+        let (front, front_name) = (front.clone(), all[1 - behind].name.clone());
         let mut behind = all.swap_remove(behind);
+        behind.front_name = Some(front_name);
         for upstream in &mut behind.upstreams {
             upstream.put_behind(front.clone());
         }
@@ -186,11 +190,16 @@ impl Upstream {
         ) && keeps
             && closed_s <= kept_s
         {
-            imported.warnings.push(format!(
-                "{} closes idle connections after {closed_s} s, and {} keeps them for {kept_s} s: a request that meets the \
-                 end gets a 502 now and then; let {0} keep them longer",
+            let warning = Diagnostic::from(format!(
+                "\"{}\" closes idle connections after {closed_s} s, but \"{}\" reuses them for up to \
+                 {kept_s} s, which causes occasional 502 errors",
                 self.name, front.name
-            ).into());
+            ));
+            let help = format!(
+                "raise the idle timeout of \"{}\" above {kept_s} s",
+                self.name
+            );
+            imported.warnings.push(warning.with_help(help));
         }
         Ok(Some(imported))
     }
@@ -269,22 +278,15 @@ impl ImportedScenario {
         };
         if notes.extract_if(.., is_dropped).count() > 0 {
             warnings.push(
-                "proxies in front have neither their autoscaler nor their liveness probe here"
-                    .into(),
+                "the autoscaler and the liveness probe of the front tier are not simulated".into(),
             );
-        }
-        // A bare line number could refer to either configuration.
-        for diagnostic in notes.iter_mut().chain(&mut warnings) {
-            if diagnostic.has_line_without_file() {
-                *diagnostic = Diagnostic::from("in front, ").then(std::mem::take(diagnostic));
-            }
         }
         let name = self.settings["name"]
             .as_str()
             .unwrap_or_default()
             .replace('.', "-");
         if take(&mut self.settings, "sticky").is_some() {
-            warnings.push("sticky: clients are not tied to servers behind proxies".into());
+            warnings.push("sticky sessions are not simulated in the second tier".into());
         }
         move_to_top_level(&mut self.settings, &mut settings, &name);
         for group in server_groups(&mut settings) {
@@ -309,7 +311,7 @@ impl ImportedScenario {
 
     /// Returns the full scenario key of an assumption. If there is a front tier, `servers.N` refers
     /// to the servers of the dependency.
-    pub fn full_key(&self, key: &str) -> String {
+    pub(crate) fn full_key(&self, key: &str) -> String {
         let dependency = at(&self.settings, "servers.0.calls").and_then(Value::as_str);
         let dependency = dependency.filter(|_| key.starts_with("servers.N."));
         dependency.map_or_else(

@@ -8,6 +8,7 @@ use toml::Table;
 
 use super::report::DirectiveReport;
 use super::{Directive, strip_directive};
+use crate::{Diagnostic, Translation};
 
 const DIRECTIVES: &str = include_str!("directives.txt");
 
@@ -18,6 +19,8 @@ struct Row {
     effects: &'static str,
     /// A remark for the user, such as why the directive is not modeled. May be empty.
     reason: &'static str,
+    /// What the user can do about the remark.
+    help: Option<&'static str>,
 }
 
 /// Marks a directive that is unrelated to load balancing.
@@ -83,8 +86,8 @@ impl Effect {
             report.ineffective.add(*line, text.clone());
         } else if values.any(|value| Some(value) == at(&expected, key)) {
             let is_long = value.starts_with(['[', '{']);
-            let outcome = if is_long {
-                format!("see {key}")
+            let setting = if is_long {
+                (*key).to_owned()
             } else {
                 format!("{key} = {value}")
             };
@@ -92,9 +95,12 @@ impl Effect {
                 .strip_suffix(&**value)
                 .filter(|_| is_long)
                 .unwrap_or(text);
+            let directive = text.trim().to_owned();
+            let identity = format!("`{directive}`: {setting}");
+            let note = Diagnostic::translated(*line, Translation { directive, setting });
             report
                 .notes
-                .add_about(*line, format!("`{}`: {outcome}", text.trim()), vec![*key]);
+                .add_diagnostic(*line, identity, note.about([*key]));
         }
     }
 }
@@ -121,10 +127,14 @@ fn rows(section: &str) -> impl Iterator<Item = Row> {
                 .split_once(" ->")
                 .expect("a row is `directive -> meaning`");
             let (effects, reason) = meaning.split_once(" # ").unwrap_or((meaning, ""));
+            let with_help = reason.split_once(" # ");
+            let (reason, help) =
+                with_help.map_or((reason, None), |(text, help)| (text, Some(help)));
             all.split(" | ").map(move |directive| Row {
                 directive,
                 effects: effects.trim(),
                 reason,
+                help,
             })
         })
 }
@@ -205,16 +215,27 @@ impl Row {
         let (name, reason) = (words.trim_end_matches([' ', '.']), self.reason);
         match self.effects {
             _ if reason.is_empty() => {}
-            READ => report
-                .notes
-                .add(line, format!("`{:.120}`: {reason}", text.trim())),
-            "" => report
-                .warnings
-                .add(line, format!("`{name:.120}` is not modelled: {reason}")),
-            _ => report
-                .warnings
-                .add_about(line, format!("`{name:.120}`: {reason}"), self.keys()),
+            READ => {
+                let text = format!("`{:.120}`: {reason}", text.trim());
+                let note = Diagnostic::at_line(line, &text).into_detail();
+                report.notes.add_diagnostic(line, text, note);
+            }
+            "" => self.warn(
+                line,
+                format!("`{name:.120}` is not simulated; {reason}"),
+                report,
+            ),
+            _ => self.warn(line, format!("`{name:.120}`: {reason}"), report),
         }
+    }
+
+    /// Reports `text` as a warning, with the help and the keys of this row.
+    fn warn(&self, line: usize, text: String, report: &mut DirectiveReport) {
+        let mut warning = Diagnostic::at_line(line, &text).about(self.keys());
+        if let Some(help) = self.help {
+            warning = warning.with_help(help);
+        }
+        report.warnings.add_diagnostic(line, text, warning);
     }
 
     /// Returns whether this row fully describes the matching directive `text`. A row that sets keys
@@ -314,7 +335,6 @@ impl DirectiveTable {
             let Some((row, arguments)) = self.row(text) else {
                 continue;
             };
-            let warnings = &mut report.warnings;
             for effect in row.effects.split("; ").filter(|_| row.has_keys()) {
                 let (key, form) = effect
                     .split_once(" = ")
@@ -325,17 +345,18 @@ impl DirectiveTable {
                     continue;
                 }
                 if form == "FAILURES" {
-                    for reason in failure_rows(arguments)
-                        .map(|row| row.reason)
-                        .filter(|it| !it.is_empty())
-                    {
-                        warnings.add(*line, format!("`{}` {reason}", row.directive));
+                    for condition in failure_rows(arguments).filter(|it| !it.reason.is_empty()) {
+                        let text = format!("`{}`: {}", row.directive, condition.reason);
+                        condition.warn(*line, text, report);
                     }
                 }
                 let Some(effect) = self.effect(key, form, arguments) else {
-                    warnings.add(
+                    report.warnings.add(
                         *line,
-                        format!("`{}` has no value for {key}: set it", row.directive),
+                        format!(
+                            "the value of `{}` cannot be converted, so `{key}` keeps its default",
+                            row.directive
+                        ),
                     );
                     continue;
                 };

@@ -40,7 +40,7 @@ pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     text.contains("apiVersion").then(|| {
         let upstreams = yaml::read(text, |documents| upstreams(documents, system))?;
         let help =
-            "there is no Deployment in it: get it too, from its namespace: kubectl get -n shop";
+            "the manifests contain no Deployment\n  help: include it, for example with `kubectl get deployment -n NAMESPACE -o yaml`";
         if upstreams.is_empty() {
             Err(help.into())
         } else {

@@ -61,13 +61,13 @@ pub fn statements(text: &str, ends: &[char]) -> Result<Vec<Statement>, Diagnosti
     if let Some((mark, line)) = quote {
         return Err(Diagnostic::at_line(
             line,
-            format!("{mark} opens a text that never ends: close it"),
+            format!("the string that starts with {mark} is never closed"),
         ));
     }
     if !words.is_empty() || word.is_some() {
         return Err(Diagnostic::at_line(
             first_line,
-            "the file ends within a statement: complete it",
+            "the file ends in the middle of a statement",
         ));
     }
     Ok(statements)

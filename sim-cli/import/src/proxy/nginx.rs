@@ -92,7 +92,7 @@ fn nest(statements: Vec<Statement>) -> Result<Vec<Block>, Diagnostic> {
     let mut open = vec![Block::default()];
     for Statement { line, words, end } in statements {
         if end == '}' && !words.is_empty() {
-            let message = format!("`{}` does not end: write a `;`", words.join(" "));
+            let message = format!("missing `;` after `{}`", words.join(" "));
             return Err(Diagnostic::at_line(line, message));
         }
         if end != '}' {
@@ -103,16 +103,13 @@ fn nest(statements: Vec<Statement>) -> Result<Vec<Block>, Diagnostic> {
             });
         }
         if open.len() > MAX_DEPTH {
-            let message = format!("more than {MAX_DEPTH} blocks within each other");
+            let message = format!("blocks are nested more than {MAX_DEPTH} levels deep");
             return Err(Diagnostic::at_line(line, message));
         }
         if end != '{' {
             let closed = open.pop().unwrap_or_default();
             let Some(outer) = open.last_mut() else {
-                return Err(Diagnostic::at_line(
-                    line,
-                    "this `}` closes nothing: remove it",
-                ));
+                return Err(Diagnostic::at_line(line, "unmatched `}`"));
             };
             outer.inner.push(closed);
         }
@@ -123,7 +120,7 @@ fn nest(statements: Vec<Statement>) -> Result<Vec<Block>, Diagnostic> {
     if open.is_empty() {
         return Ok(inner);
     }
-    let message = format!("`{} {{` never ends: add a `}}`", words.join(" "));
+    let message = format!("missing `}}` for `{} {{`", words.join(" "));
     Err(Diagnostic::at_line(line, message))
 }
 

@@ -18,8 +18,8 @@ pub struct Remarks(BTreeMap<String, Remark>);
 
 struct Remark {
     line: usize,
-    /// The scenario keys that the text is about.
-    keys: Vec<&'static str>,
+    /// The complete message, with the line.
+    diagnostic: Diagnostic,
 }
 
 /// The report on all directives of one upstream.
@@ -40,12 +40,13 @@ pub struct DirectiveReport {
 impl Remarks {
     /// Records `text` about the directive on `line`.
     pub fn add(&mut self, line: usize, text: String) {
-        self.add_about(line, text, Vec::new());
+        let diagnostic = Diagnostic::at_line(line, &text);
+        self.add_diagnostic(line, text, diagnostic);
     }
 
-    /// Records `text` about the directive on `line`, which sets the scenario keys `keys`.
-    pub fn add_about(&mut self, line: usize, text: String, keys: Vec<&'static str>) {
-        self.0.entry(text).or_insert(Remark { line, keys });
+    /// Records `diagnostic` about the directive on `line`. `text` identifies repetitions.
+    pub fn add_diagnostic(&mut self, line: usize, text: String, diagnostic: Diagnostic) {
+        self.0.entry(text).or_insert(Remark { line, diagnostic });
     }
 
     /// Returns the entries ordered by line, then by text.
@@ -59,7 +60,7 @@ impl Remarks {
     fn into_diagnostics(self) -> Vec<Diagnostic> {
         self.into_sorted()
             .into_iter()
-            .map(|(text, Remark { line, keys })| Diagnostic::at_line(line, text).about(keys))
+            .map(|(_, remark)| remark.diagnostic)
             .collect()
     }
 
@@ -84,7 +85,7 @@ impl From<DirectiveReport> for ImportedScenario {
         let mut notes = report.notes.into_diagnostics();
         let ignored = report.ignored.into_sorted();
         if !ignored.is_empty() {
-            let count = pluralize(ignored.len() as u64, "other setting");
+            let count = pluralize(ignored.len() as u64, "directive");
             let examples: Vec<String> = ignored
                 .iter()
                 .take(MAX_EXAMPLES)
@@ -96,15 +97,21 @@ impl From<DirectiveReport> for ImportedScenario {
             } else {
                 ""
             };
-            notes.push(format!("nothing to simulate in {count}: {examples}{more}").into());
+            notes.push(
+                format!("Ignored {count} unrelated to load balancing: {examples}{more}").into(),
+            );
         }
         let mut warnings = report.warnings.into_diagnostics();
         warnings.extend(
             report
                 .ineffective
-                .into_list("no effect with the other settings: "),
+                .into_list("these directives have no effect with the other settings: "),
         );
-        warnings.extend(report.unread.into_list("not read, and not simulated: "));
+        warnings.extend(
+            report
+                .unread
+                .into_list("these directives are not supported and are not simulated: "),
+        );
         Self {
             notes,
             warnings,

@@ -7,10 +7,9 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 use sim_core::config::Scenario;
 use sim_core::settings::tables::take;
-use toml::Table;
 
 use super::*;
-use crate::tests::assert_import;
+use crate::tests::{assert_import, transcript};
 
 /// The text of each configuration in `cases` and of its expected scenario, by file name. The
 /// scenarios repeat the values that the import assumes.
@@ -47,9 +46,7 @@ fn configurations_become_scenarios() {
 
 #[test]
 fn configurations_are_imported_as_in_the_table() {
-    let cases: Table = include_str!("tests.toml").parse().expect("TOML");
-    for case in cases["file"].as_array().expect("a list") {
-        let mut case = case.as_table().expect("a table").clone();
+    let messages = transcript(include_str!("tests.toml"), "file", |mut case, lines| {
         let text = take(&mut case, "text").expect("a text");
         let text = text.as_str().expect("a text");
         let text = CASES.get(text).map_or(text, |[file, _]| file);
@@ -66,8 +63,9 @@ fn configurations_are_imported_as_in_the_table() {
         if let Ok(imported) = &result {
             scenario(&imported.settings.to_string());
         }
-        assert_import(result.map_err(String::from), &case);
-    }
+        assert_import(result.map_err(String::from), &case, lines);
+    });
+    insta::assert_snapshot!("configurations", messages);
 }
 
 /// Returns the directives that apply to the last backend of an HAProxy configuration.
@@ -147,7 +145,7 @@ fn other_files_are_not_configurations_and_huge_ones_are_bounded() {
             .expect("YAML")
             .expect_err("2^30 nodes")
             .to_string()
-            .contains("too much")
+            .contains("too large")
     );
     let items = format!("[{}]", "1,".repeat(20_000));
     let copies = (0..60).fold(items, |inner, n| format!("{{k: &b{n} {inner}}}"));
@@ -157,7 +155,7 @@ fn other_files_are_not_configurations_and_huge_ones_are_bounded() {
             .expect("YAML")
             .expect_err("60 copies")
             .to_string()
-            .contains("too much")
+            .contains("too large")
     );
     let texts = |count: usize| {
         format!(
@@ -171,7 +169,7 @@ fn other_files_are_not_configurations_and_huge_ones_are_bounded() {
             .expect("YAML")
             .expect_err("100 MB")
             .to_string()
-            .contains("too much")
+            .contains("too large")
     );
     let upstreams = read(&texts(100)).expect("YAML").expect("a cluster");
     let lengths = upstreams[0]

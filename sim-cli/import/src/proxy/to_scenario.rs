@@ -16,7 +16,7 @@ use super::report::DirectiveReport;
 use super::{ServerEntry, Upstream};
 use crate::{
     Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, ImportedScenario, NODES_KEY, POLICY_HINT,
-    RATE_KEY, SERVICE_KEY, UTILIZATION_HINT, is_name_char, sanitize_name,
+    POLICY_KEY, RATE_KEY, SERVICE_KEY, UTILIZATION_HINT, is_name_char, sanitize_name,
 };
 
 /// Keys that can differ between servers, or that are derived from such keys.
@@ -41,16 +41,13 @@ const ASSUMED_SERVER_SETTINGS: &str =
 const ASSUMPTIONS: [(&str, &str); 4] = [
     (
         RATE_KEY,
-        "How many requests come? Import a log too, or `--rate 1200/s`",
+        "pass an access log, or the request rate, such as --rate 1200/s",
     ),
-    (
-        SERVICE_KEY,
-        "How long does a server work on a request? Import a log too",
-    ),
+    (SERVICE_KEY, "pass an access log with response times"),
     (CAPACITY_KEY, UTILIZATION_HINT),
     (
         NODES_KEY,
-        "How many load balancers share the work (of sidecars: how many pods call)? Import the logs of all",
+        "pass the logs of all load balancers, or set their number (with sidecars: the calling pods)",
     ),
 ];
 
@@ -59,13 +56,7 @@ pub fn default_scenario() -> ImportedScenario {
     let text = format!(
         "name = 'fleet'\npolicy = 'round_robin'\n{ASSUMED_SETTINGS}\n[[servers]]\ncount = 1\n{ASSUMED_SERVER_SETTINGS}"
     );
-    let more = [
-        (
-            COUNT_KEY,
-            "How many servers are there? Import the configuration of their load balancer too",
-        ),
-        ("policy", POLICY_HINT),
-    ];
+    let more = [(COUNT_KEY, POLICY_HINT), (POLICY_KEY, POLICY_HINT)];
     let hints = [&ASSUMPTIONS[..], &more].concat();
     ImportedScenario {
         settings: text.parse().expect("TOML"),
@@ -109,8 +100,9 @@ pub fn import_upstream(
     upstreams: &[Upstream],
     name: Option<&str>,
 ) -> Result<ImportedScenario, Diagnostic> {
-    let upstream = select_upstream(upstreams, name)
-        .ok_or("the file lists no servers: add the part that does")?;
+    let upstream = select_upstream(upstreams, name).ok_or_else(|| {
+        Diagnostic::from("the file lists no servers").with_help("include the part that lists them")
+    })?;
     let mut imported = upstream.to_scenario()?;
     let others = upstreams
         .iter()
@@ -121,7 +113,7 @@ pub fn import_upstream(
     if let Some(name) = name.filter(|name| !name.is_empty() && *name != upstream.name) {
         imported.warnings.push(
             format!(
-                "none is called {name}, so this is the largest, {}",
+                "no backend is named \"{name}\", so the largest one, \"{}\", was imported",
                 upstream.name
             )
             .into(),
@@ -129,13 +121,14 @@ pub fn import_upstream(
     }
     if !others.is_empty() {
         let omitted = others.split_off(others.len().min(MAX_LISTED)).len();
-        let mut warning = Diagnostic::from("left out: ").then(Diagnostic::list(others));
+        let mut warning =
+            Diagnostic::from("skipped the other backends: ").then(Diagnostic::list(others));
         if omitted > 0 {
             warning = warning.then(format!(" and {omitted} more"));
         }
         imported
             .warnings
-            .push(warning.then("; for another one: --backend NAME"));
+            .push(warning.with_help("select another one with --backend NAME"));
     }
     Ok(imported)
 }
@@ -196,13 +189,15 @@ impl Upstream {
         servers.retain(|(server, effects)| server.count > 0 && !is_off(effects));
         if servers.is_empty() {
             let help = match system.name {
-                "envoy" => "add its endpoints, which /config_dump?include_eds has",
-                _ => "add some, or enable those that are off",
+                "envoy" => {
+                    "import the output of /config_dump?include_eds, which includes the endpoints"
+                }
+                _ => "add servers, or enable the disabled ones",
             };
-            return Err(Diagnostic::at_line(
-                *line,
-                format!("{kind} {name} has no servers: {help}"),
-            ));
+            return Err(
+                Diagnostic::at_line(*line, format!("{kind} \"{name}\" has no servers"))
+                    .with_help(help),
+            );
         }
         warnings.extend(warn_about_differences(&servers).map(Diagnostic::from));
         // HAProxy uses the first address of a host name. The other proxies use all of them.
@@ -212,7 +207,10 @@ impl Upstream {
         {
             assumptions.push(Assumption::new(
                 COUNT_KEY,
-                format!("How many servers does `{}` stand for?", server.name),
+                format!(
+                    "set the number of addresses that `{}` resolves to",
+                    server.name
+                ),
             ));
         }
 
@@ -268,11 +266,10 @@ impl Upstream {
             settings.insert("nodes".to_owned(), Table::from_iter([count(&zones)]).into());
         } else if all.iter().any(is_zone_effect) {
             all.retain(|effect| !is_zone_effect(effect));
-            warnings.push(
-                "zones: the file does not say which server is in which zone; write servers.N.count and nodes.count by zone, \
-                 as in { a = 4, b = 4 }"
-                    .into(),
-            );
+            let warning =
+                "zone-aware routing is not simulated, because the zones of the servers are unknown";
+            let help = "set `servers.N.count` and `nodes.count` per zone, such as { a = 4, b = 4 }";
+            warnings.push(Diagnostic::from(warning).with_help(help));
         }
         let mut balancer = defaults(system, Defaults::Plain, None);
         apply(&mut balancer, all.clone());
@@ -297,7 +294,7 @@ impl Upstream {
             .for_each(|effect| effect.report_to(&final_settings, &mut report));
         let servers = pluralize(crate::server_count(&settings) as u64, "server");
         let summary = format!(
-            "{}: {kind} {name} has {servers} under {policy}",
+            "Imported {} {kind} \"{name}\": {servers}, policy {policy}",
             system.title
         );
         let mut imported = ImportedScenario::from(report);
@@ -521,6 +518,7 @@ fn warn_about_differences(servers: &[(&ServerEntry, Vec<Effect>)]) -> Option<Str
         .filter(|name| !PER_SERVER_KEYS.contains(name))
         .collect();
     let names: Vec<&str> = names.into_iter().collect();
-    let text = "servers differ in it; here the first value in the file holds for all";
-    (!names.is_empty()).then(|| format!("{}: {text}", names.join(", ")))
+    let text =
+        "these settings differ between servers, and the first value in the file is used for all";
+    (!names.is_empty()).then(|| format!("{text}: {}", names.join(", ")))
 }

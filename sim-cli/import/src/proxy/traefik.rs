@@ -14,11 +14,11 @@ pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
             words().skip_while(|word| !["directory", "filename"].contains(word));
         let path = from_provider.by_ref().skip(1).find(|word| !word.is_empty());
         let help = path.map_or_else(
-            || "ask it for them: curl localhost:8080/api/rawdata".to_owned(),
-            |path| format!("import {path}"),
+            || "import the output of `curl localhost:8080/api/rawdata`".to_owned(),
+            |path| format!("import {path} instead"),
         );
         return Some(Err(format!(
-            "this is the static file of Traefik, which has no servers: {help}"
+            "this is Traefik's static configuration, which lists no servers\n  help: {help}"
         )
         .into()));
     }

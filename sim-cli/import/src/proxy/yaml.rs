@@ -59,7 +59,7 @@ pub fn read<T>(text: &str, read: impl FnOnce(&[Node<'_>]) -> T) -> Result<T, Dia
         if open.len() > MAX_DEPTH || size > MAX_BYTES || loader.error().is_some() {
             return Err(Diagnostic::at_line(
                 line,
-                "too much to read: leave only the fleet in the file",
+                "the YAML is too large; keep only the parts that describe the backend",
             ));
         }
     }

@@ -60,9 +60,9 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
             for (part, name, unit_ns) in stated {
                 fields.extend(name.as_ref().map(|name| field(part, name, unit_ns)));
             }
-            let header = head.lines().next().ok_or("is empty")?;
+            let header = head.lines().next().ok_or("the file is empty")?;
             LogFormat::from_csv_header(header, &fields).map_err(|error| {
-                let help = "; it looks like a log: write format = \"access_log\"";
+                let help = "; if this is an access log, set format = \"access_log\"";
                 error
                     + if LogFormat::recognize(head, &[]).is_ok() {
                         help
@@ -88,8 +88,8 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
             if request_time_unit_ns.is_none() {
                 log.drop_durations();
             } else if !log.has(Part::Latency) {
-                return Err("its lines have no request time; write format.access_log.request_time = \"none\", and the \
-                            servers' distributions decide"
+                return Err("the log has no response times; set format.access_log.request_time = \"none\" to use \
+                            the service_time of the servers"
                     .to_owned());
             }
             Ok(log)
@@ -98,7 +98,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
             let log = LogFormat::recognize(head, &[])?;
             log.has(Part::Prompt)
                 .then_some(log)
-                .ok_or("its lines have no hash_ids".to_owned())
+                .ok_or("the lines have no `hash_ids` field".to_owned())
         }
     }
 }
@@ -106,7 +106,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, String> {
 /// Returns warnings about a trace file that starts with `head`, to be shown with the results.
 pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
     let TraceFormat::Csv(columns) = format else {
-        let text = "if they include waits in queues, `lbsim import` works out the service times";
+        let text = "if they include queueing, use `lbsim import` to derive the service times";
         let note = || {
             format!(
                 "{}: {}; {text}",
@@ -117,8 +117,7 @@ pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
         return Vec::from_iter(log.has(Part::Latency).then(note));
     };
     let is_used = columns.service_time.is_some() && columns.key.is_some();
-    let unused =
-        "not all of its columns are used: write service_time = \"service_us\", key = \"key\"";
+    let unused = "some columns are unused; set service_time = \"service_us\", key = \"key\"";
     let times: Vec<(i64, Nanos)> = head
         .lines()
         .take(1_000)
@@ -128,7 +127,8 @@ pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
         .windows(2)
         .filter(|pair| pair[0] == pair[1] && pair[0].1 >= SECOND)
         .count();
-    let coarse = "its times are whole seconds: the requests of a second arrive at the same moment";
+    let coarse =
+        "timestamps are whole seconds, so all requests of one second arrive simultaneously";
     let notes = [
         (head.starts_with(REQUESTS_HEADER) && !is_used, unused),
         (simultaneous * 2 > times.len(), coarse),

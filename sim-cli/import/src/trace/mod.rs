@@ -64,7 +64,7 @@ impl Traces {
         if sorted.is_none() && config.has_token_counts() {
             let file = &config.file;
             return Err(format!(
-                "{file}: prompts are read before the run: write them to a file first"
+                "{file}: a trace with prompts cannot be streamed; save it to a file first"
             ));
         }
         Ok(Box::new(Replay::new(file, sorted)?))

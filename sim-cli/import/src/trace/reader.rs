@@ -79,7 +79,7 @@ impl SkippedLines {
             .collect();
         if self.skipped_count() > 0 {
             text.push(format!(
-                "{file}: {lines} lines read, skipped: {bad_lines} bad, {other_lines} about something else"
+                "{file}: of {lines} lines, skipped {bad_lines} malformed and {other_lines} without a request"
             ));
         }
         text
@@ -89,11 +89,12 @@ impl SkippedLines {
     pub(crate) fn details(&self) -> Vec<String> {
         let mut text = Vec::new();
         if self.has_unchecked_lines() {
-            let hint = "later lines were not read: sort the file by time if they may go back in it";
+            let hint =
+                "the rest of the file was not read; sort it by time if it may be out of order";
             text.push(hint.to_owned());
         }
         for (line, (_, count)) in self.first_bad_lines.iter().zip(&self.kinds) {
-            text.push(format!("{line} ({})", pluralize(*count, "such line")));
+            text.push(format!("{line} ({})", pluralize(*count, "affected line")));
         }
         text
     }
@@ -282,8 +283,8 @@ impl Reader {
             ..
         } = &self.skipped;
         Err(format!(
-            "{} ({bad} of the {lines} lines read are bad; to leave out all bad lines: bad_lines_max = 1 in the scenario \
-             or lbsim import --bad-lines-max 1)",
+            "{}\n  note: {bad} of the {lines} lines read so far are malformed\n  \
+             help: to skip them all, pass --bad-lines-max 1, or set bad_lines_max = 1 in the scenario",
             first_bad_lines[0]
         ))
     }

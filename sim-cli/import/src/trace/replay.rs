@@ -94,7 +94,7 @@ impl Replay {
             if self.total > at_ns.saturating_add(MAX_SIMULTANEOUS) {
                 // The simulation clock cannot separate that many arrivals.
                 return Err(format!(
-                    "{file}: {} requests in {at_ns} ns are more than one a nanosecond: lower scale_rate",
+                    "{file}: {} requests in {at_ns} ns exceed one per nanosecond; lower scale_rate",
                     self.total
                 ));
             }
@@ -128,7 +128,7 @@ impl TraceSource for Replay {
                         seconds(to_ns)
                     )
                 });
-            return Err(format!("{file}: no request{part}"));
+            return Err(format!("{file}: no requests{part}"));
         }
         if !self.file.config.repeat {
             return Ok(None);
@@ -140,7 +140,7 @@ impl TraceSource for Replay {
             None if span_ns > 0 => self.last_ns + (span_ns / (self.count - 1)).max(1),
             None => {
                 return Err(format!(
-                    "{file}: too short for a loop; state its length: window"
+                    "{file}: the trace is too short to repeat; set its length with `window`"
                 ));
             }
         };

@@ -66,35 +66,39 @@ fn bad_lines_are_reported_and_skipped() {
         (
             "1,1,a\nsoon,1,a\n",
             1,
-            "shop.csv:3: `at`: `soon` is no time",
+            "shop.csv:3: `soon` in field `at` is not a valid time",
         ),
-        ("-1,1,a\n2,1,a\n", 1, "shop.csv:2: `at`: `-1` is no time"),
+        (
+            "-1,1,a\n2,1,a\n",
+            1,
+            "shop.csv:2: `-1` in field `at` is not a valid time",
+        ),
         (
             "1,NaN,a\n2,1,a\n",
             1,
-            "shop.csv:2: `work`: `NaN` is no time",
+            "shop.csv:2: `NaN` in field `work` is not a valid time",
         ),
         (
             ",1,a\r\n\r\n2,1,a\r\n",
             1,
-            "shop.csv:2: `at`: `` is no time",
+            "shop.csv:2: `` in field `at` is not a valid time",
         ),
-        ("1,1\n2,1,a\n", 1, "shop.csv:2: has 2 of 3 fields"),
+        ("1,1\n2,1,a\n", 1, "shop.csv:2: the line has 2 of 3 fields"),
         (
             "9999999999,1,a\n2,1,a\n",
             1,
-            "shop.csv:2: `at`: `9999999999` is no time",
+            "shop.csv:2: `9999999999` in field `at` is not a valid time",
         ),
         // An open quote ends with its line.
         (
             "1,\"1,a\n2,1,a\n3,1,\"a,\"\"b\"\n",
             2,
-            "shop.csv:2: has 2 of 3 fields",
+            "shop.csv:2: the line has 2 of 3 fields",
         ),
         (
             &format!("1,1,{}\n2,1,a\n", "a".repeat(1 << 20)),
             1,
-            "shop.csv:2: is longer than 1 MiB",
+            "shop.csv:2: the line is longer than 1 MiB",
         ),
     ] {
         let text = format!("at,work,user\n{rows}");
@@ -184,7 +188,7 @@ fn late_lines_of_a_stream_are_reported() {
     );
     let report = file.report.lock().expect("whole")["shop.csv"].to_string();
     assert!(
-        report.contains("shop.csv:3: is 1000000000 ns earlier than a line above it"),
+        report.contains("shop.csv:3: the line is 1000000000 ns older than an earlier one"),
         "{report}"
     );
 }
@@ -205,7 +209,7 @@ fn a_trace_without_requests_is_an_error() {
     let error = read(all.as_bytes(), &csv(), usize::MAX)
         .error
         .expect("too many");
-    assert!(error.contains("more than one a nanosecond"), "{error}");
+    assert!(error.contains("exceed one per nanosecond"), "{error}");
 }
 
 #[test]
@@ -297,7 +301,7 @@ fn a_loop_starts_again_at_the_end_of_its_window() {
         single
             .error
             .expect("no length")
-            .contains("too short for a loop")
+            .contains("too short to repeat")
     );
     let calls = b"end_s,duration_s\n4.5,3\n3.5,1\n";
     let format = TraceFormat::named("access_log").expect("a format");

@@ -4,6 +4,7 @@
 pub mod comparison;
 pub mod drill;
 pub mod errors;
+pub mod import;
 pub mod point;
 pub mod run;
 pub mod scenario_schema;

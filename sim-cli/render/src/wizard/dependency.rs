@@ -11,7 +11,7 @@ const KEYS: [&str; 6] = ["servers", "cores", "connections", "pool", "time", "que
 /// The parts of a scenario file that add a dependency. Both are empty if there is none.
 #[derive(Default)]
 pub(super) struct DependencyToml {
-    /// The `calls` line of the servers in the front tier.
+    /// The `calls` lines of the servers in the front tier.
     pub calls: String,
     /// The tables that describe the dependency.
     pub tables: String,
@@ -37,7 +37,7 @@ pub(super) fn to_toml(answer: &str) -> Result<DependencyToml, String> {
     let (true, Some(connections), Some(time)) = (is_well_formed, get("connections"), get("time"))
     else {
         return Err(format!(
-            "write {NOTHING}, or postgres,cores=8,connections=100,pool=10,time=5ms"
+            "expected `{NOTHING}`, or a value like `postgres,cores=8,connections=100,pool=10,time=5ms`"
         ));
     };
     let servers = get("servers");
@@ -51,16 +51,15 @@ pub(super) fn to_toml(answer: &str) -> Result<DependencyToml, String> {
         }
         (None, Some(_)) => (connections, DependencyKind::Service),
         (None, None) => {
-            return Err(
-                "cores is missing: how many queries can it work on at once? Write cores=8"
-                    .to_owned(),
-            );
+            return Err("add cores=N for a database, or servers=N for a service".to_owned());
         }
     };
     let pool = get("pool").unwrap_or_else(|| toml_value("unlimited"));
     let queries = get("queries").unwrap_or_else(|| "1".to_owned());
     let calls = format!(
-        "calls = {{ to = {}, each = {queries}, limit = {pool} }} # after its own work; each: calls of a request; limit: the pool of a server\n",
+        "calls.to = {} # called after the server's own processing\n\
+         calls.each = {queries} # calls per request\n\
+         calls.limit = {pool} # connection pool size per server\n",
         toml_tree::quoted(name)
     );
     let table = toml_tree::format_key(name).into_owned();

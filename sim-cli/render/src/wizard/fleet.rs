@@ -5,13 +5,16 @@ use lbsim_import::ConcurrencyHint;
 use sim_core::config::Scenario;
 
 use super::{Form, dependency, fill_template, policy_name, toml_value};
-use crate::format::number::format_rounded_duration;
+use crate::format::facts::Facts;
+use crate::format::number::{format_rounded_duration, percentage, rate};
+use crate::format::style;
 
 /// The questions about a fleet of ordinary servers.
 pub const FORM: Form<7> = Form {
     name: "fleet",
     optional_keys: &["policy", "nodes.count"],
     generate: |name, answers, rate| generate(name, Answers::new(answers), rate),
+    describe: |scenario, _| describe(scenario),
 };
 
 /// The policies that the current one is compared with, unless they belong to the same proxy.
@@ -58,23 +61,32 @@ impl<'a> Answers<'a> {
 }
 
 /// Describes the service time, the capacity and the utilization of a generated scenario.
-pub fn describe_load(scenario: &Scenario) -> String {
-    let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
-    let overload = if rate > capacity {
-        ": too much for them"
-    } else {
-        ""
-    };
+fn describe(scenario: &Scenario) -> Facts {
+    let (arrivals, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
     let calls = if scenario.dependencies.is_empty() {
         ""
     } else {
-        " and its call"
+        ", including calls to the dependency"
     };
-    format!(
-        "servers that work {} on a request{calls}, on the mean; they can do {capacity:.0} requests/s, and get {:.1} % of that{overload}",
-        format_rounded_duration(scenario.mean_service_ns()),
-        100.0 * rate / capacity
-    )
+    let servers = format!(
+        "{}, with a mean service time of {}{calls}",
+        scenario.server_count(),
+        format_rounded_duration(scenario.mean_service_ns())
+    );
+    let overload = if arrivals > capacity {
+        style::warn(" (overloaded)")
+    } else {
+        String::new()
+    };
+    let load = format!(
+        "{}, or {} utilization{overload}",
+        rate(arrivals),
+        percentage(arrivals / capacity)
+    );
+    Facts::new()
+        .row("Servers", servers)
+        .row("Capacity", rate(capacity))
+        .row("Traffic", load)
 }
 
 /// Returns the concurrency of a server as text. If the user gave a utilization, derives it.
@@ -83,7 +95,7 @@ fn concurrency(name: &str, answers: Answers<'_>) -> Result<String, String> {
         return Ok(answers.concurrency.to_owned());
     };
     if answers.rate.contains('%') {
-        return Err("a rate is needed for that, such as 4200/s".to_owned());
+        return Err("a utilization needs an absolute request rate, such as 4200/s".to_owned());
     }
     // At a concurrency of 1, the offered load equals the number of requests in flight per server.
     let serial = Answers {
@@ -95,7 +107,8 @@ fn concurrency(name: &str, answers: Answers<'_>) -> Result<String, String> {
     match concurrency_from_utilization(in_flight, utilization) {
         Ok(concurrency) => Ok(format!("{concurrency:.0}")),
         Err(LoadTooLight { in_flight }) => Err(format!(
-            "a server has only {in_flight:.2} requests inside on the mean: what else keeps it busy? Write its threads"
+            "the traffic is too low to explain this utilization, with only {in_flight:.2} requests in \
+             flight per server; give the concurrency instead"
         )),
     }
 }
@@ -143,25 +156,23 @@ mod tests {
     #[test]
     fn the_concurrency_is_derived_from_a_utilization() {
         let concurrency = |rate: &str, utilization: &str| {
-            let answers = ["istio", "3", "24", rate, "60ms", utilization, "nothing"];
+            let answers = ["istio", "3", "24", rate, "60ms", utilization, "none"];
             FORM.scenario("web", &answers.map(str::to_owned))
                 .map(|scenario| scenario.servers[0].concurrency)
         };
         // 1,500 req/s * 0.06 s / 24 servers / 0.55 = 6.8
         assert_eq!(concurrency("1500/s", "55%"), Ok(7));
         let too_light = concurrency("15/s", "55%").expect_err("0.04 requests are in flight");
-        assert!(too_light.contains("what else"));
+        assert!(too_light.contains("too low"));
         let no_rate = concurrency("60%", "55%").expect_err("the rate is relative");
-        assert!(no_rate.contains("a rate is needed"));
+        assert!(no_rate.contains("absolute request rate"));
     }
 
     #[test]
     fn the_commented_out_fault_is_valid() {
         let file =
             (FORM.generate)("fleet", &FORM.examples(), None).expect("the examples are valid");
-        let with_fault = file
-            .replace("\n#", "\n")
-            .replace("\n A server", "\n# A server");
+        let with_fault = file.replace("\n# ", "\n## ").replace("\n#", "\n");
         let scenario = Scenario::parse(&with_fault, &[], &|_| Err(String::new())).expect("valid");
         assert_eq!(scenario.faults.len(), 1);
     }

@@ -8,14 +8,14 @@ use lbsim_analysis::wizard::gpu_roofline::{self, EstimateError, GPUS, Gpu};
 /// `ORIGIN: prefill=...,step=...,context=...,memory=...`. The error is a message for the user.
 pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
     let (gpu_count, gpu) = parse_gpus(gpus)?;
-    let config = serde_json::from_str(config).map_err(|error| format!("is no JSON: {error}"))?;
+    let config = serde_json::from_str(config).map_err(|error| format!("invalid JSON: {error}"))?;
     let server = gpu_roofline::estimate(&config, gpu, gpu_count)
         .map_err(|error| describe_error(&error, gpu_count))?;
     let max_model_len = server
         .max_model_len
         .map_or_else(String::new, |tokens| format!(",max_model_len={tokens:.0}"));
     Ok(format!(
-        "estimated for {gpus}; on 2 and 4 H100 that is within 15 %, elsewhere measure it: \
+        "estimated for {gpus} (within 15% on 2 and 4 H100, untested on other GPUs): \
          prefill={:.0}/s,step={:.1}ms,context={:.0}us,memory={:.0}{max_model_len}",
         server.prefill_tokens_per_s, server.step_ms, server.context_us, server.cache_tokens,
     ))
@@ -29,36 +29,40 @@ fn parse_gpus(text: &str) -> Result<(f64, &'static Gpu), String> {
     let name = name.trim_start_matches([' ', 'x', '×']);
     let gpu = GPUS.iter().find(|gpu| gpu.name == name).ok_or_else(|| {
         let known = GPUS.map(|gpu| gpu.name).join(", ");
-        format!("on which GPUs? Write `config.json on 2 h100`; known: {known}")
+        format!("the GPUs are missing or unknown\n  help: write `config.json on 2 h100`\n  note: known: {known}")
     })?;
     Ok((count, gpu))
 }
 
 fn describe_error(error: &EstimateError, gpu_count: f64) -> String {
     const MEASURE: &str =
-        "lbsim cannot work that out; write what you have measured: prefill=...,step=...,memory=...";
+        "\n  help: pass your measurements instead: `prefill=...,step=...,memory=...`";
     match error {
-        EstimateError::MissingKey(key) => format!("has no `{key}`"),
+        EstimateError::MissingKey(key) => format!("the file has no `{key}`"),
         EstimateError::InvalidValue { key, value } => {
-            format!("has {value} as `{key}`, which is no number above 0")
+            format!("`{key}` must be a number above 0, not {value}")
         }
-        EstimateError::MixtureOfExperts => format!("is a mixture of experts: {MEASURE}"),
+        EstimateError::MixtureOfExperts => {
+            format!("cannot estimate a mixture-of-experts model{MEASURE}")
+        }
         EstimateError::PartialAttention => {
-            format!("has layers that do not keep each token in full: {MEASURE}")
+            format!("cannot estimate a model whose layers do not all use full attention{MEASURE}")
         }
         EstimateError::GpuCountOutOfRange => {
-            "write the GPUs of one server, 1 to 8 (vLLM: --tensor-parallel-size); \
-             --servers says how many of these there are"
+            "expected the GPUs of one server, from 1 to 8 (--tensor-parallel-size in vLLM)\n  \
+             help: --servers sets the number of servers"
                 .to_owned()
         }
         EstimateError::IndivisibleHeads { heads } => {
-            format!("has {heads} attention heads, which vLLM cannot divide among {gpu_count} GPUs")
+            format!(
+                "the model has {heads} attention heads, which vLLM cannot divide among {gpu_count} GPUs"
+            )
         }
         EstimateError::OutOfMemory {
             weight_bytes,
             available_bytes,
         } => format!(
-            "has {:.0} GB of weights, and these GPUs have room for {:.0}",
+            "the model has {:.0} GB of weights, but these GPUs have room for only {:.0} GB",
             weight_bytes / 1e9,
             available_bytes / 1e9
         ),

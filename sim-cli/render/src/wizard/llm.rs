@@ -6,12 +6,15 @@ use sim_core::settings::units::parse_duration;
 use sim_core::util::time::seconds;
 
 use super::{Form, NOTHING, fill_template, policy_name, toml_value};
+use crate::format::facts::Facts;
+use crate::format::number::{percentage, rate};
 
 /// The questions about a fleet of LLM servers.
 pub const FORM: Form<10> = Form {
     name: "llm",
     optional_keys: &["policy", "nodes.count"],
     generate,
+    describe,
 };
 
 /// The value of [`ServerProfile::max_model_len`] if the limit is unknown.
@@ -87,16 +90,22 @@ impl<'a> ServerProfile<'a> {
         if !answer.contains('=') {
             let known = MEASURED_SERVERS.map(|server| server.origin).join(", ");
             return Err(format!(
-                "is not known; known: {known}. For any other, download its config.json from Hugging Face and write \
-                 'config.json on 2 h100', or what you have measured: prefill=15928/s,step=15.5ms,memory=320000"
+                "unknown model\n  help: use a measured one: {known}\n  \
+                 help: or download the model's config.json from Hugging Face and pass `config.json on 2 h100`\n  \
+                 help: or pass your measurements: `prefill=15928/s,step=15.5ms,memory=320000`"
             ));
         }
-        let (origin, pairs) = answer.rsplit_once(": ").unwrap_or(("as measured", answer));
+        let (origin, pairs) = answer
+            .rsplit_once(": ")
+            .unwrap_or(("your measurements", answer));
         let mut values = Vec::new();
         for pair in pairs.split(',') {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             if !KEYS.contains(&key.trim()) {
-                return Err(format!("`{key}` is none of {}", KEYS.join(", ")));
+                return Err(format!(
+                    "unknown parameter `{key}`; expected {}",
+                    KEYS.join(", ")
+                ));
             }
             values.push((key.trim(), value.trim()));
         }
@@ -104,7 +113,7 @@ impl<'a> ServerProfile<'a> {
             let last = values.iter().rfind(|(name, _)| *name == key);
             let value = last.map(|(_, value)| *value).or(default);
             value.filter(|value| !value.is_empty()).ok_or_else(|| {
-                format!("{key}= is missing: docs/guides/llm-serving.md says how to measure it")
+                format!("{key}= is missing; docs/guides/llm-serving.md says how to measure it")
             })
         };
         Ok(Self {
@@ -119,29 +128,44 @@ impl<'a> ServerProfile<'a> {
 }
 
 /// Describes the capacity and the utilization of a generated scenario.
-pub fn describe_load(scenario: &Scenario) -> String {
-    let (rate, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
-    format!(
-        "if any server gets any prompt, they can do up to {capacity:.1} requests/s, and get {:.0} % of that; fewer if chats and answers push shared prompts out of memory",
-        100.0 * rate / capacity
-    )
+fn describe(scenario: &Scenario, answers: &[String; 10]) -> Facts {
+    let [.., model, _] = answers;
+    let server = ServerProfile::parse(model).expect("the scenario was generated from this answer");
+    let (arrivals, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
+    let caveat = "It is lower if chats and responses evict shared prefixes from the KV cache.";
+    Facts::new()
+        .row("Servers", scenario.server_count())
+        .row("Model", server.origin)
+        .row(
+            "Capacity",
+            format!(
+                "up to {} if routing ignores the KV cache\n{caveat}",
+                rate(capacity)
+            ),
+        )
+        .row(
+            "Traffic",
+            format!(
+                "{}, or {} of that capacity",
+                rate(arrivals),
+                percentage(arrivals / capacity)
+            ),
+        )
 }
 
-/// Splits an answer such as `150 x 6000` into its two factors. Returns `None` for `nothing`.
+/// Splits an answer such as `150 x 6000` into its two factors. Returns `None` for `none`.
 fn parse_product<'a>(answer: &'a str, example: &str) -> Result<Option<(&'a str, &'a str)>, String> {
     if [NOTHING, "0"].contains(&answer) {
         return Ok(None);
     }
     let Some((count, each)) = answer.split_once(['x', '×']) else {
-        return Err(format!(
-            "needs two parts, such as {example}; or write {NOTHING}"
-        ));
+        return Err(format!("expected a value like `{example}`, or `{NOTHING}`"));
     };
     let (count, each) = (count.trim(), each.trim());
     let is_zero = |factor: &str| factor.trim_end_matches(char::is_alphabetic).parse() == Ok(0.0);
     if is_zero(count) || is_zero(each) {
         return Err(format!(
-            "needs two parts above 0, such as {example}; or write {NOTHING}"
+            "expected two values above 0, like `{example}`, or `{NOTHING}`"
         ));
     }
     Ok(Some((count, each)))
@@ -169,12 +193,12 @@ fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<Str
     if PolicyConfig::resolve(&current).is_none() {
         let known = COMPARED_POLICIES.join(", ");
         return Err(format!(
-            "is not known; write {known}, or another of `lbsim list systems`"
+            "unknown router; use {known}, or another name from `lbsim list policies`"
         ));
     }
     if rate_answer.contains('%') {
         return Err(
-            "is a share, and what servers can do depends on the router; write a rate: 10/s".into(),
+            "expected a rate such as 10/s, because the capacity of LLM servers depends on the router".into(),
         );
     }
     let others = COMPARED_POLICIES
@@ -200,12 +224,11 @@ fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<Str
     let mut reuse_interval_s = shared.map_or(0.0, |_| number_or_zero(documents)) / rate;
     let mut sessions = String::new();
     if let Some((turns, interval)) = chat {
-        let problem =
-            |_| format!("{interval} is no time from one question to the next, such as 30s");
+        let problem = |_| format!("`{interval}` is not a time between turns, such as 30s");
         let interval_s = seconds(parse_duration(interval).map_err(problem)?);
         let (open_chats, turns) = ((rate * interval_s).ceil(), toml_value(turns));
         sessions = format!(
-            "sessions = {{ count = {open_chats}, requests = {turns}, history = true }} # chats that are open, and the questions of one\n"
+            "sessions = {{ count = {open_chats}, requests = {turns}, history = true }} # open chats, and turns per chat\n"
         );
         reuse_interval_s = reuse_interval_s.max(interval_s);
     }
@@ -257,19 +280,20 @@ impl RequestLength {
         } = *self;
         let limit: f64 = max_model_len
             .parse()
-            .map_err(|_| format!("max_model_len={max_model_len} is no number of tokens"))?;
+            .map_err(|_| format!("max_model_len={max_model_len} is not a number of tokens"))?;
         let tokens = shared + turns * (prompt + output);
         if tokens <= limit {
             return Ok(());
         }
         let chat = if turns > 1.0 {
-            format!(", both {turns} times in a --chat")
+            format!(", where both repeat for {turns} turns of --chat")
         } else {
             String::new()
         };
         Err(format!(
-            "the model takes at most {limit} tokens, but a request has {tokens}: --shared {shared}, --prompt {prompt} and \
-             --output {output}{chat}; write fewer tokens, or name a model with a longer context"
+            "a request has {tokens} tokens, but the model accepts at most {limit}\n  \
+             note: it consists of --shared {shared}, --prompt {prompt} and --output {output}{chat}\n  \
+             help: use fewer tokens, or a model with a longer context"
         ))
     }
 }
@@ -286,7 +310,7 @@ mod tests {
         assert_eq!(
             ServerProfile::parse("prefill=9000/s, step=20ms, memory=100000"),
             Ok(ServerProfile {
-                origin: "as measured",
+                origin: "your measurements",
                 prefill: "9000/s",
                 step: "20ms",
                 context: "40us",
@@ -295,12 +319,12 @@ mod tests {
             })
         );
         for (model, expected) in [
-            ("", "is not known"),
+            ("", "unknown model"),
             ("gpt-oss", "qwen3-32b on 2 h100"),
             ("prefill=9/s,step=2ms", "memory= is missing"),
             (
                 "prefill=9/s,step=2ms,memory=9,contxt=1us",
-                "`contxt` is none of",
+                "unknown parameter `contxt`",
             ),
         ] {
             let message = ServerProfile::parse(model).expect_err(model);
@@ -317,7 +341,7 @@ mod tests {
             .expect("the examples are valid");
         assert_eq!((scenario.server_count(), scenario.policies.len()), (8, 8));
         let without_unit = FORM.accept(&mut answers, CHAT, "8 x 30");
-        assert!(without_unit.is_err_and(|message| message.contains("no time")));
+        assert!(without_unit.is_err_and(|message| message.contains("not a time")));
         assert_eq!(FORM.accept(&mut answers, CHAT, "8 x 30s"), Ok(()));
         let text = generate("llm", &answers, Some(6.0)).expect("the answers are valid");
         let text = text.replace("\n# ", "\n## ").replace("\n#", "\n");

@@ -12,8 +12,12 @@ use serde::Deserialize;
 use sim_core::config::{ConfigError, Scenario};
 use sim_core::settings::tables::built_in;
 
+use crate::format::facts::Facts;
+use crate::format::style;
+use crate::format::table::Table;
+
 /// The answer that declines an optional feature, such as a dependency.
-const NOTHING: &str = "nothing";
+const NOTHING: &str = "none";
 
 /// The column, counted from 0, at which trailing comments start in a generated file.
 const COMMENT_COLUMN: usize = 48;
@@ -30,8 +34,10 @@ pub struct Question {
     pub option: String,
     /// A valid answer.
     pub example: String,
-    /// The question as it is shown to the user.
+    /// The prompt.
     pub text: String,
+    /// Further explanation, which is shown above the prompt.
+    pub help: Option<String>,
 }
 
 /// A list of `N` questions, and the way to turn their answers into a scenario file.
@@ -43,6 +49,8 @@ pub struct Form<const N: usize> {
     pub optional_keys: &'static [&'static str],
     /// Generates the text of the scenario file.
     pub generate: Generate<N>,
+    /// Describes the scenario that was generated from these answers.
+    describe: fn(&Scenario, &[String; N]) -> Facts,
 }
 
 impl<const N: usize> Form<N> {
@@ -76,16 +84,71 @@ impl<const N: usize> Form<N> {
         self.scenario("fleet", answers).map(drop)
     }
 
+    /// Describes the file that was written to `path`, and suggests what to do with it.
+    pub fn summary(
+        &self,
+        path: &str,
+        scenario: &Scenario,
+        answers: &[String; N],
+        assumed: &[usize],
+    ) -> String {
+        let questions = self.questions();
+        let assumed = assumed.iter().map(|index| {
+            let Question { option, text, .. } = &questions[*index];
+            format!(
+                "{}: {} (set with {option})",
+                text.to_lowercase(),
+                answers[*index]
+            )
+        });
+        let facts = Facts::new()
+            .row("Wrote", path)
+            .append((self.describe)(scenario, answers))
+            .rows("Assumed", assumed);
+        let commands = [
+            ("run", "compare load-balancing policies"),
+            ("drill", "simulate failure tests and get a recommendation"),
+            ("ui", "explore the scenario in the browser"),
+            ("check", "show the full setup, including defaults"),
+        ];
+        let commands =
+            commands.map(|(name, purpose)| [format!("lbsim {name} {path}"), purpose.to_owned()]);
+        format!(
+            "{facts}\n{}\n{}{}",
+            style::heading("Next steps"),
+            Table::new(["", ""]).indent(2).rows(commands),
+            sizing_hint(scenario, path)
+        )
+    }
+
     /// Generates and parses the scenario. The error describes the first problem.
     pub fn scenario(&self, name: &str, answers: &[String; N]) -> Result<Scenario, String> {
         parse_generated(&(self.generate)(name, answers, None)?)
     }
 }
 
+/// Suggests the command that finds how many servers meet the latency goal. Returns an empty string
+/// if the scenario has no goal.
+fn sizing_hint(scenario: &Scenario, path: &str) -> String {
+    if scenario.workload.goals.is_none() {
+        return String::new();
+    }
+    let (servers, policy) = (scenario.server_count(), scenario.policies[0].name());
+    let mut counts = [1, 2, 3, 4, 6, 8]
+        .map(|quarters| (servers * quarters / 4).max(1).to_string())
+        .to_vec();
+    counts.dedup();
+    format!(
+        "\nTo find how many servers meet the target time to first token:\n  \
+         lbsim compare {path} --by servers.0.count={} --metric goodput_per_s --set policy={policy}\n",
+        counts.join(",")
+    )
+}
+
 /// Parses a generated scenario file. The error describes the first problem.
 fn parse_generated(file: &str) -> Result<Scenario, String> {
     // The parser takes a malformed service time for the name of a file.
-    let no_files = |_: &str| Err("is no time; write 60ms, or mean=60ms,p99=400ms".to_owned());
+    let no_files = |_: &str| Err("expected a time such as 60ms, or mean=60ms,p99=400ms".to_owned());
     Scenario::parse(file, &[], &no_files).map_err(|errors| {
         let ConfigError {
             problem, allowed, ..

@@ -66,15 +66,15 @@ impl BadLine {
 impl fmt::Display for BadLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLong => f.write_str("is longer than 1 MiB"),
+            Self::TooLong => f.write_str("the line is longer than 1 MiB"),
             Self::OutOfOrder { late_ns } => write!(
                 f,
-                "is {late_ns} ns earlier than a line above it; sort the lines by time"
+                "the line is {late_ns} ns older than an earlier one; sort the file by time"
             ),
-            Self::NotJson => f.write_str("is no JSON object"),
-            Self::NoTimestamp => f.write_str("has no time"),
+            Self::NotJson => f.write_str("the line is not a JSON object"),
+            Self::NoTimestamp => f.write_str("the line has no timestamp"),
             Self::TooFewFields { actual, expected } => {
-                write!(f, "has {actual} of {expected} fields")
+                write!(f, "the line has {actual} of {expected} fields")
             }
             Self::InvalidValue {
                 field,
@@ -82,11 +82,14 @@ impl fmt::Display for BadLine {
                 expected,
             } => {
                 let expected = match expected {
-                    ValueKind::Status => "status",
-                    ValueKind::Prompt => "part of a prompt",
+                    ValueKind::Status => "status code",
+                    ValueKind::Prompt => "token count or block hash",
                     ValueKind::Time => "time",
                 };
-                write!(f, "`{field}`: `{value:.60}` is no {expected}")
+                write!(
+                    f,
+                    "`{value:.60}` in field `{field}` is not a valid {expected}"
+                )
             }
         }
     }

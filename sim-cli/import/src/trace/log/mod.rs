@@ -82,7 +82,9 @@ impl FromStr for NamedField {
     /// Parses `PART=NAME` or `PART=NAME:UNIT`, such as `latency=req.latency:us`.
     fn from_str(text: &str) -> Result<Self, String> {
         let part_names = Part::WORDS[..9].join(", ");
-        let form = || format!("write PART=NAME or PART=NAME:UNIT; parts are {part_names}");
+        let form = || {
+            format!("expected FIELD=NAME or FIELD=NAME:UNIT, where FIELD is one of {part_names}")
+        };
         let (part, name) = text.split_once('=').ok_or_else(form)?;
         let part = Part::named(part).ok_or_else(form)?;
         let with_unit = name.rsplit_once(':').map(|(name, text)| (name, unit(text)));
@@ -227,15 +229,15 @@ impl LogFormat {
             lines.insert(0, header);
         }
         let Some(first) = lines.first() else {
-            return Err("is empty".to_owned());
+            return Err("the file is empty".to_owned());
         };
         let summaries = ["1/(1-Percentile)", "Interval_Compressed_Histogram"];
         if lines
             .iter()
             .any(|line| summaries.iter().any(|mark| line.contains(mark)))
         {
-            return Err("has percentiles, and no single requests: give the access log instead, or write them into a scenario: \
-                        lbsim new --service-time p50=42ms,p99=300ms"
+            return Err("the file has percentiles instead of individual requests\n  \
+                        help: import an access log, or use `lbsim new --service-time p50=42ms,p99=300ms`"
                 .to_owned());
         }
         // Decide by majority, because any line may be damaged or come from another program.
@@ -251,7 +253,7 @@ impl LogFormat {
             )
         } else if requests.is_empty() {
             return Err(format!(
-                "is no log that lbsim knows; its first line is `{first:.100}`"
+                "unknown file format\n  note: the first line is `{first:.72}`"
             ));
         } else {
             (builtin_formats::columns(requests), Syntax::Text)
@@ -260,7 +262,10 @@ impl LogFormat {
         let times = lines.iter().filter_map(|line| log.time(line));
         let resolution_ns = times.map(|(_, resolution_ns)| resolution_ns).min();
         log.resolution_ns = resolution_ns.ok_or_else(|| {
-            format!("no time is found in its lines, such as `{first:.100}`; name its field")
+            format!(
+                "no timestamp was found\n  note: the first line is `{first:.72}`\n  \
+                help: name the field with --field time=NAME"
+            )
         })?;
         Ok(log)
     }
@@ -323,7 +328,7 @@ impl LogFormat {
             return "no response times".to_owned();
         };
         let after = if self.syntax == Syntax::Text {
-            " after the time"
+            " after the timestamp"
         } else {
             ""
         };

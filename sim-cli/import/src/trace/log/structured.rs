@@ -207,7 +207,10 @@ pub fn field(name: &str, columns: &[Column], unit_ns: Nanos) -> Result<Field, St
     };
     let (number, inner) = whole.or_else(inner).ok_or_else(|| {
         let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
-        format!("no field `{name}`; there are `{:.500}`", names.join("`, `"))
+        format!(
+            "no field `{name}`; the fields are {:.500}",
+            names.join("`, `")
+        )
     })?;
     Ok(Field {
         inner,
@@ -264,8 +267,8 @@ pub fn log(
         fields[part as usize] = Some(field);
     }
     if syntax == Syntax::Json && fields.iter().flatten().count() == 1 {
-        return Err("has times, and nothing else of requests: snapshots of a status page are none; name a field that requests \
-                    have, as in --field latency=NAME"
+        return Err("the file has timestamps but no other request fields; it may be snapshots of a status page\n  \
+                    help: if it is a request log, name a field with --field latency=NAME"
             .to_owned());
     }
     if syntax == Syntax::Text && program.parts.is_empty() {

@@ -32,9 +32,9 @@ fn every_format_yields_the_same_requests() {
         ("AWS ALB", MICROSECOND, true),
         ("ingress-nginx", SECOND, true),
         ("Traefik", SECOND, true),
-        ("service", MILLISECOND, false),
-        ("service", MICROSECOND, false),
-        ("service", 1, false),
+        ("application", MILLISECOND, false),
+        ("application", MICROSECOND, false),
+        ("application", 1, false),
     ];
     for (Sample { title, lines }, (name, resolution_ns, has_server)) in
         samples().iter().zip(formats)
