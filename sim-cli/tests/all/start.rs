@@ -8,7 +8,7 @@ use bench_harness::files::{self, SCENARIOS};
 use sim_core::config::Scenario;
 use sim_core::metrics::columns::policy_labels;
 
-use crate::sandbox::{ROOT, Sandbox, assert_contains, lbsim};
+use crate::sandbox::{ROOT, Sandbox, lbsim};
 
 const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 
