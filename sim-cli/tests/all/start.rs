@@ -8,7 +8,7 @@ use bench_harness::files::{self, SCENARIOS};
 use sim_core::config::Scenario;
 use sim_core::metrics::columns::policy_labels;
 
-use crate::sandbox::{ROOT, Sandbox, assert_contains, lbsim};
+use crate::sandbox::{ROOT, Sandbox, lbsim};
 
 const SHORT: &str = "--replications 1 --set duration=300ms --set warmup=50ms";
 
@@ -54,21 +54,13 @@ fn a_file_takes_precedence_over_a_sample() {
 
 #[test]
 fn every_sample_has_a_one_line_description() {
-    let (_, list, _) = lbsim(ROOT, "list samples");
-    for folder in ["scenarios", "sweeps"] {
-        for file in crate::sandbox::files(format!("{ROOT}/data/{folder}").as_ref()) {
-            let name = file
-                .file_stem()
-                .expect("a name")
-                .to_string_lossy()
-                .into_owned();
-            let line = list
-                .lines()
-                .find(|line| line.starts_with(&format!("  {name} ")));
-            let length = line.map_or(0, str::len);
-            assert!((45..=115).contains(&length), "{name}: {line:?}");
-        }
+    let examples = lbsim_render::reference::examples();
+    for example in &examples {
+        let length = example.description.len();
+        assert!((20..=100).contains(&length), "{}: {length}", example.name);
     }
+    let count = |name| crate::sandbox::files(&Path::new(ROOT).join("data").join(name)).len();
+    assert_eq!(examples.len(), count("scenarios") + count("sweeps"));
 }
 
 #[test]
@@ -133,14 +125,10 @@ fn each_choice_of_the_tour_can_be_shown() {
 fn new_writes_a_valid_file_and_does_not_overwrite() {
     let sandbox = Sandbox::with_files(&[]);
     let new = "new --servers 40 --concurrency 12 --service-time 60ms --rate 4200/s";
-    assert_contains(
-        &sandbox.stdout(new),
-        &["8000 requests/s", "\n  lbsim run fleet.toml "],
-    );
-    assert_contains(
-        &sandbox.stdout("check fleet.toml"),
-        &["4200 requests/s, 52.5 % of the capacity"],
-    );
+    insta::assert_snapshot!("new_summary", sandbox.stdout(new));
+    let scenario = Scenario::parse(&sandbox.read("fleet.toml"), &[], &|_| Err(String::new()));
+    let scenario = scenario.expect("valid");
+    assert!((scenario.arrivals_per_s() / scenario.capacity_per_s() - 0.525).abs() < 1e-9);
     insta::assert_snapshot!("new", sandbox.read("fleet.toml"));
     for (arguments, code) in [
         (new.to_owned(), 2),

@@ -4,8 +4,10 @@
 pub mod comparison;
 pub mod drill;
 pub mod errors;
+pub mod import;
 pub mod point;
 pub mod run;
+pub mod scenario_schema;
 pub mod selftest;
 pub mod verify;
 
