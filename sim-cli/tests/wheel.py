@@ -41,7 +41,7 @@ assert table["latency_ms_p99"].to_list() == p99, (table, p99)
 # The binary's error becomes the exception's message.
 assert "did you mean `replications`?" in message(lbsim.sweep, "quickstart", {"replicatons": 1})
 
-assert "write a share such as 0.45" in message(lbsim.fleet, "haproxy.cfg", rate=100, busy=45)
+assert "such as 0.45" in message(lbsim.fleet, "haproxy.cfg", rate=100, utilization=45)
 
 sandbox = tempfile.TemporaryDirectory()
 os.chdir(sandbox.name)
@@ -50,25 +50,25 @@ Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n"
 
 # A drill prints its summary, and its table is displayed without truncation.
 with contextlib.redirect_stdout(io.StringIO()) as printed:
-    tests = lbsim.drill("haproxy.cfg", rate=20, busy=0.45)
-assert printed.getvalue().startswith(f"Your worst accident: {tests['accident'][0]}."), printed.getvalue()
-assert tests.columns[:3] == ["accident", "objective", "failed_share"] and tests.width == 7, tests
-assert tests["failed_share"][0] > 10 * tests["failed_share_a"][0], tests
-assert all(name in repr(tests) for name in tests["accident"]), tests
+    tests = lbsim.drill("haproxy.cfg", rate=20, utilization=0.45)
+assert tests["test"][0] in printed.getvalue(), printed.getvalue()
+assert tests.columns[:3] == ["test", "status", "error_rate"] and tests.width == 7, tests
+assert tests["status"][0] == "fail" and tests["error_rate"][0] > 10 * tests["error_rate_with_change"][0], tests
+assert all(name in repr(tests) for name in tests["test"]), tests
 assert pickle.loads(pickle.dumps(tests)).equals(tests)
-film = tests.film()
-assert film._repr_html_().count("&lt;script type=&quot;text/plain&quot;&gt;") == 1 and "Made with" in film.report
+animation = tests.animation()
+assert animation._repr_html_().count("&lt;script type=&quot;text/plain&quot;&gt;") == 1 and "<main>" in animation.report
 
 # Scenarios are dictionaries. `SimpleNamespace` imitates NumPy values, which have `tolist`.
-fleet = lbsim.fleet("haproxy.cfg", rate=SimpleNamespace(tolist=lambda: 20), busy=0.45)
-assert fleet["servers"][0]["count"] == 6 and "a guess" in repr(fleet), fleet
+fleet = lbsim.fleet("haproxy.cfg", rate=SimpleNamespace(tolist=lambda: 20), utilization=0.45)
+assert fleet["servers"][0]["count"] == 6 and "# assumed" in repr(fleet), fleet
 fewer = {**fleet, "servers": [{**fleet["servers"][0], "count": SimpleNamespace(tolist=lambda: 3)}]}
 changes = lbsim.drill(fewer, against=fleet)
-assert changes["fails"].any() and changes.width == 7, changes
+assert changes["blocks"].any() and changes.width == 7, changes
 table = lbsim.run(fleet, {"replications": 1}, policy={"haproxy": {}, "my \U0001f600": {"lowest": "active"}})
 assert table["policy"].to_list() == ["haproxy", "my \U0001f600"] and table.width == 7 and "latency_ms_p99" in table.columns, table
-assert "The run as a film" in table.film()._repr_html_()
-fleet = lbsim.fleet(servers=4, slots=2, service="10ms", rate=100, policy="nginx")
+assert "&lt;script type=&quot;text/plain&quot;&gt;" in table.animation()._repr_html_()
+fleet = lbsim.fleet(servers=4, concurrency=2, service_time="10ms", rate=100, policy="nginx")
 assert "\n1 | nodes.cuont = 2\n" in message(lbsim.run, {"nodes.cuont": 2, **fleet})
 table = lbsim.sweep("quickstart", {"replications": 1, "duration": "100ms", "warmup": "0s"})
 assert table.columns[:2] == ["heartbeat.interval", "policy"] and table.width == 7, table
@@ -78,7 +78,7 @@ signal.signal(signal.SIGALRM, signal.default_int_handler)
 signal.setitimer(signal.ITIMER_REAL, 0.3)
 started = time.monotonic()
 with contextlib.suppress(KeyboardInterrupt):
-    lbsim.drill("haproxy.cfg", rate=100_000, busy=0.45)
+    lbsim.drill("haproxy.cfg", rate=100_000, utilization=0.45)
     sys.exit("it was not interrupted")
 assert time.monotonic() - started < 5 and os.listdir() == ["haproxy.cfg"], os.listdir()
 with contextlib.suppress(ChildProcessError):

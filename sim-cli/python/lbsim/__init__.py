@@ -4,15 +4,15 @@ Each function runs the `lbsim` binary. An interrupt stops it.
 
     import lbsim
 
-    tests = lbsim.drill("haproxy.cfg", rate=1200, busy=0.45)
-    tests.film()
+    tests = lbsim.drill("haproxy.cfg", rate=1200, utilization=0.45)
+    tests.animation()
 
-    fleet = lbsim.fleet("haproxy.cfg", rate=1200, busy=0.45)
+    fleet = lbsim.fleet("haproxy.cfg", rate=1200, utilization=0.45)
     fleet["servers"][0]["count"] = 30
     fleet["policy"]["mine"] = {"lowest": "(active + 1) * latency_ms"}
     lbsim.run(fleet)
 
-A scenario is a file path, a name from `lbsim list samples`, or a dictionary with the keys of a
+A scenario is a file path, a name from `lbsim list examples`, or a dictionary with the keys of a
 scenario file (see `lbsim list keys`). Results are polars data frames, or pandas data frames if
 polars is not installed. They have up to seven columns, unless `columns` is "all" or a list of names.
 """
@@ -40,27 +40,30 @@ PROGRAM = next(file.locate().resolve() for file in files("lbsim") if file.name i
 
 _MAX_COLUMNS = 7
 # Default columns of a run, most important first. Columns without values are skipped.
-_RUN_COLUMNS = "policy verdict success_rate ttft_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilization".split()
+_RUN_COLUMNS = "policy verdict error_rate ttft_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilization".split()
 
 
 def drill(*files, settings={}, policy=None, against=None, columns=None, **arguments):
-    """Runs the failure tests and prints a summary. Returns one row per test, worst first.
+    """Simulates the failure tests and prints a summary. Returns one row per test, worst first.
 
-    files       a scenario, or access logs and a proxy configuration together with `rate`, `busy`
-                and the other arguments of `fleet`
+    files       a scenario, or a proxy configuration and access logs; the latter take `rate`,
+                `utilization` and the other arguments of `fleet`
     against     the scenario or configuration before a change; the rows are then the tests that
-                improved or regressed
+                got worse or better
 
     The other arguments are those of `run`. Columns:
 
-    objective       whether the SLO is met (`holds`), violated (`breaks`) or violated `briefly`
-    failed_share    error rate, from 0 to 1
-    latency_ms_p99  99th percentile latency in milliseconds
-    trouble_s       time in violation of the SLO, in seconds
+    test            the ID of the test, as in `lbsim list tests`
+    status          `pass`, `warn` (the SLO is violated for a few seconds only) or `fail`
+    error_rate      the fraction of requests that failed, from 0 to 1
+    latency_ms_p99  99th percentile latency in milliseconds (`ttft_ms_p99` for LLM servers)
 
-    Columns with the suffix `_a` show the result with the top recommendation. With `against`, the
-    suffixes are `_old` and `_new`, and `fails` is true if only the new version violates the SLO.
-    `table.film()` animates the worst test, and `table.film(1)` the next failing one.
+    The suffix `_with_change` marks the results with the recommended change. With `against`, the
+    suffixes are `_old` and `_new`, and `blocks` is true if the test newly fails, or fails and is
+    required. `columns="all"` adds the description, the time in violation of the SLO, and the
+    alternative changes (`_with_change_2` and so on).
+
+    `table.animation()` plays the worst test, and `table.animation(1)` the next failing one.
     """
     if len(files) > 1 and isinstance(files[-1], dict):
         *files, settings = files
@@ -75,22 +78,22 @@ def drill(*files, settings={}, policy=None, against=None, columns=None, **argume
         result = json.loads(_call("drill", files, "--json", *options))
         report = against is None and page.read_text(encoding="utf-8")
     print(result["text"].replace(str(old), "the old scenario").replace("standard input", "the scenario").rstrip())
-    guesses = [f"{guess['text']} is a guess: {guess['ask']}\n" for guess in result.get("assumed", []) if guess["ask"]]
-    guesses += [f"{guess['text']}: only that is drilled\n" for guess in result.get("assumed", []) if guess["key"] == "policy"]
-    print(*guesses, result.get("notes", "").lstrip(), sep="", end="", file=sys.stderr)
     if report:
-        sides = lambda row: zip(["", "_a", "_b", "_c"], [row["today"], *row["with"]])
-        rows = [{"accident": row["name"], **_metric_columns(sides(row))} for row in result["accidents"]]
-        default_columns = list(rows[0])
+        rows = [_test_row(test, _configurations(test)) for test in result["tests"]]
+        suffixes, first_columns = ["", "_with_change"], ["test"]
     else:
-        sides = lambda row: [("_old", row["old"]), ("_new", row["new"])]
-        rows = [{"accident": row["name"], "fails": row["fails"], **_metric_columns(sides(row))} for row in result["differences"]]
-        default_columns = ["accident", "fails", "objective_new", *sorted(_column_names(rows)[2:], key=lambda name: name[:-4])]
+        changed = [test for test in result["tests"] if test["blocks"] or test["trend"] in ("worse", "better")]
+        sides = lambda test: [("_old", test["old"]), ("_new", test["new"])]
+        rows = [{**_test_row(test, sides(test)), "trend": test["trend"], "blocks": test["blocks"]} for test in changed]
+        suffixes, first_columns = ["_old", "_new"], ["test", "blocks", "status_new"]
+    is_llm = any(row.get("ttft_ms_p99" + suffixes[0]) for row in rows)
+    metrics = ["status"] * bool(report) + ["error_rate", "ttft_ms_p99" if is_llm else "latency_ms_p99"]
+    default_columns = first_columns + [metric + suffix for suffix in suffixes for metric in metrics]
     text = io.StringIO()
     writer = csv.DictWriter(text, _column_names(rows) or default_columns)
     writer.writeheader()
     writer.writerows(rows)
-    return _table(text.getvalue(), dict.fromkeys(default_columns), columns, report and (lambda number=0: Film(report, number)))
+    return _table(text.getvalue(), dict.fromkeys(default_columns), columns, report and (lambda number=0: Animation(report, number)))
 
 
 def fleet(*files, **arguments):
@@ -99,11 +102,12 @@ def fleet(*files, **arguments):
     files       access logs and a proxy configuration, as for `lbsim import`; requests from logs are
                 written to a file in the current directory
     rate        requests per second, if there is no log
-    busy        server utilization from 0 to 1; alternatively `slots`, each server's concurrency
+    utilization mean CPU utilization of the servers, from 0 to 1
+    concurrency workers or threads per server, instead of `utilization`
 
     Without files, the arguments are those of `lbsim new`:
-    `fleet(servers=40, slots=12, service="60ms", rate=4200)`. Every other option of these two
-    commands, such as `backend` or `policy`, is accepted as a keyword argument.
+    `fleet(servers=40, concurrency=12, service_time="60ms", rate=4200)`. Every other option of these
+    two commands, such as `backend` or `policy`, is accepted as a keyword argument.
     """
     if files:
         return Scenario(tomllib.loads(_call("import", files, *_options(arguments))))
@@ -125,21 +129,21 @@ def run(scenario="quickstart", settings={}, out=None, *, policy=None, columns=No
 
     Metrics are means over replications. Columns such as `latency_ms_p99_ci_low` and
     `latency_ms_p99_ci_high` give the 95% confidence interval. `verdict` is `stable`, `failing`,
-    `refusing`, `backlogged` or `overloaded`. `table.film()` animates the best and the worst policy
+    `refusing`, `backlogged` or `overloaded`. `table.animation()` animates the best and the worst policy
     side by side.
     """
     changes = _override_options(settings, policy)
-    # Copy the dictionary, because the caller may modify it before calling `film`.
+    # Copy the dictionary, because the caller may modify it before calling `animation`.
     scenario = tomllib.loads(_to_toml_document(scenario)) if isinstance(scenario, dict) else scenario
 
-    def film():
+    def animation():
         with tempfile.TemporaryDirectory() as folder:
             page = Path(folder, "page.html")
             _call("run", [scenario], "--quiet", "--html", page, *changes)
-            return Film(page.read_text(encoding="utf-8"))
+            return Animation(page.read_text(encoding="utf-8"))
 
     points, _ = _simulate("run", scenario, changes, out)
-    return _table(points, _RUN_COLUMNS, columns, film)
+    return _table(points, _RUN_COLUMNS, columns, animation)
 
 
 def sweep(sweep, settings={}, out=None, *, policy=None, columns=None):
@@ -158,27 +162,27 @@ class Scenario(dict):
     """A scenario dictionary that prints as one dotted key per line."""
 
     def __repr__(self):
-        guessed = {guess["key"]: guess["value"] for guess in self.get("assumptions", [])}
+        assumed = {assumption["key"]: assumption["value"] for assumption in self.get("assumptions", [])}
         rows = list(_flatten({key: value for key, value in self.items() if key != "assumptions"}, lists=True))
         width = max((len(key) for key, _ in rows), default=0)
-        mark = lambda key, value: "  # a guess" if guessed.get(key) == _to_python(value) else ""
+        mark = lambda key, value: "  # assumed" if assumed.get(key) == _to_python(value) else ""
         return "\n".join(f"{key:{width}} = {_to_toml_value(value)}{mark(key, value)}" for key, value in rows)
 
 
-class Film:
+class Animation:
     """An animation that plays in a notebook. `report` holds the complete HTML report."""
 
     def __init__(self, report, number=0):
         self.report = report
         start, body, end = re.split("</?main>", report, maxsplit=2)
-        films = [part for part in re.findall("<section.*?</section>", body, re.DOTALL) if '<script type="text/plain">' in part]
-        if number >= max(len(films), 1):
-            raise IndexError(f"film({number}): the report has only {len(films)}")
+        animations = [part for part in re.findall("<section.*?</section>", body, re.DOTALL) if '<script type="text/plain">' in part]
+        if number >= max(len(animations), 1):
+            raise IndexError(f"animation({number}): the report has only {len(animations)}")
         # If there is no animation, show the report, which explains why.
-        self._page = f"{start}<main>{films[number] if films else body}</main>{end}"
+        self._page = f"{start}<main>{animations[number] if animations else body}</main>{end}"
 
     def __repr__(self):
-        return "A film for notebooks. Elsewhere write its `report` to a file, and open that in a browser."
+        return "An animation for notebooks. Elsewhere, write its `report` to an HTML file and open that."
 
     def _repr_html_(self):
         page = html.escape(self._page)
@@ -220,23 +224,21 @@ def _call(command, files, *options):
                 # The interrupt may have reached only Python, not the child process.
                 process.kill()
                 raise
-        # Exit code 1 without an error message only means that the scenario's assertions failed.
+        # Exit code 1 means that a test failed, which the results show.
         if errors or process.returncode not in (0, 1):
             message = "".join(errors).removeprefix("error: ").rstrip()
-            raise RuntimeError(message or f"lbsim ended with {process.returncode}")
+            raise RuntimeError(message or f"lbsim failed with exit code {process.returncode}")
         return output.read_text(encoding="utf-8")
 
 
 def _options(arguments):
     """Converts keyword arguments to command-line options."""
     arguments = {name: _to_python(value) for name, value in arguments.items() if value is not None}
-    if "busy" in arguments:
-        busy = arguments.pop("busy")
-        if "slots" in arguments:
-            raise ValueError("give busy or slots, not both")
-        if isinstance(busy, str) or not 0 < busy <= 1:
-            raise ValueError(f"busy={busy!r}: write a share such as 0.45, or else slots")
-        arguments["slots"] = f"{100 * busy:g}%"
+    if "utilization" in arguments:
+        utilization = arguments["utilization"]
+        if isinstance(utilization, str) or not 0 < utilization <= 1:
+            raise ValueError(f"utilization must be a number from 0 to 1, such as 0.45, not {utilization!r}")
+        arguments["utilization"] = f"{100 * utilization:g}%"
     if isinstance(arguments.get("rate"), (int, float)):
         arguments["rate"] = f"{arguments['rate']}/s"
     option = lambda name, value: f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}")
@@ -249,10 +251,17 @@ def _override_options(settings, policy):
     return [f"--set={key}={_to_toml_value(value)}" for key, value in settings.items()]
 
 
-def _metric_columns(sides):
-    """Returns the metrics of each (suffix, metrics) pair as columns, with `objective` first."""
-    order = lambda name: name != "objective"
-    return {name + suffix: side[name] for suffix, side in sides for name in sorted(side or {}, key=order)}
+def _configurations(test):
+    """Yields the column suffix and the results of each configuration in a test of a drill."""
+    yield "", test["current"]
+    for number, results in enumerate(test["with_changes"], 1):
+        yield "_with_change" + (f"_{number}" if number > 1 else ""), results
+
+
+def _test_row(test, configurations):
+    """Returns the row of a test. `configurations` has pairs of a column suffix and results."""
+    metrics = {name + suffix: value for suffix, results in configurations for name, value in (results or {}).items()}
+    return {"test": test["id"], "description": test["description"], **metrics}
 
 
 def _column_names(rows):
@@ -263,10 +272,10 @@ def _data_frame_library():
     for name in ["polars", "pandas"]:
         if importlib.util.find_spec(name):
             return importlib.import_module(name)
-    raise ImportError("lbsim gives tables of polars or pandas: install one of them")
+    raise ImportError("lbsim returns data frames: install polars or pandas")
 
 
-def _table(text, default_columns, columns, film):
+def _table(text, default_columns, columns, animation):
     """Parses CSV into a data frame. `default_columns` is ordered by importance."""
     library, rows = _data_frame_library(), list(csv.DictReader(io.StringIO(text)))
     if columns is None:
@@ -277,8 +286,8 @@ def _table(text, default_columns, columns, film):
         table = table[[columns] if isinstance(columns, str) else list(columns)]
     if is_polars:
         table = _untruncated_class(library)(table)
-    if film:
-        table.film = film
+    if animation:
+        table.animation = animation
     return table
 
 

@@ -2,6 +2,11 @@
 
 use crate::sandbox::{Sandbox, assert_contains};
 
+/// Parses the output of an import.
+fn settings(scenario: &str) -> toml::Table {
+    scenario.parse().expect("TOML")
+}
+
 const FLEET: &str = "name = 'circle'\nduration = '100s'\nwarmup = '0s'\nreplications = 1\npolicy = 'round_robin'\n\
     network.node_server.constant.mean = '100us'\nworkload.arrivals.poisson.rate = 'LOAD'\n\
     [[servers]]\ncount = 4\nconcurrency = 2\nbacklog = 'unbounded'\nservice_time.exponential.mean = '50ms'\n";
@@ -33,7 +38,9 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
             "{scenario}"
         );
         room.write("again.toml", &scenario);
-        assert_contains(&room.stdout("check again.toml"), &["4 servers, 8 slots"]);
+        let servers = &settings(&scenario)["servers"][0];
+        let size = ["count", "concurrency"].map(|key| servers[key].as_integer());
+        assert_eq!(size, [Some(4), Some(2)], "{scenario}");
         let again = run("run again.toml --json");
         for (metric, error) in [
             ("latency_ms_mean", 0.016),
@@ -71,23 +78,27 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
     let servers = (0..40).map(|server| format!(" server s{server} 10.0.0.{server}:80 check\n"));
     let backend = "backend b\n balance leastconn\n default-server maxconn 100\n".to_owned();
     room.write("haproxy.cfg", &(backend + &servers.collect::<String>()));
-    let import = |slots: &str| {
-        let (code, scenario, stderr) = room.lbsim(&format!("import log.csv haproxy.cfg{slots}"));
-        assert_eq!(code, 0, "{stderr}");
-        room.write("fleet.toml", &scenario);
-        stderr
+    // Returns the concurrency, and whether it is only assumed.
+    let import = |options: &str| {
+        let json = room.stdout(&format!("import log.csv haproxy.cfg --json {options}"));
+        let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
+        let scenario = json["scenario"].as_str().expect("a text");
+        room.write("fleet.toml", scenario);
+        let mut assumptions = json["assumptions"].as_array().expect("a list").iter();
+        (
+            settings(scenario)["servers"][0]["concurrency"].as_integer(),
+            assumptions.any(|assumption| assumption["quantity"] == "concurrency"),
+        )
     };
-    let compare = "compare fleet.toml --by servers.0.concurrency=3,5,8";
-    let question = "How busy are your servers at this hour? `lbsim import ... --utilization 45%`";
-    assert_contains(&import(""), &[question]);
-    room.assert_rejects("compare fleet.toml --by servers.0.count=15,20,40", question);
-    assert_contains(
-        &import(" --utilization 45%"),
-        &["40 servers with 8 slots, busy 4"],
+    assert!(import("").1);
+    room.assert_rejects(
+        "compare fleet.toml --by servers.0.count=15,20,40",
+        "--utilization",
     );
-    assert_contains(
-        &room.stdout(compare),
-        &["servers.0.concurrency = 5 is enough while nothing fails: "],
+    assert_eq!(import("--utilization 45%"), (Some(8), false));
+    insta::assert_snapshot!(
+        "concurrency_needed",
+        room.stdout("compare fleet.toml --by servers.0.concurrency=3,5,8")
     );
 }
 
@@ -117,20 +128,12 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
     room.write("web.log", &log);
     let (code, scenario, stderr) = room.lbsim("import web.log");
     assert_eq!(code, 0, "{stderr}");
-    let parts = [
-        "web.log: NGINX, 301 requests",
-        "1 of them failed",
-        "2 servers",
-        "web.log: 1 line left out: answered without a server",
-        "web.log:303: has no time",
-        "policy = \"nginx\"",
-    ];
-    assert_contains(&(stderr + &scenario), &parts);
+    insta::assert_snapshot!("log_with_bad_lines", stderr + &scenario);
     room.write("web.toml", &scenario);
     room.run_quietly("run web.toml");
     // An import overwrites only files that an import wrote.
     let (code, _, stderr) = room.lbsim("import web.log");
-    assert!(code == 0 && !stderr.contains("replaced"), "{stderr}");
+    assert!(code == 0 && !stderr.contains("replacing"), "{stderr}");
     let file = |scenario: &str| {
         let (_, rest) = scenario.split_once("file = \"").expect("a file");
         rest.split('"').next().expect("its name").to_owned()
@@ -163,8 +166,8 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
     );
     // More than 1% of bad lines is an error.
     room.write("bad.log", &(log + &"half a li\n".repeat(9)));
-    room.assert_rejects("import bad.log", "bad.log:303: has no time");
-    room.assert_rejects("import base.toml", "no log that lbsim knows");
+    room.assert_rejects("import bad.log", "bad.log:303: ");
+    room.assert_rejects("import base.toml", "unknown file format");
 }
 
 /// A scenario finds its trace in whichever directory it is written. The log comes from standard

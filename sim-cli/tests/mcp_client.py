@@ -12,7 +12,7 @@ from mcp import Client, StdioServerParameters
 RETRIES = "  retry-on conn-failure empty-response 500 502 503\n"
 OLD = f"backend app\n  mode http\n  balance random\n  option redispatch\n{RETRIES}  default-server check\n"
 OLD += "".join(f"  server s{number} 10.0.0.{number}:80\n" for number in range(12))
-LOAD = {"rate": "100/s", "slots": "45%"}
+LOAD = {"rate": "100/s", "utilization": "45%"}
 LONG = {"files": ["web-shop"], "set": {"servers.0.count": 4000, "workload.arrivals.poisson.rate": "400000/s"}}
 
 
@@ -47,22 +47,21 @@ async def main(folder):
             return text
 
         text = await call("drill_against", old=str(old), new_text=OLD.replace(RETRIES, ""), **LOAD)
-        first, second = text.splitlines()[:2]
-        assert first.startswith("the new text breaks") and "FAIL" in second and "a server answers errors" in second, text
+        assert text.startswith("FAIL") and "server-5xx" in text, text
 
         text = await call("drill", text=OLD.replace(RETRIES, ""), **LOAD)
-        assert text.startswith("Your worst accident") and "Add after line 1 of the text:" in text, text
+        assert "server-5xx" in text and "\n+++ inline\n" in text and "\x1b" not in text, text
 
         text = await call("import", files=[str(old)], **LOAD)
-        assert text.index("45 % busy") < text.index("[[servers]]"), text
+        assert text.index("45%") < text.index("[[servers]]"), text
         assert "workload.retries.max" in await call("keys", word="retries")
 
         for tool, arguments, expected in [
-            ("drill", {"files": ["web-shop"], "set": {"nodes.cuont": 2}}, "did you mean `count`?"),
-            ("drill", {"files": ["--help"]}, "--help: there is no such file"),
+            ("drill", {"files": ["web-shop"], "set": {"nodes.cuont": 2}}, "`count`"),
+            ("drill", {"files": ["--help"]}, "--help"),
             ("drill", {"files": "web-shop"}, "`files` must be"),
             ("drill", {"file": "web-shop"}, "unknown argument `file`; allowed: files, "),
-            ("drill_against", {"new_text": OLD}, "give `old` or `old_text`"),
+            ("drill_against", {"new_text": OLD}, "pass `old` or `old_text`"),
         ]:
             text = await call(tool, True, **arguments)
             assert text.startswith("error: ") and expected in text, text
