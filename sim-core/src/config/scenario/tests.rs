@@ -65,6 +65,7 @@ fn misplaced_top_level_key_gets_a_hint() {
 fn cases_parse_or_give_one_error_for_their_key() {
     let tables: BTreeMap<String, Vec<Vec<String>>> =
         toml::from_str(include_str!("cases.toml")).expect("rows of texts");
+    let mut mismatches = Vec::new();
     for (base, row) in tables
         .iter()
         .flat_map(|(base, rows)| rows.iter().map(move |r| (base, r)))
@@ -85,7 +86,7 @@ fn cases_parse_or_give_one_error_for_their_key() {
                 let again = parse(&written).map(|again| again.to_toml());
                 assert_eq!(again.as_ref(), Ok(&written), "{row:?}");
                 let is_expected = last.starts_with(expected) || written.contains(expected);
-                assert!(is_expected, "{row:?}: {last}\n{written}");
+                mismatches.extend((!is_expected).then(|| format!("{row:?}: {last}\n{written}")));
                 continue;
             }
             Err(errors) => errors,
@@ -95,7 +96,9 @@ fn cases_parse_or_give_one_error_for_their_key() {
             let fix = error.fix.as_deref().unwrap_or_default();
             error.key == key && (error.problem.contains(problem) || fix.contains(problem))
         };
-        assert!(errors.iter().any(is_expected), "{row:?}: {errors:#?}");
+        if !errors.iter().any(is_expected) {
+            mismatches.push(format!("{row:?}: {errors:?}"));
+        }
         // Other parts of the file depend on these keys, so they can cause further errors.
         let can_cascade = matches!(changes[0].0, "policy" | "servers" | "duration");
         assert!(errors.len() == 1 || can_cascade, "{row:?}: {errors:#?}");
@@ -124,6 +127,7 @@ fn cases_parse_or_give_one_error_for_their_key() {
             );
         }
     }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
@@ -229,7 +233,7 @@ fn deep_nesting_is_an_error_not_a_stack_overflow() {
     for bad in ["", ".", "a..b", "a.\"b", "a.b.c.d.e.f.g.h.i.j.k.l.m"] {
         assert_eq!(
             parse_with(MINIMAL, &[(bad, "1")]).expect_err(bad)[0].problem,
-            "not a key"
+            "is not a valid key"
         );
     }
 }
