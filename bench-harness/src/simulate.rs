@@ -339,10 +339,11 @@ impl<'a> Task<'a> {
 /// ended or when their load balancer crashed do not count as failures.
 pub fn is_without_failures(result: &RunResult) -> bool {
     let servers = result.servers.iter();
-    let failed = servers
-        .map(|s| s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed + s.breakdowns);
+    let failed = servers.map(|s| {
+        s.full + s.lost + s.shed + s.cancelled + s.arrived_dead + s.failed + s.overload_crashes
+    });
     let nodes = result.nodes.iter();
-    let abandoned = nodes.map(|node| node.extra_attempts.attempts_timed_out + node.answers_cut);
+    let abandoned = nodes.map(|node| node.extra_attempts.attempts_timed_out + node.responses_cut);
     // If no server lost a request, then `Lost` can only come from a load balancer that crashed.
     let benign =
         [Outcome::Ok, Outcome::InFlight, Outcome::Lost].map(|outcome| result.total.count(outcome));

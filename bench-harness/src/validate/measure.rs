@@ -38,9 +38,9 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("waited", |run, _| {
         run.result.waited as f64 / run.result.served as f64
     }),
-    ("answered", |run, _| run.fraction(Outcome::Ok)),
-    ("unanswered", |run, _| 1.0 - run.fraction(Outcome::Ok)),
-    ("answered_within", answered_within_s),
+    ("succeeded", |run, _| run.fraction(Outcome::Ok)),
+    ("failed", |run, _| 1.0 - run.fraction(Outcome::Ok)),
+    ("succeeded_within", succeeded_within_s),
     ("refused", |run, _| refused(run)),
     ("accounted", |run, _| {
         run.fraction(Outcome::Ok) + refused(run)
@@ -138,7 +138,7 @@ fn sojourn(run: &RunView<'_>, quantile: f64) -> f64 {
 }
 
 /// Returns the fraction of the measured requests that got a response within `limit_s` seconds.
-fn answered_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
+fn succeeded_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
     let limit_ns = (limit_s * SECOND as f64) as u64;
     let histogram = run.result.latency.to_hdr();
     let within = histogram
@@ -209,7 +209,7 @@ fn detections_s(run: &RunView<'_>) -> Vec<f64> {
     times
 }
 
-/// Returns the time from each crash of a member to the first unanswered probe, in whole probe
+/// Returns the time from each crash of a member to the first failed probe, in whole probe
 /// intervals starting at 1. The suspicion follows one interval after that probe.
 fn periods_to_suspicion(run: &RunView<'_>) -> Vec<f64> {
     let times_ns = run.result.membership.first_suspicion_ns.iter();

@@ -39,7 +39,7 @@ fn small_errors_are_detected() {
             "mmc-c1-r0.5",
             "capacity_gate = false",
             one_error_in_10_000,
-            "answered",
+            "succeeded",
         ),
         (
             "mmc-c1-r0.5",

@@ -105,7 +105,7 @@ settings! {
         "on" => on: Vec<FailureKind> = default_retry_on(attempt_timeout_ns.is_some()),
             WithRangeText("a list of refused, lost, failed, timed_out, full", ListOf(OneOf)),
             "refused, lost, failed, full; with attempt_timeout timed_out too";
-        /// Servers that a retry avoids. `nobody`: none. `last`: the server of the last attempt,
+        /// Servers that a retry avoids. `none`: no server. `last`: the server of the last attempt,
         /// unless it is the only one. `tried`: all servers already tried. `others`: all but the
         /// last, so the retry goes to the same server.
         "avoid" => avoid: Avoid = Avoid::Last, OneOf;
@@ -146,7 +146,7 @@ settings! {
     #[derive(Copy, Eq)]
     pub enum Avoid {
         /// None. The policy may select the same server again.
-        "nobody" => Nothing;
+        "none" => Nothing;
         /// The server of the last attempt.
         "last" => Last;
         /// Every server that received the request. If no other is left, the request fails.

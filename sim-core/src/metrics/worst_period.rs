@@ -285,11 +285,7 @@ mod tests {
                 bin.counts.by_outcome = [1_000 - failed, 0, 0, 0, failed, 0, 0, 0];
             }
             let at = |expected: (u64, u64)| expected.0 * SECOND / 10..expected.1 * SECOND / 10;
-            assert_eq!(
-                find_worst_period(&scenario, &[&run]),
-                None,
-                "nothing happens"
-            );
+            assert_eq!(find_worst_period(&scenario, &[&run]), None, "no fault");
             let faulty = Scenario {
                 chaos: Some(ChaosConfig::default()),
                 ..scenario.clone()

@@ -264,7 +264,7 @@ pub struct ServerResult {
     /// least `busy_ns`.
     pub slot_ns: u128,
     /// Number of crashes caused by overload.
-    pub breakdowns: u64,
+    pub overload_crashes: u64,
     /// Downtime after overload crashes in the measurement window.
     pub overload_downtime_ns: Nanos,
     /// The part of `busy_ns` spent on attempts that were later canceled.
@@ -328,7 +328,7 @@ pub struct NodeResult {
     /// Heartbeats received.
     pub reports: u64,
     /// Awaited responses that a network partition kept from arriving.
-    pub answers_cut: u64,
+    pub responses_cut: u64,
     /// Load probes sent.
     pub probes: u64,
     /// Load signals received, excluding those attached to responses.
@@ -371,7 +371,7 @@ pub struct ExtraAttempts {
     pub cancels: u64,
     /// Successful responses that arrived after the load balancer had stopped waiting. The fast path
     /// for simple scenarios does not count them.
-    pub unawaited: u64,
+    pub late_responses: u64,
     /// Service time spent on those late responses in the measurement window.
     pub wasted_ns: u128,
 }

@@ -30,11 +30,11 @@ settings! {
         /// by utilization, from the servers' load reports.
         "weights" => are_reported: bool = false,
             Words(&[("configured", false), ("reported", true)]);
-        /// How servers send load reports if `weights = "reported"`. `answers`: with each response.
+        /// How servers send load reports if `weights = "reported"`. `responses`: with each response.
         /// `heartbeats`: with each heartbeat, which also covers servers without traffic but is less
         /// fresh.
         "load_reports" => with_heartbeats: bool = false,
-            Words(&[("answers", false), ("heartbeats", true)]);
+            Words(&[("responses", false), ("heartbeats", true)]);
         /// Time after a server's first load report before its reported weight is used. Until then,
         /// it has an average weight.
         "blackout_period" => blackout_ns: Nanos = 10 * SECOND, TIME;

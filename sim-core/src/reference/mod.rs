@@ -499,7 +499,7 @@ impl Reference<'_> {
                     return node.count_late_response(status, attempt.served_ns);
                 };
                 if links.is_blocked_to_node(sent.server.0, attempt.node) {
-                    node.counters.answers_cut += 1;
+                    node.counters.responses_cut += 1;
                     return;
                 }
                 node.respond(attempt.request, &sent, status, events);

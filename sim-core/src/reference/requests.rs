@@ -185,7 +185,7 @@ impl Node<'_> {
     /// Counts a successful response to an abandoned attempt as wasted work.
     pub fn count_late_response(&mut self, status: Status, served_ns: Nanos) {
         if status == Status::Ok && self.setup.has_advanced_clients {
-            self.counters.extra_attempts.unawaited += 1;
+            self.counters.extra_attempts.late_responses += 1;
             self.counters.extra_attempts.wasted_ns += u128::from(served_ns);
         }
     }

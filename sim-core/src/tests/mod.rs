@@ -79,7 +79,7 @@ impl TraceSource for InMemoryTrace {
 const QUICK: [(&str, &str); 11] = [
     ("options", "least_request"),
     ("gossip", "lowest_latency"),
-    ("trouble", "adaptive"),
+    ("faulty", "adaptive"),
     ("hedging", "two_choices"),
     ("hot-keys", "maglev"),
     ("metastable-retries", "budget"),
@@ -87,7 +87,7 @@ const QUICK: [(&str, &str); 11] = [
     ("no-server-queue", "two_choices"),
     ("quickstart", "round_robin"),
     ("trace-functions", "random"),
-    ("trouble", "prequal"),
+    ("faulty", "prequal"),
 ];
 
 /// Checks a few result digests, or all of them if `LBSIM_DIGESTS` is set, as in `cargo xtask

@@ -14,7 +14,7 @@ fn attempts_sent(result: &RunResult) -> f64 {
 }
 
 fn last_tier(result: &RunResult) -> &RunResult {
-    result.dependencies.last().expect("a fleet behind")
+    result.dependencies.last().expect("a dependency")
 }
 
 /// Attempts sent to the last tier per client request.

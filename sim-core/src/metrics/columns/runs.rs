@@ -220,14 +220,14 @@ metrics! {
     /// Successful responses in the whole run that arrived when they were no longer needed. Known
     /// only if clients do more than wait and retry immediately.
     "late_responses_total" => LateResponsesTotal: "responses", less =
-        tracks_waste(s, r).then(|| nodes(r, |node| node.extra_attempts.unawaited));
+        tracks_waste(s, r).then(|| nodes(r, |node| node.extra_attempts.late_responses));
     /// Share of the window's service time that was spent on responses that were no longer needed,
     /// or on canceled attempts. Known whenever `late_responses_total` is.
     "wasted_share" => WastedShare: "share", less = {
-        let unawaited = nodes(r, |node| node.extra_attempts.wasted_ns);
+        let late_responses = nodes(r, |node| node.extra_attempts.wasted_ns);
         let cancelled = servers(r, |server| u128::from(server.cancelled_ns));
         let busy = servers(r, |server| server.busy_ns);
-        tracks_waste(s, r).then(|| ratio(unawaited + cancelled, busy))?
+        tracks_waste(s, r).then(|| ratio(late_responses + cancelled, busy))?
     };
     /// Attempts of the whole run that found their server down.
     "dispatched_dead_total" => DispatchedDeadTotal: "attempts", less = servers(r, |server| server.arrived_dead);
@@ -238,9 +238,9 @@ metrics! {
     /// Attempts of the whole run that a partition kept from reaching their server.
     "dispatched_cut_total" => DispatchedCutTotal: "attempts" = r.cut_off;
     /// Awaited responses of the whole run that a partition kept from reaching their node.
-    "responses_cut_total" => ResponsesCutTotal: "responses" = nodes(r, |node| node.answers_cut);
+    "responses_cut_total" => ResponsesCutTotal: "responses" = nodes(r, |node| node.responses_cut);
     /// Server crashes caused by too many requests.
-    "overload_crashes_total" => OverloadCrashesTotal: "crashes", less = servers(r, |server| server.breakdowns);
+    "overload_crashes_total" => OverloadCrashesTotal: "crashes", less = servers(r, |server| server.overload_crashes);
     /// Responses that were preempted because their server's memory was full. The server processes
     /// the prompt again later.
     "preemptions_total" => PreemptionsTotal: "attempts", less = servers(r, |server| server.put_back);

@@ -14,7 +14,7 @@ impl EventServer {
     /// Crashes the server from overload, and schedules its restart `restart_ns` later.
     pub(super) fn crash_from_overload(&mut self, cx: &mut Context<'_>, restart_ns: Nanos) {
         self.drop_all_attempts(cx, false);
-        self.result.breakdowns += 1;
+        self.result.overload_crashes += 1;
         self.overload_crash_ns = Some(cx.at_ns);
         cx.queue.overload_crashes.push((ServerId(self.id), false));
         if cx.at_ns + restart_ns < cx.setup.after_end_ns() {

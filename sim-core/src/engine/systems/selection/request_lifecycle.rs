@@ -136,12 +136,12 @@ impl BalancerStep<'_, dyn Policy> {
             if status == Status::Ok && self.setup.has_advanced_clients {
                 self.counters.extra_attempts.wasted_ns +=
                     u128::from(self.service_time(response).service_ns);
-                self.counters.extra_attempts.unawaited += 1;
+                self.counters.extra_attempts.late_responses += 1;
             }
             return;
         };
         if self.links.is_blocked_to_node(attempt.server.0, self.id) {
-            self.counters.answers_cut += 1;
+            self.counters.responses_cut += 1;
             return;
         }
         self.health.on_attempt_end(
