@@ -55,14 +55,14 @@ pub fn check(run: &RunView<'_>) {
         ),
         (
             servers.all(|(server, slots)| server.busy_ns <= slots * window_ns),
-            "slots limit the busy time",
+            "the concurrency limits the busy time",
         ),
         (
             result
                 .series
                 .iter()
                 .all(|bin| u128::from(bin.active) <= all_slots),
-            "slots limit the load",
+            "the concurrency limits the load",
         ),
     ] {
         assert!(holds, "not true in {}: {rule}", scenario.name);

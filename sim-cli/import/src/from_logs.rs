@@ -288,7 +288,7 @@ impl LogSummary {
         let ConcurrencyEstimate {
             model, is_known, ..
         } = estimate;
-        let (mut notes, mut warnings, slots) = (logs.notes, logs.warnings, model.slots);
+        let (mut notes, mut warnings, concurrency) = (logs.notes, logs.warnings, model.slots);
         let mut assumptions = Vec::new();
         let (span_ns, count) = (requests.span_ns().max(1), requests.count);
         let percent = |share: f64| format!("{:.1}%", 100.0 * share);
@@ -337,10 +337,10 @@ impl LogSummary {
                 } else {
                     ""
                 };
-                let utilization = percent(per_server / f64::from(slots) / speed);
-                format!("a concurrency of {slots}{shared} and {utilization} utilization")
+                let utilization = percent(per_server / f64::from(concurrency) / speed);
+                format!("a concurrency of {concurrency}{shared} and {utilization} utilization")
             } else {
-                format!("{per_server:.2} requests in flight on average and {slots} at most")
+                format!("{per_server:.2} requests in flight on average and {concurrency} at most")
             };
             notes.push(format!("Servers: {servers}, each with {load}").into());
             let times = describe_times(&requests.service_times);
@@ -376,9 +376,10 @@ impl LogSummary {
             } else {
                 let help = estimate.likely_slots.map_or_else(
                     || "check the number of workers or threads per server".to_owned(),
-                    |slots| format!("--concurrency {slots} fits the logs better"),
+                    |concurrency| format!("--concurrency {concurrency} fits the logs better"),
                 );
-                let warning = format!("a concurrency of {slots} does not fit the logs: {check}");
+                let warning =
+                    format!("a concurrency of {concurrency} does not fit the logs: {check}");
                 warnings.push(Diagnostic::from(warning).with_help(help));
             }
         }

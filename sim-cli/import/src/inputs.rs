@@ -104,7 +104,7 @@ impl Manifests {
         join_truncated(&names)
     }
 
-    /// Returns the file and the line for a line of the configuration `name`, which may or may not
+    /// Returns the file and the line for `line` in the configuration `name`, which may or may not
     /// be these manifests.
     fn locate_in(&self, name: &str, line: usize) -> Location {
         let in_manifest = self.locate(line).filter(|_| name == self.name());

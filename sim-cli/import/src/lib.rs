@@ -189,7 +189,7 @@ pub struct ImportedScenario {
     pub settings: Table,
     /// What was read from the files, one sentence each.
     pub notes: Vec<Diagnostic>,
-    /// What lbsim does not model or what looks wrong. Each names the line or the key to edit.
+    /// What lbsim does not model or what looks wrong.
     pub warnings: Vec<Diagnostic>,
     /// The values that had to be assumed.
     pub assumptions: Vec<Assumption>,

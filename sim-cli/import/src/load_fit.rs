@@ -35,7 +35,7 @@ impl FromStr for Rate {
 /// A server model that fits the known request rate and utilization.
 #[derive(Clone, Copy, Debug)]
 pub struct FittedServer {
-    slots: f64,
+    concurrency: f64,
     service_s: f64,
 }
 
@@ -60,17 +60,17 @@ impl ImportedScenario {
         let in_use =
             server_groups(&mut self.settings).filter(|group| !group.contains_key("priority"));
         let size = |group: &Table| {
-            let slots = group
+            let concurrency = group
                 .get("concurrency")
                 .and_then(Value::as_integer)
                 .unwrap_or(1);
-            (group_size(group) as f64, slots as f64)
+            (group_size(group) as f64, concurrency as f64)
         };
         let in_use: Vec<(f64, f64)> = in_use.map(|group| size(group)).collect();
         let servers = in_use.iter().map(|(count, _)| count).sum::<f64>().max(1.0);
         let max_slots = in_use
             .iter()
-            .map(|(_, slots)| *slots)
+            .map(|(_, concurrency)| *concurrency)
             .reduce(f64::min)
             .unwrap_or(1.0);
         let (utilization, is_stated) = match (options.slots, target) {
@@ -80,25 +80,29 @@ impl ImportedScenario {
             }
             _ => (DEFAULT_UTILIZATION, false),
         };
-        let slots = match options.slots {
-            Some(ConcurrencyHint::Slots(slots)) => f64::from(slots),
+        let concurrency = match options.slots {
+            Some(ConcurrencyHint::Slots(concurrency)) => f64::from(concurrency),
             _ => (rate * DEFAULT_SERVICE_S / servers / utilization)
                 .round()
                 .clamp(1.0, max_slots),
         };
         // Exceed the default service time only if a utilization from the user requires it.
-        let service_s = (utilization * slots * servers / rate).min(if is_stated {
+        let service_s = (utilization * concurrency * servers / rate).min(if is_stated {
             f64::MAX
         } else {
             DEFAULT_SERVICE_S
         });
-        let FittedServer { slots, service_s } = *self
-            .fitted
-            .insert(options.fitted.unwrap_or(FittedServer { slots, service_s }));
+        let FittedServer {
+            concurrency,
+            service_s,
+        } = *self.fitted.insert(options.fitted.unwrap_or(FittedServer {
+            concurrency,
+            service_s,
+        }));
         let service_us = (service_s * 1e6).round().max(1.0) as u64;
         let service_time = format_duration(service_us.saturating_mul(1_000));
         for group in server_groups(&mut self.settings) {
-            group.insert("concurrency".to_owned(), (slots as i64).into());
+            group.insert("concurrency".to_owned(), (concurrency as i64).into());
             set(
                 group,
                 "service_time.exponential.mean",
@@ -109,9 +113,9 @@ impl ImportedScenario {
             self.remove_assumption(CAPACITY_KEY);
         }
         let note = format!(
-            "Load: {} req/s at {:.0}% utilization, with a concurrency of {slots} and a service time of {}",
+            "Load: {} req/s at {:.0}% utilization, with a concurrency of {concurrency} and a service time of {}",
             group_digits(rate.round() as u64),
-            100.0 * rate * service_s / servers / slots,
+            100.0 * rate * service_s / servers / concurrency,
             format_rounded_duration(service_s * 1e9)
         );
         self.notes.push(note.into());

@@ -365,13 +365,14 @@ impl Logs {
             ));
         }
         let valid_ns = from_ns.saturating_sub(bulk_ns)..=to_ns.saturating_add(bulk_ns);
-        let slots = if let Some(ConcurrencyHint::Slots(slots)) = hint {
-            Some(slots)
+        let concurrency = if let Some(ConcurrencyHint::Slots(concurrency)) = hint {
+            Some(concurrency)
         } else {
             None
         };
         let spans = if busiest.is_empty() { recent } else { busiest };
-        let mut estimate = service_time::estimate_concurrency(spans, self.resolution_ns, slots);
+        let mut estimate =
+            service_time::estimate_concurrency(spans, self.resolution_ns, concurrency);
         // The base name of `logs/access.log.1.gz` is `access`.
         let name = self.name.rsplit(['/', '\\']).next().unwrap_or_default();
         let name = name
@@ -399,8 +400,8 @@ impl Logs {
         if let (Some(ConcurrencyHint::Utilization(busy)), Some(in_service)) =
             (hint, requests.mean_in_service())
         {
-            let slots = in_service / servers as f64 / busy;
-            if slots < MIN_SLOTS {
+            let concurrency = in_service / servers as f64 / busy;
+            if concurrency < MIN_SLOTS {
                 return Err(format!(
                     "{} has too little traffic to explain --utilization {:.0}%\n  \
                      note: together they imply a concurrency of less than 1 request per server\n  \
@@ -411,12 +412,13 @@ impl Logs {
             }
             // If no request had to wait, only the utilization reveals the concurrency.
             if !estimate.is_known {
-                ((estimate.model.slots, speed), estimate.is_known) = (round_slots(slots), true);
-            } else if estimate.model.slots != round_slots(slots).0 {
+                ((estimate.model.slots, speed), estimate.is_known) =
+                    (round_slots(concurrency), true);
+            } else if estimate.model.slots != round_slots(concurrency).0 {
                 let measured = estimate.model.slots;
                 let warning = format!(
                     "using a concurrency of {measured}, which the queueing in the logs shows; \
-                     --utilization {:.0}% would imply {slots:.1}",
+                     --utilization {:.0}% would imply {concurrency:.1}",
                     100.0 * busy
                 );
                 self.warnings.push(warning.into());

@@ -62,9 +62,9 @@ struct Times {
 
 /// Returns the mean queueing delay as a multiple of the service time, by the approximation for
 /// M/M/c queues in Sakasegawa (1977).
-fn relative_wait(slots: f64, busy: f64) -> f64 {
-    busy.powi(((2.0 * (slots + 1.0)).sqrt() - 1.0).round() as i32)
-        / (slots * (1.0 - busy).max(0.01))
+fn relative_wait(concurrency: f64, busy: f64) -> f64 {
+    busy.powi(((2.0 * (concurrency + 1.0)).sqrt() - 1.0).round() as i32)
+        / (concurrency * (1.0 - busy).max(0.01))
 }
 
 /// A program that exports Prometheus metrics: an entry of `metrics.toml`, which describes the
@@ -496,39 +496,39 @@ impl Metrics {
             let stated = options
                 .slots
                 .or((busy > 0.0).then_some(ConcurrencyHint::Utilization(busy)));
-            let (slots, speed) = match stated
+            let (concurrency, speed) = match stated
                 .or(target)
                 .unwrap_or(ConcurrencyHint::Utilization(DEFAULT_UTILIZATION))
             {
-                ConcurrencyHint::Slots(slots) => (slots, 1.0),
+                ConcurrencyHint::Slots(concurrency) => (concurrency, 1.0),
                 ConcurrencyHint::Utilization(busy) => {
-                    let (percent, slots) = ((100.0 * busy).round(), in_flight / busy);
+                    let (percent, concurrency) = ((100.0 * busy).round(), in_flight / busy);
                     let source = if stated.is_some() { "" } else { " (assumed)" };
                     notes.push(format!(
                         "Servers: {in_flight:.2} requests in flight at {percent}% utilization{source} \
-                         imply a concurrency of {slots:.1}"
+                         imply a concurrency of {concurrency:.1}"
                     ));
                     if stated.is_none() {
                         assumptions.push(Assumption::new(CAPACITY_KEY, UTILIZATION_HINT));
-                    } else if slots < MIN_SLOTS {
+                    } else if concurrency < MIN_SLOTS {
                         assumptions.push(Assumption::new(CAPACITY_KEY, BACKGROUND_LOAD_HINT));
                     }
-                    if slots < MIN_SLOTS {
+                    if concurrency < MIN_SLOTS {
                         (1, 1.0)
                     } else {
-                        round_slots(slots)
+                        round_slots(concurrency)
                     }
                 }
             };
-            server.insert("concurrency".to_owned(), i64::from(slots).into());
+            server.insert("concurrency".to_owned(), i64::from(concurrency).into());
             if !is_default_speed(speed) {
                 server.insert("speed".to_owned(), speed.into());
                 notes.push(format!(
-                    "Rounded the concurrency to {slots}, and set the server speed to {speed} to keep the utilization"
+                    "Rounded the concurrency to {concurrency}, and set the server speed to {speed} to keep the utilization"
                 ));
             }
-            let busy = (in_flight / f64::from(slots) / speed).min(0.99);
-            let waits = 100.0 * relative_wait(slots.into(), busy);
+            let busy = (in_flight / f64::from(concurrency) / speed).min(0.99);
+            let waits = 100.0 * relative_wait(concurrency.into(), busy);
             if waits > 5.0 {
                 let warning = format!(
                     "the service time is too high by about {waits:.0}%, because the latency includes queueing"

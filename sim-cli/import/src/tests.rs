@@ -139,7 +139,7 @@ fn concurrency_is_unknown_without_queueing() {
     );
 }
 
-/// One request in 10,000 may have a wrong timestamp without changing the estimate.
+/// 0.01% of the requests may have a wrong timestamp without changing the estimate.
 #[test]
 fn rare_out_of_order_requests_do_not_raise_the_concurrency() {
     // A server with one slot gets a pair of requests every 10 ms, 1 ms apart. Each takes 3 ms, so
@@ -379,8 +379,8 @@ fn file_sets_are_imported_as_in_the_table() {
                 })
             });
             let added = added.collect::<Result<Vec<()>, _>>();
-            let slots = take(&mut expected, "slots");
-            let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("slots"));
+            let slots = take(&mut expected, "concurrency_hint");
+            let slots = slots.map(|slots| slots.as_str().expect("a text").parse().expect("a hint"));
             let rate = take(&mut expected, "rate");
             let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
             let known = ImportOptions {

@@ -1,4 +1,4 @@
-//! `lbsim new`: writes a commented scenario file from a few options or interactive answers.
+//! `lbsim new`: writes a commented scenario file from a few options or interactive inputs.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, IsTerminal, Write as _};
@@ -134,7 +134,7 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
     write_scenario(&FORM, args, options)
 }
 
-/// Asks for the missing answers, writes the file, and prints the next steps. `options` has the
+/// Asks for the missing inputs, writes the file, and prints the next steps. `options` has the
 /// command-line value for each question of the form.
 fn write_scenario<const N: usize>(
     form: &Form<N>,
@@ -152,13 +152,13 @@ fn write_scenario<const N: usize>(
     let is_asked = (0..N).any(|number| form.is_required(number) && options[number].is_none());
     let terminal = (is_asked && io::stdin().is_terminal()).then(|| io::stdin().lock());
     let is_assumed = |number: usize| terminal.is_none() && options[number].is_none();
-    let unanswered: Vec<usize> = (0..form.optional_keys.len())
+    let skipped: Vec<usize> = (0..form.optional_keys.len())
         .filter(|number| is_assumed(*number))
         .collect();
-    let answers = collect_answers(form, options, terminal)?;
-    let scenario = form.scenario(&name, &answers)?;
-    let text = (form.generate)(&name, &answers, Some(scenario.arrivals_per_s()))?;
-    let text = text.clone() + &assumption_tables(form, &text, &unanswered);
+    let inputs = collect_inputs(form, options, terminal)?;
+    let scenario = form.scenario(&name, &inputs)?;
+    let text = (form.generate)(&name, &inputs, Some(scenario.arrivals_per_s()))?;
+    let text = text.clone() + &assumption_tables(form, &text, &skipped);
     let open = || {
         if args.force {
             File::create(file)
@@ -168,11 +168,11 @@ fn write_scenario<const N: usize>(
     };
     let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("cannot write {path}: {error}"))?;
-    print(&form.summary(&path.to_string(), &scenario, &answers, &unanswered))
+    print(&form.summary(&path.to_string(), &scenario, &inputs, &skipped))
 }
 
-/// Returns the `[[assumptions]]` tables that mark the values of unanswered questions as assumptions.
-fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[usize]) -> String {
+/// Returns the `[[assumptions]]` tables that mark the values of skipped questions as assumptions.
+fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, skipped: &[usize]) -> String {
     let settings: toml::Table = text.parse().expect("it was read");
     let row = |number: &usize| {
         let key = form.optional_keys[*number];
@@ -183,7 +183,7 @@ fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[u
         ));
         format!("\n[[assumptions]]\nkey = \"{key}\"\nvalue = {value}\nhint = {hint}\n")
     };
-    let rows = unanswered.iter().map(row).collect::<String>();
+    let rows = skipped.iter().map(row).collect::<String>();
     let comment = "\n# Values that lbsim had to assume. An entry stops applying when you change its key above.";
     if rows.is_empty() {
         rows
@@ -192,38 +192,38 @@ fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, unanswered: &[u
     }
 }
 
-/// Returns the answer unchanged, unless it names a model's `config.json`. In that case it returns
+/// Returns the input unchanged, unless it names a model's `config.json`. In that case it returns
 /// the performance that is estimated from that file.
-fn resolve_answer(option: &str, answer: &str) -> Result<String, String> {
-    let (path, gpus) = answer
+fn resolve_input(option: &str, input: &str) -> Result<String, String> {
+    let (path, gpus) = input
         .trim()
         .rsplit_once(" on ")
-        .unwrap_or((answer.trim(), ""));
+        .unwrap_or((input.trim(), ""));
     if option != "--model" || Path::new(path).extension().is_none_or(|end| end != "json") {
-        return Ok(answer.to_owned());
+        return Ok(input.to_owned());
     }
     let config =
         fs::read_to_string(path).map_err(|error| format!("cannot read the file: {error}"))?;
     gpu_estimate::estimate(&config, gpus)
 }
 
-/// Returns the option with which `answer` was given. `--utilization` answers the same question as
+/// Returns the option with which `input` was given. `--utilization` belongs to the same question as
 /// `--concurrency`.
-fn spelling<'a>(option: &'a str, answer: &str) -> &'a str {
-    match (option, ConcurrencyHint::parse_utilization(answer)) {
+fn spelling<'a>(option: &'a str, input: &str) -> &'a str {
+    match (option, ConcurrencyHint::parse_utilization(input)) {
         ("--concurrency", Ok(_)) => "--utilization",
         _ => option,
     }
 }
 
-/// Returns the answer to each question: from its option or else, if there is one, from the
+/// Returns the input to each question: from its option or else, if there is one, from the
 /// terminal. Without a terminal, a missing required option is an error.
-fn collect_answers<const N: usize>(
+fn collect_inputs<const N: usize>(
     form: &Form<N>,
     options: [&Option<String>; N],
     mut terminal: Option<impl BufRead>,
 ) -> Result<[String; N], String> {
-    let (mut answers, mut missing) = (form.examples(), Vec::new());
+    let (mut inputs, mut missing) = (form.examples(), Vec::new());
     for (
         number,
         Question {
@@ -235,12 +235,12 @@ fn collect_answers<const N: usize>(
     ) in form.questions().iter().enumerate()
     {
         let mut accept =
-            |answer: &str| form.accept(&mut answers, number, &resolve_answer(option, answer)?);
-        if let Some(answer) = options[number] {
-            accept(answer).map_err(|problem| {
+            |input: &str| form.accept(&mut inputs, number, &resolve_input(option, input)?);
+        if let Some(input) = options[number] {
+            accept(input).map_err(|problem| {
                 format!(
-                    "invalid value `{answer}` for {}: {problem}",
-                    spelling(option, answer)
+                    "invalid value `{input}` for {}: {problem}",
+                    spelling(option, input)
                 )
             })?;
             continue;
@@ -261,25 +261,25 @@ fn collect_answers<const N: usize>(
         }
         loop {
             let _ = write!(io::stderr(), "{question} [{example}]: ");
-            let mut answer = String::new();
-            match terminal.read_line(&mut answer) {
+            let mut input = String::new();
+            match terminal.read_line(&mut input) {
                 Ok(0) => return Err("the input ended, so no file was written".to_owned()),
                 Err(error) => return Err(error.to_string()),
                 Ok(_) => {}
             }
-            let answer = if answer.trim().is_empty() {
+            let input = if input.trim().is_empty() {
                 example
             } else {
-                &answer
+                &input
             };
-            match accept(answer) {
+            match accept(input) {
                 Ok(()) => break,
                 Err(problem) => drop(writeln!(io::stderr(), "  {problem}")),
             }
         }
     }
     if missing.is_empty() {
-        Ok(answers)
+        Ok(inputs)
     } else {
         let table = Table::new(["", ""]).indent(4).rows(missing);
         Err(format!(
@@ -293,9 +293,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_come_from_options_or_the_terminal_and_are_validated() {
+    fn inputs_come_from_options_or_the_terminal_and_are_validated() {
         let none = None::<&[u8]>;
-        let texts = |answers: [&str; 7]| answers.map(|text| Some(text.to_owned()));
+        let texts = |inputs: [&str; 7]| inputs.map(|text| Some(text.to_owned()));
         let options = texts([
             "Istio",
             "3",
@@ -305,7 +305,7 @@ mod tests {
             "2",
             "none",
         ]);
-        let accepted = collect_answers(&FORM, options.each_ref(), none).expect("possible");
+        let accepted = collect_inputs(&FORM, options.each_ref(), none).expect("possible");
         let scenario = FORM.scenario("web", &accepted).expect("a scenario");
         assert_eq!(
             (
@@ -322,7 +322,7 @@ mod tests {
         );
 
         let mut options = [None, None, Some("9".to_owned()), None, None, None, None];
-        let missing = collect_answers(&FORM, options.each_ref(), none).expect_err("none");
+        let missing = collect_inputs(&FORM, options.each_ref(), none).expect_err("none");
         assert!(
             missing.contains("--rate 4200/s") && missing.contains("--concurrency 12"),
             "{missing}"
@@ -330,7 +330,7 @@ mod tests {
         let typed =
             "haproxy\n3\n100/min\n\nmany\n0\n3\npostgres\ndb cores=4,connections=9,time=5ms\n";
         let accepted =
-            collect_answers(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");
+            collect_inputs(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");
         assert_eq!(
             accepted,
             [
@@ -343,7 +343,7 @@ mod tests {
                 "db cores=4,connections=9,time=5ms"
             ]
         );
-        assert!(collect_answers(&FORM, options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
+        assert!(collect_inputs(&FORM, options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
         let invalid = ["apache", "0", "0", "4200", "60", "1.5", "postgres"]
             .into_iter()
             .enumerate();
@@ -355,7 +355,7 @@ mod tests {
         ]) {
             options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "none"]);
             options[option] = Some(invalid.to_owned());
-            let problem = collect_answers(&FORM, options.each_ref(), none).expect_err(invalid);
+            let problem = collect_inputs(&FORM, options.each_ref(), none).expect_err(invalid);
             assert!(problem.contains(&format!("`{invalid}`")), "{problem}");
         }
     }

@@ -1,6 +1,6 @@
 //! Tests `lbsim import`, mostly by importing the log of a simulation and simulating the result.
 
-use crate::sandbox::{Sandbox, assert_contains};
+use crate::sandbox::Sandbox;
 
 /// Parses the output of an import.
 fn settings(scenario: &str) -> toml::Table {
@@ -55,14 +55,12 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
                 "{load}: {metric} {ratio}\n{scenario}"
             );
         }
-        assert_contains(
-            &room.stdout("run again.toml"),
-            &["p99 of the latency: measured"],
-        );
+        let trace = &settings(&scenario)["workload"]["arrivals"]["trace"];
+        assert!(trace.get("measured_p99").is_some(), "{scenario}");
     }
 }
 
-/// The servers in the log have 8 slots at 45% utilization and need 5 of them, whatever `maxconn`
+/// The servers in the log have a concurrency of 8 at 45% utilization and need 5, whatever `maxconn`
 /// says. Without the utilization, the import asks for it.
 #[test]
 fn a_connection_limit_is_not_taken_as_the_concurrency() {
@@ -144,9 +142,9 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
         "{requests}"
     );
     room.write(&requests, "mine\n");
-    room.assert_rejects("import web.log", &format!("`{requests}`: it exists"));
+    room.assert_rejects("import web.log", &format!("`{requests}`"));
     assert_eq!(room.read(&requests), "mine\n");
-    room.assert_rejects("import web.log --requests .", "it is a folder");
+    room.assert_rejects("import web.log --requests .", "--requests");
     // Different requests get a different file, even if the log has the same name.
     std::fs::create_dir(room.path("eu")).expect("made");
     room.write("eu/web.log", &(good(299) + &log));

@@ -392,7 +392,7 @@ impl DirectiveTable {
             "TIME" => time(1)?,
             "TENFOLD" => time(10)?,
             "COUNT" => count()?.to_string(),
-            "SLOTS" => count()?.min(u16::MAX.into()).to_string(),
+            "LIMIT" => count()?.min(u16::MAX.into()).to_string(),
             "HALF" => (count()? / 2).to_string(),
             "TRIES" => count()?.saturating_sub(1).to_string(),
             "NUMBER" => divided_by(1.0)?,

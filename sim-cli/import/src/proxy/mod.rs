@@ -122,7 +122,7 @@ const PARSERS: [Parser; 6] = [
 ];
 
 /// Parses the upstreams of a configuration. Returns `None` if `text` is in no known format. An
-/// error names the line and the fix.
+/// error has the line number and the fix.
 pub fn read(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let text = text.trim_start_matches('\u{feff}');
     PARSERS.iter().find_map(|parse| parse(text))

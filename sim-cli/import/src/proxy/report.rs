@@ -18,7 +18,7 @@ pub struct Remarks(BTreeMap<String, Remark>);
 
 struct Remark {
     line: usize,
-    /// The complete message, with the line.
+    /// The complete message, including its position.
     diagnostic: Diagnostic,
 }
 

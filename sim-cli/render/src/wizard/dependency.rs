@@ -1,11 +1,11 @@
-//! Turns the answer to `--dependency` into the TOML for a dependency, such as a database.
+//! Turns the input to `--dependency` into the TOML for a dependency, such as a database.
 
 use lbsim_analysis::wizard::dependency::DependencyKind;
 use sim_core::settings::toml_tree;
 
 use super::{NOTHING, fill_template, toml_value};
 
-/// The keys that an answer may have.
+/// The keys that an input may have.
 const KEYS: [&str; 6] = ["servers", "cores", "connections", "pool", "time", "queries"];
 
 /// The parts of a scenario file that add a dependency. Both are empty if there is none.
@@ -17,14 +17,14 @@ pub(super) struct DependencyToml {
     pub tables: String,
 }
 
-/// Converts an answer such as `postgres,cores=8,connections=100,pool=10,time=5ms`.
+/// Converts an input such as `postgres,cores=8,connections=100,pool=10,time=5ms`.
 ///
 /// The values are not validated here. The scenario parser does that, with better messages.
-pub(super) fn to_toml(answer: &str) -> Result<DependencyToml, String> {
-    if answer.eq_ignore_ascii_case(NOTHING) {
+pub(super) fn to_toml(input: &str) -> Result<DependencyToml, String> {
+    if input.eq_ignore_ascii_case(NOTHING) {
         return Ok(DependencyToml::default());
     }
-    let parts = || answer.split([' ', ',']).filter(|part| !part.is_empty());
+    let parts = || input.split([' ', ',']).filter(|part| !part.is_empty());
     let pairs = || parts().filter_map(|part| part.split_once('='));
     let get = |key| {
         pairs()
@@ -68,7 +68,7 @@ pub(super) fn to_toml(answer: &str) -> Result<DependencyToml, String> {
         ("TABLE", table),
         ("WAITING", kind.backlog().to_string()),
         ("SERVERS", servers.unwrap_or_else(|| "1".to_owned())),
-        ("SLOTS", concurrency),
+        ("CONCURRENCY", concurrency),
         ("TIME", time),
     ];
     let tables = fill_template(include_str!("dependency.toml"), &values);

@@ -13,7 +13,7 @@ use crate::format::style;
 pub const FORM: Form<7> = Form {
     name: "fleet",
     optional_keys: &["policy", "nodes.count"],
-    generate: |name, answers, rate| generate(name, Answers::new(answers), rate),
+    generate: |name, inputs, rate| generate(name, Inputs::new(inputs), rate),
     describe: |scenario, _| describe(scenario),
 };
 
@@ -24,9 +24,9 @@ const COMPARED_POLICIES: [&str; 3] = [
     "envoy_least_request",
 ];
 
-/// The answers to [`FORM`] by name.
+/// The inputs to [`FORM`] by name.
 #[derive(Clone, Copy)]
-struct Answers<'a> {
+struct Inputs<'a> {
     policy: &'a str,
     balancers: &'a str,
     servers: &'a str,
@@ -37,8 +37,8 @@ struct Answers<'a> {
     dependency: &'a str,
 }
 
-impl<'a> Answers<'a> {
-    fn new(answers: &'a [String; 7]) -> Self {
+impl<'a> Inputs<'a> {
+    fn new(inputs: &'a [String; 7]) -> Self {
         let [
             policy,
             balancers,
@@ -47,7 +47,7 @@ impl<'a> Answers<'a> {
             service_time,
             concurrency,
             dependency,
-        ] = answers;
+        ] = inputs;
         Self {
             policy,
             balancers,
@@ -90,17 +90,17 @@ fn describe(scenario: &Scenario) -> Facts {
 }
 
 /// Returns the concurrency of a server as text. If the user gave a utilization, derives it.
-fn concurrency(name: &str, answers: Answers<'_>) -> Result<String, String> {
-    let ConcurrencyHint::Utilization(utilization) = answers.concurrency.parse()? else {
-        return Ok(answers.concurrency.to_owned());
+fn concurrency(name: &str, inputs: Inputs<'_>) -> Result<String, String> {
+    let ConcurrencyHint::Utilization(utilization) = inputs.concurrency.parse()? else {
+        return Ok(inputs.concurrency.to_owned());
     };
-    if answers.rate.contains('%') {
+    if inputs.rate.contains('%') {
         return Err("a utilization needs an absolute request rate, such as 4200/s".to_owned());
     }
     // At a concurrency of 1, the offered load equals the number of requests in flight per server.
-    let serial = Answers {
+    let serial = Inputs {
         concurrency: "1",
-        ..answers
+        ..inputs
     };
     let scenario = super::parse_generated(&generate(name, serial, None)?)?;
     let in_flight = scenario.arrivals_per_s() / scenario.capacity_per_s();
@@ -114,21 +114,21 @@ fn concurrency(name: &str, answers: Answers<'_>) -> Result<String, String> {
 }
 
 /// Converts `60ms` to an exponential distribution, and `mean=60ms,p99=400ms` to quantiles.
-fn service_time_toml(answer: &str) -> String {
+fn service_time_toml(input: &str) -> String {
     let quantile = |part: &str| {
         let (name, time) = part.split_once('=')?;
         Some(format!("{} = {}", name.trim(), toml_value(time)))
     };
-    match answer.split(',').map(quantile).collect::<Option<Vec<_>>>() {
+    match input.split(',').map(quantile).collect::<Option<Vec<_>>>() {
         Some(quantiles) => format!("quantiles = {{ {} }}", quantiles.join(", ")),
-        None => format!("exponential = {{ mean = {} }}", toml_value(answer)),
+        None => format!("exponential = {{ mean = {} }}", toml_value(input)),
     }
 }
 
-fn generate(name: &str, answers: Answers<'_>, rate: Option<f64>) -> Result<String, String> {
-    let concurrency = concurrency(name, answers)?;
-    let dependency = dependency::to_toml(answers.dependency)?;
-    let current = policy_name(answers.policy);
+fn generate(name: &str, inputs: Inputs<'_>, rate: Option<f64>) -> Result<String, String> {
+    let concurrency = concurrency(name, inputs)?;
+    let dependency = dependency::to_toml(inputs.dependency)?;
+    let current = policy_name(inputs.policy);
     let proxy = |policy: &str| policy.split('_').next().map(str::to_owned);
     let others = COMPARED_POLICIES
         .into_iter()
@@ -138,11 +138,11 @@ fn generate(name: &str, answers: Answers<'_>, rate: Option<f64>) -> Result<Strin
         ("NAME", toml::Value::from(name).to_string()),
         ("DURATION", format!("\"{}s\"", run_length::duration_s(rate))),
         ("POLICIES", toml::Value::from(policies).to_string()),
-        ("BALANCERS", toml_value(answers.balancers)),
-        ("SERVERS", toml_value(answers.servers)),
-        ("SLOTS", toml_value(&concurrency)),
-        ("SERVICE", service_time_toml(answers.service_time)),
-        ("RATE", toml_value(answers.rate)),
+        ("BALANCERS", toml_value(inputs.balancers)),
+        ("SERVERS", toml_value(inputs.servers)),
+        ("CONCURRENCY", toml_value(&concurrency)),
+        ("SERVICE", service_time_toml(inputs.service_time)),
+        ("RATE", toml_value(inputs.rate)),
         ("CALLS\n", dependency.calls),
         ("BEHIND\n", dependency.tables),
     ];
@@ -156,8 +156,8 @@ mod tests {
     #[test]
     fn the_concurrency_is_derived_from_a_utilization() {
         let concurrency = |rate: &str, utilization: &str| {
-            let answers = ["istio", "3", "24", rate, "60ms", utilization, "none"];
-            FORM.scenario("web", &answers.map(str::to_owned))
+            let inputs = ["istio", "3", "24", rate, "60ms", utilization, "none"];
+            FORM.scenario("web", &inputs.map(str::to_owned))
                 .map(|scenario| scenario.servers[0].concurrency)
         };
         // 1,500 req/s * 0.06 s / 24 servers / 0.55 = 6.8

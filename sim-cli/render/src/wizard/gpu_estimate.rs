@@ -4,7 +4,7 @@ use lbsim_analysis::wizard::gpu_roofline::{self, EstimateError, GPUS, Gpu};
 
 /// Estimates a server from the text of a `config.json` and from GPUs such as `2 h100`.
 ///
-/// The result is an answer to the `--model` question, in the syntax for measured numbers:
+/// The result is an input to the `--model` question, in the syntax for measured numbers:
 /// `ORIGIN: prefill=...,step=...,context=...,memory=...`. The error is a message for the user.
 pub fn estimate(config: &str, gpus: &str) -> Result<String, String> {
     let (gpu_count, gpu) = parse_gpus(gpus)?;
@@ -79,11 +79,11 @@ mod tests {
         "vocab_size": 128256, "max_position_embeddings": 8192 }"#;
 
     #[test]
-    fn an_estimate_is_a_valid_answer_to_the_model_question() {
+    fn an_estimate_is_a_valid_input_to_the_model_question() {
         for gpus in ["4 x H100", "4h100"] {
-            let answer = estimate(LLAMA_70B, gpus).expect(gpus);
-            let profile = ServerProfile::parse(&answer).expect(&answer);
-            assert!(profile.origin.starts_with("estimated for"), "{answer}");
+            let input = estimate(LLAMA_70B, gpus).expect(gpus);
+            let profile = ServerProfile::parse(&input).expect(&input);
+            assert!(profile.origin.starts_with("estimated for"), "{input}");
             assert_eq!((profile.context, profile.max_model_len), ("24us", "8192"));
         }
     }

@@ -76,18 +76,18 @@ pub(super) struct ServerProfile<'a> {
 }
 
 impl<'a> ServerProfile<'a> {
-    /// Parses the answer to `--model`: an unambiguous prefix of the name of a measured server, or
+    /// Parses the input to `--model`: an unambiguous prefix of the name of a measured server, or
     /// `prefill=...,step=...,memory=...` with an optional `ORIGIN: ` in front.
-    pub fn parse(answer: &'a str) -> Result<Self, String> {
+    pub fn parse(input: &'a str) -> Result<Self, String> {
         const KEYS: [&str; 5] = ["prefill", "step", "context", "memory", "max_model_len"];
         let normalize = |text: &str| text.to_lowercase().replace([' ', '-', '_', 'x'], "");
         let mut matches = MEASURED_SERVERS
             .iter()
-            .filter(|server| normalize(server.origin).starts_with(&normalize(answer)));
+            .filter(|server| normalize(server.origin).starts_with(&normalize(input)));
         if let (Some(server), None) = (matches.next(), matches.next()) {
             return Ok(*server);
         }
-        if !answer.contains('=') {
+        if !input.contains('=') {
             let known = MEASURED_SERVERS.map(|server| server.origin).join(", ");
             return Err(format!(
                 "unknown model\n  help: use a measured one: {known}\n  \
@@ -95,9 +95,9 @@ impl<'a> ServerProfile<'a> {
                  help: or pass your measurements: `prefill=15928/s,step=15.5ms,memory=320000`"
             ));
         }
-        let (origin, pairs) = answer
+        let (origin, pairs) = input
             .rsplit_once(": ")
-            .unwrap_or(("your measurements", answer));
+            .unwrap_or(("your measurements", input));
         let mut values = Vec::new();
         for pair in pairs.split(',') {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -128,9 +128,9 @@ impl<'a> ServerProfile<'a> {
 }
 
 /// Describes the capacity and the utilization of a generated scenario.
-fn describe(scenario: &Scenario, answers: &[String; 10]) -> Facts {
-    let [.., model, _] = answers;
-    let server = ServerProfile::parse(model).expect("the scenario was generated from this answer");
+fn describe(scenario: &Scenario, inputs: &[String; 10]) -> Facts {
+    let [.., model, _] = inputs;
+    let server = ServerProfile::parse(model).expect("the scenario was generated from this input");
     let (arrivals, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
     let caveat = "It is lower if chats and responses evict shared prefixes from the KV cache.";
     Facts::new()
@@ -153,12 +153,12 @@ fn describe(scenario: &Scenario, answers: &[String; 10]) -> Facts {
         )
 }
 
-/// Splits an answer such as `150 x 6000` into its two factors. Returns `None` for `none`.
-fn parse_product<'a>(answer: &'a str, example: &str) -> Result<Option<(&'a str, &'a str)>, String> {
-    if [NOTHING, "0"].contains(&answer) {
+/// Splits an input such as `150 x 6000` into its two factors. Returns `None` for `none`.
+fn parse_product<'a>(input: &'a str, example: &str) -> Result<Option<(&'a str, &'a str)>, String> {
+    if [NOTHING, "0"].contains(&input) {
         return Ok(None);
     }
-    let Some((count, each)) = answer.split_once(['x', '×']) else {
+    let Some((count, each)) = input.split_once(['x', '×']) else {
         return Err(format!("expected a value like `{example}`, or `{NOTHING}`"));
     };
     let (count, each) = (count.trim(), each.trim());
@@ -176,19 +176,19 @@ fn number_or_zero(text: &str) -> f64 {
     text.parse().unwrap_or(0.0)
 }
 
-fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<String, String> {
+fn generate(name: &str, inputs: &[String; 10], rate: Option<f64>) -> Result<String, String> {
     let [
         router,
         gateways,
         servers,
-        rate_answer,
+        rate_input,
         shared,
         prompt,
         output,
         chat,
         model,
         goal,
-    ] = answers;
+    ] = inputs;
     let current = policy_name(router);
     if PolicyConfig::resolve(&current).is_none() {
         let known = COMPARED_POLICIES.join(", ");
@@ -196,7 +196,7 @@ fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<Str
             "unknown router; use {known}, or another name from `lbsim list policies`"
         ));
     }
-    if rate_answer.contains('%') {
+    if rate_input.contains('%') {
         return Err(
             "expected a rate such as 10/s, because the capacity of LLM servers depends on the router".into(),
         );
@@ -244,7 +244,7 @@ fn generate(name: &str, answers: &[String; 10], rate: Option<f64>) -> Result<Str
         ("STEP", toml_value(server.step)),
         ("CONTEXT", toml_value(server.context)),
         ("MEMORY", toml_value(server.memory)),
-        ("RATE", toml_value(rate_answer)),
+        ("RATE", toml_value(rate_input)),
         ("DOCUMENTS", toml_value(documents)),
         ("SHARED", toml_value(document_tokens)),
         ("PROMPT", toml_value(prompt)),
@@ -335,15 +335,15 @@ mod tests {
     #[test]
     fn open_chats_follow_from_the_rate_and_the_commented_out_batch_jobs_are_valid() {
         const CHAT: usize = 7;
-        let mut answers = FORM.examples();
+        let mut inputs = FORM.examples();
         let scenario = FORM
-            .scenario("llm", &answers)
+            .scenario("llm", &inputs)
             .expect("the examples are valid");
         assert_eq!((scenario.server_count(), scenario.policies.len()), (8, 8));
-        let without_unit = FORM.accept(&mut answers, CHAT, "8 x 30");
+        let without_unit = FORM.accept(&mut inputs, CHAT, "8 x 30");
         assert!(without_unit.is_err_and(|message| message.contains("not a time")));
-        assert_eq!(FORM.accept(&mut answers, CHAT, "8 x 30s"), Ok(()));
-        let text = generate("llm", &answers, Some(6.0)).expect("the answers are valid");
+        assert_eq!(FORM.accept(&mut inputs, CHAT, "8 x 30s"), Ok(()));
+        let text = generate("llm", &inputs, Some(6.0)).expect("the inputs are valid");
         let text = text.replace("\n# ", "\n## ").replace("\n#", "\n");
         let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("valid");
         let chats = scenario.workload.sessions.expect("the scenario has chats");

@@ -1,7 +1,7 @@
-//! The questions of `lbsim new` and of the web page, and the scenario files made from the answers.
+//! The questions of `lbsim new` and of the web page, and the scenario files made from the inputs.
 //!
-//! Answers stay text. They are filled into a commented TOML template, and the scenario parser
-//! validates the result. To check one answer, the unanswered questions get their example answers.
+//! Inputs stay text. They are filled into a commented TOML template, and the scenario parser
+//! validates the result. To check one input, the skipped questions get their example inputs.
 
 mod dependency;
 pub mod fleet;
@@ -16,13 +16,13 @@ use crate::format::facts::Facts;
 use crate::format::style;
 use crate::format::table::Table;
 
-/// The answer that declines an optional feature, such as a dependency.
+/// The input that declines an optional feature, such as a dependency.
 const NOTHING: &str = "none";
 
 /// The column, counted from 0, at which trailing comments start in a generated file.
 const COMMENT_COLUMN: usize = 48;
 
-/// Generates a scenario file from the scenario's name, the answers and the request rate per second.
+/// Generates a scenario file from the scenario's name, the inputs and the request rate per second.
 /// The rate is `None` until a first version of the file has been parsed. The error is a message for
 /// the user.
 type Generate<const N: usize> = fn(&str, &[String; N], Option<f64>) -> Result<String, String>;
@@ -30,9 +30,9 @@ type Generate<const N: usize> = fn(&str, &[String; N], Option<f64>) -> Result<St
 /// A question of `lbsim new`: an entry of `questions.toml`.
 #[derive(Deserialize)]
 pub struct Question {
-    /// The command-line option that answers the question, such as `--servers`.
+    /// The command-line option for the question, such as `--servers`.
     pub option: String,
-    /// A valid answer.
+    /// A valid input.
     pub example: String,
     /// The prompt.
     pub text: String,
@@ -40,21 +40,21 @@ pub struct Question {
     pub help: Option<String>,
 }
 
-/// A list of `N` questions, and the way to turn their answers into a scenario file.
+/// A list of `N` questions, and the way to turn their inputs into a scenario file.
 pub struct Form<const N: usize> {
     /// The name of the form's tables in `questions.toml`.
     name: &'static str,
-    /// The scenario keys that the first questions set. These questions may stay unanswered, and
-    /// their example answers are then recorded as assumptions.
+    /// The scenario keys that the first questions set. These questions may be skipped, and
+    /// their example inputs are then recorded as assumptions.
     pub optional_keys: &'static [&'static str],
     /// Generates the text of the scenario file.
     pub generate: Generate<N>,
-    /// Describes the scenario that was generated from these answers.
+    /// Describes the scenario that was generated from these inputs.
     describe: fn(&Scenario, &[String; N]) -> Facts,
 }
 
 impl<const N: usize> Form<N> {
-    /// Returns whether the question with this index must be answered.
+    /// Returns whether the question with this index needs an input.
     pub fn is_required(&self, index: usize) -> bool {
         index >= self.optional_keys.len() && self.questions()[index].example != NOTHING
     }
@@ -65,23 +65,23 @@ impl<const N: usize> Form<N> {
         questions
             .try_into()
             .ok()
-            .expect("questions.toml has one entry per answer")
+            .expect("questions.toml has one entry per input")
     }
 
-    /// Returns the example answer of each question.
+    /// Returns the example input of each question.
     pub fn examples(&self) -> [String; N] {
         self.questions().map(|question| question.example)
     }
 
-    /// Replaces the answer at `index`, and checks that the answers still give a valid scenario.
+    /// Replaces the input at `index`, and checks that the inputs still give a valid scenario.
     pub fn accept(
         &self,
-        answers: &mut [String; N],
+        inputs: &mut [String; N],
         index: usize,
-        answer: &str,
+        input: &str,
     ) -> Result<(), String> {
-        answer.trim().clone_into(&mut answers[index]);
-        self.scenario("fleet", answers).map(drop)
+        input.trim().clone_into(&mut inputs[index]);
+        self.scenario("fleet", inputs).map(drop)
     }
 
     /// Describes the file that was written to `path`, and suggests what to do with it.
@@ -89,7 +89,7 @@ impl<const N: usize> Form<N> {
         &self,
         path: &str,
         scenario: &Scenario,
-        answers: &[String; N],
+        inputs: &[String; N],
         assumed: &[usize],
     ) -> String {
         let questions = self.questions();
@@ -98,12 +98,12 @@ impl<const N: usize> Form<N> {
             format!(
                 "{}: {} (set with {option})",
                 text.to_lowercase(),
-                answers[*index]
+                inputs[*index]
             )
         });
         let facts = Facts::new()
             .row("Wrote", path)
-            .append((self.describe)(scenario, answers))
+            .append((self.describe)(scenario, inputs))
             .rows("Assumed", assumed);
         let commands = [
             ("run", "compare load-balancing policies"),
@@ -122,8 +122,8 @@ impl<const N: usize> Form<N> {
     }
 
     /// Generates and parses the scenario. The error describes the first problem.
-    pub fn scenario(&self, name: &str, answers: &[String; N]) -> Result<Scenario, String> {
-        parse_generated(&(self.generate)(name, answers, None)?)
+    pub fn scenario(&self, name: &str, inputs: &[String; N]) -> Result<Scenario, String> {
+        parse_generated(&(self.generate)(name, inputs, None)?)
     }
 }
 
@@ -153,7 +153,7 @@ fn parse_generated(file: &str) -> Result<Scenario, String> {
         let ConfigError {
             problem, allowed, ..
         } = &errors[0];
-        // Unlike values in a file, answers are typed without quotes.
+        // Unlike values in a file, inputs are typed without quotes.
         let allowed = allowed
             .as_ref()
             .map(|allowed| allowed.replace(" in quotes", "").replace('"', ""));
@@ -162,14 +162,14 @@ fn parse_generated(file: &str) -> Result<Scenario, String> {
     })
 }
 
-/// Converts an answer such as `AWS ALB` to the name of a policy, `aws_alb`.
-fn policy_name(answer: &str) -> String {
-    answer.to_lowercase().replace([' ', '-'], "_")
+/// Converts an input such as `AWS ALB` to the name of a policy, `aws_alb`.
+fn policy_name(input: &str) -> String {
+    input.to_lowercase().replace([' ', '-'], "_")
 }
 
-/// Formats an answer as a TOML value: a number as it is, and anything else as a string.
-fn toml_value(answer: &str) -> String {
-    match answer.trim() {
+/// Formats an input as a TOML value: a number as it is, and anything else as a string.
+fn toml_value(input: &str) -> String {
+    match input.trim() {
         number if number.parse::<f64>().is_ok() => number.to_owned(),
         text => toml::Value::from(text).to_string(),
     }
