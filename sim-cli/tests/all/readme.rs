@@ -9,6 +9,9 @@ use crate::sandbox::{ROOT, Sandbox, files, lbsim};
 /// Overrides that make a simulation take milliseconds.
 const SHORTEN: &str = "--set duration=300ms --set warmup=50ms";
 
+/// The page whose commands take only seconds, so that every test run compares their output.
+const FAST_PAGE: &str = "tutorial/first-drill.md";
+
 /// A line of an excerpt that stands for omitted output.
 const OMISSION: &str = "...";
 
@@ -138,36 +141,50 @@ fn assert_excerpt(output: &str, excerpt: &str, context: &str) {
     }
 }
 
+/// Runs a command of the page at `path`, asserts that it succeeds, and returns its output.
+fn run(path: &Path, sandbox: &Sandbox, arguments: &str) -> String {
+    let (code, stdout, stderr) = lbsim(sandbox.path(""), arguments);
+    assert_eq!(
+        code,
+        0,
+        "{}: lbsim {arguments}\n{stdout}{stderr}",
+        path.display()
+    );
+    stdout
+}
+
+/// Asserts that `lbsim` accepts the arguments, without running the command.
+fn assert_parses(path: &Path, arguments: &str) {
+    // The parser only checks that inputs exist, so empty ones will do.
+    let sandbox = Sandbox::with_files(&[]);
+    for word in arguments.split_whitespace() {
+        if word.starts_with("out/") {
+            std::fs::create_dir_all(sandbox.path(word)).expect("a directory");
+        } else if word.contains('.') && !word.contains('/') {
+            sandbox.write(word, "");
+        }
+    }
+    // An invalid argument is reported before the parser reaches `--help`.
+    run(path, &sandbox, &format!("{arguments} --help"));
+}
+
 /// Follows the steps of one page in a new sandbox, and returns the number of commands.
 fn follow(path: &Path, is_campaign: bool) -> usize {
     let page = std::fs::read_to_string(path).expect("a page");
     let sandbox = Sandbox::with_files(&[]);
-    std::os::unix::fs::symlink(format!("{ROOT}/data"), sandbox.path("data")).expect("a link");
-    let run = |arguments: &str| {
-        let (code, stdout, stderr) = lbsim(sandbox.path(""), arguments);
-        assert_eq!(
-            code,
-            0,
-            "{}: lbsim {arguments}\n{stdout}{stderr}",
-            path.display()
-        );
-        stdout
-    };
     let mut commands = 0;
     for step in steps(&page) {
         match step {
             Step::Save { name, contents } => sandbox.write(name, contents),
             Step::Run { arguments, excerpt } => {
                 commands += 1;
-                if let Some(excerpt) = excerpt.filter(|_| is_campaign) {
+                assert_parses(path, arguments);
+                let is_affordable = is_campaign || path.ends_with(FAST_PAGE);
+                if let Some(excerpt) = excerpt.filter(|_| is_affordable) {
                     let context = format!("{}: lbsim {arguments}", path.display());
-                    assert_excerpt(&run(arguments), excerpt, &context);
-                    continue;
-                }
-                // An invalid argument is reported before the parser reaches `--help`.
-                run(&format!("{arguments} --help"));
-                if let Some(shortened) = shorten(arguments, &sandbox) {
-                    run(&shortened);
+                    assert_excerpt(&run(path, &sandbox, arguments), excerpt, &context);
+                } else if let Some(shortened) = shorten(arguments, &sandbox) {
+                    run(path, &sandbox, &shortened);
                 }
             }
         }
