@@ -2,17 +2,19 @@
 
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
-use serde_json::Value;
+use insta::assert_snapshot;
+use serde_json::{Value, json};
 
-use crate::sandbox::{Sandbox, assert_contains, lbsim, run};
+use crate::sandbox::{Sandbox, assert_contains, run};
 
 const SHOP: &str = r#"
 name = "shop"
 duration = "10s"
 policy = "haproxy_leastconn"
 nodes.count = { a = 1 }
-# A long network delay makes the simulation take with_servers steps.
+# A long network delay makes the simulation take fewer steps.
 network = { node_server.constant.mean = "5ms", server_node.constant.mean = "5ms" }
 
 [[servers]]
@@ -28,6 +30,7 @@ required = ["two-5xx"]
 
 [[drill.tests]]
 id = "two-5xx"
+description = "2 servers return errors instantly"
 faults = [{ fail_fast = { servers = "3..5" } }]
 
 [[assumptions]]
@@ -41,114 +44,98 @@ const RETRIES: &str = r#"
 on = ["refused", "lost", "failed", "timed_out"]
 "#;
 
+/// Runs a command with `--json`, and returns its exit code and its document.
+fn run_json(room: &Sandbox, arguments: &str) -> (i32, Value) {
+    let (code, output, errors) = room.lbsim(&format!("{arguments} --json"));
+    let document: Value = serde_json::from_str(&output).expect(&errors);
+    assert_eq!(document["schema_version"], 1);
+    (code, document)
+}
+
+/// Returns the report that the same command prints without `--json`.
+fn screen(document: &Value) -> &str {
+    document["text"].as_str().expect("a report")
+}
+
+/// Returns the IDs of the tests in `document` for which `is_included` is true.
+fn test_ids(document: &Value, is_included: impl Fn(&Value) -> bool) -> Vec<&str> {
+    let tests = document["tests"].as_array().expect("tests").iter();
+    let included = tests.filter(|test| is_included(test));
+    included.filter_map(|test| test["id"].as_str()).collect()
+}
+
 /// A server that returns errors quickly attracts requests under `leastconn`. The drill reports that,
 /// recommends a change that meets the SLO, and puts an animation in the HTML report.
 #[test]
 fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
-    let room = tempfile::tempdir().expect("a folder");
-    let write = |name: &str, text: &str| std::fs::write(room.path().join(name), text).expect(name);
-    write("shop.toml", SHOP);
-    let (code, text, errors) = lbsim(&room, "drill shop.toml --html page.html");
+    let room = Sandbox::with_files(&[("shop.toml", SHOP)]);
+    let (code, text, errors) = room.lbsim("drill shop.toml --verbose --html page.html");
     assert_eq!(code, 1, "{text}{errors}");
-    assert!(text.starts_with("Your worst accident: two-5xx. "), "{text}");
-    assert!(text.contains("─\n two-5xx "), "{text}");
-    assert_contains(
-        &text,
-        &[
-            "✓ ",
-            "✗ ",
-            "\n  A  Write in `backend`",
-            "Test it with `haproxy -c -f haproxy.cfg`",
-            "Nobody can tell how few servers are enough: yours are only 2.5 % busy",
-            "\n       http-request disable-l7-retry unless METH_GET\n",
-            "\n     cures: a server answers errors, and fast",
-            "\n     risks: Only GET and HEAD requests are retried ",
-            "why they hurt",
-            "FAIL  must do no harm: two-5xx",
-            "servers that may die at once: ",
-            "1 load balancer (`nodes.count`); with 3 ",
-            "the report is in page.html",
-        ],
+    assert_snapshot!("verbose", text);
+
+    let page = room.read("page.html");
+    let (_, body) = page.split_once("<main>").expect("a body");
+    let (results, animations) = body.split_once("<section hidden>").expect("an animation");
+    assert_snapshot!("html", results);
+    assert_contains(animations, &["<div class=\"stage\" data-from=\"4\">"]);
+}
+
+#[test]
+fn only_the_selected_tests_and_the_baseline_run() {
+    let room = Sandbox::with_files(&[("shop.toml", SHOP)]);
+    let (code, drill) = run_json(
+        &room,
+        "drill shop.toml --test server-5xx --test server-hang",
     );
-    let page = std::fs::read_to_string(room.path().join("page.html")).expect("a page");
-    let (before_changes, _) = page.split_once("<h2>What helps").expect("lines");
-    let (_, introduction) = before_changes.split_once("<h1>").expect("a title");
-    assert_contains(
-        introduction,
-        &[
-            "Your worst accident: two-5xx. ",
-            "<h2>What customers would notice",
-        ],
-    );
-    assert!(
-        !introduction.contains("p99") && !page.contains("<code>nodes."),
-        "{introduction}"
-    );
-    assert_contains(
-        &page,
-        &[
-            "<td class=\"breaks\">✗ ",
-            "<div class=\"stage\" data-from=\"4\">",
-            "<h2>Reserve until",
-        ],
-    );
+    // The required test fails, but it was not selected.
+    assert_eq!(code, 0);
+    let mut ids = test_ids(&drill, |_| true);
+    ids.sort_unstable();
+    assert_eq!(ids, ["baseline", "server-5xx", "server-hang"]);
+    assert_eq!(drill["recommendations"][0]["fixes"], json!(["server-5xx"]));
+    assert_eq!(drill["min_servers"], Value::Null);
+    assert_snapshot!("selected", screen(&drill));
+
+    let (code, drill) = run_json(&room, "drill shop.toml --test two-5xx");
+    assert_eq!((code, &drill["failed_required"]), (1, &json!(["two-5xx"])));
+
+    let (code, error) = run_json(&room, "drill shop.toml --test server-5x");
+    assert_eq!((code, &error["exit_code"]), (2, &json!(2)));
+    assert_snapshot!("unknown_test", error["error"].as_str().expect("a message"));
 }
 
 /// The comparison fails if a test newly violates the SLO, however slightly, or if a required test
 /// fails. Tests that apply to only one fleet are listed.
 #[test]
 fn two_fleets_are_compared_test_by_test() {
-    let room = tempfile::tempdir().expect("a folder");
-    let write = |name: &str, text: &str| std::fs::write(room.path().join(name), text).expect(name);
-    write("shop.toml", SHOP);
-    write("new.toml", &(SHOP.to_owned() + RETRIES));
+    let room = Sandbox::with_files(&[("shop.toml", SHOP), ("new.toml", &[SHOP, RETRIES].concat())]);
+    let blocks = |test: &Value| test["blocks"] == true;
     let better = "drill new.toml --against shop.toml";
-    let (code, text, errors) = lbsim(&room, better);
-    assert_eq!(code, 1, "{text}{errors}");
-    assert_contains(
-        &text,
-        &[
-            "FAIL  must do no harm: two-5xx\n",
-            "\n better\n   a server answers errors",
-        ],
-    );
-    assert!(!text.contains("breaks the objective, and not"), "{text}");
-    let (code, text, errors) = lbsim(&room, &format!("{better} --set drill.required=[]"));
-    assert_eq!(code, 0, "{text}{errors}");
+    let (code, comparison) = run_json(&room, better);
+    assert_eq!((code, test_ids(&comparison, blocks)), (1, vec!["two-5xx"]));
+    assert_snapshot!("against_required", screen(&comparison));
+    let (code, comparison) = run_json(&room, &format!("{better} --set drill.required=[]"));
+    assert_eq!((code, &comparison["passed"]), (0, &json!(true)));
 
     // This fleet has two zones and 5% slower servers, which puts the p99 just above its bound.
     let zones = SHOP
         .replace("{ a = 12 }", "{ b = 6, c = 6 }")
-        .replace("{ a = 1 }", "{ b = 1, c = 1 }");
-    write(
-        "zones.toml",
-        &(zones + "[slo]\nlatency_ms_p99 = '<= 485'\n"),
-    );
+        .replace("{ a = 1 }", "{ b = 1, c = 1 }")
+        + "[slo]\nlatency_ms_p99 = '<= 485'\n";
+    room.write("zones.toml", &zones);
     let slower = "drill zones.toml --set servers.0.speed=0.95 --against new.toml";
-    let (code, text, errors) = lbsim(&room, slower);
-    assert_eq!(code, 1, "{text}{errors}");
-    assert_contains(
-        &text,
-        &[
-            "zones.toml with servers.0.speed=0.95 breaks the objective in ",
-            "FAIL  breaks the objective, and not in new.toml: nothing happens; ",
-            "\n worse\n   nothing happens ",
-            "\n only in one of them\n   a load balancer dies ",
-            "\n   zone b is lost ",
-        ],
-    );
-    let (_, text, _) = lbsim(&room, &format!("{slower} --json"));
-    let output: Value = serde_json::from_str(&text).expect("JSON");
-    assert_eq!(output["differences"][0]["fails"], true, "{text}");
+    let (code, comparison) = run_json(&room, slower);
+    assert_eq!((code, test_ids(&comparison, blocks)[0]), (1, "baseline"));
+    let only_in_one = test_ids(&comparison, |test| test["trend"] == "not_comparable");
+    assert_eq!(only_in_one, ["lb-crash", "zone-down"]);
+    assert_snapshot!("against_slower", screen(&comparison));
 
     // The loss of a zone is the same test after the zone is renamed.
-    let renamed = std::fs::read_to_string(room.path().join("zones.toml")).expect("a scenario");
-    write("renamed.toml", &renamed.replace("{ b", "{ a"));
-    let (_, text, _) = lbsim(
-        &room,
-        "drill renamed.toml --against zones.toml --set drill.required=[]",
-    );
-    assert_contains(&text, &["No accident is better or worse.\n"]);
+    room.write("renamed.toml", &zones.replace("{ b", "{ a"));
+    let renamed = "drill renamed.toml --against zones.toml --set drill.required=[]";
+    let (_, comparison) = run_json(&room, renamed);
+    let changed = test_ids(&comparison, |test| test["trend"] != "neutral");
+    assert_eq!(changed, [""; 0]);
 }
 
 /// Creates a configuration with ten servers under `leastconn`, and their log: 50 req/s that take 200
@@ -201,11 +188,8 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         2,
         "it leaves no file behind"
     );
-    let text = drill["text"]
-        .as_str()
-        .expect("sentences")
-        .replace('\n', " ");
-    let assert_says = |part: &str| assert_contains(&text, &[part]);
+    let text = screen(&drill);
+    assert_snapshot!("imported", text);
     let import = |name: &str| {
         room.write(
             name,
@@ -215,26 +199,14 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         );
     };
     import("old.toml");
-    let mut lines: Vec<String> = room
-        .read("haproxy.cfg")
-        .lines()
-        .map(str::to_owned)
-        .collect();
-    for edit in drill["changes"][0]["edits"]
-        .as_array()
-        .expect("edits")
-        .iter()
-        .rev()
-    {
-        let (line, text) = (
-            number(&edit["line"]) as usize,
-            edit["text"].as_str().expect("a line"),
-        );
-        let replaced = number(&edit["replaces"]) as usize;
-        assert_says(text.lines().next().expect("a line"));
-        lines.splice(line - 1..line - 1 + replaced, [text.to_owned()]);
-    }
-    room.write("haproxy.cfg", &lines.join("\n"));
+    // `patch` finds the diff in the whole report.
+    let diff = drill["recommendations"][0]["diff"].as_str();
+    assert_contains(text, &[diff.expect("a diff")]);
+    room.write("report.txt", text);
+    let mut patch = Command::new("patch");
+    patch.args(["-p0", "--batch", "-i", "report.txt"]);
+    let (code, output, errors) = run(patch.current_dir(room.path("")));
+    assert_eq!(code, 0, "{output}{errors}");
     import("new.toml");
     let run = |file: &str, factor: f64, options: &str| {
         let rate = format!(
@@ -251,9 +223,8 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
             mean_ms: mean("latency_ms_mean"),
         }
     };
-    let meets_slo = |run: RunMetrics| {
-        run.error_rate <= 0.01 && run.p99_ms <= number(&drill["objective"][1]["bound"])
-    };
+    let meets_slo =
+        |run: RunMetrics| run.error_rate <= 0.01 && run.p99_ms <= number(&drill["slo"][1]["bound"]);
     let assert_near = |actual: f64, expected: f64, tolerance: f64| {
         assert!(
             (actual / expected - 1.0).abs() < tolerance,
@@ -261,21 +232,21 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         );
     };
 
-    assert_says(
-        "Your worst accident: a server answers errors, and its checks pass. 4 in 10 requests fail",
-    );
+    let worst = &drill["tests"][0];
+    assert_eq!(worst["id"], "server-5xx-gray");
     let errors = r#"--set duration=28s --set faults=[{at="3s",for="20s",fail_fast={servers="0..1",checks="pass"}}]"#;
-    assert_near(run("old.toml", 1.0, errors).error_rate, 0.4, 0.125);
-    let promised = number(&drill["accidents"][0]["with"][0]["failed_share"]);
+    assert_near(
+        run("old.toml", 1.0, errors).error_rate,
+        number(&worst["current"]["error_rate"]),
+        0.125,
+    );
+    let promised = number(&worst["with_changes"][0]["error_rate"]);
     assert!(
         (run("new.toml", 1.0, errors).error_rate - promised).abs() < 0.002,
         "{promised}: {text}"
     );
 
-    let factor = 1.0 + number(&drill["reserves"][1]["curves"][0]["holds"]) / 100.0;
-    assert_says(&format!(
-        "You carry {factor} times today's 50 requests/s for hours."
-    ));
+    let factor = 1.0 + number(&drill["headroom"][1]["current"]["max_passing"]) / 100.0;
     assert!(
         meets_slo(run("old.toml", factor, "--set duration=200s")),
         "{text}"
@@ -285,11 +256,9 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         "{text}"
     );
 
-    let min_servers = &drill["fewest_servers"];
-    let required = number(&min_servers["enough"]);
-    assert_says(&format!(
-        "{required} of your 10 servers survive all that 10 survive today"
-    ));
+    let min_servers = &drill["min_servers"];
+    let required = number(&min_servers["required"]);
+    assert!(required < number(&min_servers["current"]), "{text}");
     let with_servers =
         |count: f64, options: &str| format!("--set servers.0.count={count} {options}");
     let dies = r#"--set duration=28s --set faults=[{at="3s",for="20s",crash.servers="0..1"}]"#;
@@ -297,7 +266,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         meets_slo(run("new.toml", 1.2, &with_servers(required, dies))),
         "{text}"
     );
-    assert_eq!(min_servers["too_few"]["accident"], "outage-recovery");
+    assert_eq!(min_servers["insufficient"]["test"], "outage-recovery");
     let outage = r#"--set duration=28s --set warmup=8s --set faults=[{at="3s",for="5s",fail_fast.servers="100%"}]"#;
     assert!(
         !meets_slo(run("new.toml", 1.2, &with_servers(required - 3.0, outage))),
@@ -311,10 +280,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     .mean_ms;
     assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
     let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;
-    assert_contains(
-        &compared,
-        &[&format!("; {required} of your 10 servers survive all")],
-    );
+    assert_contains(&compared, &[&format!("{required} of your 10 servers")]);
 }
 
 /// A fake `kubectl` with three Deployments. Only the pods of `cart` wait for the load balancers to
@@ -362,34 +328,17 @@ fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
             .env("PATH", &path))
     };
     let (code, text, errors) =
-        drill("--cluster --prometheus http://prometheus --set drill.tests=[]");
+        drill("--deployment --prometheus http://prometheus --set drill.tests=[]");
     assert_eq!(code, 0, "{errors}");
-    let names: Vec<&str> = text
-        .lines()
-        .filter(|line| line.len() <= 5 && !line.is_empty())
-        .collect();
-    assert_eq!(names.len(), 3, "{text}");
-    assert_contains(
-        &text,
-        &[
-            "shop\n  Your worst accident: ",
-            "\nbatch\n  Left out: Prometheus has no requests of it",
-        ],
-    );
-    for (options, error) in [
-        (
-            "--cluster shoe --prometheus http://prometheus",
-            "namespace sales has batch, cart",
-        ),
-        (
-            "--cluster batch --prometheus http://prometheus",
-            "--cluster batch: Prometheus has no requests",
-        ),
-        (
-            "--cluster shop --prometheus http://grafana",
-            "the answer is none of Prometheus: `<html>`",
-        ),
-    ] {
-        assert_contains(&drill(options).2, &[error]);
-    }
+    assert_snapshot!("namespace", text);
+    let errors = ["shoe", "batch"]
+        .map(|name| format!("--deployment {name} --prometheus http://prometheus"))
+        .into_iter()
+        .chain(["--deployment shop --prometheus http://grafana".to_owned()])
+        .map(|options| {
+            let (code, _, errors) = drill(&options);
+            assert_eq!(code, 2, "{errors}");
+            format!("$ lbsim drill {options}\n{errors}\n")
+        });
+    assert_snapshot!("deployment_errors", errors.collect::<String>());
 }

@@ -15,11 +15,10 @@ fn fleet(policy: &str, servers: &str, rate: u32) -> Sandbox {
     Sandbox::with_files(&[("a.toml", &text)])
 }
 
-/// Runs a drill on `a.toml`. Returns the first line of its output, or the error, and the full
-/// output.
-fn run_drill(room: &Sandbox) -> (String, String) {
-    let (_, text, errors) = room.lbsim(&format!("drill a.toml {QUICK}"));
-    (text.lines().next().unwrap_or(&errors).to_owned(), text)
+/// Runs a drill on `a.toml`, and returns its JSON document. The `text` in it is verbose.
+fn run_drill(room: &Sandbox) -> serde_json::Value {
+    let output = room.stdout(&format!("drill a.toml {QUICK} --verbose --json"));
+    serde_json::from_str(&output).expect("JSON")
 }
 
 /// Imports the output of `kubectl get` and Prometheus. The import must mention every relevant
@@ -54,29 +53,26 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
         ],
     );
     room.write("a.toml", &scenario);
-    let (_, text) = run_drill(&room);
-    assert_contains(
-        &text,
-        &[
-            "traffic has doubled: busy servers are restarted by their liveness probe",
-            "grows too slowly",
-            "minReplicas: 16",
-        ],
-    );
+    let drill = run_drill(&room);
+    let recommendations = drill["recommendations"].to_string();
+    assert_contains(&recommendations, &["minReplicas: 16"]);
+    // The causes must name the liveness probe and the slow autoscaler.
+    let text = drill["text"].as_str().expect("a report");
     assert!(!text.contains("nginx.conf"), "{text}");
+    insta::assert_snapshot!("slow_autoscaler", text);
 }
 
 /// A real NGINX marks both servers as down when their shared database causes errors.
 #[test]
 fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
     let retried = "nginx.workload.retries.on = ['refused', 'lost', 'failed', 'timed_out']";
-    let (_, text) = run_drill(&fleet(
+    let drill = run_drill(&fleet(
         retried,
         "count = 2, concurrency = 16, service_time.exponential.mean = '50ms'",
         50,
     ));
-    let (first, _) = text.split_once("\n\n").expect("paragraphs");
-    assert_contains(first, &["max_fails=0\n", "proxy_connect_timeout 1s;\n"]);
+    let best = drill["recommendations"][0]["summary"].to_string();
+    assert_contains(&best, &["max_fails=0", "proxy_connect_timeout 1s;"]);
 }
 
 #[test]
@@ -95,19 +91,15 @@ fn a_fleet_with_enough_capacity_can_crash_in_waves() {
 #[test]
 fn an_unhealthy_fleet_fails_the_baseline_test() {
     let policy = "kubernetes.workload.connections.per_node = 2";
-    let (headline, text) = run_drill(&fleet(
+    let drill = run_drill(&fleet(
         policy,
         "count = 4, concurrency = 2, service_time.constant.mean = '100ms'",
         50,
     ));
-    let baseline = text
-        .lines()
-        .find(|line| line.trim_start().starts_with("baseline"));
-    let mark = baseline.and_then(|line| line.chars().find(|c| "✓✗~".contains(*c)));
-    assert!(
-        headline.contains("does badly") && mark == Some('✗'),
-        "{text}"
-    );
+    let mut tests = drill["tests"].as_array().expect("tests").iter();
+    let baseline = tests.find(|test| test["id"] == "baseline");
+    assert_eq!(baseline.expect("a baseline")["current"]["status"], "fail");
+    insta::assert_snapshot!("unhealthy", drill["text"].as_str().expect("a report"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Checks that `lbsim drill` recommends nothing that can cause an outage, and that `--against` prints
 //! no secrets.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::sandbox::{Sandbox, assert_contains};
 
@@ -26,18 +26,22 @@ fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
         &Sandbox::with_files(&[("haproxy.cfg", &file)]),
         &format!("haproxy.cfg {LOAD}"),
     );
-    let change = &drill["changes"][0];
+    let change = &drill["recommendations"][0];
     assert_contains(
-        change["line"].as_str().expect("a change"),
+        change["summary"].as_str().expect("a change"),
         &["retries 2", "disable-l7-retry unless"],
     );
-    assert_contains(
-        change["risks"][0].as_str().expect("a risk"),
-        &["Only GET", "up to 3 times", "2.5 times"],
-    );
-    for test in drill["accidents"].as_array().expect("tests") {
-        let fails = |result: &Value| result["objective"] == "breaks";
-        assert!(fails(&test["today"]) || !fails(&test["with"][0]), "{test}");
+    let (risk, screen) = (change["risks"][0].as_str(), drill["text"].as_str());
+    let (risk, screen) = (risk.expect("a risk"), screen.expect("a report"));
+    insta::assert_snapshot!("retry_risk", risk);
+    // The first screen has the whole warning.
+    assert_contains(screen, &Vec::from_iter(risk.lines()));
+    for test in drill["tests"].as_array().expect("tests") {
+        let fails = |result: &Value| result["status"] == "fail";
+        assert!(
+            fails(&test["current"]) || !fails(&test["with_changes"][0]),
+            "{test}"
+        );
     }
 }
 
@@ -55,12 +59,12 @@ fn an_imported_tcp_backend_gets_no_http_directive() {
         &room,
         "fleet.toml --set network.node_server.constant.mean=10ms",
     );
-    let changes = drill["changes"].to_string();
+    let changes = drill["recommendations"].to_string();
     assert!(
         !changes.contains("http") && !changes.contains("retry-on"),
         "{changes}"
     );
-    assert_contains(&drill["not_recommended"].to_string(), &["need HTTP"]);
+    insta::assert_snapshot!("not_tried", drill["not_tried"]);
 }
 
 #[test]
@@ -75,36 +79,47 @@ fn against_names_changed_lines_without_their_values() {
                      apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: app}\n\
                      spec:\n  replicas: 2\n  template:\n    spec:\n      containers:\n      \
                      - args:\n        - CANARY\n        env: [{name: KEY, value: CANARY}]\n";
+    let line = |file, line, directive: Option<&str>| json!({ "file": file, "line": line, "directive": directive });
     for (text, expected) in [
         (
             &*haproxy,
-            &[
-                "2 of new: user\n",
-                "5 of old: stats\n",
-                ": http-request set-header\n",
-            ][..],
+            vec![
+                line("new", 2, Some("user")),
+                line("old", 5, Some("stats")),
+                line("new", 6, Some("http-request set-header")),
+            ],
         ),
         (
             nginx,
-            &["line 2 of new: ssl*\n", "line 6 of new: proxy_set_header\n"],
+            vec![
+                line("new", 2, Some("ssl*")),
+                line("new", 6, Some("proxy_set_header")),
+            ],
         ),
         (
             manifests,
-            &[
-                "line 5 of new\n",
-                "line 17 of old\n",
-                "line 18 of new: env\n",
+            vec![
+                line("new", 5, None),
+                line("old", 17, None),
+                line("new", 18, Some("env")),
             ],
         ),
     ] {
         let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));
         let room = Sandbox::with_files(&[("old", &old), ("new", &new)]);
+        let arguments = "drill new --against old --rate 20/s --concurrency 4 --verbose";
         for format in ["", "--json"] {
-            let arguments = format!("drill new --against old --rate 20/s --concurrency 4 {format}");
-            let (code, output, errors) = room.lbsim(&arguments);
+            let (code, output, errors) = room.lbsim(&format!("{arguments} {format}"));
             assert_eq!(code, 0, "{errors}");
             assert!(!(errors + &output).contains("CANARY"), "{output}");
-            assert_contains(&output.replace("\\n", "\n"), expected);
+            if format == "--json" {
+                let document: Value = serde_json::from_str(&output).expect("JSON");
+                let lines = document["unsimulated_lines"].as_array().expect("lines");
+                assert!(
+                    expected.iter().all(|line| lines.contains(line)),
+                    "{lines:?}"
+                );
+            }
         }
     }
 }

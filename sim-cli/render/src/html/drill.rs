@@ -8,7 +8,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bench_harness::error::StoreError;
 use bench_harness::files::write_atomically;
-use lbsim_analysis::drill::{Change, DrillReport, Measurement, ScenarioBuilder, TestResult};
+use lbsim_analysis::drill::{
+    Change, DrillReport, Measurement, ScenarioBuilder, SloStatus, TestResult,
+};
 use sim_core::util::time::seconds;
 
 use super::{
@@ -47,8 +49,8 @@ impl DrillPage<'_> {
         let results = format!(
             "<p class=\"top\"><strong>lbsim drill</strong><span>{}</span></p>\n<h1>{}</h1>\n{}{}{}",
             simulation_notice(report.tests.count()),
-            inline_code(&summary::headline(report)),
-            definition_list(&text.overview()),
+            inline_code(&summary::result(report)),
+            definition_list(&summary::setup(report).append(text.findings())),
             recommendations(&text),
             results_table(report),
         );
@@ -182,7 +184,10 @@ fn results_table(report: &DrillReport) -> String {
         );
         for measurement in result.measurements() {
             let cell = Cell::new(&report.slo, measurement);
-            let class = status_word(measurement.status);
+            let class = match measurement.status {
+                SloStatus::Met if report.slo.excuses_errors(measurement) => "excused",
+                status => status_word(status),
+            };
             for text in [cell.status, &cell.error_rate, &cell.p99] {
                 let _ = write!(rows, "<td class=\"{class}\">{}</td>", escape(text));
             }

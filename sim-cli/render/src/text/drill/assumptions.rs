@@ -136,7 +136,7 @@ pub(super) fn list(report: &DrillReport, detail: Detail) -> Facts {
         }
         let consequence = alternative.map(|value| describe_flips(report, &value, flipped));
         let key = text.key.filter(|_| !is_load);
-        let hint = key.map(|key| format!("To change this, set `{key}`."));
+        let hint = key.map(|key| format!("Set `{key}` to use your real value."));
         let follow_up: Vec<String> = consequence.into_iter().chain(hint).collect();
         let lines = format!("{}\n{}", text.statement, follow_up.join(" "));
         facts.push(text.topic, lines.trim_end());

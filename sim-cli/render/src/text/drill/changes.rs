@@ -131,7 +131,7 @@ pub fn risk(risk: &Risk) -> String {
                 .as_ref()
                 .map(|load| format!("\nWe measured {load}."));
             format!(
-                "{guard}\nThe simulation retries all requests, so your error rates may be higher.\n\
+                "{guard}\nThe simulation treats every request as retryable, so your error rates may be higher.\n\
                  During an outage, retries can raise the load on the servers up to {attempts}x.{}",
                 measured.unwrap_or_default()
             )

@@ -78,10 +78,10 @@ pub fn slo_with_source(slo: &Slo) -> String {
     let bounds = slo_bounds(slo);
     let latency = match slo.source {
         SloSource::Configured => return bounds,
-        SloSource::FirstTokenGoal => "the latency goal of the scenario",
-        SloSource::Baseline => "twice the p99 without faults",
+        SloSource::FirstTokenGoal => "uses the scenario's latency goal",
+        SloSource::Baseline => "allows twice the normal p99",
     };
-    format!("{bounds}\nThis is the default ({latency}). Set your own with the `slo` keys.")
+    format!("{bounds}\nThis default {latency}. Set your own SLO under [slo] in the scenario.")
 }
 
 /// Names a test by its ID and its description: `server-hang (1 server hangs)`.

@@ -60,9 +60,16 @@ pub struct DrillText<'a> {
 
 impl DrillText<'_> {
     /// Says what was simulated, against which SLO, and with what result.
-    pub fn overview(&self) -> Facts {
+    fn overview(&self) -> Facts {
+        summary::setup(self.report)
+            .row("Result", summary::result(self.report))
+            .append(self.findings())
+    }
+
+    /// Lists the worst problem, the required tests that fail, and the warnings about the input.
+    pub fn findings(&self) -> Facts {
         let required = self.failing_required.iter().map(|result| &*result.test.id);
-        summary::overview(self.report)
+        summary::worst_problem(self.report)
             .row("Required", describe_failing_required(required))
             .append(assumptions::load_warning(self.report.assumed()))
             .append(sections::import_warnings(self.import, self.detail))
@@ -149,8 +156,8 @@ impl DrillText<'_> {
         let shown = shown.into_iter().map(|(_, result)| result);
         let mut table = ResultsTable::for_change(report, 0, shown);
         if !hidden.is_empty() {
-            let passing = count_tests(hidden.len(), "passes", "pass");
-            table.push_note(format!("Not shown: {passing}."));
+            let passing = pluralize(hidden.len() as u64, "passing test");
+            table.push_note(format!("Not shown: {passing}"));
         }
         write!(f, "\n{table}")
     }

@@ -94,7 +94,9 @@ impl RegressionText<'_> {
         }
         if lines.is_empty() {
             let pass = style::pass("PASS");
-            lines.push(format!("{pass}: the new version adds no SLO violation"));
+            lines.push(format!(
+                "{pass}: every test that passed before still passes"
+            ));
         }
         lines
     }

@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 
 use lbsim_analysis::drill::{
     AffinityLoss, DrillReport, MAX_UTILIZATION, Measurement, MinServers, SLO_MARGIN, Stress,
-    baseline_cache_hit_ratio,
+    TRAFFIC_MARGIN, baseline_cache_hit_ratio,
 };
 use lbsim_import::ImportedScenario;
 use sim_core::config::PolicyConfig;
@@ -144,25 +144,29 @@ pub(super) fn capacity_runs(report: &DrillReport) -> Option<Section> {
     Section::new("How the capacity was determined", facts)
 }
 
-/// Says why a lower server count is not enough.
+/// States the rule for the minimum server count, and why a lower count does not meet it.
 fn why_not_fewer(min_servers: &MinServers) -> String {
+    let rule = format!(
+        "Each size is tested with {} more traffic, except in tests that raise the traffic \
+         themselves. Passing tests must stay {} below the SLO \
+         limits, and failing tests must not get much worse.",
+        percentage(TRAFFIC_MARGIN - 1.0),
+        percentage(SLO_MARGIN),
+    );
     let Some(insufficient) = &min_servers.insufficient else {
         return format!(
-            "Fewer servers were not tried. The search stops at {} utilization, or at half of the \
-             fleet.",
+            "{rule}\nThe search stops at {} utilization, or at half of the fleet.",
             percentage(MAX_UTILIZATION)
         );
     };
     let goodput = insufficient.closed_loop_goodput_per_s();
     let goodput = goodput.map(|per_s| format!(", {}", rate(per_s)));
     format!(
-        "With {}, {} rules the size out: {}{}.\nPassing tests must stay {} below the SLO limits, \
-         and failing tests must not get much worse.",
+        "{rule}\nWith {}, {} breaks this rule: {}{}.",
         pluralize(insufficient.fleet.count.into(), "server"),
         insufficient.test,
         errors_and_p99(&insufficient.fleet.measurement),
         goodput.unwrap_or_default(),
-        percentage(SLO_MARGIN),
     )
 }
 

@@ -16,14 +16,18 @@ use crate::format::facts::Facts;
 use crate::format::number::{millis, percentage, pluralize, rate};
 use crate::text::{diagnosis, tiers};
 
-/// Says what was simulated, against which SLO, how many tests fail, and why the worst one does.
-pub fn overview(report: &DrillReport) -> Facts {
+/// Says what was simulated, and against which SLO.
+pub fn setup(report: &DrillReport) -> Facts {
     let baseline = &report.baseline().point;
-    let mut facts = Facts::new()
+    Facts::new()
         .row("Scenario", describe_fleet(baseline))
         .rows("Tiers", describe_tiers(baseline))
         .row("SLO", slo_with_source(&report.slo))
-        .row("Result", result(report));
+}
+
+/// Names the worst test with its impact and its cause, or says that the baseline is unhealthy.
+pub(super) fn worst_problem(report: &DrillReport) -> Facts {
+    let mut facts = Facts::new();
     if let Some(problem) = baseline_problem(report) {
         let cause = cause(&report.tests.baseline);
         facts = facts.row("Baseline", problem).row("Cause", cause);
@@ -47,7 +51,7 @@ pub fn overview(report: &DrillReport) -> Facts {
 
 /// Describes the simulated fleet: `shop: 3 load balancers (HAProxy, leastconn), 40 servers, 4,200
 /// req/s`.
-pub fn describe_fleet(point: &Point) -> String {
+fn describe_fleet(point: &Point) -> String {
     let (scenario, config) = (&point.scenario, point.config());
     let policy = match config.system() {
         Some((system, _)) => {
@@ -155,8 +159,8 @@ pub fn user_impact(report: &DrillReport, measurement: &Measurement) -> String {
 /// needs. It is empty if the drill has not searched for these.
 pub fn capacity(report: &DrillReport) -> Facts {
     if report.is_complete() && report.is_load_assumed() {
-        let unknown = "It cannot be determined, because the server utilization is assumed.";
-        return Facts::new().row("Unknown", unknown);
+        let unknown = "The load on the servers rests on an assumed value (see the warning above).";
+        return Facts::new().row("Not estimated", unknown);
     }
     let mut headroom = report.headroom.iter();
     let server_loss = headroom
@@ -232,15 +236,19 @@ pub(super) fn utilization_cap(headroom: &Headroom) -> Option<String> {
 fn min_servers(report: &DrillReport) -> Option<String> {
     let sizing = report.min_servers.as_ref()?;
     let clause = sizing_clause(sizing).filter(|_| report.baseline().is_healthy())?;
-    Some(if report.best().is_some() && sizing.is_ok() {
+    let suggests_resizing = sizing.as_ref().is_ok_and(|min_servers| {
+        let required = min_servers.required.as_ref();
+        required.is_none_or(|fleet| fleet.count != min_servers.current_count)
+    });
+    Some(if report.best().is_some() && suggests_resizing {
         format!("With the change, {clause}.")
     } else {
         format!("{}.", capitalize(&clause))
     })
 }
 
-/// Describes a sizing result without a capital letter or a final period: `you need all 40 servers
-/// to leave room for 20% traffic growth`. Returns `None` for the reasons that need no sentence.
+/// Describes a sizing result without a capital letter or a final period: `you need 10 servers to
+/// keep passing these tests if traffic grows by 20%`. Returns `None` for the reasons that need no sentence.
 pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
     match sizing {
         Ok(min_servers) => Some(min_servers_clause(min_servers)),
@@ -266,16 +274,18 @@ pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
 
 fn min_servers_clause(min_servers: &MinServers) -> String {
     let current = min_servers.current_count;
-    let growth = format!("{} traffic growth", percentage(TRAFFIC_MARGIN - 1.0));
+    let growth = format!("if traffic grows by {}", percentage(TRAFFIC_MARGIN - 1.0));
     let Some(required) = &min_servers.required else {
-        return format!("adding servers is not enough to pass the same tests after {growth}");
+        return format!("more servers alone will not keep the tests passing {growth}");
     };
     let count = required.count;
     if count == current {
-        return format!("keep all {current} servers to pass the same tests after {growth}");
+        return format!(
+            "keep all {current} servers. Fewer would leave too little margin for failures and growth"
+        );
     }
     if count > current {
-        return format!("you need {count} servers to pass the same tests after {growth}");
+        return format!("you need {count} servers to keep the tests passing {growth}");
     }
     let stop = match min_servers
         .current_mean_ms
@@ -288,7 +298,7 @@ fn min_servers_clause(min_servers: &MinServers) -> String {
         None => "rises".to_owned(),
     };
     format!(
-        "{count} of your {current} servers would pass the same tests, even after {growth}. If the \
+        "{count} of your {current} servers would pass the same tests, even {growth}.\nIf the \
          simulated traffic is your peak, remove servers in steps, and stop if the mean latency \
          {stop}"
     )

@@ -149,6 +149,7 @@ impl<'a> ResultsTable<'a> {
         };
         let cell = Cell::new(self.slo, measurement);
         let status = match measurement.status {
+            SloStatus::Met if self.slo.excuses_errors(measurement) => cell.status.to_owned(),
             SloStatus::Met => style::pass(cell.status),
             SloStatus::TransientViolation => style::warn(cell.status),
             SloStatus::Violated => style::fail(cell.status),
@@ -192,12 +193,12 @@ pub fn legend(slo: &Slo, results: &[&Measurement]) -> Vec<&'static str> {
         ),
         (
             any(&|result| slo.excuses_errors(result)),
-            "* This test makes all servers fail, so only errors that the load balancer adds count.",
+            "* In this test all servers fail, so only errors beyond the injected ones count against the SLO.",
         ),
         (
-            any(&|result| result.unavoidable_error_rate > 0.0 && result.has_errors()),
-            "Error rates include the recovery after the fault, so they can be below the injected \
-             rate.",
+            any(&|result| slo.excuses_errors(result)),
+            "Error rates are averaged over the fault and the recovery, so they can be below the \
+             injected rate.",
         ),
     ];
     let shown = sentences.into_iter().filter(|(is_shown, _)| *is_shown);
