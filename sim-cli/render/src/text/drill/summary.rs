@@ -117,17 +117,6 @@ pub(super) fn baseline_problem(report: &DrillReport) -> Option<String> {
     ))
 }
 
-/// Sums up a drill in one or two sentences: the number of failing tests, and the worst of them.
-pub fn headline(report: &DrillReport) -> String {
-    baseline_problem(report).unwrap_or_else(|| match report.worst_failing() {
-        Some(worst) => {
-            let worst = id_and_description(&worst.test);
-            format!("{} The worst is {worst}.", result(report))
-        }
-        None => result(report),
-    })
-}
-
 /// Explains why a test fails with the current configuration.
 pub(super) fn cause(result: &TestResult) -> String {
     tiers::explain(&result.current.point).map_or_else(
