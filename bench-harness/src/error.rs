@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use sim_core::config::ConfigError;
+use sim_core::engine::simulation::RunError;
 
 /// The result of reading a scenario or sweep file. The error lists every problem in the file.
 pub type ConfigResult<T> = Result<T, Vec<ConfigError>>;
@@ -24,6 +25,18 @@ pub enum StoreError {
     /// The command cannot succeed unless its input changes. Holds the message for the user.
     #[error("{0}")]
     Refused(String),
+    /// A simulation crashed or ran out of memory. Holds the message for the user.
+    #[error("{0}")]
+    RunFailed(String),
+}
+
+impl From<RunError> for StoreError {
+    fn from(error: RunError) -> Self {
+        match error {
+            RunError::Trace(_) => Self::Refused(error.to_string()),
+            RunError::NoTrace | RunError::Memory(_) => Self::RunFailed(error.to_string()),
+        }
+    }
 }
 
 impl StoreError {

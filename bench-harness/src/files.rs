@@ -201,10 +201,10 @@ pub fn check_replaceable(path: &Path, start: &str) -> Result<(), String> {
         read.is_ok() && actual_start == start.as_bytes()
     };
     let reason = match fs::metadata(path) {
-        Ok(metadata) if metadata.is_dir() => "it is a folder",
-        Ok(metadata) if !metadata.is_file() => "it is no file",
+        Ok(metadata) if metadata.is_dir() => "it is a directory",
+        Ok(metadata) if !metadata.is_file() => "it is not a regular file",
         Ok(metadata) if metadata.len() > 0 && !is_ours() => {
-            "it exists and holds something else: name another file"
+            "it would overwrite a file that lbsim did not write"
         }
         _ => return Ok(()),
     };

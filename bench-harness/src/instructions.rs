@@ -88,7 +88,7 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
         has_risen |= !is_within_limit;
         println!(
             "{servers} servers, {nodes} load balancers, {}{}: {count:.1} instructions per request, \
-             {change:+.2} % (at most {max_change:+} %){}",
+             {change:+.2}% (limit {max_change:+}%){}",
             record.policy,
             if general {
                 ", general request loop"

@@ -60,7 +60,7 @@ impl MemoryGuard {
         let [used, free] = [used, memory.free_bytes].map(format_bytes);
         let cause = cause(scenario, queues);
         Err(RunError::Memory(format!(
-            "lbsim takes {used} of memory, and {free} are left: {cause}"
+            "out of memory ({used} used, {free} free): {cause}"
         )))
     }
 }
@@ -81,15 +81,15 @@ fn cause(scenario: &Scenario, queues: QueueLengths) -> String {
         "simulate fewer servers, load balancers (nodes.count) or replications".to_owned()
     } else if at_nodes > at_servers {
         format!(
-            "{at_nodes} requests wait at load balancers; lower workload.arrivals or on_no_server.queue.limit"
+            "{at_nodes} requests are queued at the load balancers; lower `workload.arrivals` or `on_no_server.queue.limit`"
         )
     } else if longest_queue > at_servers / 2 && scenario.server_count() > 1 {
         format!(
-            "{longest_queue} of {at_servers} requests are at server {server}; write a limit: {backlog}"
+            "{longest_queue} of {at_servers} requests are queued at server {server}; set `{backlog}`"
         )
     } else {
         format!(
-            "{at_servers} requests are at the servers; lower workload.arrivals, or write a limit: {backlog}"
+            "{at_servers} requests are queued at the servers; lower `workload.arrivals`, or set `{backlog}`"
         )
     }
 }

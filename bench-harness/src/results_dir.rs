@@ -121,13 +121,13 @@ pub fn open(directory: &Path, plan: &Plan) -> Result<(), StoreError> {
     let refuse = |problem: &str| {
         let directory = directory.display();
         Err(StoreError::Refused(format!(
-            "`{directory}` {problem}: choose another folder, or remove it"
+            "`{directory}` {problem}\n  help: choose another directory with --out, or remove it"
         )))
     };
     if directory.exists() && !directory.is_dir() {
-        return refuse("is no folder");
+        return refuse("is not a directory");
     }
-    fs::create_dir_all(directory).map_err(io_error("make", directory))?;
+    fs::create_dir_all(directory).map_err(io_error("create", directory))?;
     let entries = files::list(directory)?;
     // Another process may be creating the directory. It writes the manifest before any other file,
     // so reading the manifest after the listing never misses it.
@@ -143,14 +143,14 @@ pub fn open(directory: &Path, plan: &Plan) -> Result<(), StoreError> {
         };
         return match (sweep_name(&theirs), sweep_name(&plan.inputs)) {
             (theirs, ours) if theirs == ours => Ok(()),
-            (Some(_), _) => refuse("holds the results of another sweep"),
-            (None, _) => refuse("holds the results of a scenario"),
+            (Some(_), _) => refuse("contains the results of another sweep"),
+            (None, _) => refuse("contains the results of a scenario"),
         };
     }
     // A journal shows that lbsim wrote the directory, even if the manifest is missing or damaged.
     let has_journal = entries.contains(&directory.join(JOURNAL_DIR));
     if !has_journal && entries.iter().any(|path| !is_temporary(path)) {
-        return refuse("holds files that lbsim has not written");
+        return refuse("contains files that lbsim did not write");
     }
     write_manifest(
         directory,
@@ -183,11 +183,12 @@ pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, S
     let directory = directories[0].display();
     let refused = |problem: &str| StoreError::Refused(format!("`{directory}` {problem}"));
     let inputs = manifest_inputs(&read_manifest(directories[0]));
-    let inputs = inputs.ok_or_else(|| refused("holds no results of `lbsim run` or `sweep`"))?;
+    let inputs =
+        inputs.ok_or_else(|| refused("contains no results of `lbsim run` or `lbsim sweep`"))?;
     for other in &directories[1..] {
         if manifest_inputs(&read_manifest(other)).as_ref() != Some(&inputs) {
             return Err(refused(&format!(
-                "and `{}` hold results of different files or settings: compare folders of one sweep",
+                "and `{}` contain results of different sweeps or settings",
                 other.display()
             )));
         }
@@ -195,7 +196,7 @@ pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, S
     let plan = Plan::from_inputs(inputs, custom).map_err(|errors| {
         let error = errors.first().map(ToString::to_string).unwrap_or_default();
         refused(&format!(
-            "was written by another build of lbsim, which this one cannot read: {error}"
+            "was written by an incompatible build of lbsim: {error}"
         ))
     })?;
     let runs = Runs::read(&plan, directories, |_| true)?;
@@ -203,8 +204,8 @@ pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, S
         return Ok(runs.results(&plan));
     }
     Err(refused(
-        "lacks runs: it was stopped, has only a shard, or is of another build. The command that wrote it makes them, \
-         without --shard",
+        "is missing runs\n  note: the command was interrupted, ran only a shard, or used another build \
+         of lbsim\n  help: run it again without --shard",
     ))
 }
 
@@ -275,7 +276,7 @@ fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, Stor
     for (fleet, results) in results.dependencies() {
         let fleet = format!("dependencies/{fleet}");
         let directory = directory.join(&fleet);
-        fs::create_dir_all(&directory).map_err(io_error("make", &directory))?;
+        fs::create_dir_all(&directory).map_err(io_error("create", &directory))?;
         let tables = write_tables(&directory, &results)?;
         names.extend(tables.into_iter().map(|name| format!("{fleet}/{name}")));
     }
@@ -295,7 +296,7 @@ fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, Stor
         file(table.file, &|out| write_parts_csv(results, table, out))?;
     }
     let latency = directory.join("latency");
-    fs::create_dir_all(&latency).map_err(io_error("make", &latency))?;
+    fs::create_dir_all(&latency).map_err(io_error("create", &latency))?;
     let tags: Vec<String> = results
         .points
         .iter()

@@ -120,8 +120,9 @@ impl Runs {
         }
         if let Some((key, path)) = conflict {
             return Err(StoreError::Refused(format!(
-                "two results of the run {key} differ, one of them in `{}`. The same scenario and seed must give the same \
-                 bytes, so one was made by another build or is damaged: find out which, and remove its file",
+                "the run {key} has two different results, one of them in `{}`\n  note: runs are \
+                         deterministic, so one result is damaged or comes from another build of lbsim\n  help: delete \
+                         the file with the wrong result",
                 path.display()
             )));
         }

@@ -145,6 +145,7 @@ impl<'a> Task<'a> {
             if let (Some(folder), None) = (folder, &journal) {
                 journal = Some(Journal::create(folder)?);
             }
+            executor.progress.announce(&jobs);
             let specs = jobs.iter().map(|job| job.spec);
             runs.is_stopped = !(self.find_warmups(specs, &mut runs, journal.as_ref())?
                 && self.execute_jobs(jobs, &mut runs, journal.as_ref())?);
@@ -234,9 +235,9 @@ impl<'a> Task<'a> {
                 let pilot = warmup::pilot_scenario(&spec.scenario);
                 let interval_ns = pilot.engine.sample_interval_ns;
                 let run = executor.simulate(&job, &pilot, spec.policy, threads, traces, None);
-                let run = run.map_err(|error| error.to_string())?;
-                Ok(run.map(|run| warmup::detect(&run.series, interval_ns)))
+                Ok(run?.map(|run| warmup::detect(&run.series, interval_ns)))
             });
+            let outcome = outcome.map_err(|error| error.to_string());
             if let (Ok(Some(outcome)), Some(journal)) = (&outcome, journal) {
                 journal.append(&pilot_key(spec), outcome)?;
             }
@@ -271,15 +272,16 @@ impl<'a> Task<'a> {
         let execute = |job: Job, threads| {
             let started = Instant::now();
             let outcome = catch_panic(|| {
-                let scenario = scenarios[&job.spec].as_ref().map_err(Clone::clone)?;
+                let scenario = scenarios[&job.spec].as_ref();
+                let scenario = scenario.map_err(|error| StoreError::RunFailed(error.clone()))?;
                 self.simulate(&job, scenario, threads)
             });
             let Some(outcome) = outcome.transpose() else {
                 return Ok(None);
             };
             let outcome = match outcome {
-                Err(error) if !is_sweep => return Err(StoreError::Refused(error)),
-                outcome => outcome,
+                Err(error) if !is_sweep => return Err(error),
+                outcome => outcome.map_err(|error| error.to_string()),
             };
             let requests = outcome
                 .as_ref()
@@ -325,13 +327,12 @@ impl<'a> Task<'a> {
         job: &Job,
         scenario: &Scenario,
         threads: usize,
-    ) -> Result<Option<(RunMetrics, RunResult)>, String> {
+    ) -> Result<Option<(RunMetrics, RunResult)>, StoreError> {
         let policy = self.plan.specs[job.spec as usize].policy;
         let run = self
             .executor
             .simulate(job, scenario, policy, threads, self.traces, None);
-        let run = run.map_err(|error| error.to_string())?;
-        Ok(run.map(|run| (RunMetrics::from_result(scenario, &run), run)))
+        Ok(run?.map(|run| (RunMetrics::from_result(scenario, &run), run)))
     }
 }
 
@@ -352,14 +353,14 @@ pub fn is_without_failures(result: &RunResult) -> bool {
 }
 
 /// Turns a panic in `work` into an error, so that the other runs can continue.
-fn catch_panic<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+fn catch_panic<T>(work: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        Err(format!(
-            "lbsim made a mistake: {}",
-            text.unwrap_or_default().replace('\n', " ")
-        ))
+        let text = text.unwrap_or_default().replace('\n', " ");
+        Err(StoreError::RunFailed(format!(
+            "internal error in lbsim: {text}"
+        )))
     })
 }
 

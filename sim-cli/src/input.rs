@@ -22,7 +22,7 @@ use sim_core::model::arrivals::TraceSource;
 
 #[derive(clap::Args)]
 pub struct ScenarioArgs {
-    /// The scenario: a file, one of `lbsim list samples`, or - for standard input
+    /// The scenario: a file, one of `lbsim list examples`, or - for standard input
     #[arg(value_name = "SCENARIO", default_value = "quickstart")]
     pub file: PathBuf,
     /// Override a scenario key: nodes.count=16, servers.0.concurrency=8, policy=random

@@ -15,15 +15,14 @@ use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Origin, Scenario};
 use sim_core::metrics::{Inputs, Results};
 
-use crate::terminal::progress::{while_running, while_searching};
+use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{print_status, signals};
 
 /// Converts a storage error into a command failure. A temporary error gets a hint about resuming.
 pub fn store_error(error: StoreError) -> CliError {
     let mut failure = CliError::from(error);
     if failure.code == EXIT_TEMPORARY {
-        failure.text +=
-            "every run that was finished is kept: the same command goes on from there\n";
+        failure.text += "  help: finished runs are saved; run the same command again to resume\n";
     }
     failure
 }
@@ -41,7 +40,7 @@ pub fn plan_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan
 
 /// Plans the sweep file at `file`, whose content is `text`. If it is in fact a scenario file, the
 /// error says so.
-pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, PlanErrors> {
+fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, PlanErrors> {
     let directory = file.parent().unwrap_or(Path::new(""));
     let (sweep, overrides) = (Some(text.to_owned()), overrides.to_vec());
     let inputs = Inputs {
@@ -70,6 +69,17 @@ pub fn parse_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Pla
 
 /// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.
 pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
+    // The total is unknown in a search, which has a run cache, and with precision targets.
+    let is_total_known = task.cache.is_none() && task.plan.replications.targets.is_empty();
+    let display = match (is_quiet, is_total_known) {
+        (true, _) => ProgressDisplay::Hidden,
+        (false, true) => ProgressDisplay::Bar,
+        (false, false) => ProgressDisplay::Count,
+    };
+    simulate_with(task, display)
+}
+
+fn simulate_with(task: &Task<'_>, display: ProgressDisplay) -> Result<Runs, CliError> {
     let Task {
         plan,
         results_dir: out,
@@ -79,17 +89,11 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
     out.map_or(Ok(()), |out| results_dir::open(out, plan))
         .map_err(store_error)?;
     let interruption = signals::install_handlers(&executor.stop)?;
-    // A task with a run cache is one step of a search, whose total length is unknown.
-    let runs = match task.cache {
-        Some(_) if !is_quiet => while_searching(&executor.progress, || task.run()),
-        _ => while_running(&executor.progress, is_quiet, || task.run()),
-    };
+    let runs = while_running(&executor.progress, display, || task.run());
     let runs = runs.map_err(store_error)?;
     if runs.is_stopped {
         if out.is_some() {
-            print_status(
-                "stopped: what was finished is kept, and the same command goes on from there",
-            );
+            print_status("Stopped. Finished runs are saved; run the same command again to resume.");
         }
         return Err(interruption());
     }
@@ -104,7 +108,9 @@ pub fn simulate_variant(task: &Task<'_>, scenario: Scenario) -> Result<Results, 
         ..inputs.clone()
     };
     let plan = Plan::for_scenario(scenario, inputs, path);
-    let plan = plan.map_err(|_| "the trace has gone".to_owned())?;
+    let plan = plan.map_err(|_| "the trace file is no longer readable".to_owned())?;
     let executor = Executor::new(Some(task.executor.threads));
-    Ok(simulate(&Task::new(&plan, &executor, task.traces), false)?.results(&plan))
+    let task = Task::new(&plan, &executor, task.traces);
+    // The bar of the main task is complete, and a second one would start at 0% again.
+    Ok(simulate_with(&task, ProgressDisplay::Count)?.results(&plan))
 }

@@ -83,19 +83,19 @@ const TOP_LEVEL_KEYS: [&str; 4] = ["replications", "replications_max", "seed", "
 const FORBIDDEN_KEYS: [(&str, &str); 6] = [
     (
         "replications",
-        "holds for the whole sweep: write it at the top of the file",
+        "applies to the whole sweep; move it to the top of the file",
     ),
     (
         "replications_max",
-        "holds for the whole sweep: write it at the top of the file",
+        "applies to the whole sweep; move it to the top of the file",
     ),
-    ("target", "holds for the whole sweep: write [target]"),
     (
-        "name",
-        "is the sweep's own: write it at the top of the file",
+        "target",
+        "applies to the whole sweep; move it to a [target] table",
     ),
+    ("name", "names the sweep; move it to the top of the file"),
     ("expect", "is not checked by a sweep"),
-    ("engine.tick", "changes no result: leave it out"),
+    ("engine.tick", "does not affect the results; remove it"),
 ];
 
 impl Axis {
@@ -261,7 +261,7 @@ fn read_name(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<String>
     let name = text(reader, item)?;
     // The name becomes a directory: `out/NAME`.
     if !is_valid_name(&name) || name.starts_with('.') {
-        let message = ErrorMessage::new("is no name")
+        let message = ErrorMessage::new("is not a valid name")
             .allowed("1 to 100 letters, digits, - _ ., not starting with a dot");
         reader
             .errors
@@ -277,7 +277,7 @@ fn read_dotted_keys(
     source: &str,
 ) -> Option<Vec<KeyValues>> {
     let Value::Table(entries) = &item.node.value else {
-        reader.reject_type(item, "a table of keys of the scenario");
+        reader.reject_type(item, "a table of scenario keys");
         return None;
     };
     let mut keys = Vec::new();
@@ -290,7 +290,7 @@ fn read_dotted_keys(
          }| {
             let usable = split_key(key).is_some();
             if !usable {
-                let message = ErrorMessage::new("not a key")
+                let message = ErrorMessage::new("is not a valid key")
                     .allowed("names and numbers joined by dots: servers.0.concurrency");
                 reader.errors.push(sweep_error(
                     &join(&item.path, key),
@@ -366,8 +366,8 @@ fn read_axis_keys(
             };
             match &item.node.value {
                 Value::List(values) if values.is_empty() => {
-                    let message = ErrorMessage::new("an axis without values has no points")
-                        .help("write at least one value, or leave the axis out");
+                    let message = ErrorMessage::new("has no values")
+                        .help("add at least one value, or remove the axis");
                     reader
                         .errors
                         .push(sweep_error(key, Some(&item.node.location), message));
@@ -400,7 +400,7 @@ fn equalize_lengths(reader: &mut SettingsReader<'_>, mut keys: Vec<KeyValues>) -
                 "has {actual} value{plural}, and `{}` has {expected}",
                 first.key
             ))
-            .allowed("lists of equal length: their values belong together one by one");
+            .allowed("lists of equal length, because [[zip]] pairs their values by position");
             reader
                 .errors
                 .push(sweep_error(&key.key, Some(&key.key_location), message));
@@ -417,8 +417,7 @@ fn read_rule(reader: &mut SettingsReader<'_>, item: &Item<'_>, source: &str) -> 
     let (path, place) = (item.path.clone(), item.node.location.clone());
     let entries = read_dotted_keys(reader, item, source)?;
     if entries.is_empty() {
-        let message =
-            ErrorMessage::new("says nothing").help("name at least one axis and its value");
+        let message = ErrorMessage::new("is empty").help("name at least one axis and its value");
         reader
             .errors
             .push(sweep_error(&path, Some(&place), message));
@@ -437,7 +436,7 @@ fn read_metrics(
     item: &Item<'_>,
 ) -> Option<Vec<(&'static Metric, Location)>> {
     let Value::List(nodes) = &item.node.value else {
-        reader.reject_type(item, "a list of names of metrics");
+        reader.reject_type(item, "a list of metric names");
         return None;
     };
     let names: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
@@ -458,8 +457,8 @@ fn read_metrics(
             }
             Some(_) => {}
             None => {
-                let message = ErrorMessage::new("there is no such metric")
-                    .allowed("a metric of `lbsim list metrics`");
+                let message = ErrorMessage::new("unknown metric")
+                    .allowed("a metric from `lbsim list metrics`");
                 let error = sweep_error(&item.path, Some(&node.location), message);
                 reader.errors.push(ConfigError {
                     fix: did_you_mean(&name, &names),
@@ -469,8 +468,8 @@ fn read_metrics(
         }
     }
     if nodes.is_empty() {
-        let message = ErrorMessage::new("without metrics the tables are empty")
-            .help("name at least one, or leave `metrics` out for all");
+        let message = ErrorMessage::new("is empty")
+            .help("name at least one metric, or remove `metrics` to get all");
         reader
             .errors
             .push(sweep_error(&item.path, Some(&item.node.location), message));
@@ -489,22 +488,22 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: 
     for (i, key) in keys.iter().enumerate() {
         if let Some(other) = keys[..i].iter().find(|other| overlap(&other.key, &key.key)) {
             let problem = if other.key == key.key {
-                "is an axis already".to_owned()
+                "is already an axis".to_owned()
             } else {
                 format!(
-                    "overlaps the axis `{}`: one would undo the other",
+                    "overlaps the axis `{}`: one would override the other",
                     other.key
                 )
             };
-            let fix = "an axis over whole tables says it all: \"policy\" = [\"random\", \
+            let fix = "use one axis whose values are whole tables: \"policy\" = [\"random\", \
                        { two_choices = { choices = 3 } }]";
             report(key, &key.key_location, &problem, fix);
         }
     }
     for key in settings {
         if let Some(axis) = keys.iter().find(|axis| path_covers(&axis.key, &key.key)) {
-            let problem = format!("has no effect: the axis `{}` replaces it", axis.key);
-            let fix = "leave it out, or write it into the values of the axis";
+            let problem = format!("has no effect: the axis `{}` overrides it", axis.key);
+            let fix = "remove it, or make it part of the values of the axis";
             report(key, &key.key_location, &problem, fix);
         }
     }
@@ -512,7 +511,7 @@ fn check_axes(errors: &mut Vec<ConfigError>, axes: &[Vec<KeyValues>], settings: 
         let texts = |i: usize| axis.iter().map(move |key| &key.texts[i]);
         for (i, value) in axis[0].values.iter().enumerate() {
             if (0..i).any(|earlier| texts(earlier).eq(texts(i))) {
-                let fix = "leave it out: it would give the same points again";
+                let fix = "remove the duplicate";
                 report(&axis[0], &value.location, "is listed twice", fix);
             }
         }

@@ -60,7 +60,7 @@ impl SweepFile {
                 let message =
                     ErrorMessage::new(format!("{} combinations are too many", lengths.join(" x ")))
                         .allowed(format!("up to {MAX_COMBINATIONS}"))
-                        .help("let keys move together with [[zip]], or make several sweeps");
+                        .help("vary keys together with [[zip]], or split the sweep");
                 let place = self.keys().next().map(|key| &key.key_location);
                 vec![sweep_error("axes", place, message)]
             })
@@ -151,8 +151,8 @@ impl SweepFile {
             if self.matches(rule, &values, PolicyMatch::Label(&point.label))
                 && baselines.insert(group_key(point), number).is_some()
             {
-                let message = ErrorMessage::new("fits several points")
-                    .help("name the other keys of its [[zip]] too");
+                let message = ErrorMessage::new("matches several points")
+                    .help("also name the other keys of its [[zip]]");
                 return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
             }
         }
@@ -188,7 +188,7 @@ pub(super) fn check_overrides(
 ) -> Vec<ConfigError> {
     let clash = |(key, value): &(String, String)| {
         let axis = file.keys().find(|axis| overlap(&axis.key, key))?;
-        let problem = format!("the axis `{}` varies it", axis.key);
+        let problem = format!("conflicts with the axis `{}`", axis.key);
         let (origin, span) = (
             Origin::Override(format!("{key}={value}")),
             Some(0..key.len()),
@@ -198,7 +198,7 @@ pub(super) fn check_overrides(
             span,
             ..ConfigError::new(key, problem)
         };
-        Some(error.fix("leave it out, or write it into the values of the axis"))
+        Some(error.fix("remove it, or make it part of the values of the axis"))
     };
     overrides.iter().filter_map(clash).collect()
 }
@@ -298,7 +298,7 @@ impl<'f> ErrorList<'f> {
             let condition_errors: Vec<ConfigError> = condition_errors.collect();
             if condition_errors.is_empty() && !used {
                 let message = ErrorMessage::new("matches no point")
-                    .help("each value exists, but no point has all of them: leave the rule out");
+                    .help("no point has this combination of values; remove the rule");
                 errors.push(sweep_error(&rule.path, Some(&rule.location), message));
             }
             errors.extend(condition_errors);
@@ -306,7 +306,8 @@ impl<'f> ErrorList<'f> {
         for condition in baseline.iter().flat_map(|rule| &rule.conditions) {
             errors.extend(self.check_condition("baseline", condition));
             if condition.values.len() > 1 {
-                let message = ErrorMessage::new("names several points").allowed("one value a key");
+                let message =
+                    ErrorMessage::new("matches several points").allowed("one value per key");
                 errors.push(sweep_error(
                     "baseline",
                     Some(&condition.key_location),
@@ -320,8 +321,8 @@ impl<'f> ErrorList<'f> {
                 (None, Some(rule)) => ("exclude", Some(rule)),
                 (None, None) => ("axes", None),
             };
-            let message =
-                ErrorMessage::new("the rules leave no point").help("exclude less, or include more");
+            let message = ErrorMessage::new("[[include]] and [[exclude]] leave no points")
+                .help("remove an [[exclude]] rule, or add an [[include]] rule");
             errors.push(sweep_error(key, rule.map(|rule| &rule.location), message));
         }
         errors
@@ -417,7 +418,7 @@ impl<'f> ErrorList<'f> {
                 Some(&node.location),
                 ErrorMessage::new("no point has this value"),
             );
-            let allowed = format!("a value of the axis as written there: {}", known.join(", "));
+            let allowed = format!("a value of the axis: {}", known.join(", "));
             ConfigError {
                 fix: did_you_mean(text, &known),
                 ..error.allowed(allowed)

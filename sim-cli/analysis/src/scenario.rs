@@ -31,9 +31,10 @@ pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, String> {
         .ok_or_else(|| {
             let samples = folders.iter().flat_map(|folder| files::samples(folder));
             let names: Vec<&str> = samples.map(|sample| sample.name).collect();
-            let hint = nearest(name, &names).map(|hint| format!(": did you mean {hint}?"));
-            let hint = hint.unwrap_or_else(|| ", see `lbsim list samples`".to_owned());
-            format!("there is no such file, nor a sample of that name{hint}")
+            let hint = nearest(name, &names).map(|hint| format!("did you mean {hint}?"));
+            let hint = hint
+                .unwrap_or_else(|| "`lbsim list examples` shows the bundled examples".to_owned());
+            format!("no such file or example\n  help: {hint}")
         })
 }
 
@@ -43,7 +44,7 @@ pub fn parse_override(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_owned(), value.trim().to_owned()))
         }
-        _ => Err("write KEY=VALUE, for example nodes.count=16".into()),
+        _ => Err("expected KEY=VALUE, such as nodes.count=16".into()),
     }
 }
 

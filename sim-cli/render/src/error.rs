@@ -7,9 +7,11 @@ use std::process::ExitCode;
 
 use bench_harness::error::StoreError;
 use lbsim_analysis::drill::DrillError;
+use serde_json::Value;
 use sim_core::config::ConfigError;
 
-use crate::format::{wrap, wrap_after};
+use crate::format::{style, wrap, wrap_after};
+use crate::json;
 
 /// Exit code if a test failed: a required failure test, a comparison with `--against`, an
 /// `[expect]` assertion or a selftest. lbsim itself worked correctly.
@@ -54,6 +56,8 @@ pub struct CliError {
     pub code: u8,
     /// The complete message, including its final newline.
     pub text: String,
+    /// The same error as the document that `--json` prints.
+    pub json: Value,
 }
 
 impl CliError {
@@ -63,17 +67,19 @@ impl CliError {
     /// `  help: `.
     pub fn new(code: u8, error: &dyn Display) -> Self {
         let message = error.to_string();
+        let label = style::fail("error") + ": ";
         let text = match message.trim_end().split_once('\n') {
-            Some((problem, details)) => wrap_after("error: ", problem) + &wrap(details),
-            None => wrap_after("error: ", &message),
+            Some((problem, details)) => wrap_after(&label, problem) + &wrap(details),
+            None => wrap_after(&label, &message),
         };
-        Self { code, text }
+        let json = json::errors::from_message(&message);
+        Self { code, text, json }
     }
 }
 
 impl Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text.trim_end())
+        f.write_str(style::plain(&self.text).trim_end())
     }
 }
 
@@ -118,13 +124,11 @@ impl From<io::Error> for CliError {
 
 impl From<StoreError> for CliError {
     fn from(error: StoreError) -> Self {
-        Self::new(
-            if error.is_temporary() {
-                EXIT_TEMPORARY
-            } else {
-                EXIT_BAD_INPUT
-            },
-            &error,
-        )
+        let code = match error {
+            StoreError::RunFailed(_) => EXIT_INTERNAL,
+            _ if error.is_temporary() => EXIT_TEMPORARY,
+            _ => EXIT_BAD_INPUT,
+        };
+        Self::new(code, &error)
     }
 }

@@ -4,28 +4,26 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use bench_harness::execute::Job;
-use bench_harness::json::to_line;
 use bench_harness::runs::Runs;
 use bench_harness::sweep::plan::Plan;
 use lbsim_analysis::scenario::is_sweep;
-use lbsim_render::error::{CliError, EXIT_BAD_INPUT};
-use lbsim_render::format::number;
-use lbsim_render::format::{errors, join_truncated};
+use lbsim_render::error::CliError;
+use lbsim_render::format::style;
 use lbsim_render::{json, text};
 use serde::Serialize;
-use sim_core::config::{ConfigError, PolicyConfig, Scenario};
+use sim_core::config::{PolicyConfig, Scenario};
 use sim_core::metrics::memory;
 use sim_core::util::time::seconds;
 
-use crate::input::{ScenarioArgs, ScenarioInput};
-use crate::simulate::parse_sweep;
+use crate::input::ScenarioArgs;
+use crate::simulate::plan_sweep;
 use crate::terminal::print;
 
 #[derive(clap::Args)]
 pub struct CheckArgs {
     #[command(flatten)]
     scenario: ScenarioArgs,
-    /// Print one JSON object and nothing else: the summary, or all errors
+    /// Print the summary or the errors as one JSON object
     #[arg(long)]
     json: bool,
 }
@@ -57,7 +55,7 @@ struct ScenarioSummary<'a> {
     nodes: u32,
     servers: u32,
     /// The total concurrency of all servers.
-    slots: u64,
+    concurrency: u64,
     capacity_per_s: f64,
     requests_per_s: Option<f64>,
     /// The mean request rate as a fraction of the capacity.
@@ -74,64 +72,28 @@ struct ScenarioSummary<'a> {
 
 /// Runs `lbsim check`.
 pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
-    let ScenarioArgs { file: path, set } = &args.scenario;
-    let report_errors = |base: errors::Source, file: errors::Source, errors: &[ConfigError]| {
-        if !args.json {
-            return Err(errors::to_cli_error(base, file, errors));
+    let (input, overrides) = (args.scenario.open()?, &args.scenario.set);
+    let is_valid = style::pass("The file is valid. Nothing was simulated.");
+    if is_sweep(&input.text) {
+        let plan = plan_sweep(&input.file, &input.text, overrides)?;
+        if args.json {
+            return print(&sweep_json(&plan));
         }
-        print(&format!("{}\n", json::errors::document(base, file, errors)))?;
-        Ok(ExitCode::from(EXIT_BAD_INPUT))
-    };
-    let input = match args.scenario.open() {
-        Err(problem) if args.json => {
-            let source = (&**path, "");
-            return report_errors(source, source, &[ConfigError::new("", &*problem)]);
-        }
-        opened => opened?,
-    };
-    let ScenarioInput { file, text, .. } = &input;
-    if is_sweep(text) {
-        match parse_sweep(file, text, set) {
-            Ok(plan) if args.json => print(&sweep_json(&plan)),
-            Ok(plan) => print(&sweep_text(&plan)),
-            Err(invalid) => report_errors(
-                (&invalid.base_path, &invalid.base),
-                (file, text),
-                &invalid.errors,
-            ),
-        }
-    } else {
-        match input.parse(set) {
-            Ok((scenario, _)) if args.json => print(&scenario_json(&scenario)),
-            Ok((scenario, _)) => print(&text::scenario::summary(&scenario)),
-            Err(errors) => report_errors((file, text), (file, text), &errors),
-        }
+        return print(&format!(
+            "{}\n{is_valid}\n",
+            text::sweep::plan_summary(&plan)
+        ));
     }
-}
-
-fn sweep_text(plan: &Plan) -> String {
-    let Plan {
-        file,
-        replications,
-        points,
-        ..
-    } = plan;
-    let [points, runs] = [(points.len() as u64, "point"), (plan.run_count(), "run")]
-        .map(|(count, noun)| number::pluralize(count, noun));
-    let at_least = if replications.targets.is_empty() {
-        ""
-    } else {
-        " at least"
-    };
-    let time = number::rough_duration(plan.estimated_time_s());
-    let axes = file
-        .keys()
-        .map(|key| format!("  {} = {}\n", key.key, join_truncated(&key.texts)));
-    format!(
-        "sweep {}: {points}, {runs}{at_least}, about {time} of one core\n{}",
-        file.name,
-        axes.collect::<String>()
-    )
+    let (scenario, _) = input
+        .parse(overrides)
+        .map_err(|errors| input.error(&errors))?;
+    if args.json {
+        return print(&scenario_json(&scenario));
+    }
+    print(&format!(
+        "{}\n{is_valid}\n",
+        text::scenario::summary(&scenario)
+    ))
 }
 
 fn sweep_json(plan: &Plan) -> String {
@@ -139,7 +101,7 @@ fn sweep_json(plan: &Plan) -> String {
         .file
         .keys()
         .map(|axis| (axis.key.as_str(), axis.texts.as_slice()));
-    to_line(&SweepSummary {
+    json::versioned_line(&SweepSummary {
         name: &plan.file.name,
         points: plan.points.len(),
         runs: plan.run_count(),
@@ -152,7 +114,7 @@ fn sweep_json(plan: &Plan) -> String {
 fn scenario_json(scenario: &Scenario) -> String {
     let rate = scenario.offered_per_s();
     let runs = scenario.policies.len() as f64 * f64::from(scenario.replications);
-    to_line(&ScenarioSummary {
+    json::versioned_line(&ScenarioSummary {
         name: &scenario.name,
         seed: scenario.seed,
         replications: scenario.replications,
@@ -160,7 +122,7 @@ fn scenario_json(scenario: &Scenario) -> String {
         warmup_s: (!scenario.warmup_auto).then(|| seconds(scenario.warmup_ns)),
         nodes: scenario.nodes.count,
         servers: scenario.server_count(),
-        slots: scenario.slots(),
+        concurrency: scenario.slots(),
         capacity_per_s: scenario.capacity_per_s(),
         requests_per_s: rate,
         load: rate.map(|rate| rate / scenario.capacity_per_s()),

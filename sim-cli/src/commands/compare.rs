@@ -7,7 +7,6 @@ use std::process::ExitCode;
 
 use bench_harness::execute::Executor;
 use bench_harness::files::{SCENARIOS, SWEEPS};
-use bench_harness::json::to_line;
 use bench_harness::results_dir;
 use bench_harness::simulate::{RunCache, Task};
 use bench_harness::sweep::plan::Plan;
@@ -17,11 +16,12 @@ use lbsim_analysis::comparison::{
 };
 use lbsim_analysis::custom_policies;
 use lbsim_analysis::scenario::{self, Overrides, is_sweep};
-use lbsim_render::error::CliError;
-use lbsim_render::html;
+use lbsim_render::error::{CliError, EXIT_INTERNAL};
+use lbsim_render::format::facts::Facts;
 use lbsim_render::json::comparison::ComparisonsJson;
-use lbsim_render::text::comparison::{self, LEGEND, parse_ranking_metric};
+use lbsim_render::text::comparison::{self, parse_ranking_metric};
 use lbsim_render::text::run;
+use lbsim_render::{html, json, text};
 use sim_core::config::{Scenario, TraceConfig};
 use sim_core::metrics::Results;
 
@@ -33,7 +33,7 @@ use crate::terminal::print;
 #[derive(clap::Args)]
 pub struct CompareArgs {
     /// Result directories of one `lbsim run` or `lbsim sweep`, or a scenario or sweep to simulate:
-    /// a file, or one of `lbsim list samples`
+    /// a file, or one of `lbsim list examples`
     #[arg(value_name = "DIR|FILE", required = true,
           value_parser = PathBufValueParser::new().try_map(find))]
     sources: Vec<PathBuf>,
@@ -57,7 +57,10 @@ pub struct CompareArgs {
     /// Write the results as a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Print one JSON object and nothing else
+    /// Also show the full setup of the scenario, with the first of the compared values
+    #[arg(short, long)]
+    verbose: bool,
+    /// Print the results as one JSON object
     #[arg(long)]
     json: bool,
 }
@@ -104,7 +107,7 @@ fn find(path: PathBuf) -> Result<PathBuf, String> {
 fn parse_multiplier(text: &str) -> Result<f64, String> {
     let factor = text.trim().trim_end_matches('x').parse().ok();
     let factor = factor.filter(|factor| (1e-3..=1e3).contains(factor));
-    factor.ok_or_else(|| "write how many times as much: 1.5x,2x".to_owned())
+    factor.ok_or_else(|| "expected multiples of the current traffic, such as 1.5x,2x".to_owned())
 }
 
 /// Rejects a comparison of server counts or traffic levels if the utilization of the servers is
@@ -114,11 +117,17 @@ fn check_utilization_is_known(by: &str, scenario: &Scenario) -> Result<(), CliEr
     if assumptions.is_empty() || CapacityAxis::from_key(by).is_none() {
         return Ok(());
     }
-    let hints = assumptions
-        .iter()
-        .map(|assumption| format!("\n  {assumption}: {}", assumption.hint));
+    let hints = assumptions.iter().map(|assumption| {
+        format!(
+            "\n  note: assumed {assumption}\n  help: {}",
+            assumption.hint
+        )
+    });
     let hints = hints.collect::<String>();
-    Err(format!("it is a guess how busy the servers are{hints}").into())
+    Err(
+        format!("cannot compare `{by}`, because the server utilization is only assumed{hints}")
+            .into(),
+    )
 }
 
 /// Resolves the metrics that `--metric` names.
@@ -139,7 +148,8 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
     let (results, planned) = match &directories[..] {
         directories if directories.iter().all(|path| path.is_dir()) => {
             if !(args.set.is_empty() && args.traffic.is_empty()) {
-                let problem = "--set and --traffic are for a file: these results are there already";
+                let problem = "--set and --traffic cannot change results that were already simulated\n  \
+                               help: pass the scenario or sweep file instead of its results";
                 return Err(problem.to_owned().into());
             }
             (
@@ -149,7 +159,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         }
         [file] => simulate_file(args, file).map(|(results, planned)| (results, Some(planned)))?,
         _ => {
-            return Err("name one file, or folders with the runs of one sweep"
+            return Err("expected one file, or result directories of one sweep"
                 .to_owned()
                 .into());
         }
@@ -169,7 +179,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
         .map(|metric| lbsim_analysis::comparison::compare(&results, by, *metric))
         .collect::<Result<Vec<_>, _>>()?;
     let mut sizing_notes = Vec::new();
-    let mut overload_note = String::new();
+    let mut overload_note = Facts::new();
     // The notes need further runs, and appear only in the text and in the HTML report.
     if let Some(PlannedFile { plan, input: given }) =
         planned.filter(|_| !args.json || args.html.is_some())
@@ -187,40 +197,42 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, CliError> {
                 earlier: RunCache::default(),
             };
             for setting in &comparisons[0].settings {
-                sizing_notes.push(headroom::sizing_note(&context, &args.set, by, setting)?);
+                let note = headroom::sizing_note(&context, &args.set, by, setting)?;
+                sizing_notes.push(Facts::new().row("Drill", note));
             }
         }
     }
-    let has_no_faults = results
-        .points
-        .iter()
-        .all(|point| point.scenario.is_fault_free());
-    let no_faults_note = if has_no_faults {
-        run::NO_FAULTS_NOTE
-    } else {
-        ""
-    };
+    let mut scenarios = results.points.iter().map(|point| &point.scenario);
+    let has_no_faults = scenarios.all(|scenario| scenario.is_fault_free());
+    let closing_notes = overload_note.rows("Note", has_no_faults.then_some(run::NO_FAULTS_NOTE));
     if let Some(html) = &args.html {
-        let notes = results
-            .scenario()
-            .map(|_| run::notes(&results, &[]))
-            .unwrap_or_default();
-        let notes = notes
-            + &comparison::sizing_lines(&comparisons[0], &sizing_notes)
-            + &overload_note
-            + no_faults_note;
+        let findings = results.scenario().map(|_| run::notes(&results, &[], true));
+        let mut notes = findings.unwrap_or_default();
+        for (setting, sizing) in comparisons[0].settings.iter().zip(&sizing_notes) {
+            if !sizing.is_empty() {
+                notes.push("Setting", comparison::setting_label(setting));
+                notes = notes.append(sizing.clone());
+            }
+        }
+        let notes = notes.append(closing_notes.clone());
         html::write_report(html, &results, &notes, metrics[0], Some(by), None)?;
     }
     if args.json {
-        return print(&to_line(&ComparisonsJson::new(by, &comparisons)));
+        return print(&json::versioned_line(&ComparisonsJson::new(
+            by,
+            &comparisons,
+        )));
     }
-    let mut text = comparison::details(&comparisons[0], &sizing_notes);
-    for other in &comparisons[1..] {
-        text += &comparison::details(other, &[]);
+    let mut parts = Vec::new();
+    if args.verbose {
+        parts.push(text::scenario::summary(&results.points[0].scenario).to_string());
     }
-    let text = text + &overload_note + no_faults_note;
-    let legend = if text.contains('±') { LEGEND } else { "" };
-    print(&(text + legend))
+    parts.push(comparison::screen(&comparisons[0], &sizing_notes));
+    parts.extend((comparisons[1..].iter()).map(|other| comparison::screen(other, &[])));
+    if !closing_notes.is_empty() {
+        parts.push(closing_notes.to_string());
+    }
+    print(&parts.join("\n"))
 }
 
 /// Simulates a scenario or sweep file. Also returns its plan and its input, for follow-up runs.
@@ -237,13 +249,14 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
     let has_values = by.as_ref().is_some_and(|by| by.values.is_some());
     let plan = match by {
         _ if is_sweep && (has_values || !traffic.is_empty()) => {
-            let problem =
-                "--by KEY=VALUES and --traffic are for a scenario: a sweep file has its own";
+            let problem = "--by KEY=VALUES and --traffic need a scenario, not a sweep file\n  \
+                 help: add the values to the sweep's [axes]";
             return Err(problem.to_owned().into());
         }
         Some(By { key, values: None }) if !is_sweep && key != POLICY_KEY => {
-            let problem =
-                format!("--by {key} lacks the values to compare: write {key}=VALUE,VALUE");
+            let problem = format!(
+                "--by {key} has no values to compare\n  help: write --by {key}=VALUE,VALUE"
+            );
             return Err(problem.into());
         }
         Some(By {
@@ -280,7 +293,7 @@ fn simulate_file(args: &CompareArgs, file: &Path) -> Result<(Results, PlannedFil
     let open = |config: &TraceConfig| input.traces.open(&plan.resolve_path(&config.file), config);
     let runs = simulate(&Task::new(&plan, &executor, &open), args.json)?;
     if let Some(failure) = runs.failures(&plan).next() {
-        return Err(failure.error.to_owned().into());
+        return Err(CliError::new(EXIT_INTERNAL, &failure.error));
     }
     Ok((runs.results(&plan), PlannedFile { plan, input }))
 }

@@ -89,7 +89,19 @@ fn dispatch() -> ExitCode {
     };
     #[cfg(feature = "mcp")]
     let result = result.inspect_err(mcp::record_error);
-    result.unwrap_or_else(report_error)
+    result.unwrap_or_else(|error| {
+        print_json_error(&error.json);
+        report_error(error)
+    })
+}
+
+/// Prints an error document to standard output if the command line has `--json`. This looks at the
+/// raw arguments, because it must also work if they cannot be parsed.
+fn print_json_error(document: &serde_json::Value) {
+    if std::env::args_os().any(|argument| argument == "--json") {
+        // The error also goes to standard error, so a failure to write it here is not reported.
+        let _ = crate::terminal::write(&format!("{document}\n"));
+    }
 }
 
 /// The content of `help.toml`.
@@ -155,6 +167,11 @@ fn with_footer(command: clap::Command, texts: &HelpTexts) -> clap::Command {
 
 /// Prints the requested help or the usage error, and returns the exit code.
 fn print_usage(usage: &clap::Error) -> ExitCode {
+    if usage.use_stderr() {
+        print_json_error(&lbsim_render::json::errors::from_message(
+            &usage.to_string(),
+        ));
+    }
     match usage.print() {
         Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => {
             report_error(CliError::new(

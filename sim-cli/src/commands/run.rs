@@ -12,9 +12,10 @@ use lbsim_analysis::assertions;
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_import::trace::SkippedLines;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
-use lbsim_render::format::metrics;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::{metrics, style};
 use lbsim_render::html;
-use lbsim_render::text::run::MetricSelection;
+use lbsim_render::text::run::{MetricSelection, RunScreen};
 use lbsim_render::{json, text};
 use serde::Serialize;
 use sim_core::config::{Scenario, TraceConfig};
@@ -29,6 +30,7 @@ use crate::terminal;
 pub const MAX_VARIANT_TIME_S: f64 = 60.0;
 
 #[derive(clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub struct RunArgs {
     #[command(flatten)]
     scenario: ScenarioArgs,
@@ -50,14 +52,16 @@ pub struct RunArgs {
     /// Write the results as a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Metric to show, from `lbsim list metrics`; may be repeated. The first decides the best
-    /// policy
+    /// Metric to show, from `lbsim list metrics`; repeatable. Policies are ranked on the first
     #[arg(long, value_name = "NAME")]
     metric: Vec<String>,
-    /// Show all metrics
+    /// Also show a table of all metrics
     #[arg(long, conflicts_with = "metric")]
     all: bool,
-    /// Print one JSON object and nothing else
+    /// Also show the full setup, more metrics and the latency distributions
+    #[arg(short, long)]
+    verbose: bool,
+    /// Print the results as one JSON object
     #[arg(long)]
     json: bool,
     /// Print only the expectations that failed
@@ -68,8 +72,8 @@ pub struct RunArgs {
 /// The fields that `lbsim run` adds to the manifest of a results directory.
 #[derive(Serialize)]
 struct ManifestExtras<'a> {
-    /// The first lines of the summary, which name the best policy.
-    answer: &'a str,
+    /// The sentences that name the best policy.
+    conclusion: String,
     notes: String,
     traces: &'a [SkippedLines],
 }
@@ -115,22 +119,22 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
     }
     let checks = assertions::evaluate(&results);
     let ranking_metric = RankingMetric::for_results(&results, &requested_metrics);
-    let headline = text::run::headline(&results, ranking_metric);
     let variants = if is_quiet && html.is_none() {
-        String::new()
+        Facts::new()
     } else {
         compare_fault_variants(&task, ranking_metric)?
     };
+    let notes = |is_verbose| text::run::notes(&results, &skipped, is_verbose);
     if let Some(out) = out {
         let extras = ManifestExtras {
-            answer: &headline,
-            notes: text::run::notes(&results, &skipped),
+            conclusion: text::run::headline(&results, ranking_metric),
+            notes: style::plain(&notes(true).to_string()),
             traces: &skipped,
         };
         results_dir::write(out, &results, &runs, extras).map_err(store_error)?;
     }
     if let Some(html) = html {
-        let notes = text::run::notes(&results, &skipped) + &variants;
+        let notes = notes(true).append(variants.clone());
         let animation = |scenario: &Scenario| input.record_animation(scenario, args.threads);
         html::write_report(
             html,
@@ -141,10 +145,10 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
             Some(&animation),
         )?;
     }
-    let selection = match &requested_metrics[..] {
-        [] if args.all => MetricSelection::All,
-        [] => MetricSelection::Relevant,
-        named => MetricSelection::Named(named),
+    let metrics = match &requested_metrics[..] {
+        [] if args.all => Some(MetricSelection::All),
+        [] => args.verbose.then_some(MetricSelection::Relevant),
+        named => Some(MetricSelection::Named(named)),
     };
     let text = if *json {
         format!("{}\n", json::run::document(&results, &checks, &skipped))
@@ -155,46 +159,56 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, CliError> {
             .map(|check| text::assertions::describe(check) + "\n")
             .collect()
     } else {
-        let written = [
-            out.map(|out| format!("files are in {}", out.display())),
-            html.as_ref()
-                .map(|html| format!("the report is in {}", html.display())),
-        ];
-        let written: Vec<String> = written.into_iter().flatten().collect();
-        let end = if !written.is_empty() {
-            &written.join(", ")
-        } else if files::is_embedded(&input.file) {
-            "this was a sample: `lbsim list samples` has more, `lbsim new` describes your fleet"
-        } else {
-            "add --html FILE for a report to send, --out DIR for CSV files, HDR histograms and a manifest"
+        let screen = RunScreen {
+            results: &results,
+            ranked_on: ranking_metric,
+            notes: notes(args.verbose).append(variants),
+            assertions: &checks,
+            metrics,
+            is_verbose: args.verbose,
+            footer: footer(args),
         };
-        headline
-            + &variants
-            + &text::run::details(&results, &checks, &skipped, selection)
-            + &format!("\n{end}\n")
+        screen.render()
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
     Ok(test_exit_code(checks.iter().all(|check| check.pass)))
 }
 
-/// Simulates each variant of the scenario in which a fault behaves differently, and returns the
-/// best policy of each as text. The ranking may depend on such details.
-fn compare_fault_variants(
-    task: &Task<'_>,
-    ranking_metric: RankingMetric,
-) -> Result<String, CliError> {
+/// Names the files that were written, and the options that show more.
+fn footer(args: &RunArgs) -> Facts {
+    let files = [
+        (&args.out, "CSV files and latency histograms"),
+        (&args.html, "report with charts"),
+        (&args.log, "access log"),
+    ];
+    let files = files
+        .iter()
+        .filter_map(|(path, content)| Some(format!("{} ({content})", path.as_ref()?.display())));
+    let options = [
+        (!args.verbose).then_some("--verbose for details"),
+        args.out.is_none().then_some("--out DIR for CSV files"),
+        args.html.is_none().then_some("--html FILE for charts"),
+    ];
+    let options: Vec<&str> = options.into_iter().flatten().collect();
+    let next = (!options.is_empty()).then(|| format!("Run again with {}.", options.join(", ")));
+    Facts::new().rows("Wrote", files).rows("Next", next)
+}
+
+/// Simulates each variant of the scenario in which a fault behaves differently, and returns a row
+/// with the conclusion of each. The ranking may depend on such details.
+fn compare_fault_variants(task: &Task<'_>, ranked_on: RankingMetric) -> Result<Facts, CliError> {
     let scenario = &*task.plan.specs[0].scenario;
     if scenario.policies.len() > 1 && scenario.is_fault_free() {
-        return Ok(text::run::NO_FAULTS_NOTE.to_owned());
+        return Ok(Facts::new().row("Note", text::run::NO_FAULTS_NOTE));
     }
-    let mut text = String::new();
-    for (description, variant) in scenario.fault_variants() {
-        let headline = if task.plan.estimated_time_s() > MAX_VARIANT_TIME_S {
-            "not simulated here, for it takes long\n".to_owned()
+    let mut facts = Facts::new();
+    for (condition, variant) in scenario.fault_variants() {
+        let outcome = if task.plan.estimated_time_s() > MAX_VARIANT_TIME_S {
+            "The result may differ. This was not simulated, to save time.".to_owned()
         } else {
-            text::run::headline(&simulate_variant(task, variant)?, ranking_metric)
+            text::run::headline(&simulate_variant(task, variant)?, ranked_on)
         };
-        text += &[description, ": ", &headline].concat();
+        facts.push("Variant", format!("{condition}:\n{outcome}"));
     }
-    Ok(text)
+    Ok(facts)
 }

@@ -34,7 +34,7 @@ use sim_core::settings::nearest;
 
 use super::drill::DrillContext;
 use crate::input::ScenarioInput;
-use crate::terminal::progress::while_running;
+use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{self, signals};
 
 /// The number of concurrent runs of each configuration when a single test is run.
@@ -256,7 +256,9 @@ impl Configuration {
                         .store((share * PROGRESS_STEPS as f64) as u64, Relaxed);
                 },
             };
-            let finished = while_running(&progress, false, || lbsim_verify::run(&experiment));
+            let finished = while_running(&progress, ProgressDisplay::Bar, || {
+                lbsim_verify::run(&experiment)
+            });
             if stop.load(Relaxed) {
                 return Err(interruption());
             }

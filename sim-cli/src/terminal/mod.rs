@@ -16,7 +16,7 @@ pub fn print_status(line: impl Display) {
 }
 
 /// Prints a failure to standard error and returns its exit code.
-pub fn report_error(CliError { code, text }: CliError) -> ExitCode {
+pub fn report_error(CliError { code, text, .. }: CliError) -> ExitCode {
     let _ = write!(anstream::stderr(), "{text}");
     ExitCode::from(code)
 }

@@ -8,7 +8,7 @@
 
 use std::io::{self, IsTerminal as _};
 use std::panic::resume_unwind;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::thread;
@@ -25,42 +25,50 @@ const LINE_DELAY: Duration = Duration::from_secs(10);
 /// The resolution of the bar.
 const STEPS: u64 = 10_000;
 
-/// Runs `work` and shows a progress bar, unless `quiet` is set.
-pub fn while_running<T: Send>(
-    progress: &Progress,
-    quiet: bool,
-    work: impl FnOnce() -> T + Send,
-) -> T {
-    if quiet {
-        work()
-    } else {
-        with_display(work, |ended| show_bar(progress, ended))
-    }
+/// The number of runs that finished in earlier calls of [`while_running`].
+static EARLIER_RUNS: AtomicU64 = AtomicU64::new(0);
+
+/// How progress is shown.
+#[derive(Clone, Copy, Debug)]
+pub enum ProgressDisplay {
+    /// Not at all.
+    Hidden,
+    /// As a percentage. A command shows at most one bar, so that progress never goes backwards.
+    Bar,
+    /// As the number of runs that the command has finished, for work whose total is unknown.
+    Count,
 }
 
-/// Runs `work` as one step of a search. The number of steps is unknown, so this shows a count of
-/// the runs of all steps so far instead of a bar.
-pub fn while_searching<T: Send>(progress: &Progress, work: impl FnOnce() -> T + Send) -> T {
-    // The runs of the earlier steps, and the time of the last progress line.
-    static SEARCH: LazyLock<Mutex<(u64, Instant)>> =
-        LazyLock::new(|| Mutex::new((0, Instant::now())));
-    with_display(work, |ended| {
-        let (earlier_runs, last_line) = &mut *SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
-        let spinner = ProgressBar::new_spinner();
-        while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
-            let message = format!(
-                "{} runs so far",
-                *earlier_runs + progress.finished.load(Relaxed)
-            );
-            if last_line.elapsed() >= LINE_DELAY && spinner.is_hidden() {
-                *last_line = Instant::now();
-                anstream::eprintln!("{message}");
-            }
-            spinner.set_message(message);
+/// Runs `work` and shows its progress.
+pub fn while_running<T: Send>(
+    progress: &Progress,
+    display: ProgressDisplay,
+    work: impl FnOnce() -> T + Send,
+) -> T {
+    let result = match display {
+        ProgressDisplay::Hidden => work(),
+        ProgressDisplay::Bar => with_display(work, |ended| show_bar(progress, ended)),
+        ProgressDisplay::Count => with_display(work, |ended| show_count(progress, ended)),
+    };
+    EARLIER_RUNS.fetch_add(progress.finished.load(Relaxed), Relaxed);
+    result
+}
+
+/// Updates the number of finished runs until `ended` disconnects.
+fn show_count(progress: &Progress, ended: &Receiver<()>) {
+    static LAST_LINE: LazyLock<Mutex<Instant>> = LazyLock::new(|| Mutex::new(Instant::now()));
+    let mut last_line = LAST_LINE.lock().unwrap_or_else(PoisonError::into_inner);
+    let spinner = ProgressBar::new_spinner();
+    while ended.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+        let runs = EARLIER_RUNS.load(Relaxed) + progress.finished.load(Relaxed);
+        let message = format!("Simulating: {} done", number::pluralize(runs, "run"));
+        if last_line.elapsed() >= LINE_DELAY && spinner.is_hidden() {
+            *last_line = Instant::now();
+            anstream::eprintln!("{message}");
         }
-        *earlier_runs += progress.finished.load(Relaxed);
-        spinner.finish_and_clear();
-    })
+        spinner.set_message(message);
+    }
+    spinner.finish_and_clear();
 }
 
 /// Runs `work` on a new thread and `show` on this one. The channel disconnects when `work` ends.
@@ -92,22 +100,20 @@ fn show_bar(progress: &Progress, ended: &Receiver<()>) {
         }
         let fraction = progress.fraction_done();
         bar.set_position((fraction * STEPS as f64) as u64);
-        let remaining_s = if fraction > 0.0 {
-            elapsed.as_secs_f64() * (1.0 / fraction - 1.0)
-        } else {
-            f64::NAN
-        };
-        let [finished, runs, running, failed] = [
-            &progress.finished,
-            &progress.runs,
-            &progress.running,
-            &progress.failed,
-        ]
-        .map(|count| count.load(Relaxed));
-        let remaining = number::rough_duration(remaining_s);
-        let message = format!(
-            "runs {finished} of {runs}, {running} running, {failed} failed; {remaining} left"
-        );
+        let [finished, runs, failed] =
+            [&progress.finished, &progress.runs, &progress.failed].map(|count| count.load(Relaxed));
+        let mut parts = vec![format!("{finished} of {runs} runs done")];
+        if failed > 0 {
+            parts.push(format!("{failed} failed"));
+        }
+        if fraction > 0.0 {
+            let remaining_s = elapsed.as_secs_f64() * (1.0 / fraction - 1.0);
+            parts.push(format!(
+                "about {} left",
+                number::rough_duration(remaining_s)
+            ));
+        }
+        let message = parts.join(", ");
         if elapsed >= LINE_DELAY && fraction * 10.0 >= tenths as f64 && !io::stderr().is_terminal()
         {
             tenths = (fraction * 10.0) as u64 + 1;

@@ -37,6 +37,7 @@ pub fn install_handlers(stop: &Arc<AtomicBool>) -> std::io::Result<impl Fn() -> 
     Ok(move || CliError {
         code: code.load(Relaxed) as u8,
         text: String::new(),
+        ..CliError::new(EXIT_TEMPORARY, &"stopped by a signal")
     })
 }
 

@@ -16,7 +16,7 @@ use super::{Alternative, Setting, Standing, TRAFFIC_KEY};
 pub const LATE_RATIO_LIMIT: f64 = 0.01;
 
 /// Largest relative difference from the easiest value's mean with which a value still passes.
-const PLATEAU_TOLERANCE: f64 = 0.05;
+pub const PLATEAU_TOLERANCE: f64 = 0.05;
 
 /// What a key scales, if it makes a scenario easier or harder to serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -35,7 +35,7 @@ pub fn results_from_csv(csv: &str) -> Results {
             });
         }
         let cells = header.iter().zip(&row).skip(policy_column + 1);
-        let metrics: Vec<(MetricId, f64)> = cells
+        let mut metrics: Vec<(MetricId, f64)> = cells
             .filter(|(_, cell)| !cell.is_empty())
             .map(|(name, cell)| {
                 (
@@ -44,6 +44,8 @@ pub fn results_from_csv(csv: &str) -> Results {
                 )
             })
             .collect();
+        let success_rate = metrics.iter().find(|(id, _)| *id == MetricId::SuccessRate);
+        metrics.extend(success_rate.map(|(_, rate)| (MetricId::ErrorRate, 1.0 - rate)));
         let outcome = if metrics.is_empty() {
             Err("it failed".to_owned())
         } else {

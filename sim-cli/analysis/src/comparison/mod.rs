@@ -16,7 +16,7 @@ mod ranking;
 mod standings;
 mod winner;
 
-pub use curve::{CapacityAxis, CapacityCurve, LATE_RATIO_LIMIT};
+pub use curve::{CapacityAxis, CapacityCurve, LATE_RATIO_LIMIT, PLATEAU_TOLERANCE};
 pub use metric::{RankingMetric, default_latency_metric};
 pub use ranking::{
     Alternative, ArrivalRate, CompareError, Comparison, Setting, Standing, compare, comparison_key,

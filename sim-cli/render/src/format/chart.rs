@@ -113,7 +113,7 @@ pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
         .map(|(label, _)| label.len())
         .max()
         .unwrap_or(0);
-    let mut text = format!("latency of requests on one scale; {MARK} marks p50 and p99\n");
+    let mut text = format!("Latency distribution (logarithmic scale; {MARK} marks p50 and p99)\n");
     for ((label, histogram), shares) in distributions.iter().zip(all) {
         let block = |share: f64| BLOCKS[(8.0 * (share / highest).min(1.0)).ceil() as usize];
         let mut blocks: Vec<char> = shares.into_iter().map(block).collect();

@@ -28,6 +28,7 @@ pub fn to_cli_error(base: Source, sweep: Source, errors: &[ConfigError]) -> CliE
     CliError {
         code: EXIT_BAD_INPUT,
         text: format!("{texts}{}: {count}\n", sweep.0.display()),
+        json: crate::json::errors::document(base, sweep, errors),
     }
 }
 

@@ -1,13 +1,18 @@
-//! Selects the metrics that tables show. Some are always shown, and others only if the scenario
-//! uses the feature that they measure.
+//! Selects the metrics that tables show, names them, and formats their values.
+//!
+//! Some metrics are always shown, and others only if the scenario uses the feature that they
+//! measure.
 
 use sim_core::config::Scenario;
 use sim_core::metrics::results::MetricIndex;
-use sim_core::metrics::{METRICS, Metric, MetricId, metric};
+use sim_core::metrics::{METRICS, Metric, MetricId, Point, metric};
+use sim_core::util::statistics::Interval;
+
+use super::number::{self, EstimateParts};
 
 /// Metrics that are shown for every scenario.
 const ALWAYS: [MetricId; 6] = [
-    MetricId::SuccessRate,
+    MetricId::ErrorRate,
     MetricId::LatencyMsMean,
     MetricId::LatencyMsP50,
     MetricId::LatencyMsP99,
@@ -137,7 +142,7 @@ pub fn for_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric
             MetricId::TtftMsP99,
         ],
         None => [
-            MetricId::SuccessRate,
+            MetricId::ErrorRate,
             MetricId::LatencyMsP50,
             MetricId::LatencyMsP99,
         ],
@@ -146,6 +151,135 @@ pub fn for_features(scenario: &Scenario) -> impl Iterator<Item = &'static Metric
         .kind_names()
         .flat_map(move |kind| per_kind.map(|id| id.in_scope(kind).metric()));
     features.chain(kinds)
+}
+
+/// Returns the metrics that the short table of a run shows next to the ranking metric.
+pub fn secondary(scenario: &Scenario) -> Vec<&'static Metric> {
+    let main = match scenario.workload.tokens {
+        Some(_) => MetricId::TpotMsP50,
+        None => MetricId::LatencyMsMean,
+    };
+    let cache = scenario.has_cache().then_some(MetricId::CacheHitRatio);
+    let zones = (!scenario.zone_names().is_empty()).then_some(MetricId::CrossZoneShare);
+    let ids = [main].into_iter().chain(cache).chain(zones);
+    ids.map(MetricId::metric).collect()
+}
+
+/// Returns the name in a sentence and the column header of a common metric.
+const fn display_names(id: MetricId) -> Option<(&'static str, &'static str)> {
+    Some(match id {
+        MetricId::ErrorRate => ("error rate", "ERRORS"),
+        MetricId::SuccessRate => ("success rate", "SUCCESS"),
+        MetricId::LatencyMsMean => ("mean latency", "MEAN"),
+        MetricId::LatencyMsP50 => ("median latency", "P50"),
+        MetricId::LatencyMsP90 => ("p90 latency", "P90"),
+        MetricId::LatencyMsP99 => ("p99 latency", "P99"),
+        MetricId::LatencyMsP999 => ("p99.9 latency", "P99.9"),
+        MetricId::TtftMsP50 => ("median time to first token", "TTFT P50"),
+        MetricId::TtftMsP99 => ("p99 time to first token", "TTFT P99"),
+        MetricId::TpotMsP50 => ("median time per output token", "TPOT P50"),
+        MetricId::TpotMsP99 => ("p99 time per output token", "TPOT P99"),
+        MetricId::Utilization => ("utilization", "UTILIZATION"),
+        MetricId::CacheHitRatio => ("cache hit ratio", "CACHE HITS"),
+        MetricId::CrossZoneShare => ("cross-zone traffic", "CROSS-ZONE"),
+        MetricId::ZoneUtilizationMax => ("highest zone utilization", "MAX ZONE UTILIZATION"),
+        _ => return None,
+    })
+}
+
+/// Names a metric in a sentence: `p99 latency`. An uncommon metric keeps its identifier.
+pub fn label(metric: &Metric) -> &'static str {
+    let names = display_names(metric.id).filter(|_| metric.scope.is_none());
+    names.map_or(metric.name, |(label, _)| label)
+}
+
+/// Returns the [`label`] with the unit of the metric's cells: `p99 latency in ms`.
+pub fn label_with_unit(metric: &Metric) -> String {
+    match label(metric) {
+        label if label != metric.name && metric.unit == "ms" => format!("{label} in ms"),
+        label => label.to_owned(),
+    }
+}
+
+/// Returns the header of a metric's column: `P99 (ms)`. An uncommon metric keeps its identifier.
+pub fn header(metric: &Metric) -> String {
+    match display_names(metric.id).filter(|_| metric.scope.is_none()) {
+        Some((_, header)) if metric.unit == "ms" => format!("{header} (ms)"),
+        Some((_, header)) => header.to_owned(),
+        None => metric.name.to_owned(),
+    }
+}
+
+/// Returns whether the values of a metric are fractions, which are shown as percentages.
+fn is_fraction(metric: &Metric) -> bool {
+    metric.unit == MetricId::ErrorRate.metric().unit
+}
+
+/// Formats an estimate of a metric. Only a percentage includes its unit.
+pub fn format_estimate(metric: &Metric, estimate: Interval) -> EstimateParts {
+    if !is_fraction(metric) {
+        return number::estimate(estimate);
+    }
+    let Some(half_width) = estimate.half_width.filter(|half_width| *half_width > 1e-12) else {
+        return EstimateParts {
+            mean: number::percentage(estimate.mean),
+            half_width: None,
+        };
+    };
+    let EstimateParts { mean, half_width } = number::estimate(Interval {
+        mean: 100.0 * estimate.mean,
+        half_width: Some(100.0 * half_width),
+        ..estimate
+    });
+    EstimateParts {
+        mean: mean + "%",
+        half_width: half_width.map(|half_width| half_width + "%"),
+    }
+}
+
+/// Formats the mean of an estimate for a sentence: `7.37 s`, `4.4%`.
+pub fn format_with_unit(metric: &Metric, estimate: Interval) -> String {
+    if metric.unit == "ms" && !estimate.is_lower_bound {
+        number::millis(estimate.mean)
+    } else {
+        format_estimate(metric, without_interval(estimate)).mean
+    }
+}
+
+/// Formats a point's estimate of a metric for a table.
+pub fn cell(point: &Point, metric: &Metric) -> EstimateParts {
+    cell_with(point, metric, point.estimate(metric))
+}
+
+/// Formats a point's mean of a metric for a table, without its confidence interval.
+pub fn mean_cell(point: &Point, metric: &Metric) -> String {
+    cell_with(point, metric, point.estimate(metric).map(without_interval)).mean
+}
+
+/// Formats an estimate that belongs to `point` for a table. An unknown value is `-`, and a value
+/// that needs a steady state and has none is put in parentheses.
+pub fn cell_with(point: &Point, metric: &Metric, estimate: Option<Interval>) -> EstimateParts {
+    let mean = match estimate {
+        Some(estimate) if point.is_steady() || !metric.id.needs_steady_state() => {
+            return format_estimate(metric, estimate);
+        }
+        Some(estimate) => format!(
+            "({})",
+            format_estimate(metric, without_interval(estimate)).mean
+        ),
+        None => "-".to_owned(),
+    };
+    EstimateParts {
+        mean,
+        half_width: None,
+    }
+}
+
+const fn without_interval(estimate: Interval) -> Interval {
+    Interval {
+        half_width: None,
+        ..estimate
+    }
 }
 
 /// Resolves a metric name that a user typed. The error message suggests similar names.
@@ -169,11 +303,11 @@ pub fn resolve(name: &str, scenario: &Scenario) -> Result<&'static Metric, Strin
         similar.map(|metric| metric.name.to_owned()).collect()
     };
     let hint = if similar.is_empty() {
-        "`lbsim list metrics` lists all metrics".to_owned()
+        "`lbsim list metrics` shows all metrics".to_owned()
     } else {
-        format!("do you mean {}?", similar.join(", "))
+        format!("did you mean `{}`?", similar.join("`, `"))
     };
-    Err(format!("there is no metric `{name}`; {hint}"))
+    Err(format!("unknown metric `{name}`\n  help: {hint}"))
 }
 
 #[cfg(test)]

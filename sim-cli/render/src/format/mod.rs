@@ -12,12 +12,31 @@ mod wrap;
 use std::ops::Range;
 
 use comfy_table::{CellAlignment, Row, Table, presets};
+use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
 pub(crate) use wrap::break_line;
 pub use wrap::{wrap, wrap_after};
 
 /// The width that terminal output must fit in, in columns.
 pub const MAX_WIDTH: usize = 100;
+
+/// Formats the notes below a table, after an empty line. Returns an empty string if there are none.
+pub fn footnotes(lines: &[String]) -> String {
+    if lines.is_empty() {
+        return String::new();
+    }
+    format!("\n{}", style::dim(wrap(&lines.join("\n"))))
+}
+
+/// Joins texts as in a sentence: `a, b and c`. A long list is truncated like [`join_truncated`].
+pub fn join_with_and(texts: &[String]) -> String {
+    match texts {
+        [first @ .., last] if !first.is_empty() && texts.len() <= MAX_LISTED => {
+            format!("{} and {last}", first.join(", "))
+        }
+        _ => join_truncated(texts),
+    }
+}
 
 /// Builds a table without borders. The columns in the range `numbers` are right-aligned.
 pub fn table(rows: impl Iterator<Item: Into<Row>>, numbers: Range<usize>) -> Table {

@@ -55,9 +55,9 @@ pub fn width(text: &str) -> usize {
 
 /// Styles each line separately, so that the lines can be indented or trimmed afterwards.
 fn apply(style: Style, text: impl Display) -> String {
-    let style_line = |line: &str| match line {
-        "" => String::new(),
-        line => format!("{style}{line}{style:#}"),
+    let style_line = |line: &str| match line.split_at(line.trim_end().len()) {
+        ("", padding) => padding.to_owned(),
+        (text, padding) => format!("{style}{text}{style:#}{padding}"),
     };
     let text = text.to_string();
     let lines: Vec<String> = text.split('\n').map(style_line).collect();

@@ -34,7 +34,74 @@ enum Row {
     Line(String),
 }
 
+/// A column, for tables whose columns depend on the data. See [`Table::from_columns`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Column {
+    header: String,
+    cells: Vec<String>,
+    is_right_aligned: bool,
+    is_optional: bool,
+}
+
+impl Column {
+    /// Creates a left-aligned column.
+    pub fn text(header: impl Into<String>, cells: impl IntoIterator<Item: Display>) -> Self {
+        Self {
+            header: header.into(),
+            cells: cells.into_iter().map(|cell| cell.to_string()).collect(),
+            is_right_aligned: false,
+            is_optional: false,
+        }
+    }
+
+    /// Creates a right-aligned column.
+    pub fn numbers(header: impl Into<String>, cells: impl IntoIterator<Item: Display>) -> Self {
+        Self {
+            is_right_aligned: true,
+            ..Self::text(header, cells)
+        }
+    }
+
+    /// Allows the column to be left out if the table is too wide.
+    pub const fn optional(mut self) -> Self {
+        self.is_optional = true;
+        self
+    }
+
+    /// Returns the width of a table of these columns, without wrapping.
+    pub fn total_width<'c>(columns: impl IntoIterator<Item = &'c Self>) -> usize {
+        let width = |column: &Self| {
+            let cells = column.cells.iter().chain([&column.header]);
+            cells.flat_map(|cell| cell.lines()).map(style::width).max()
+        };
+        let widths: Vec<usize> = columns.into_iter().filter_map(width).collect();
+        total_width(&widths).saturating_sub(GAP.len())
+    }
+}
+
 impl Table {
+    /// Creates a table from its columns. While it is wider than [`MAX_WIDTH`], optional columns are
+    /// left out, starting from the right.
+    pub fn from_columns(mut columns: Vec<Column>) -> Self {
+        while Column::total_width(&columns) > MAX_WIDTH
+            && let Some(index) = columns.iter().rposition(|column| column.is_optional)
+        {
+            drop(columns.remove(index));
+        }
+        let mut table = Self::new(columns.iter().map(|column| &column.header));
+        table.is_right_aligned = columns
+            .iter()
+            .map(|column| column.is_right_aligned)
+            .collect();
+        let height = columns.iter().map(|column| column.cells.len()).max();
+        for row in 0..height.unwrap_or(0) {
+            let cells = columns.iter().map(|column| column.cells.get(row));
+            table.push(cells.map(|cell| cell.map_or("", String::as_str)));
+        }
+        table
+    }
+
     /// Creates a table with one left-aligned column per header. If all headers are empty, the table
     /// has no header line.
     pub fn new(header: impl IntoIterator<Item: Display>) -> Self {
@@ -194,6 +261,17 @@ mod tests {
             "baseline    PASS    5 µs\n",
         ];
         assert_eq!(style::plain(&table.to_string()), expected.join("\n"));
+    }
+
+    #[test]
+    fn optional_columns_make_room() {
+        let column = |header: &str| Column::numbers(header.repeat(40), [1]);
+        let columns = vec![column("a").optional(), column("b").optional(), column("c")];
+        let text = Table::from_columns(columns).to_string();
+        assert_eq!(
+            ['a', 'b', 'c'].map(|name| text.contains(name)),
+            [true, false, true]
+        );
     }
 
     #[test]

@@ -5,9 +5,11 @@ use sim_core::config::Scenario;
 use sim_core::metrics::{Metric, MetricId, Point, Results};
 use sim_core::util::time::MILLISECOND;
 
+use crate::format::facts::Facts;
+
 /// The metrics that every report shows, in addition to the ranking metric.
 const BASIC_METRICS: [MetricId; 3] = [
-    MetricId::SuccessRate,
+    MetricId::ErrorRate,
     MetricId::LatencyMsP99,
     MetricId::LatencyMsP50,
 ];
@@ -19,8 +21,8 @@ const ZONE_METRICS: [MetricId; 2] = [MetricId::CrossZoneShare, MetricId::ZoneUti
 pub(super) struct ReportContext<'r> {
     /// The results of a scenario or a sweep.
     pub results: &'r Results,
-    /// Diagnoses, warnings and limits that were reached, as plain text.
-    pub notes: &'r str,
+    /// Diagnoses, warnings and limits that were reached.
+    pub notes: &'r Facts,
     /// The metric on which the alternatives are ranked.
     pub ranked_on: RankingMetric,
 }
@@ -85,7 +87,9 @@ impl<'r> ReportContext<'r> {
             .collect();
         let mut params = point.config().param_list();
         params.retain(|param| siblings.iter().any(|sibling| !sibling.contains(param)));
-        params.join(", ").replace('=', " = ")
+        // Only the first `=` separates the key from the value, which may be an expression.
+        let params = params.iter().map(|param| param.replacen('=', " = ", 1));
+        params.collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the longest time that a client waits, or `None` for a sweep or without a timeout.

@@ -18,19 +18,18 @@ use bench_harness::error::{StoreError, io_error};
 use bench_harness::files::{check_replaceable, create_temporary, write_atomically};
 use bench_harness::results_dir::{write_points_csv, write_runs_csv};
 use lbsim_analysis::comparison::{
-    Alternative, Comparison, Grade, POLICY_KEY, RankingMetric, Standing, compare, comparison_key,
-    rank_all_settings,
+    Grade, POLICY_KEY, RankingMetric, compare, comparison_key, rank_all_settings,
 };
 use sim_core::config::Scenario;
-use sim_core::metrics::stability::MAX_STABLE_ERROR_RATE;
-use sim_core::metrics::{MetricId, Results};
-use sim_core::util::time::format_duration;
+use sim_core::metrics::Results;
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
 pub use self::drill::{DrillPage, animation_sides};
 use crate::error::CliError;
-use crate::format::number::{self, count, pluralize};
+use crate::format::facts::Facts;
+use crate::format::number::pluralize;
+use crate::format::style;
 use crate::text;
 
 /// The largest CSV table that is embedded in a report, in bytes.
@@ -72,12 +71,12 @@ pub fn prepare_output(file: &Path) -> Result<(), CliError> {
 
 /// Writes the report of a scenario or a sweep to `file`, atomically.
 ///
-/// `notes` is plain text that explains the results. `by` is the key to compare, as in
+/// `notes` explains the results. `by` is the key to compare, as in
 /// [`comparison_key`]. Without `make_animation`, the report has no animation.
 pub fn write_report(
     file: &Path,
     results: &Results,
-    notes: &str,
+    notes: &Facts,
     ranked_on: RankingMetric,
     by: Option<&str>,
     make_animation: Option<&MakeAnimation<'_>>,
@@ -120,9 +119,9 @@ fn render_page(
         figures += &sweep_table::table(context, comparison, &names);
     }
     let top = format!(
-        "{}\n{}\n{}{figures}",
+        "{}\n{}\n{figures}{}",
         overview(context),
-        headline(context, comparison, &names),
+        headline(context, by, &names),
         notes_section(context)
     );
     let bottom = inputs_section(context) + &reproduction_section(context) + &csv_section(context);
@@ -182,108 +181,50 @@ fn animation_section(
     let base64 = animation.map(|animation| STANDARD.encode(animation));
     match base64.filter(|base64| base64.len() + PLAYER_BYTES < free_bytes) {
         Some(base64) => format!(
-            "<section hidden><h2>The run as a film</h2>\n<p>Replication 0. Each square is a request at a server.</p>\n\
+            "<section hidden><h2>Animation</h2>\n<p>This is the first replication. Each square is a request on a server.</p>\n\
              {STAGE_START_TAG}></div><script type=\"text/plain\">{base64}</script></section>\n"
         ),
-        None => "<p class=\"note\">The film of this run is too long for a page: <code>lbsim ui</code> plays it.</p>\n"
+        None => "<p class=\"note\">The animation of this run is too large for a report. Use <code>lbsim ui</code> to play it.</p>\n"
             .to_owned(),
     }
 }
 
-/// Renders the line above the title: the name, and the size of the fleet or of the sweep.
+/// Renders the line above the title: the name, what was simulated, and the number of runs.
 fn overview(context: &ReportContext<'_>) -> String {
     let results = context.results;
-    let mut parts = vec![format!("<strong>{}</strong>", escape(&results.name))];
-    if let Some(scenario) = context.scenario() {
-        let servers = pluralize(scenario.configured_count().into(), "server");
-        let balancers = pluralize(scenario.nodes.count.into(), "load balancer");
-        let rate = scenario.offered_per_s().map_or_else(String::new, |rate| {
-            let load = 100.0 * rate / scenario.capacity_per_s();
-            format!(
-                "{} requests/s ({load:.0} % of the capacity), ",
-                count(rate.round())
-            )
-        });
-        let duration = format_duration(scenario.duration_ns);
-        parts.push(format!("{servers}, {balancers}, {rate}{duration}"));
-        let policies = scenario.policies.len();
-        if policies > 1 {
-            let runs = pluralize(results.replications() as u64, "run");
-            parts.push(format!(
-                "{policies} policies, the same requests, {runs} each"
-            ));
-        }
-    } else {
-        let points = pluralize(results.points.len() as u64, "point");
-        let runs = pluralize(results.runs().count() as u64, "run");
-        parts.push(format!("{points}, {runs}"));
-    }
+    let scenarios: Vec<_> = (results.points.iter())
+        .map(|point| &*point.scenario)
+        .collect();
+    let parts = [
+        format!("<strong>{}</strong>", escape(&results.name)),
+        escape(&text::scenario::common_setup(&scenarios)),
+        pluralize(results.runs().count() as u64, "simulation run"),
+    ];
     let spans = parts.iter().map(|part| format!("<span>{part}</span>"));
     format!("<p class=\"top\">{}</p>", spans.collect::<String>())
 }
 
-/// Renders the headline that the command also prints. Its first clause becomes the title.
-fn headline(
-    context: &ReportContext<'_>,
-    all_settings: &Comparison<'_>,
-    names: &[ColoredName<'_>],
-) -> String {
-    let Ok(comparison) = compare(context.results, &all_settings.by, context.ranked_on) else {
-        // There is only one alternative.
-        let summary = text::run::headline(context.results, context.ranked_on);
-        return format!("<h1>{}</h1>", colorize(summary.trim_end(), names));
-    };
-    let clauses = text::comparison::headline_clauses(&comparison);
-    let top_metrics = match &all_settings.settings[..] {
-        [setting] if setting.capacity_curve().is_none() => {
-            key_metrics(context, setting.ranked()[0])
-        }
-        _ => String::new(),
-    };
-    let details = match &clauses[1..] {
-        [] => String::new(),
-        details => format!(": {}", colorize(&details.join("; "), names)),
+/// Renders the conclusion that the command also prints. Its result becomes the title.
+fn headline(context: &ReportContext<'_>, by: &str, names: &[ColoredName<'_>]) -> String {
+    let conclusion = match compare(context.results, by, context.ranked_on) {
+        Ok(comparison) => text::comparison::conclude(&comparison),
+        Err(_) => text::run::conclude(context.results, context.ranked_on),
     };
     format!(
-        "<h1>{}{}</h1>\n<p class=\"lead\"><code>{}</code>{details}</p>",
-        colorize(&clauses[0], names),
-        escape(&top_metrics),
-        context.ranked_on.metric.name
+        "<h1>{}</h1>\n<p class=\"lead\">{}</p>",
+        colorize(conclusion.result.trim_end_matches('.'), names),
+        with_code_spans(&colorize(&conclusion.caveats.join(" "), names))
     )
 }
 
-/// Formats the end of the title: the error rate of the top alternative if it is notable, and its
-/// value of the ranking metric if it is the winner.
-fn key_metrics(context: &ReportContext<'_>, top: &Alternative<'_>) -> String {
-    let metric = context.ranked_on.metric;
-    let is_ranked_on_success = metric.id == MetricId::SuccessRate && metric.scope.is_none();
-    let mut parts = Vec::new();
-    let error_rate = (top.point.mean(MetricId::SuccessRate))
-        .map(|success_rate| 1.0 - success_rate)
-        .filter(|error_rate| *error_rate > MAX_STABLE_ERROR_RATE && !is_ranked_on_success);
-    if let Some(error_rate) = error_rate {
-        parts.push(format!(
-            "{} get no answer",
-            number::percent(error_rate, error_rate)
-        ));
-    }
-    if let Some(estimate) = top.estimate.filter(|_| top.standing == Standing::Best) {
-        let mean = ranking_table::format_value(context, metric, estimate).mean;
-        let qualifier = if error_rate.is_some() && metric.unit == "ms" {
-            "of the others "
-        } else {
-            ""
-        };
-        parts.push(format!(
-            "{qualifier}{} {mean}",
-            ranking_table::metric_label(metric)
-        ));
-    }
-    if parts.is_empty() {
-        String::new()
-    } else {
-        format!(": {}", parts.join(", "))
-    }
+/// Replaces each pair of backticks in escaped text with a `code` element.
+fn with_code_spans(escaped: &str) -> String {
+    let parts = escaped.split('`').enumerate();
+    let parts = parts.map(|(index, part)| match index % 2 {
+        0 => part.to_owned(),
+        _ => format!("<code>{part}</code>"),
+    });
+    parts.collect()
 }
 
 /// Escapes `text`, and highlights each word that is the name of an alternative in its color.
@@ -303,14 +244,15 @@ fn colorize(text: &str, names: &[ColoredName<'_>]) -> String {
 }
 
 fn notes_section(context: &ReportContext<'_>) -> String {
-    let notes = context.notes.trim_end();
-    if notes.is_empty() {
+    if context.notes.is_empty() {
         return String::new();
     }
-    format!(
-        "<section><h2>Why, and what helps</h2>\n<p class=\"notes\">{}</p></section>\n",
-        escape(notes)
-    )
+    let rows = context.notes.iter().map(|(label, text)| {
+        let text = with_code_spans(&escape(&style::plain(text)));
+        format!("<dt>{}</dt><dd>{text}</dd>", escape(label))
+    });
+    let rows = rows.collect::<String>();
+    format!("<section><h2>Findings</h2>\n<dl class=\"notes\">{rows}</dl></section>\n")
 }
 
 /// Renders the text of the scenario file and, if there is one, of the sweep file.
@@ -354,7 +296,7 @@ fn reproduction_section(context: &ReportContext<'_>) -> String {
         format!("lbsim run {name}.toml{overrides} --html report.html")
     };
     let rows = [
-        ("Program", format!("lbsim {}", env!("CARGO_PKG_VERSION"))),
+        ("Version", format!("lbsim {}", env!("CARGO_PKG_VERSION"))),
         ("Seed", points[0].scenario.seed.to_string()),
         ("Command", format!("<code>{}</code>", escape(&command))),
     ];
@@ -362,8 +304,8 @@ fn reproduction_section(context: &ReportContext<'_>) -> String {
         .iter()
         .map(|(name, text)| format!("<dt>{name}</dt><dd>{text}</dd>\n"));
     format!(
-        "<section><h2>Made with</h2>\n<dl>{}</dl>\n\
-         <p class=\"note\">With the files above, the command gives the same numbers on any computer.</p></section>\n",
+        "<section><h2>Reproduce these results</h2>\n<dl>{}</dl>\n\
+         <p class=\"note\">The simulation is deterministic: with the files above, this command gives the same results on any machine.</p></section>\n",
         rows.collect::<String>()
     )
 }
@@ -388,9 +330,9 @@ fn csv_section(context: &ReportContext<'_>) -> String {
     let content = if csv.len() <= MAX_CSV_BYTES {
         format!("<pre>{}</pre>", escape(&String::from_utf8_lossy(&csv)))
     } else {
-        format!("<p>They are too many for this page: see {name} in the folder of the results.</p>")
+        format!("<p>The data is too large for a report. See {name} in the results directory.</p>")
     };
-    format!("<details><summary>Numbers as CSV: {name}</summary>{content}</details>\n")
+    format!("<details><summary>All metrics ({name})</summary>{content}</details>\n")
 }
 
 /// Returns the class in `report.css` that colors an alternative of this grade.

@@ -2,14 +2,16 @@
 
 use lbsim_analysis::assertions::is_rounding_error;
 use lbsim_analysis::comparison::{Alternative, Grade};
+use sim_core::metrics::Metric;
 use sim_core::metrics::stability::Verdict;
-use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::context::ReportContext;
 use super::{escape, grade_class};
+use crate::format::metrics;
 use crate::format::number::{self, EstimateParts};
+use crate::text::diagnosis;
 
 /// Rows beyond this number go into a collapsed second table.
 const MAX_VISIBLE_ROWS: usize = 10;
@@ -18,8 +20,8 @@ const MAX_VISIBLE_ROWS: usize = 10;
 /// that time out are recorded with the timeout as their latency.
 const TIMEOUT_FRACTION: f64 = 0.999;
 
-const NOTE: &str = "<p class=\"note\">Requests that timed out count with the time that their client waited; others without an \
-    answer have no latency. ± is the half-width of the 95 % confidence interval of the mean.</p>\n";
+const NOTE: &str = "<p class=\"note\">A request that timed out counts with the time that its client \
+    waited. Other failed requests have no latency. ± is the 95% confidence interval of the mean.</p>\n";
 
 /// Renders the table and the note below it. `by` is the compared key.
 pub(super) fn table(
@@ -42,8 +44,14 @@ pub(super) fn table(
             format!("<td>{}<small>{half_width}</small></td>", escape(&mean))
         });
         let mut description = context.describe_policy(name);
-        if point.verdict() != Some(Verdict::Stable) {
-            description = format!("{}; {description}", point.verdict_name());
+        if let Some(verdict) = point
+            .verdict()
+            .filter(|verdict| *verdict != Verdict::Stable)
+        {
+            description = format!(
+                "Status: {}. {description}",
+                diagnosis::verdict_label(verdict)
+            );
         }
         format!(
             "<tr class=\"{}\"><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",
@@ -58,7 +66,7 @@ pub(super) fn table(
         format!(
             "<th scope=\"col\" title=\"{}\">{}</th>",
             metric.name,
-            metric_label(metric)
+            metrics::label(metric)
         )
     };
     let headers = columns.iter().map(header).collect::<String>();
@@ -81,26 +89,8 @@ pub(super) fn table(
     table(visible) + &collapsed.unwrap_or_default() + NOTE
 }
 
-/// Returns a plain-language label for a default metric, and the name of any other metric.
-pub(super) fn metric_label(metric: &Metric) -> &'static str {
-    match metric.id {
-        _ if metric.scope.is_some() => metric.name,
-        MetricId::SuccessRate => "no answer",
-        MetricId::LatencyMsP99 => "99 of 100 take at most",
-        MetricId::LatencyMsP50 => "half take at most",
-        MetricId::CrossZoneShare => "share that crosses zones",
-        MetricId::ZoneUtilizationMax => "busy slots in the busiest zone",
-        _ => metric.name,
-    }
-}
-
 /// Formats a mean with its unit, and the half-width of its confidence interval unless that is 0.
-/// The success rate is shown as an error rate in percent.
-pub(super) fn format_value(
-    context: &ReportContext<'_>,
-    metric: &Metric,
-    estimate: Interval,
-) -> EstimateParts {
+fn format_value(context: &ReportContext<'_>, metric: &Metric, estimate: Interval) -> EstimateParts {
     let is_front_tier = metric.scope.is_none();
     if is_front_tier
         && metric.id.is_latency()
@@ -113,28 +103,13 @@ pub(super) fn format_value(
             half_width: None,
         };
     }
-    let (estimate, unit) = if is_front_tier && metric.id == MetricId::SuccessRate {
-        (error_percent(estimate), " %")
-    } else if metric.unit == "ms" && !estimate.is_lower_bound {
-        (estimate, " ms")
-    } else {
-        (estimate, "")
-    };
-    let EstimateParts { mean, half_width } = number::estimate_parts(&estimate, metric.unit);
+    let has_unit = metric.unit != "ms" || estimate.is_lower_bound;
+    let EstimateParts { mean, half_width } = metrics::format_estimate(metric, estimate);
     let is_exact = estimate
         .half_width
         .is_some_and(|half_width| is_rounding_error(half_width, estimate.mean));
     EstimateParts {
-        mean: mean + unit,
+        mean: if has_unit { mean } else { mean + " ms" },
         half_width: half_width.filter(|_| !is_exact),
-    }
-}
-
-/// Converts a success rate to an error rate in percent.
-fn error_percent(success_rate: Interval) -> Interval {
-    Interval {
-        mean: 100.0 * (1.0 - success_rate.mean),
-        half_width: success_rate.half_width.map(|half_width| 100.0 * half_width),
-        ..success_rate
     }
 }

@@ -24,7 +24,7 @@
   const distinct = values => [...new Set(values)];
   const truncate = text => (text.length > 28 ? `${text.slice(0, 27)}…` : text);
   const formatNumber = number =>
-    number.toLocaleString('en', { maximumSignificantDigits: 4 }).replaceAll(',', ' ');
+    number.toLocaleString('en', { maximumSignificantDigits: 4 });
   function formatDuration(ms) {
     const [factor, unit] = ms < 1 ? [1e3, 'µs'] : ms < 1e3 ? [1, 'ms'] : [1e-3, 's'];
     return `${formatNumber(ms * factor)} ${unit}`;
@@ -88,7 +88,7 @@
     TOP = 10,
     BASELINE = 276,
     LINE_HEIGHT = 15;
-  const CROSSES_CAPTION = '. Crosses: requests fail, or there is no steady state.';
+  const CROSSES_CAPTION = '. A cross marks a result with errors or without a steady state.';
 
   /**
    * Returns the indices of the keys that can be the x axis, the one with the most values first. The
@@ -159,14 +159,14 @@
       const scale = fitScale(Math.min(...means), Math.max(...means), unit);
       const omitted =
         panels.length > MAX_PANELS
-          ? `${panels.length - MAX_PANELS} more combinations are in the numbers. `
+          ? `${panels.length - MAX_PANELS} more combinations are in the CSV data below. `
           : '';
       const crosses = points.every(({ is_stable }) => is_stable) ? '' : CROSSES_CAPTION;
       figure.replaceChildren();
       append(
         figure,
         html`${panels.slice(0, MAX_PANELS).map(panel => html`<div><p>${title(panel[0])}</p><svg role="img"></svg></div>`)}
-      <figcaption>${omitted}${name} [${unit}] over ${keys[x]}${crosses}</figcaption>`,
+      <figcaption>${omitted}${name} (${unit}) by ${keys[x]}${crosses}</figcaption>`,
       );
       const xs = distinct(points.map(({ values }) => values[x]));
       figure.querySelectorAll('svg').forEach((svg, index) => {
@@ -263,7 +263,7 @@
       ([position, text]) => html`
     <text x="${position * AXIS_WIDTH}" y="13" text-anchor="${anchor(position * AXIS_WIDTH)}">${text}</text>`,
     )}
-    <text x="${SHAPE_WIDTH}" y="13" text-anchor="end">of 100</text></svg></th>`;
+    <text x="${SHAPE_WIDTH}" y="13" text-anchor="end">errors</text></svg></th>`;
     const grid = marks
       .map(([position]) => `M${position * AXIS_WIDTH} 0V${SHAPE_BASELINE}`)
       .join('');
@@ -274,8 +274,8 @@
       cell.insertAdjacentHTML('afterend', distributionCell(grid, rows[index]).text);
     });
     const text =
-      'Shapes: how long requests took, all on one scale. Heights are square roots, so that one request in a ' +
-      'hundred can be seen. The notch is the median. Squares: of 100 requests, those without an answer. ';
+      'The curves are latency distributions on one logarithmic scale, with a notch at the median. ' +
+      'Heights use a square-root scale to keep the tail visible. Each red square stands for 1% of requests failing. ';
     // The previous element is the note below the table.
     section.previousElementSibling.prepend(text);
     section.remove();
@@ -333,16 +333,16 @@
     const limits = latencyThresholds(rows),
       levels = [
         ...limits.map(ms => `up to ${formatDuration(ms)}`),
-        'longer',
-        'more than 1 % got no answer',
+        'slower',
+        'error rate above 1%',
       ];
     const warmup = warmup_s
-      ? ` The table leaves out the first ${formatNumber(warmup_s)} s, the warm-up.`
+      ? ` The first ${formatNumber(warmup_s)} s are the warm-up, which the table above excludes.`
       : '';
     append(
       section,
-      html`<h2>When it was slow</h2>
-    <p>How long 99 of 100 requests took, in steps of ${formatNumber(+tile_s.toFixed(2))} s.${warmup}</p>
+      html`<h2>Latency and errors over time</h2>
+    <p>Each tile shows the p99 latency of ${formatNumber(+tile_s.toFixed(2))} s.${warmup}</p>
     <div class="scroll"><svg role="img" aria-label="Latency of each policy over time"></svg></div>
     <ul class="levels">${levels.map(
       (text, level) => html`

@@ -1,13 +1,15 @@
 //! The table of an HTML report with several settings: one row per setting, and one column per
 //! alternative.
 
-use lbsim_analysis::comparison::{Alternative, Comparison, Setting};
-use sim_core::metrics::MetricId;
+use lbsim_analysis::comparison::{Comparison, Setting};
 use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{Metric, MetricId, Point};
 
 use super::context::ReportContext;
 use super::{ColoredName, escape};
+use crate::format::metrics;
 use crate::format::number::{self, EstimateParts};
+use crate::text::ranking::legend;
 
 /// The most rows that are shown. The CSV data at the end of the report has all of them.
 const MAX_ROWS: usize = 40;
@@ -38,7 +40,7 @@ pub(super) fn table(
         format!("<th scope=\"col\" class=\"{class}\">{name}<br><small>{params}</small></th>")
     });
     let rows = comparison.settings.iter().take(MAX_ROWS);
-    let rows = rows.map(|setting| row(setting, metric.unit, columns));
+    let rows = rows.map(|setting| row(setting, metric, columns));
     let omitted = [
         (comparison.settings.len().saturating_sub(MAX_ROWS), "rows"),
         (names.len() - columns.len(), "columns"),
@@ -46,21 +48,21 @@ pub(super) fn table(
     let omitted = omitted
         .into_iter()
         .filter(|(count, _)| *count > 0)
-        .map(|(count, noun)| format!(" {count} more {noun} are in the numbers."));
+        .map(|(count, noun)| format!(" {count} more {noun} are in the CSV data below."));
     format!(
         "<div class=\"scroll\"><table class=\"settings\"><thead><tr>{}</tr></thead>\n\
          <tbody>{}</tbody></table></div>\n\
-         <p class=\"note\">{} [{}]. Bold: the best of a row, and those that do not differ significantly from it. \
-         In parentheses: no steady state. No answer: the share of requests that failed.{}</p>\n",
+         <p class=\"note\">The table shows the {}. Bold marks the best in each row, and any result that \
+         is not significantly worse. {}{}</p>\n",
         key_headers.chain(name_headers).collect::<String>(),
         rows.collect::<String>(),
-        metric.name,
-        metric.unit,
+        metrics::label_with_unit(metric),
+        legend(context.results.points.iter(), &[metric]).join(" "),
         omitted.collect::<String>()
     )
 }
 
-fn row(setting: &Setting<'_>, unit: &str, columns: &[ColoredName<'_>]) -> String {
+fn row(setting: &Setting<'_>, metric: &Metric, columns: &[ColoredName<'_>]) -> String {
     let values = setting.keys.iter();
     let values =
         values.map(|(_, value)| format!("<th scope=\"row\">{}</th>", escape(&truncate(value))));
@@ -73,39 +75,26 @@ fn row(setting: &Setting<'_>, unit: &str, columns: &[ColoredName<'_>]) -> String
         };
         let is_leader = leaders.iter().any(|leader| leader.name == column.name);
         let class = if is_leader { " class=\"good\"" } else { "" };
-        format!("<td{class}>{}</td>", cell_content(alternative, unit))
+        format!(
+            "<td{class}>{}</td>",
+            cell_content(alternative.point, metric)
+        )
     });
     format!("<tr>{}</tr>\n", values.chain(cells).collect::<String>())
 }
 
 /// Renders the estimate of an alternative and, unless it is stable, its error rate.
-fn cell_content(
-    Alternative {
-        point, estimate, ..
-    }: &Alternative<'_>,
-    unit: &str,
-) -> String {
-    let EstimateParts { mean, half_width } = match estimate {
-        Some(estimate) => number::estimate_parts(estimate, unit),
-        // There is no latency if no request got a response.
-        None => EstimateParts {
-            mean: "-".to_owned(),
-            half_width: None,
-        },
-    };
-    let mean = if point.is_steady() {
-        escape(&mean)
-    } else {
-        format!("({})", escape(&mean))
-    };
+fn cell_content(point: &Point, metric: &Metric) -> String {
+    let EstimateParts { mean, half_width } = metrics::cell(point, metric);
+    let mean = escape(&mean);
     let half_width =
         half_width.map_or_else(String::new, |text| format!(" <small>± {text}</small>"));
-    let error_rate = 1.0 - point.mean(MetricId::SuccessRate).unwrap_or(1.0);
+    let error_rate = point.mean(MetricId::ErrorRate).unwrap_or(0.0);
     if point.verdict() == Some(Verdict::Stable) || error_rate == 0.0 {
         return mean + &half_width;
     }
-    let error_rate = number::percent(error_rate, error_rate);
-    format!("{mean}{half_width}<br><small class=\"bad\">no answer {error_rate}</small>")
+    let error_rate = number::percentage(error_rate);
+    format!("{mean}{half_width}<br><small class=\"bad\">{error_rate} errors</small>")
 }
 
 fn truncate(value: &str) -> String {
@@ -138,16 +127,16 @@ mod tests {
             ("a", "<td class=\"good\">10</td>"),
             (
                 "b",
-                "<td>10<br><small class=\"bad\">no answer 90 %</small></td>",
+                "<td>10<br><small class=\"bad\">90% errors</small></td>",
             ),
             (
                 "c",
-                "<td>-<br><small class=\"bad\">no answer 100 %</small></td>",
+                "<td>-<br><small class=\"bad\">100% errors</small></td>",
             ),
         ] {
             let row = row(
                 &comparison.settings[0],
-                "ms",
+                MetricId::LatencyMsP99.metric(),
                 &[ColoredName {
                     name,
                     class: String::new(),

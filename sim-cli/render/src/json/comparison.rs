@@ -23,7 +23,7 @@ struct ComparisonJson<'c> {
     unit: &'static str,
     better: Direction,
     /// The flags that give all alternatives the same load, if they got different loads.
-    same_load: Option<String>,
+    equal_load_flags: Option<String>,
     settings: Vec<SettingJson<'c>>,
 }
 
@@ -47,7 +47,7 @@ struct AlternativeJson<'c> {
     ci_high: Option<f64>,
     finding: Standing,
     /// The guardrail violations, in words.
-    costs: String,
+    violations: String,
     diff: Option<f64>,
     diff_ci_low: Option<f64>,
     diff_ci_high: Option<f64>,
@@ -72,7 +72,7 @@ impl<'c> ComparisonJson<'c> {
             metric: comparison.ranked_on.metric.name,
             unit: comparison.ranked_on.metric.unit,
             better: comparison.ranked_on.better,
-            same_load: comparison
+            equal_load_flags: comparison
                 .rates_for_equal_load
                 .as_deref()
                 .map(equal_load_flags),
@@ -112,7 +112,7 @@ impl<'c> AlternativeJson<'c> {
             ci_low: estimate.and_then(|estimate| estimate.low()),
             ci_high: estimate.and_then(|estimate| estimate.high()),
             finding: alternative.standing,
-            costs: violations(alternative),
+            violations: violations(alternative),
             diff: difference.map(|difference| difference.interval.mean),
             diff_ci_low: difference.and_then(|difference| difference.interval.low()),
             diff_ci_high: difference.and_then(|difference| difference.interval.high()),

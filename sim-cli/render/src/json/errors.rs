@@ -1,12 +1,12 @@
-//! The errors in a scenario or sweep file.
+//! The errors that a command reports with `--json`.
 
-use bench_harness::json::to_value;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::error::QuickFix;
 
 use crate::format::errors::{Source, source_of, visible_span};
+use crate::format::style;
 
 #[derive(Serialize)]
 struct ErrorsJson<'a> {
@@ -15,9 +15,9 @@ struct ErrorsJson<'a> {
 
 /// One error. Lines and columns start at 1, columns count characters, and the end is exclusive. All
 /// four are `null` if the error has no position in a file.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct ErrorJson<'a> {
-    file: String,
+    file: Option<String>,
     line: Option<usize>,
     column: Option<usize>,
     end_line: Option<usize>,
@@ -46,6 +46,17 @@ impl Position {
     }
 }
 
+/// Returns `{"errors": [...]}` for one error that has no position in a file.
+pub fn from_message(message: &str) -> Value {
+    let error = ErrorJson {
+        text: style::plain(message).trim_end().to_owned(),
+        ..ErrorJson::default()
+    };
+    super::versioned(&ErrorsJson {
+        errors: vec![error],
+    })
+}
+
 /// Returns `{"errors": [...]}` for the errors in a `sweep` file and its `base` scenario. For a
 /// single scenario, pass the same file twice.
 pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
@@ -62,7 +73,7 @@ pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
             .map(|span| Position::from_offset(text, span.start));
         let end = span.map(|span| Position::from_offset(text, span.end));
         ErrorJson {
-            file: file.to_string_lossy().into_owned(),
+            file: Some(file.to_string_lossy().into_owned()),
             line: start.map(|start| start.line),
             column: start.map(|start| start.column),
             end_line: end.map(|end| end.line),
@@ -73,7 +84,7 @@ pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
             quick_fixes: &error.quick_fixes,
         }
     });
-    to_value(&ErrorsJson {
+    super::versioned(&ErrorsJson {
         errors: errors.collect(),
     })
 }

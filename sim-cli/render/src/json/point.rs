@@ -21,7 +21,7 @@ pub struct PointJson {
     metrics: BTreeMap<&'static str, MetricJson>,
     /// The results of each dependency, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    fleets: BTreeMap<String, Self>,
+    dependencies: BTreeMap<String, Self>,
 }
 
 /// A mean with its 95% confidence interval. Unknown values, such as the interval of a single
@@ -52,7 +52,7 @@ impl PointJson {
             verdict: point.verdict(),
             status: diagnosis::status(point),
             metrics: metrics.iter().map(entry).collect(),
-            fleets: dependencies
+            dependencies: dependencies
                 .map(|(dependency, point)| (dependency.name.clone(), Self::new(&point, metrics)))
                 .collect(),
         }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bench_harness::json::to_value;
 use lbsim_analysis::assertions::Assertion;
 use lbsim_analysis::run::unsettled_policies;
 use lbsim_import::trace::SkippedLines;
@@ -58,5 +57,5 @@ impl<'a> RunJson<'a> {
 
 /// Returns the document that `lbsim run --json` prints.
 pub fn document(results: &Results, assertions: &[Assertion], skipped: &[SkippedLines]) -> Value {
-    to_value(&RunJson::new(results, assertions, skipped))
+    super::versioned(&RunJson::new(results, assertions, skipped))
 }

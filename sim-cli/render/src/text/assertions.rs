@@ -2,9 +2,10 @@
 
 use lbsim_analysis::assertions::Assertion;
 
-use crate::format::number;
+use crate::format::{number, style};
 
-/// Formats an assertion as one line: `pass  random: success_rate >= 0.99, found 0.9990`.
+/// Formats an assertion as one line: `PASS  random: success_rate >= 0.99 (actual: 0.9990)`. The
+/// values are in the unit of the scenario file, so a ratio is not shown as a percentage.
 pub fn describe(assertion: &Assertion) -> String {
     let Assertion {
         policy,
@@ -14,7 +15,11 @@ pub fn describe(assertion: &Assertion) -> String {
         mean,
         pass,
     } = assertion;
-    let mean = mean.map_or("unknown".to_owned(), |mean| number::plain(mean, "share"));
-    let result = if *pass { "pass" } else { "FAIL" };
-    format!("{result}  {policy}: {metric} {comparison} {bound}, found {mean}")
+    let mean = mean.map_or("unknown".to_owned(), number::plain);
+    let result = if *pass {
+        style::pass("PASS")
+    } else {
+        style::fail("FAIL")
+    };
+    format!("{result}  {policy}: {metric} {comparison} {bound} (actual: {mean})")
 }

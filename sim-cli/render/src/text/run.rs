@@ -3,27 +3,34 @@
 //! The text contains no wall-clock times, so identical runs print identical output.
 
 use std::fmt::Write;
-use std::iter::once;
 
-use comfy_table::{LineStyle, Table, TableStyle};
 use lbsim_analysis::assertions::Assertion;
-use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare};
-use lbsim_analysis::diagnosis::ScalingLimit;
+use lbsim_analysis::comparison::{
+    LATE_RATIO_LIMIT, POLICY_KEY, RankingMetric, compare, rank_all_settings,
+};
+use lbsim_analysis::diagnosis::{Diagnosis, TierDiagnosis};
+use lbsim_analysis::limits::limits_hit;
 use lbsim_analysis::run::{self, BadPeriod, GoalResult, Problem, Scaling, ScalingOutcome, Warning};
 use lbsim_import::trace::SkippedLines;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::metrics::columns::{self, ZoneMetrics};
 use sim_core::metrics::{METRICS, Metric, MetricId, Point, Results};
 use sim_core::model::result::RunResult;
-use sim_core::util::statistics::Interval;
+use sim_core::util::format::unique;
 
-use super::{assertions, comparison, diagnosis, limits, scenario, tiers};
-use crate::format::{self, chart, metrics, number};
+use super::comparison::{self, Conclusion};
+use super::diagnosis::{self, Explanation};
+use super::ranking::{self, Extras};
+use super::{assertions, limits, scenario, tiers};
+use crate::format::facts::Facts;
+use crate::format::number::{self, format_rounded_duration, percentage, pluralize};
+use crate::format::table::{Column, Table};
+use crate::format::{self, MAX_WIDTH, chart, join_with_and, metrics};
 
 /// Follows a comparison without faults, because the ranking may be different in an outage.
 pub const NO_FAULTS_NOTE: &str =
-    "all this holds while nothing breaks: `lbsim drill` tries what may\n";
-/// Maximum number of zones that get their own rows in the table.
+    "This scenario has no faults. Use `lbsim drill` to see how a policy handles failures.";
+/// Maximum number of zones that get their own rows in the table of metrics.
 const MAX_ZONES: usize = 6;
 
 /// Selects the rows of the table of metrics.
@@ -37,193 +44,209 @@ pub enum MetricSelection<'a> {
     Named(&'a [&'static Metric]),
 }
 
-/// Formats the first lines of the output: which policy is best, or how well the only one performs.
-pub fn headline(results: &Results, ranking_metric: RankingMetric) -> String {
-    let goals = describe_goals(&results.points).unwrap_or_default();
-    if let [point] = &results.points[..] {
-        let performance = describe_performance(point, ranking_metric.metric);
-        return format!("{goals}{}: {performance}\n", point.policy);
-    }
-    goals
-        + &match compare(results, POLICY_KEY, ranking_metric) {
-            Ok(comparison) => comparison::summary(&comparison, 1),
-            Err(error) => comparison::describe_error(&error),
-        }
+/// Everything that the output of `lbsim run` is made from.
+pub struct RunScreen<'a> {
+    /// The results of the scenario.
+    pub results: &'a Results,
+    /// The metric on which the policies are ranked.
+    pub ranked_on: RankingMetric,
+    /// The rows of [`notes`], and any others that explain the results.
+    pub notes: Facts,
+    /// The results of the `[expect]` table.
+    pub assertions: &'a [Assertion],
+    /// The metrics of an additional table, if there is to be one.
+    pub metrics: Option<MetricSelection<'a>>,
+    /// Whether to show the full setup and the latency chart.
+    pub is_verbose: bool,
+    /// The last rows, which name the files that were written and what to do next.
+    pub footer: Facts,
 }
 
-/// Formats everything that follows the headline: findings, the scenario, the table of metrics, the
-/// latency chart and the assertions.
-pub fn details(
-    results: &Results,
-    assertions: &[Assertion],
-    skipped: &[SkippedLines],
-    selection: MetricSelection<'_>,
-) -> String {
-    let points = &results.points;
-    let mut text = describe_findings(results);
-    text.extend(compare_with_trace(points));
-    text += &describe_warnings(results);
-    let _ = write!(text, "\n{}", scenario::summary(&points[0].scenario));
-    let _ = writeln!(text, "\n{}", metrics_table(points, selection).trim_fmt());
-    text += &tiers::tables(results);
-    if results.replications() > 1 {
-        text.push_str("± is the half-width of the 95 % confidence interval of the mean.\n");
-    }
-    if points.iter().any(|point| !point.is_steady()) {
-        text.push_str(
-            "Values in parentheses are not from a steady state. backlogged: they grow with the \
-             duration.\n\
-             overloaded: they leave out the requests that were refused.\n",
-        );
-    }
-    text += &limits::describe(results, skipped);
-    let latencies: Vec<_> = (points.iter())
-        .map(|point| (point.policy.as_str(), point.latency().to_hdr()))
-        .collect();
-    let _ = write!(text, "\n{}", chart::latencies(&latencies));
-    if !assertions.is_empty() {
-        text.push_str("\nexpected:\n");
-    }
-    for assertion in assertions {
-        let _ = writeln!(text, "  {}", assertions::describe(assertion));
-    }
-    text
-}
-
-/// Formats the findings, the warnings and the limits that were hit, without any table.
-pub fn notes(results: &Results, skipped: &[SkippedLines]) -> String {
-    describe_findings(results) + &describe_warnings(results) + &limits::describe(results, skipped)
-}
-
-/// Says whether the current policy, which is the first, meets `workload.goals`, and how the others
-/// compare. Returns `None` if the scenario has no goals.
-fn describe_goals(points: &[Point]) -> Option<String> {
-    let (current, others) = points.split_first()?;
-    let goal = GoalResult::for_point(current)?;
-    let percent = |goal: GoalResult| format!("{:.1} %", 100.0 * goal.on_time_share);
-    let (mut meeting, mut missing) = (Vec::new(), Vec::new());
-    for other in others {
-        if let Some(goal) = GoalResult::for_point(other) {
-            let list = if goal.is_met {
-                &mut meeting
-            } else {
-                &mut missing
-            };
-            list.push(format!("{} ({})", other.policy, percent(goal)));
-        }
-    }
-    let (verb, introduction, listed) = if goal.is_met {
-        ("keeps", "it is missed by", missing)
-    } else if meeting.is_empty() {
-        ("misses", "so do", missing)
-    } else {
-        ("misses", "it is kept by", meeting)
-    };
-    let others = if listed.is_empty() {
-        String::new()
-    } else {
-        format!("; {introduction} {}", listed.join(", "))
-    };
-    Some(format!(
-        "{} {verb} the goal: {} of the requests are answered in time{others}\n",
-        current.policy,
-        percent(goal)
-    ))
-}
-
-/// Summarizes one policy: `answers 98.2 % of the requests, latency_ms_p99 304 ± 13 ms`.
-fn describe_performance(point: &Point, metric: &Metric) -> String {
-    let mut text = String::new();
-    if let Some(status) = diagnosis::unhealthy_status(point) {
-        let _ = write!(text, "{status}; ");
-    }
-    if let Some(success) = point.estimate(MetricId::SuccessRate) {
-        let half_width = success.half_width.filter(|half_width| *half_width > 0.0);
-        let percent = number::percent(success.mean, half_width.unwrap_or(1.0 - success.mean));
-        let _ = write!(text, "answers {percent} of the requests");
-    }
-    if let Some(estimate) = point.estimate(metric) {
-        // A lower bound is formatted with its unit.
-        let unit = if metric.unit == "ms" && !estimate.is_lower_bound {
-            " ms"
+impl RunScreen<'_> {
+    /// Formats the output: what was simulated, the result, the tables, and the explanations.
+    pub fn render(self) -> String {
+        let (results, points) = (self.results, &self.results.points);
+        let scenario = &points[0].scenario;
+        let setup = if self.is_verbose {
+            scenario::summary(scenario)
         } else {
-            ""
+            scenario::overview(scenario, results.replications())
         };
-        let value = number::estimate(&estimate, metric.unit);
-        let _ = write!(text, ", {} {value}{unit}", metric.name);
+        let head = setup
+            .append(conclude(results, self.ranked_on).facts())
+            .rows("Goal", describe_goals(points));
+        let ranking = rank_all_settings(results, POLICY_KEY, self.ranked_on);
+        let secondary = metrics::secondary(scenario);
+        let table = ranking::table(&ranking, &ranking.settings[0], Extras::Means(&secondary));
+        let mut text = format!("{head}\n{table}");
+        text.extend(tiers::table(results).map(|table| format!("\n{table}")));
+        if let Some(selection) = self.metrics {
+            for table in metric_tables(points, selection) {
+                let _ = write!(text, "\n{table}");
+            }
+        }
+        let shown = [&[self.ranked_on.metric], &secondary[..]].concat();
+        text += &format::footnotes(&ranking::legend(points.iter(), &shown));
+        if self.is_verbose {
+            let latencies: Vec<_> = (points.iter())
+                .map(|point| (point.policy.as_str(), point.latency().to_hdr()))
+                .collect();
+            let _ = write!(text, "\n{}", chart::latencies(&latencies));
+        }
+        let expectations = self.assertions.iter().map(assertions::describe);
+        let tail = (self.notes.rows("Expected", expectations)).append(self.footer);
+        format!("{text}\n{tail}")
     }
-    text
 }
 
-/// Describes problems, idle servers, session moves and autoscaling, each for all policies.
-fn describe_findings(results: &Results) -> String {
+/// Says which policy is best, or how well the only one performs.
+pub fn conclude(results: &Results, ranked_on: RankingMetric) -> Conclusion {
+    match compare(results, POLICY_KEY, ranked_on) {
+        Ok(comparison) => comparison::conclude(&comparison),
+        Err(_) => Conclusion::new(describe_performance(&results.points[0], ranked_on.metric)),
+    }
+}
+
+/// Formats the conclusion and the status of the latency goal, with one sentence per line.
+pub fn headline(results: &Results, ranked_on: RankingMetric) -> String {
+    let mut lines = vec![conclude(results, ranked_on).to_string()];
+    lines.extend(describe_goals(&results.points));
+    lines.join("\n")
+}
+
+/// Lists the problems with their causes, the limits that were hit, and the warnings.
+///
+/// Unless `is_verbose` is set, a limit is listed only if a key of the scenario controls it.
+pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> Facts {
     let points = &results.points;
     let per_policy = |describe: fn(&Point) -> Option<String>| {
-        let line = |point: &Point| Some(format!("{}: {}\n", point.policy, describe(point)?));
-        points.iter().filter_map(line).collect::<String>()
+        let line = move |point: &Point| Some(format!("{}: {}", point.policy, describe(point)?));
+        points.iter().filter_map(line)
     };
-    per_policy(describe_problem)
-        + &describe_idle_servers(points).unwrap_or_default()
-        + &per_policy(describe_sticky_sessions)
-        + &per_policy(describe_scaling)
+    let mut hits = limits_hit(results);
+    hits.retain(|hit| is_verbose || !hit.settings.is_empty());
+    describe_problems(points)
+        .rows("Idle", per_policy(describe_idle_servers))
+        .rows("Sessions", per_policy(describe_sticky_sessions))
+        .rows("Scaling", per_policy(describe_scaling))
+        .rows("Trace", describe_measured_latency(&points[0]))
+        .rows(
+            "Limits",
+            hits.iter().map(|hit| limits::describe(hit, results)),
+        )
+        .rows("Warning", describe_warnings(results, skipped))
 }
 
-fn describe_problem(point: &Point) -> Option<String> {
-    Some(match Problem::for_point(point)? {
-        Problem::InTier(diagnosis) => tiers::describe(&diagnosis),
-        Problem::Local {
-            worst_period,
-            diagnosis,
-        } => {
-            let when = worst_period.iter().map(describe_period);
-            let why = diagnosis.iter().map(diagnosis::describe);
-            when.chain(why).collect::<Vec<_>>().join("\n  ")
+/// Says which policies meet `workload.goals`. Returns no lines if the scenario has no goals.
+fn describe_goals(points: &[Point]) -> Vec<String> {
+    let line = |is_met: bool, verdict: &str| {
+        let has_result =
+            |point: &&Point| GoalResult::for_point(point).is_some_and(|goal| goal.is_met == is_met);
+        let policies = points.iter().filter(has_result);
+        let policies: Vec<String> = policies.map(|point| point.policy.clone()).collect();
+        (!policies.is_empty()).then(|| format!("{verdict} by {}.", join_with_and(&policies)))
+    };
+    let mut lines: Vec<String> = line(true, "Met")
+        .into_iter()
+        .chain(line(false, "Missed"))
+        .collect();
+    if !lines.is_empty() {
+        let share = percentage(1.0 - LATE_RATIO_LIMIT);
+        let goal = format!("More than {share} of requests must be served within `workload.goals`.");
+        lines.insert(0, goal);
+    }
+    lines
+}
+
+/// Summarizes one policy: `random has 1.8% errors; its p99 latency is 304 ms.`
+fn describe_performance(point: &Point, metric: &Metric) -> String {
+    let errors = point.mean(MetricId::ErrorRate).map(percentage);
+    let errors = errors.map_or("no finished requests".to_owned(), |rate| {
+        format!("{rate} errors")
+    });
+    let (policy, label) = (&point.policy, metrics::label(metric));
+    match point.estimate(metric) {
+        _ if !point.is_steady() => format!("{policy} has {errors} and reaches no steady state."),
+        Some(estimate) if metric.name != MetricId::ErrorRate.name() => {
+            let value = metrics::format_with_unit(metric, estimate);
+            format!("{policy} has {errors}; its {label} is {value}.")
         }
-    })
+        _ => format!("{policy} has {errors}."),
+    }
 }
 
-fn describe_period(period: &BadPeriod) -> String {
+/// The reason for a [`Problem`], by which policies are grouped.
+#[derive(PartialEq)]
+enum Reason<'p> {
+    InTier(&'p TierDiagnosis),
+    Local(Option<Diagnosis>),
+}
+
+/// Describes each problem, its cause and a remedy. Policies with the same cause share the rows.
+fn describe_problems(points: &[Point]) -> Facts {
+    let problems: Vec<_> = (points.iter())
+        .filter_map(|point| Some((point, Problem::for_point(point)?)))
+        .collect();
+    let reasons = || {
+        problems.iter().map(|(_, problem)| match problem {
+            Problem::InTier(diagnosis) => Reason::InTier(diagnosis),
+            Problem::Local { diagnosis, .. } => Reason::Local(*diagnosis),
+        })
+    };
+    let mut facts = Facts::new();
+    for reason in unique(reasons()) {
+        let affected = problems.iter().zip(reasons());
+        let affected = affected.filter(|(_, other)| *other == reason);
+        let symptoms = affected.map(|((point, problem), _)| describe_symptom(point, problem));
+        facts = facts.rows("Problem", symptoms);
+        let explanation = match reason {
+            Reason::InTier(diagnosis) => Some(tiers::explain_tier(diagnosis)),
+            Reason::Local(diagnosis) => diagnosis.as_ref().map(diagnosis::explain),
+        };
+        if let Some(Explanation { cause, remedy }) = explanation {
+            facts = facts.row("Cause", cause).rows("Remedy", remedy);
+        }
+    }
+    facts
+}
+
+/// Describes the worst period of a policy or, if none stands out, its status.
+fn describe_symptom(point: &Point, problem: &Problem) -> String {
+    let policy = &point.policy;
+    let Problem::Local {
+        worst_period: Some(period),
+        ..
+    } = problem
+    else {
+        return format!("{policy}: {}.", diagnosis::status(point));
+    };
     let BadPeriod {
         time_ns,
         error_rate,
         p99_ns,
     } = period;
-    let [from, to] =
-        [time_ns.start, time_ns.end].map(|ns| number::format_rounded_duration(ns as f64));
+    let [from, to] = [time_ns.start, time_ns.end].map(|ns| format_rounded_duration(ns as f64));
     let symptom = if *error_rate > 0.0 {
-        format!(
-            "{} of the requests fail",
-            number::percent(*error_rate, *error_rate)
-        )
+        format!("{} of requests fail", percentage(*error_rate))
     } else {
-        format!("p99 is {}", number::format_rounded_duration(*p99_ns))
+        format!(
+            "the p99 latency reaches {}",
+            format_rounded_duration(*p99_ns)
+        )
     };
-    format!("{symptom} from {from} to {to}")
+    format!("{policy}: {symptom} between {from} and {to}.")
 }
 
-fn describe_idle_servers(points: &[Point]) -> Option<String> {
-    let count = |point: &Point| {
-        Some(format!(
-            "{:.0} under {}",
-            run::idle_llm_servers(point)?,
-            point.policy
-        ))
-    };
-    let counts: Vec<String> = points.iter().filter_map(count).collect();
-    (!counts.is_empty()).then(|| {
-        format!(
-            "servers that get no request, since prompts with the same beginning go to the same \
-             one: {}\n",
-            counts.join(", ")
-        )
-    })
+fn describe_idle_servers(point: &Point) -> Option<String> {
+    let servers = pluralize(run::idle_llm_servers(point)?.round() as u64, "server");
+    Some(format!(
+        "no requests reach {servers}, because prompts with the same prefix go to the same server."
+    ))
 }
 
 fn describe_sticky_sessions(point: &Point) -> Option<String> {
     let moves = describe_session_moves(run::sticky_session_moves(point)?)?;
-    Some(format!(
-        "{moves}; what the old one kept, such as a cart, is lost"
-    ))
+    Some(format!("{moves}. State on the old server is lost."))
 }
 
 /// Describes how often a session moved to another server. Returns `None` below
@@ -231,10 +254,12 @@ fn describe_sticky_sessions(point: &Point) -> Option<String> {
 pub fn describe_session_moves(per_session: f64) -> Option<String> {
     (per_session >= run::MIN_NOTABLE_CHANGE).then(|| {
         if per_session < 1.0 {
-            let share = number::percent(per_session, per_session);
-            format!("{share} of the sessions come to another server")
+            format!(
+                "{} of sessions move to another server",
+                percentage(per_session)
+            )
         } else {
-            format!("each session comes to another server {per_session:.1} times on average")
+            format!("each session moves to another server {per_session:.1} times on average")
         }
     })
 }
@@ -244,118 +269,129 @@ fn describe_scaling(point: &Point) -> Option<String> {
         peak_servers,
         outcome,
     } = Scaling::for_point(point)?;
-    let servers = number::count(peak_servers);
-    let text = match outcome {
-        ScalingOutcome::Sufficient => format!("sees no shortage: {servers} servers at most"),
+    let peak = format!("the fleet peaks at {} servers", number::count(peak_servers));
+    Some(match outcome {
+        ScalingOutcome::Sufficient => format!("{peak} and is never overloaded."),
         ScalingOutcome::FullZone => format!(
-            "adds no servers to a full zone: it knows only the mean of all ({servers} at most)"
+            "{peak}. The autoscaler sees only the mean of all zones, so it adds no servers to the \
+             saturated one."
         ),
         ScalingOutcome::Shortage { duration_s, limit } => {
-            let duration = number::format_rounded_duration(duration_s * 1e9);
-            let advice = match limit {
-                ScalingLimit::TooSlow => "a lower `target` or a higher `min` leaves more room",
-                ScalingLimit::AtMaximum => "all that `max` permits were there",
-            };
-            format!("is too slow: too few servers for {duration} ({servers} at most; {advice})")
+            let duration = format_rounded_duration(duration_s * 1e9);
+            let symptom = format!("{peak} and is overloaded for {duration}.");
+            diagnosis::explain_scaling(&symptom, limit).to_string()
         }
-    };
-    Some(format!("the autoscaler {text}"))
+    })
 }
 
-/// Shows the p99 latency recorded in the trace next to the simulated ones. Returns `None` if there
-/// is no trace with latencies.
-fn compare_with_trace(points: &[Point]) -> Option<String> {
+/// States the p99 latency recorded in the trace. Returns `None` without a trace that has latencies.
+fn describe_measured_latency(point: &Point) -> Option<String> {
     let Arrivals::Trace(TraceConfig {
         measured_p99_ns, ..
-    }) = &points[0].scenario.workload.arrivals
+    }) = &point.scenario.workload.arrivals
     else {
         return None;
     };
-    let measured = number::format_rounded_duration((*measured_p99_ns)? as f64);
-    let simulated = points.iter().filter_map(|point| {
-        let p99 = number::format_rounded_duration(point.mean(MetricId::LatencyMsP99)? * 1e6);
-        Some(format!("{} {p99}", point.policy))
-    });
-    let simulated = simulated.collect::<Vec<_>>().join(", ");
+    let measured = format_rounded_duration((*measured_p99_ns)? as f64);
     Some(format!(
-        "p99 of the latency: measured {measured}, without failed requests; simulated {simulated}\n"
+        "The p99 latency recorded in the trace is {measured}, excluding failed requests."
     ))
 }
 
-fn describe_warnings(results: &Results) -> String {
-    let mut text = String::new();
-    if results.points[0].is_settled.is_some() {
-        text.push_str("note: the warm-up was found by pilot runs\n");
+/// Describes everything that makes the results less trustworthy.
+fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String> {
+    let point = &results.points[0];
+    let mut lines: Vec<String> = run::warnings(results)
+        .iter()
+        .map(describe_warning)
+        .collect();
+    if let Some(end_ns) = run::early_trace_end_ns(point) {
+        let [end, duration] = [end_ns, point.scenario.duration_ns].map(number::duration);
+        lines.push(format!(
+            "The trace ends at {end}, but the run lasts {duration}. Set \
+             `workload.arrivals.trace.loop = true` to repeat it."
+        ));
     }
-    for warning in run::warnings(results) {
-        let _ = writeln!(text, "warning: {}", describe_warning(&warning));
+    if let Some(warmup_s) = run::required_chat_warmup_s(&point.scenario) {
+        lines.push(format!(
+            "These results are pessimistic, because the servers start with empty caches. Set \
+             `warmup = \"{warmup_s}s\"` and a longer `duration`."
+        ));
     }
-    text
+    let skipped = skipped.iter().filter(|trace| trace.is_worth_reporting());
+    lines.extend(skipped.map(|trace| format!("Trace {trace}")));
+    lines
 }
 
 fn describe_warning(warning: &Warning) -> String {
     match warning {
         Warning::NoSteadyState { policies } => format!(
-            "no steady state for {} in the first half of the run:\n\
-             increase `duration`, lower the load, or set `warmup` to a time",
-            policies.join(", ")
+            "The first half of the run has no steady state for {}. Raise `duration`, lower the \
+             load, or set a fixed `warmup`.",
+            join_with_and(policies)
         ),
-        Warning::TargetNotMet { replications } => {
-            format!("`[target]` is not met after {replications} replications (`replications_max`)")
-        }
+        Warning::TargetNotMet { replications } => format!(
+            "The precision in `[target]` is not reached after {replications} replications. Raise \
+             `replications_max`."
+        ),
         Warning::RestartUnfinished {
             restart_end_ns,
             duration_ns,
         } => format!(
-            "the restart takes until {}, and the run ends at {}: set `duration` above that",
-            number::duration(*restart_end_ns),
-            number::duration(*duration_ns)
+            "The run ends at {}, but the restart lasts until {}. Raise `duration`.",
+            number::duration(*duration_ns),
+            number::duration(*restart_end_ns)
         ),
         Warning::FaultDuringWarmup {
             fault_ns,
             window_start_ns,
         } => format!(
-            "the fault at {} is over when the measurement starts, at {}: set `warmup` to less",
+            "The fault at {} ends before the measurement starts at {}. Shorten `warmup`.",
             number::duration(*fault_ns),
             number::duration(*window_start_ns)
         ),
         Warning::LittlesLawViolated { policy, ratio } => format!(
-            "Little's law does not hold for {policy} (little_ratio {ratio:.3}): please report \
-             this scenario as an error of lbsim"
+            "Little's law does not hold for {policy} (little_ratio {ratio:.3}). This is a bug in \
+             lbsim; please report it with this scenario."
         ),
     }
 }
 
-/// Builds a table with one column per policy, and rows for the status, the metrics and the zones.
-fn metrics_table(points: &[Point], selection: MetricSelection<'_>) -> Table {
-    let row = |title: &str, cell: &dyn Fn(&Point) -> String| -> Vec<String> {
-        once(title.to_owned())
-            .chain(points.iter().map(cell))
-            .collect()
+/// Builds tables with one row per metric and one column per policy. Policies that do not fit into
+/// one table continue in the next.
+fn metric_tables(points: &[Point], selection: MetricSelection<'_>) -> Vec<Table> {
+    type ZoneValue = fn(&ZoneMetrics) -> Option<f64>;
+    const ZONE_METRICS: [(MetricId, ZoneValue); 2] = [
+        (MetricId::Utilization, |zone| zone.utilization),
+        (MetricId::LatencyMsMean, |zone| zone.latency_ms_mean),
+    ];
+    let selected = select_metrics(points, selection);
+    let zones = points[0].scenario.zone_names();
+    let zone_rows = || {
+        let zones = zones.iter().take(MAX_ZONES).enumerate();
+        zones.flat_map(|(index, zone)| ZONE_METRICS.map(|(id, get)| (index, zone, id, get)))
     };
-    let mut rows = vec![row("verdict", &diagnosis::status)];
-    for metric in select_metrics(points, selection) {
-        rows.push(row(metric.name, &|point| {
-            format_cell(point, metric.id, point.estimate(metric))
-        }));
+    let names = (selected.iter().map(|metric| metric.name.to_owned()))
+        .chain(zone_rows().map(|(_, zone, id, _)| format!("{} in {zone}", id.name())));
+    let names = Column::text("METRIC", names);
+    let column = |point: &Point| {
+        let zone_cells = zone_rows().map(|(index, _, id, get)| {
+            let value = |run: &RunResult| get(&columns::zones(&point.scenario, run)[index]);
+            metrics::cell_with(point, id.metric(), point.estimate_with(value))
+        });
+        let cells = selected.iter().map(|metric| metrics::cell(point, metric));
+        Column::numbers(&point.policy, number::align(cells.chain(zone_cells)))
+    };
+    let mut tables: Vec<Vec<Column>> = Vec::new();
+    for column in points.iter().map(column) {
+        match tables.last_mut() {
+            Some(last) if Column::total_width(last.iter().chain([&column])) <= MAX_WIDTH => {
+                last.push(column);
+            }
+            _ => tables.push(vec![names.clone(), column]),
+        }
     }
-    let zone_names = points[0].scenario.zone_names();
-    for (index, name) in zone_names.into_iter().take(MAX_ZONES).enumerate() {
-        let zone_row = |id: MetricId, get: fn(&ZoneMetrics) -> Option<f64>| {
-            row(&format!("{} in {name}", id.name()), &|point| {
-                let value = |run: &RunResult| get(&columns::zones(&point.scenario, run)[index]);
-                format_cell(point, id, point.estimate_with(value))
-            })
-        };
-        rows.push(zone_row(MetricId::Utilization, |zone| zone.utilization));
-        rows.push(zone_row(MetricId::LatencyMsMean, |zone| {
-            zone.latency_ms_mean
-        }));
-    }
-    let mut table = format::table(rows.into_iter(), 1..usize::MAX);
-    table.load_style(TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─')));
-    table.set_header(row("", &|point| point.policy.clone()));
-    table
+    tables.into_iter().map(Table::from_columns).collect()
 }
 
 fn select_metrics(points: &[Point], selection: MetricSelection<'_>) -> Vec<&'static Metric> {
@@ -372,20 +408,5 @@ fn select_metrics(points: &[Point], selection: MetricSelection<'_>) -> Vec<&'sta
             .filter(|metric| largest_mean(metric).is_some())
             .collect(),
         MetricSelection::Named(metrics) => metrics.to_vec(),
-    }
-}
-
-/// Formats an estimate. A value that needs a steady state and has none is put in parentheses.
-fn format_cell(point: &Point, id: MetricId, estimate: Option<Interval>) -> String {
-    let unit = id.metric().unit;
-    match estimate {
-        Some(estimate) if !point.is_steady() && id.needs_steady_state() => {
-            let mean = Interval {
-                half_width: None,
-                ..estimate
-            };
-            format!("({})", number::estimate(&mean, unit))
-        }
-        estimate => number::estimate_or_dash(estimate, unit),
     }
 }

@@ -1,6 +1,6 @@
 //! Describes what a scenario simulates, as `lbsim check` and `lbsim run` print it.
 
-use std::fmt::Write;
+use std::iter::once;
 
 use sim_core::config::{
     Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup, StickyBy,
@@ -8,19 +8,80 @@ use sim_core::config::{
 use sim_core::metrics::memory;
 use sim_core::model::distribution::ServiceDistribution;
 use sim_core::settings::one_of::SettingsEnum;
-use sim_core::util::time::{Nanos, seconds};
+use sim_core::util::time::Nanos;
 
 use super::tiers;
-use crate::format::number::{duration, format_rounded_duration, pluralize};
+use crate::format::facts::Facts;
+use crate::format::number::{
+    self, count, duration, format_rounded_duration, group_digits, percentage, pluralize,
+};
 
 /// A peak is mentioned if it exceeds the mean load by more than this share of the capacity.
 const MIN_NOTABLE_PEAK: f64 = 0.01;
 /// Maximum number of lines under one label.
-const MAX_BLOCK_LINES: usize = 12;
+const MAX_LINES: usize = 12;
 
-/// Describes a scenario in labeled lines. They include the load relative to the capacity, the
-/// targets of the faults, and the limits that affect results even if they are defaults.
-pub fn summary(scenario: &Scenario) -> String {
+/// Describes a scenario that was simulated `replications` times in a few rows: its size, its load
+/// and its faults.
+pub fn overview(scenario: &Scenario, replications: usize) -> Facts {
+    let runs = format!(
+        "{} of {} per policy",
+        pluralize(replications as u64, "replication"),
+        duration(scenario.duration_ns)
+    );
+    let dependencies = scenario.dependencies.iter().map(|dependency| {
+        let servers = pluralize(dependency.scenario.configured_count().into(), "server");
+        format!("{} ({servers})", dependency.name)
+    });
+    let dependencies: Vec<String> = dependencies.collect();
+    let size = describe_size(&[scenario]).join(", ");
+    Facts::new()
+        .row("Scenario", format!("{}: {size}", scenario.name))
+        .row("Calls", dependencies.join(", "))
+        .rows("Load", describe_load_peaks(scenario))
+        .rows("Faults", truncate(tiers::describe_faults(scenario)))
+        .rows("Warning", describe_mistakes(scenario))
+        .row("Runs", runs)
+}
+
+/// Describes in one line what the scenarios of a sweep have in common.
+pub fn common_setup(scenarios: &[&Scenario]) -> String {
+    let mut parts = describe_size(scenarios);
+    let duration_ns = common(scenarios, |scenario| scenario.duration_ns);
+    parts.extend(duration_ns.map(|ns| format!("{} per run", duration(ns))));
+    parts.join(", ")
+}
+
+/// Describes the faults of a sweep. Returns no lines unless all its scenarios have the same.
+pub(super) fn common_faults(scenarios: &[&Scenario]) -> Vec<String> {
+    truncate(common(scenarios, tiers::describe_faults).unwrap_or_default())
+}
+
+/// Returns a property of the scenarios if it is the same in all of them.
+fn common<T: PartialEq>(scenarios: &[&Scenario], property: fn(&Scenario) -> T) -> Option<T> {
+    let mut values = scenarios.iter().map(|scenario| property(scenario));
+    let first = values.next()?;
+    values.all(|value| value == first).then_some(first)
+}
+
+/// Lists the load balancers, the servers and the load, as far as the scenarios agree on them.
+fn describe_size(scenarios: &[&Scenario]) -> Vec<String> {
+    let nodes = common(scenarios, |scenario| scenario.nodes.count);
+    let servers = common(scenarios, Scenario::configured_count);
+    let load = common(scenarios, |scenario| {
+        (scenario.offered_per_s(), scenario.capacity_per_s())
+    });
+    let parts = [
+        nodes.map(|nodes| pluralize(nodes.into(), "load balancer")),
+        servers.map(|servers| pluralize(servers.into(), "server")),
+        load.map(|_| describe_mean_load(scenarios[0])),
+    ];
+    parts.into_iter().flatten().collect()
+}
+
+/// Describes a scenario in full. The rows include the load relative to the capacity, the targets of
+/// the faults, and the limits that affect results even if they are defaults.
+pub fn summary(scenario: &Scenario) -> Facts {
     let Scenario {
         name,
         seed,
@@ -28,61 +89,63 @@ pub fn summary(scenario: &Scenario) -> String {
         policies,
         ..
     } = scenario;
-    // Real proxies bring their own retry and health settings, and ignore the scenario's.
-    let uses_general_settings = has_plain_policy(scenario);
     let warmup = if scenario.warmup_auto {
-        "found by a pilot run".to_owned()
+        "a warm-up that pilot runs determine".to_owned()
     } else {
-        duration(scenario.warmup_ns)
+        format!("a warm-up of {}", duration(scenario.warmup_ns))
     };
+    let runs = [
+        format!("{}, seed {seed}", describe_replications(scenario)),
+        format!(
+            "{} each, including {warmup}",
+            duration(scenario.duration_ns)
+        ),
+    ];
     let round_trip = duration(scenario.network.round_trip_ns().round() as Nanos);
+    let network =
+        format!("{round_trip} round trip between load balancer and server (`network.node_server`)");
     let groups = scenario.servers.iter().enumerate();
+    let groups = groups.flat_map(|(index, group)| describe_group(scenario, index, group));
+    let load = once(describe_mean_load(scenario)).chain(describe_load_peaks(scenario));
     let policy_names: Vec<&str> = policies.iter().map(PolicyConfig::name).collect();
-    let bounds = scenario.expect.len() as u64;
-
-    let mut text = line(
-        "scenario",
-        &format!("{name}, seed {seed}, {}", describe_replications(scenario)),
-    );
-    text += &line(
-        "duration",
-        &format!("{}, warm-up {warmup}", duration(scenario.duration_ns)),
-    );
+    let proxies = (0..policies.len()).filter_map(|policy| describe_proxy(scenario, policy));
+    let mut facts = Facts::new()
+        .row("Scenario", name)
+        .row("Fleet", describe_fleet(scenario))
+        .rows("Servers", truncate(groups))
+        .rows("Zones", truncate(describe_zones(scenario)))
+        .rows("Calls", truncate(tiers::describe_loads(scenario)))
+        .row("Network", network)
+        .rows("Load", load)
+        .rows(
+            "Requests",
+            truncate(scenario.requests.iter().map(describe_request_kind)),
+        )
+        .rows("Sessions", describe_stickiness(scenario))
+        .row("Policies", policy_names.join(", "))
+        .rows("Proxies", proxies)
+        .row("Heartbeats", describe_heartbeats(scenario));
+    // Real proxies bring their own retry and health settings, and ignore the scenario's.
+    if has_plain_policy(scenario) {
+        facts = facts
+            .append(describe_attempts(scenario))
+            .rows("Detection", describe_failure_handling(scenario));
+    }
     let [tick, quantum] = [engine.tick_ns, engine.quantum_ns].map(duration);
-    text += &line(
-        "engine",
-        &format!("time step {tick}, control interval {quantum}"),
-    );
-    text += &line("fleet", &describe_fleet(scenario));
-    text += &line(
-        "network",
-        &format!("{round_trip} from a load balancer to a server and back (network.node_server)"),
-    );
-    text += &block(
-        "servers",
-        groups.flat_map(|(index, group)| describe_group(scenario, index, group)),
-    );
-    text += &block("zones", describe_zones(scenario));
-    text += &block("behind", tiers::describe_loads(scenario));
-    text += &line("load", &describe_load(scenario));
-    text += &block(
-        "requests",
-        scenario.requests.iter().map(describe_request_kind),
-    );
-    if uses_general_settings {
-        text += &describe_attempts(scenario);
-    }
-    text += &line("heartbeat", &describe_heartbeats(scenario));
-    text += &line("policies", &policy_names.join(", "));
-    text.extend((0..policies.len()).filter_map(|policy| describe_proxy(scenario, policy)));
-    text += &line("memory", &describe_memory_use(scenario));
-    text += &block("faults", tiers::describe_faults(scenario));
-    text += &block("", describe_ineffective_faults(scenario));
-    text += &block("sessions", describe_sessions(scenario));
-    if uses_general_settings {
-        text += &block("detection", describe_failure_handling(scenario));
-    }
-    text + &block("expected", (bounds > 0).then(|| pluralize(bounds, "bound")))
+    let bounds = scenario.expect.len() as u64;
+    facts
+        .rows("Faults", truncate(tiers::describe_faults(scenario)))
+        .rows("Warning", describe_mistakes(scenario))
+        .rows("Runs", runs)
+        .rows(
+            "Checks",
+            (bounds > 0).then(|| pluralize(bounds, "bound") + " in `[expect]`"),
+        )
+        .row(
+            "Engine",
+            format!("time step {tick}, control interval {quantum}"),
+        )
+        .row("Memory", describe_memory_use(scenario))
 }
 
 /// Returns whether any policy is a plain algorithm rather than a real proxy.
@@ -114,71 +177,74 @@ fn describe_replications(scenario: &Scenario) -> String {
 
 fn describe_fleet(scenario: &Scenario) -> String {
     format!(
-        "{}, {}, {} slots, capacity {:.0} requests/s",
+        "{}, {}, capacity {}",
         pluralize(scenario.nodes.count.into(), "load balancer"),
         pluralize(scenario.configured_count().into(), "server"),
-        scenario.slots(),
-        scenario.capacity_per_s()
+        number::rate(scenario.capacity_per_s())
     )
 }
 
-/// Describes the mean load, a notable peak, and any zone that is overloaded.
-fn describe_load(scenario: &Scenario) -> String {
+/// Describes the mean request rate: `28,000 req/s (70% of capacity)`.
+fn describe_mean_load(scenario: &Scenario) -> String {
+    let rate = scenario.offered_per_s();
+    rate.map_or("load from a trace".to_owned(), |rate| {
+        describe_rate(scenario, rate)
+    })
+}
+
+fn describe_rate(scenario: &Scenario, rate: f64) -> String {
+    let share = rate / scenario.capacity_per_s();
+    let capacity = match share >= 1.0 {
+        _ if scenario.is_autoscaled() => "initial capacity",
+        true if scenario.has_cache() => "capacity without cache-aware routing",
+        true => "capacity: overload",
+        false => "capacity",
+    };
+    format!(
+        "{} ({} of {capacity})",
+        number::rate(rate),
+        percentage(share)
+    )
+}
+
+/// Describes a notable peak of the load, and any zone that is overloaded.
+fn describe_load_peaks(scenario: &Scenario) -> Vec<String> {
     let Some(rate) = scenario.offered_per_s() else {
-        return "as recorded in the trace".to_owned();
+        return Vec::new();
     };
     let capacity = scenario.capacity_per_s();
-    let relative = |rate: f64| {
-        let note = match rate >= capacity {
-            _ if scenario.is_autoscaled() => " at the start",
-            true if scenario.has_cache() => " (overload, unless each goes where it is remembered)",
-            true => " (overload)",
-            false => "",
-        };
-        format!("{:.1} % of the capacity{note}", 100.0 * rate / capacity)
-    };
-    let requests = rate * seconds(scenario.duration_ns);
-    let mut text = format!(
-        "{rate:.0} requests/s, {}, {requests:.0} per run",
-        relative(rate)
-    );
+    let mut lines = Vec::new();
     if let Some((peak, when)) = scenario.peak_per_s()
         && peak - rate > MIN_NOTABLE_PEAK * capacity
     {
-        let _ = write!(text, "; at its peak {when}: {}", relative(peak));
+        lines.push(format!("peak of {} {when}", describe_rate(scenario, peak)));
     }
     for (zone, traffic_share, capacity_share) in scenario.zone_shares() {
         let load = traffic_share * rate / (capacity_share * capacity);
         if load >= 1.0 {
-            let _ = write!(text, "; in zone {zone} {:.0} % (overload)", 100.0 * load);
+            let load = percentage(load);
+            lines.push(format!(
+                "traffic in zone {zone} is {load} of that zone's capacity"
+            ));
         }
     }
-    text
+    lines
 }
 
 fn describe_heartbeats(scenario: &Scenario) -> String {
     let heartbeat = &scenario.heartbeat;
     if !has_plain_policy(scenario) {
-        return "none: servers send none to real systems".to_owned();
+        return "none (real proxies do not use them)".to_owned();
     }
     if !heartbeat.is_on {
         return "off".to_owned();
     }
-    let mut text = format!(
-        "every {} ({:.2} mean service times), failure timeout {}",
+    format!(
+        "every {} ({:.2}x the mean service time), failure timeout {}",
         duration(heartbeat.interval_ns),
         heartbeat.interval_ns as f64 / scenario.mean_service_ns(),
         duration(heartbeat.failure_timeout_ns),
-    );
-    if let Some(age_ns) = scenario.stale_heartbeat_age_ns(&scenario.network.server_node) {
-        let _ = write!(
-            text,
-            "\n           healthy servers look failed, for heartbeats are {} old when the next \
-             ones come: set `heartbeat.failure_timeout` above that",
-            duration(age_ns)
-        );
-    }
-    text
+    )
 }
 
 fn describe_memory_use(scenario: &Scenario) -> String {
@@ -189,24 +255,17 @@ fn describe_memory_use(scenario: &Scenario) -> String {
         estimate.queues_bytes,
     ]
     .map(memory::format_bytes);
-    format!("about {total} per run ({views} for views, {queues} for queues)")
+    format!("about {total} per run ({views} for load balancer views, {queues} for queues)")
 }
 
-/// Formats a line with its label in the left column.
-fn line(label: &str, text: &str) -> String {
-    format!("{label:<10} {text}\n")
-}
-
-/// Formats up to [`MAX_BLOCK_LINES`] lines, of which only the first has the label.
-fn block(label: &str, lines: impl IntoIterator<Item = String>) -> String {
-    let mut block = String::new();
-    for (index, text) in lines.into_iter().enumerate() {
-        if index == MAX_BLOCK_LINES {
-            return block + &line("", "...");
-        }
-        block += &line(if index == 0 { label } else { "" }, &text);
+/// Keeps the first [`MAX_LINES`] lines, and counts the rest.
+fn truncate(lines: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut lines: Vec<String> = lines.into_iter().collect();
+    if let omitted @ 2.. = lines.len().saturating_sub(MAX_LINES) {
+        lines.truncate(MAX_LINES);
+        lines.push(format!("({omitted} more lines)"));
     }
-    block
+    lines
 }
 
 /// Describes a request kind: its source and the work that it takes.
@@ -219,118 +278,103 @@ fn describe_request_kind(kind: &RequestKind) -> String {
         tokens,
         priority,
     } = kind;
-    let share = (*share_ppm > 0).then(|| format!("{} % of the load", f64::from(*share_ppm) / 1e4));
-    let clients = closed_loop
-        .as_ref()
-        .map(|closed_loop| pluralize(closed_loop.clients.into(), "client") + " beside the load");
-    let sources = share
-        .into_iter()
-        .chain(clients)
-        .collect::<Vec<_>>()
-        .join(" and ");
-    let work = match tokens {
-        Some(tokens) => format!(
-            "prompts of {} tokens, answers of {}, priority {priority}",
-            tokens.prompt, tokens.output
-        ),
-        None => format!(
-            "service {} on average",
-            format_rounded_duration(
-                service_time
-                    .as_ref()
-                    .map_or(0.0, ServiceDistribution::mean_ns)
-            )
-        ),
-    };
-    format!("{name}: {sources}, {work}")
-}
-
-/// Describes a server's cache and its miss penalty. Returns an empty string if it has no cache.
-fn describe_cache(group: &ServerGroup) -> String {
-    let Some(memory) = &group.behavior.cache else {
-        return String::new();
-    };
-    let miss = memory
-        .miss_penalty
-        .as_ref()
-        .map_or_else(String::new, |miss| {
-            let longer = format_rounded_duration(miss.mean_ns());
-            format!(", and takes {longer} longer for others")
-        });
-    format!(
-        "; remembers {}{miss} (capacity: if any server gets any request)",
-        memory.size
-    )
-}
-
-/// Describes a server group in two lines: its size, and the lowest latency that it can achieve.
-fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> [String; 2] {
-    let ServerGroup {
-        name,
-        count,
-        concurrency,
-        backlog,
-        service_time,
-        speed,
-        ..
-    } = group;
-    let name = name
-        .as_ref()
-        .map_or_else(String::new, |name| format!("{name}: "));
-    let queue = backlog.map_or("any number of requests may wait".to_owned(), |backlog| {
-        format!("more than {backlog} waiting are refused (servers.{index}.backlog = {backlog})")
-    });
-    let latencies = scenario.unqueued_latencies(group);
-    let quantile = |q| {
-        latencies
-            .as_ref()
-            .and_then(|table| table.quantile_ns(q))
-            .map(|ns| format_rounded_duration(ns as f64))
-    };
-    let times = match (quantile(0.5), quantile(0.99)) {
-        _ if let Some(tokens) = &group.behavior.tokens => format!(
-            "reads {:.0} prompt tokens/s, and writes one every {} to each request{}{}",
-            tokens.prefill_per_s * speed,
-            format_rounded_duration(tokens.step_ns / speed),
-            match scenario.prefill_servers {
-                0 => String::new(),
-                readers => format!("; the first {readers} only read, the others only write"),
-            },
-            tokens.offload.map_or_else(String::new, |offload| format!(
-                "; {} in main memory",
-                offload.size
-            ))
-        ),
-        (Some(p50), Some(p99)) => {
-            let mean = format_rounded_duration(service_time.mean_ns() / speed);
-            format!("service {mean} on average; latency without any queue p50 {p50}, p99 {p99}")
-        }
-        _ => "service times as recorded in the trace".to_owned(),
-    };
-    let (servers, slots) = (
-        pluralize((*count).into(), "server"),
-        pluralize((*concurrency).into(), "slot"),
-    );
-    let autoscaling = group.autoscale.map_or_else(String::new, |autoscale| {
-        let what = if group.behavior.tokens.is_some() {
-            "of the memory in use"
-        } else {
-            "busy slots"
-        };
+    let share = percentage(f64::from(*share_ppm) / 1e6);
+    let share = (*share_ppm > 0).then(|| format!("{share} of the load"));
+    let clients = (closed_loop.as_ref())
+        .map(|closed_loop| pluralize(closed_loop.clients.into(), "additional client"));
+    let sources: Vec<String> = share.into_iter().chain(clients).collect();
+    let work = if let Some(tokens) = tokens {
         format!(
-            " (at most {}, for {} % {what})",
-            autoscale.max, autoscale.target_percent
+            "{} prompt tokens, {} output tokens, priority {priority}",
+            tokens.prompt, tokens.output
+        )
+    } else {
+        let mean_ns = service_time
+            .as_ref()
+            .map_or(0.0, ServiceDistribution::mean_ns);
+        format!("mean service time {}", format_rounded_duration(mean_ns))
+    };
+    format!("{name}: {}, {work}", sources.join(" and "))
+}
+
+/// Describes a server group: a line with its size, and indented lines with its behavior.
+fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> Vec<String> {
+    let name = (group.name.as_ref()).map_or_else(String::new, |name| format!("{name}: "));
+    let queue = group
+        .backlog
+        .map_or("unbounded queue".to_owned(), |backlog| {
+            format!("queue limit {backlog} (`servers.{index}.backlog`)")
+        });
+    let size = format!(
+        "{name}{}, each with concurrency {} and {queue}",
+        pluralize(group.count.into(), "server"),
+        group_digits(group.concurrency.into())
+    );
+    let autoscaling = group.autoscale.map(|autoscale| {
+        let resource = if group.behavior.tokens.is_some() {
+            "KV cache utilization"
+        } else {
+            "utilization"
+        };
+        let (max, target) = (autoscale.max, autoscale.target_percent);
+        format!("autoscales up to {max} servers, with a target of {target}% {resource}")
+    });
+    let cache = group.behavior.cache.as_ref().map(|cache| {
+        let penalty = cache
+            .miss_penalty
+            .as_ref()
+            .map_or_else(String::new, |penalty| {
+                format!(
+                    ", miss penalty {}",
+                    format_rounded_duration(penalty.mean_ns())
+                )
+            });
+        format!(
+            "cache size {}{penalty}; the capacity above assumes random routing",
+            cache.size
         )
     });
-    let cache = describe_cache(group);
-    let handshake = group
-        .handshake_ns
-        .map(|ns| format!("; {} for a new connection", duration(ns)))
-        .unwrap_or_default();
-    [
-        format!("{name}{servers}{autoscaling} with {slots}; {queue}"),
-        format!("  {times}{cache}{handshake}"),
-    ]
+    let handshake = (group.handshake_ns).map(|ns| format!("connection handshake {}", duration(ns)));
+    let details = describe_speed(scenario, group).into_iter();
+    let details = details.chain(autoscaling).chain(cache).chain(handshake);
+    once(size)
+        .chain(details.map(|line| format!("  {line}")))
+        .collect()
+}
+
+/// Describes how fast the servers of a group work.
+fn describe_speed(scenario: &Scenario, group: &ServerGroup) -> Vec<String> {
+    if let Some(tokens) = &group.behavior.tokens {
+        let speed = format!(
+            "prefill {} tokens/s, decode step {}",
+            count(tokens.prefill_per_s * group.speed),
+            format_rounded_duration(tokens.step_ns / group.speed),
+        );
+        let roles = (scenario.prefill_servers > 0).then(|| {
+            let servers = pluralize(scenario.prefill_servers.into(), "server");
+            format!("{servers} for prefill only, the others for decode only")
+        });
+        let offload = (tokens.offload).map(|offload| {
+            format!(
+                "{} tokens of KV cache offloaded to main memory",
+                offload.size
+            )
+        });
+        return once(speed).chain(roles).chain(offload).collect();
+    }
+    let latencies = scenario.unqueued_latencies(group);
+    let quantile = |q| {
+        Some(format_rounded_duration(
+            latencies.as_ref()?.quantile_ns(q)? as f64
+        ))
+    };
+    let (Some(p50), Some(p99)) = (quantile(0.5), quantile(0.99)) else {
+        return vec!["service times from the trace".to_owned()];
+    };
+    let mean = format_rounded_duration(group.service_time.mean_ns() / group.speed);
+    vec![format!(
+        "mean service time {mean}; latency without queueing: p50 {p50}, p99 {p99}"
+    )]
 }
 
 /// Describes the load balancers and servers in each zone, and the rule for routing between zones.
@@ -338,10 +382,7 @@ fn describe_zones(scenario: &Scenario) -> impl Iterator<Item = String> {
     let (mut servers, nodes) = (scenario.server_zones(), scenario.node_zones());
     servers.truncate(scenario.configured_count() as usize);
     let names = scenario.zone_names();
-    let rule = format!(
-        "zones = \"{}\" says where requests go",
-        scenario.zones.word()
-    );
+    let rule = format!("routing rule `zones = \"{}\"`", scenario.zones.word());
     // Real proxies have their own zone rules.
     let rule = (has_plain_policy(scenario) && !names.is_empty()).then_some(rule);
     let count = |zones: &[&str], name| zones.iter().filter(|zone| **zone == name).count() as u64;
@@ -357,117 +398,107 @@ fn describe_zones(scenario: &Scenario) -> impl Iterator<Item = String> {
     zones.into_iter().chain(rule)
 }
 
-/// Describes the failure detection, retries and connections of a real proxy. Returns `None` if the
-/// policy is a plain algorithm.
+/// Describes the failure detection, retries and connections of a real proxy, in several lines.
+/// Returns `None` if the policy is a plain algorithm.
 fn describe_proxy(scenario: &Scenario, policy: usize) -> Option<String> {
     let name = scenario.policies[policy].name();
     let (system, variant) = scenario.policies[policy].system()?;
     let general_zones = &scenario.zones;
     let scenario = &*scenario.resolved_for(policy);
-    let title = system.describe(variant);
-    let detection = describe_detection(scenario, "only the policy notices a failed server");
-    let retries = &scenario.workload.attempts.retries;
-    let kinds: Vec<&str> = retries.on.iter().map(SettingsEnum::word).collect();
-    let kinds = kinds.join(", ");
+    let attempts = &scenario.workload.attempts;
+    let outcomes: Vec<&str> = attempts.retries.on.iter().map(SettingsEnum::word).collect();
+    let outcomes = outcomes.join(", ");
     let others = scenario.server_count() - 1;
-    let retries = match retries.max {
-        0 => "no retries".to_owned(),
-        1 => format!("1 retry when {kinds}"),
-        max if retries.avoid == Avoid::Tried && max >= others => {
-            format!("a retry on each other server when {kinds}")
-        }
-        max => format!("{max} retries when {kinds}"),
-    };
-    let connections =
-        scenario
-            .workload
-            .attempts
-            .connections
-            .map_or_else(String::new, |connections| {
-                format!(
-                    "; clients keep {} connections a load balancer",
-                    connections.per_node
-                )
-            });
-    let zones = match &scenario.zones {
-        zones if zones == general_zones => String::new(),
-        zones => format!("; zones = \"{}\"", zones.word()),
-    };
-    Some(format!(
-        "{name:<10} {title}:\n           {detection}; {retries}{connections}{zones}\n"
-    ))
+    let mut lines = vec![
+        format!("{name}: {}", system.describe(variant)),
+        describe_detection(scenario).unwrap_or("no health checks or outlier detection".to_owned()),
+        match attempts.retries.max {
+            0 => "no retries".to_owned(),
+            1 => format!("1 retry on: {outcomes}"),
+            max if attempts.retries.avoid == Avoid::Tried && max >= others => {
+                format!("tries every other server on: {outcomes}")
+            }
+            max => format!("{max} retries on: {outcomes}"),
+        },
+    ];
+    lines.extend(attempts.connections.map(|connections| {
+        pluralize(connections.per_node.into(), "client connection") + " per load balancer"
+    }));
+    if scenario.zones != *general_zones {
+        lines.push(format!(
+            "routing rule `zones = \"{}\"`",
+            scenario.zones.word()
+        ));
+    }
+    Some(lines.join("\n  "))
 }
 
-/// Describes how sessions stick to servers, or warns that a hashing policy has no sessions to use.
-fn describe_sessions(scenario: &Scenario) -> Vec<String> {
-    let Scenario {
-        workload,
-        policies,
-        sticky,
-        ..
-    } = scenario;
+fn describe_stickiness(scenario: &Scenario) -> Option<&'static str> {
+    Some(match scenario.sticky.as_ref()?.by {
+        StickyBy::Cookie => "sticky by cookie (`sticky.by`)",
+        StickyBy::Table => "sticky by a table in each load balancer (`sticky.by`)",
+    })
+}
+
+/// Warns of settings that are valid but probably do not do what the user wants.
+fn describe_mistakes(scenario: &Scenario) -> Vec<String> {
+    let names = |include: fn(&PolicyConfig) -> bool| {
+        let policies = scenario.policies.iter().filter(|policy| include(policy));
+        policies
+            .map(PolicyConfig::name)
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     let mut lines = Vec::new();
-    if let Some(sticky) = sticky {
-        let by = match sticky.by {
-            StickyBy::Cookie => "a cookie",
-            StickyBy::Table => "a table in each load balancer",
-        };
-        lines.push(format!("stay at their server by {by} (sticky.by)"));
-    }
-    let by_key: Vec<&str> = policies
-        .iter()
-        .filter(|policy| policy.requirements().keys)
-        .map(PolicyConfig::name)
-        .collect();
-    if workload.closed_loop.is_some() && workload.sessions.is_none() && !by_key.is_empty() {
+    if has_plain_policy(scenario)
+        && scenario.heartbeat.is_on
+        && let Some(age_ns) = scenario.stale_heartbeat_age_ns(&scenario.network.server_node)
+    {
         lines.push(format!(
-            "none: clients ask for something else each time, and {} sends them elsewhere; \
-             workload.sessions = {{}} keeps them at their server",
-            by_key.join(", ")
+            "Healthy servers will be marked as down, because a heartbeat is {} old when the next \
+             one arrives. Set `heartbeat.failure_timeout` above that.",
+            duration(age_ns)
+        ));
+    }
+    let (workload, hashing) = (
+        &scenario.workload,
+        names(|policy| policy.requirements().keys),
+    );
+    if workload.closed_loop.is_some() && workload.sessions.is_none() && !hashing.is_empty() {
+        lines.push(format!(
+            "Each request of a client has a different key, so clients do not stay on one server \
+             with {hashing}. Set `workload.sessions = {{}}` to give each client one key."
+        ));
+    }
+    let (mut faults, proxies) = (
+        scenario.faults.iter(),
+        names(|policy| policy.system().is_some()),
+    );
+    if faults.any(|fault| fault.kind.affects_only_heartbeats()) && !proxies.is_empty() {
+        lines.push(format!(
+            "Heartbeat faults have no effect on {proxies}, because real proxies use no heartbeats."
         ));
     }
     lines
 }
 
-/// Warns that heartbeat faults do not affect real proxies, if the scenario has both.
-fn describe_ineffective_faults(scenario: &Scenario) -> Option<String> {
-    let faults = scenario
-        .faults
-        .iter()
-        .filter(|fault| fault.kind.affects_only_heartbeats())
-        .count();
-    let systems = scenario
-        .policies
-        .iter()
-        .filter(|policy| policy.system().is_some());
-    let systems: Vec<&str> = systems.map(PolicyConfig::name).collect();
-    (faults > 0 && !systems.is_empty()).then(|| {
-        let faults = pluralize(faults as u64, "fault");
-        format!(
-            "{faults} of heartbeats: no effect under {}, which gets none",
-            systems.join(", ")
-        )
-    })
-}
-
-/// Describes the limits on retries and hedges, as complete labeled lines.
-fn describe_attempts(scenario: &Scenario) -> String {
-    let line = |what: &str, max: u32, budget_ppm: Option<u32>| {
+/// Describes the limits on retries and hedges.
+fn describe_attempts(scenario: &Scenario) -> Facts {
+    let describe = |key: &str, max: u32, budget_ppm: Option<u32>| {
         let budget = budget_ppm.map_or("no budget".to_owned(), |ppm| {
-            let (percent, share) = (f64::from(ppm) / 1e4, f64::from(ppm) / 1e6);
-            format!("in all for {percent} % of the requests (workload.{what}.budget = {share})")
+            let share = percentage(f64::from(ppm) / 1e6);
+            format!("with a budget of {share} of requests (`workload.{key}.budget`)")
         });
-        format!("{what:<10} at most {max} a request, {budget}\n")
+        format!("up to {max} per request, {budget}")
     };
-    let (retries, hedge) = (
-        &scenario.workload.attempts.retries,
-        &scenario.workload.attempts.hedge,
-    );
-    let hedges = hedge
-        .iter()
-        .map(|hedge| line("hedge", hedge.max, Some(hedge.budget_ppm)));
-    let retries = (retries.max > 0).then(|| line("retries", retries.max, retries.budget_ppm));
-    retries.into_iter().chain(hedges).collect()
+    let attempts = &scenario.workload.attempts;
+    let retries = Some(&attempts.retries).filter(|retries| retries.max > 0);
+    let retries = retries.map(|retries| describe("retries", retries.max, retries.budget_ppm));
+    let hedges = attempts.hedge.iter();
+    let hedges = hedges.map(|hedge| describe("hedge", hedge.max, Some(hedge.budget_ppm)));
+    Facts::new()
+        .rows("Retries", retries)
+        .rows("Hedging", hedges)
 }
 
 /// Describes failure detection and the panic threshold. Returns no lines if nothing fails.
@@ -475,10 +506,8 @@ fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     if scenario.is_fault_free() {
         return Vec::new();
     }
-    let mut lines = vec![describe_detection(
-        scenario,
-        "a failed server is never noticed",
-    )];
+    let detection = describe_detection(scenario);
+    let mut lines = vec![detection.unwrap_or("a failed server is never detected".to_owned())];
     let HealthConfig {
         health_checks,
         outlier_detection,
@@ -488,32 +517,32 @@ fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     let can_panic = health_checks.is_some() || outlier_detection.is_some();
     let panic = scenario.health.panic_threshold;
     if panic > 0.0 && can_panic {
-        let percent = 100.0 * panic;
         lines.push(format!(
-            "if fewer than {percent} % are available, all are used (panic_threshold = {panic})"
+            "if fewer than {} of servers are healthy, all get traffic (`panic_threshold`)",
+            percentage(panic)
         ));
     }
     lines
 }
 
-/// Describes how load balancers detect a failed server, and how soon. Returns `fallback` if they
-/// have no means of detection.
-fn describe_detection(scenario: &Scenario, fallback: &str) -> String {
+/// Describes how load balancers detect a failed server, and how soon. Returns `None` if they have
+/// no means of detection.
+fn describe_detection(scenario: &Scenario) -> Option<String> {
     let Scenario {
         health, heartbeat, ..
     } = scenario;
     if scenario.reports.oracle {
-        return "a failed server is noticed at once (view.oracle)".to_owned();
+        return Some("a failed server is marked as down immediately (`view.oracle`)".to_owned());
     }
     let silence_ns = heartbeat.failure_timeout_ns;
     let silence = (heartbeat.is_on && silence_ns < scenario.duration_ns)
-        .then(|| format!("after about {} of silence", duration(silence_ns)));
+        .then(|| format!("after about {} without a heartbeat", duration(silence_ns)));
     let checks = health
         .health_checks
         .map(|checks| match checks.max_detection_ns() {
             None => "when a connection breaks".to_owned(),
             Some(ns) => format!(
-                "by {}, within {}",
+                "after {} (within {})",
                 pluralize(checks.fall.into(), "failed health check"),
                 duration(ns)
             ),
@@ -524,75 +553,38 @@ fn describe_detection(scenario: &Scenario, fallback: &str) -> String {
     });
     let ejection = ejection.map(|ejection| ejection.consecutive_failures);
     let ejection = ejection.filter(|failures| *failures > 0);
-    let ejection = ejection.map(|failures| format!("by {failures} failures in a row"));
-    match &[silence, checks, ejection]
-        .into_iter()
-        .flatten()
-        .collect::<Vec<_>>()[..]
-    {
-        [] => fallback.to_owned(),
-        ways => format!("a failed server is noticed {}", ways.join(", or ")),
-    }
+    let ejection = ejection
+        .map(|failures| format!("after {}", pluralize(failures.into(), "consecutive error")));
+    let ways: Vec<String> = [silence, checks, ejection].into_iter().flatten().collect();
+    (!ways.is_empty()).then(|| format!("a server is marked as down {}", ways.join(", or ")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::style;
 
-    fn summarize(overrides: &[(&str, &str)]) -> String {
-        let overrides = overrides
-            .iter()
-            .map(|(key, value)| (key.to_string(), value.to_string()));
+    fn small_scenario(key: &str, value: &str) -> Scenario {
         let text = include_str!("../../../tests/small.toml");
-        let scenario =
-            Scenario::parse(
-                text,
-                &overrides.collect::<Vec<_>>(),
-                &|_| Err(String::new()),
-            );
-        summary(&scenario.expect("valid"))
+        let overrides = [(key.to_owned(), value.to_owned())];
+        Scenario::parse(text, &overrides, &|_| Err(String::new())).expect("valid")
     }
 
     #[test]
-    fn the_retries_of_real_proxies_are_described() {
-        for (policy, expected) in [
-            (
-                "nginx",
-                "a retry on each other server when refused, lost, timed_out",
-            ),
-            ("haproxy", "3 retries when refused"),
-            ("envoy", "1 retry when refused, lost"),
-            ("linkerd", "no retries"),
-        ] {
-            let text = summarize(&[("policy", policy)]);
-            assert!(text.contains(&format!("; {expected}\n")), "{text}");
-        }
+    fn real_proxies_are_described_with_their_own_settings() {
+        let scenario = small_scenario("policy", "['nginx', 'haproxy', 'envoy', 'linkerd']");
+        insta::assert_snapshot!("proxies", style::plain(&summary(&scenario).to_string()));
     }
 
     /// The mean load hides a peak. This fleet can serve 2,000 req/s, and the run lasts 2 s.
     #[test]
-    fn an_overload_at_the_peak_is_mentioned() {
-        for (arrivals, expected) in [
-            (
-                "{ burst = { rate = '50%', peak = '150%', at = '1s', for = '200ms' } }",
-                "1200 requests/s, 60.0 % of the capacity, 2400 per run; \
-                 at its peak from 1 s to 1.2 s: 150.0 % of the capacity (overload)\n",
-            ),
-            (
-                "{ ramp = { from = '20%', to = '90%', over = '2s' } }",
-                "1100 requests/s, 55.0 % of the capacity, 2200 per run; \
-                 at its peak at 2 s: 90.0 % of the capacity\n",
-            ),
-            (
-                "{ ramp = { from = '70%', to = '71%', over = '2s' } }",
-                "1410 requests/s, 70.5 % of the capacity, 2820 per run\n",
-            ),
-        ] {
-            let summary = summarize(&[("workload.arrivals", arrivals)]);
-            assert!(
-                summary.contains(&format!("load       {expected}")),
-                "{summary}"
-            );
-        }
+    fn only_a_notable_peak_is_mentioned() {
+        let overviews = [
+            "{ burst = { rate = '50%', peak = '150%', at = '1s', for = '200ms' } }",
+            "{ ramp = { from = '20%', to = '90%', over = '2s' } }",
+            "{ ramp = { from = '70%', to = '71%', over = '2s' } }",
+        ]
+        .map(|arrivals| overview(&small_scenario("workload.arrivals", arrivals), 1).to_string());
+        insta::assert_snapshot!("peaks", style::plain(&overviews.join("\n")));
     }
 }

@@ -6,58 +6,57 @@ use lbsim_analysis::diagnosis::{Diagnosis, TierDiagnosis};
 use sim_core::config::Scenario;
 use sim_core::metrics::{MetricId, Point, Results};
 use sim_core::settings::toml_tree::format_key as quote_key;
-use sim_core::util::statistics::Interval;
 
-use super::diagnosis;
-use crate::format::{self, join_truncated, number};
+use super::diagnosis::{self, Explanation};
+use crate::format::number::{self, count, group_digits, percentage, pluralize};
+use crate::format::table::Table;
+use crate::format::{join_truncated, metrics};
 
 /// The metrics in the table of tiers.
 const TABLE_METRICS: [MetricId; 3] = [
-    MetricId::SuccessRate,
     MetricId::LatencyMsP99,
+    MetricId::ErrorRate,
     MetricId::Utilization,
 ];
 
-/// Describes the expected load on each dependency. Each gets one line, and a second one if its
-/// callers' pools are too large.
+/// Describes the expected load on each dependency, and warns of connection pools that are too large.
 pub(super) fn describe_loads(front: &Scenario) -> Vec<String> {
     let mut lines = Vec::new();
     for load in DependencyLoad::all(front) {
-        lines.push(describe_load(&load));
+        let DependencyLoad {
+            name,
+            calls_per_s,
+            max_amplification,
+            ..
+        } = &load;
+        let utilization = |amplification: f64| {
+            let share = amplification * calls_per_s / load.capacity_per_s;
+            let overload = if share >= 1.0 { ", overloaded" } else { "" };
+            format!("{} of capacity{overload}", percentage(share))
+        };
+        lines.push(format!(
+            "{name}: {}, total concurrency {}, {} calls/s ({})",
+            pluralize(load.servers.into(), "server"),
+            group_digits(load.concurrency),
+            count(*calls_per_s),
+            utilization(1.0)
+        ));
+        if *max_amplification > 1.0 {
+            lines.push(format!(
+                "  If it returns errors, retries raise its load up to {max_amplification:.0}x ({}).",
+                utilization(*max_amplification)
+            ));
+        }
         if let Some(pools) = &load.oversubscription {
-            lines.push(format!("  warning: {}", describe_oversubscription(pools)));
+            lines.push(format!("  Warning: {}", explain_oversubscription(pools)));
         }
     }
     lines
 }
 
-fn describe_load(load: &DependencyLoad) -> String {
-    let DependencyLoad {
-        name,
-        concurrency,
-        calls_per_s,
-        max_amplification,
-        ..
-    } = load;
-    let utilization = |amplification: f64| {
-        let percent = 100.0 * amplification * calls_per_s / load.capacity_per_s;
-        let overload = if percent >= 100.0 { " (overload)" } else { "" };
-        format!("{percent:.0} % of the capacity{overload}")
-    };
-    let servers = number::pluralize(load.servers.into(), "server");
-    let normal = utilization(1.0);
-    let line =
-        format!("{name}: {servers} with {concurrency} slots, {calls_per_s:.0} calls/s, {normal}");
-    if *max_amplification > 1.0 {
-        let amplified = utilization(*max_amplification);
-        format!("{line}; if it answers errors, {max_amplification:.0} times as many: {amplified}")
-    } else {
-        line
-    }
-}
-
-fn describe_oversubscription(pools: &PoolOversubscription) -> String {
+fn explain_oversubscription(pools: &PoolOversubscription) -> Explanation {
     let PoolOversubscription {
+        dependency,
         max_open,
         accepted,
         safe_pool_size,
@@ -66,15 +65,20 @@ fn describe_oversubscription(pools: &PoolOversubscription) -> String {
     let prefix = |dependency: &str| format!("dependency.{}.", quote_key(dependency));
     let caller = pools.caller.as_deref().map(prefix).unwrap_or_default();
     let limit_keys: Vec<String> = (pools.caller_groups.iter())
-        .map(|group| format!("{caller}servers.{group}.calls.limit"))
+        .map(|group| format!("`{caller}servers.{group}.calls.limit`"))
         .collect();
-    format!(
-        "its callers may open {max_open} connections together, and it accepts {accepted}. It \
-         refuses the others: lower {} to {safe_pool_size}, or raise {}servers.0.backlog \
-         (`max_connections`). Then requests wait instead, and `lbsim drill --against` shows what \
-         that costs",
-        join_truncated(&limit_keys),
-        prefix(&pools.dependency),
+    Explanation::new(
+        format!(
+            "The callers of `{dependency}` can open {max_open} connections in total, but it \
+             accepts only {accepted} and refuses the rest."
+        ),
+        format!(
+            "Lower {} to {safe_pool_size}, or raise `{}servers.0.backlog` (the dependency's \
+             `max_connections`). Requests then wait instead; `lbsim drill --against` shows the \
+             effect.",
+            join_truncated(&limit_keys),
+            prefix(dependency),
+        ),
     )
 }
 
@@ -83,124 +87,118 @@ pub(super) fn describe_faults(front: &Scenario) -> Vec<String> {
     let mut lines = front.describe_faults();
     for dependency in &front.dependencies {
         let faults = dependency.scenario.describe_faults().into_iter();
-        lines.extend(faults.map(|fault| format!("{}: {fault}", dependency.name)));
+        lines.extend(faults.map(|fault| format!("[{}] {fault}", dependency.name)));
     }
     lines
 }
 
 /// Explains why a policy performs badly and what helps, naming the failing tier if there are
 /// several. Returns `None` if the policy performs well.
-pub fn explain(point: &Point) -> Option<String> {
+pub fn explanation(point: &Point) -> Option<Explanation> {
     match TierDiagnosis::for_point(point) {
-        Some(diagnosis) => Some(describe(&diagnosis)),
-        None => Diagnosis::for_point(point)
-            .as_ref()
-            .map(diagnosis::describe),
+        Some(diagnosis) => Some(explain_tier(&diagnosis)),
+        None => Diagnosis::for_point(point).as_ref().map(diagnosis::explain),
     }
 }
 
-/// Describes where a multi-tier system fails and what helps.
-pub(super) fn describe(diagnosis: &TierDiagnosis) -> String {
-    format!(
-        "it breaks in `{}`: {}",
-        diagnosis.tier,
-        describe_problem(&diagnosis.problem)
-    )
+/// Returns the cause and the remedy of the [`explanation`] as one paragraph.
+pub fn explain(point: &Point) -> Option<String> {
+    explanation(point).as_ref().map(Explanation::to_string)
 }
 
-fn describe_problem(problem: &TierProblem) -> String {
+/// Explains where a multi-tier system fails and what helps.
+pub(super) fn explain_tier(diagnosis: &TierDiagnosis) -> Explanation {
+    let Explanation { cause, remedy } = explain_problem(&diagnosis.problem);
+    Explanation {
+        cause: format!("The problem is in the tier `{}`. {cause}", diagnosis.tier),
+        remedy,
+    }
+}
+
+fn explain_problem(problem: &TierProblem) -> Explanation {
     match problem {
-        TierProblem::PoolExhausted { dependency, limit } => format!(
-            "its servers have {limit} calls to `{dependency}` under way at most, and others fail \
-             at once: a higher `calls.limit` helps, or `when_full = \"wait\"`"
+        TierProblem::PoolExhausted { dependency, limit } => Explanation::new(
+            format!(
+                "Each of its servers allows {} to `{dependency}`, and further calls fail \
+                 immediately.",
+                pluralize((*limit).into(), "concurrent call")
+            ),
+            "Raise `calls.limit`, or set `calls.when_full = \"wait\"`.",
         ),
-        TierProblem::LostSidecar { caller } => format!(
-            "each server of `{caller}` has a load balancer of its own, and answers errors while \
-             that is gone: a retry on another server helps"
+        TierProblem::LostSidecar { caller } => Explanation::new(
+            format!(
+                "Each server of `{caller}` has its own load balancer (a sidecar), and returns \
+                 errors while that is down."
+            ),
+            format!("Retry the request on another server of `{caller}`."),
         ),
         TierProblem::RetryStorm {
             amplification,
             retrying_tiers,
             is_front,
         } => {
-            let names: Vec<String> = retrying_tiers
-                .iter()
-                .map(|name| format!("`{name}`"))
-                .collect();
-            let (verb, advice) = match names.len() {
-                1 if *is_front => (
-                    "retries",
-                    "a retry budget, or fewer retries of clients, limit that",
-                ),
-                1 => ("retries", "a retry budget limits that"),
-                _ => (
-                    "retry",
-                    "retries in one of them alone, or a retry budget, limit that",
-                ),
+            let names = retrying_tiers.iter().map(|name| format!("`{name}`"));
+            let names: Vec<String> = names.collect();
+            let remedy = match names.len() {
+                1 if *is_front => "Set a retry budget, or let clients retry less often.",
+                1 => "Set a retry budget.",
+                _ => "Retry in only one tier, or set a retry budget.",
             };
-            format!(
-                "its servers get {amplification:.1} times the requests, since {} {verb}: {advice}",
-                join_truncated(&names)
-            )
+            let names = join_truncated(&names);
+            let cause = format!("Retries in {names} raise its load to {amplification:.1}x.");
+            Explanation::new(cause, remedy)
         }
         TierProblem::TimeoutInversion {
             timeout_ns,
             dependency,
-        } => format!(
-            "it gives up after {}, before `{dependency}` has the answer of another server: wait \
-             longer here, or less there",
-            number::duration(*timeout_ns)
+        } => Explanation::new(
+            format!(
+                "It times out after {}, before `{dependency}` can complete a retry on another \
+                 server.",
+                number::duration(*timeout_ns)
+            ),
+            format!("Raise the timeout of this tier, or lower that of `{dependency}`."),
         ),
         TierProblem::SlowDependency {
             timeout_ns,
             dependency,
             p99_ns,
-        } => format!(
-            "it gives up after {}, and `{dependency}` needs {} for one answer in a hundred",
+        } => Explanation::without_remedy(format!(
+            "It times out after {}, but the p99 latency of `{dependency}` is {}.",
             number::duration(*timeout_ns),
             number::format_rounded_duration(*p99_ns)
-        ),
+        )),
         TierProblem::BlockedOnDependency {
             dependency,
             wait_ns,
-        } => format!(
-            "its servers are full of requests that wait for `{dependency}`, {} on the mean: more \
-             of them ask it for even more at once",
+        } => Explanation::without_remedy(format!(
+            "Its servers are full of requests that wait for `{dependency}`, for {} on average. \
+             Adding servers to this tier would only put more load on `{dependency}`.",
             number::format_rounded_duration(*wait_ns)
-        ),
-        TierProblem::PoolOversubscribed(pools) => describe_oversubscription(pools),
-        TierProblem::Local(diagnosis) => diagnosis::describe(diagnosis),
+        )),
+        TierProblem::PoolOversubscribed(pools) => explain_oversubscription(pools),
+        TierProblem::Local(diagnosis) => diagnosis::explain(diagnosis),
     }
 }
 
-/// Formats one table per policy, with one row per tier. Returns an empty string if there are no
-/// dependencies.
-pub(super) fn tables(results: &Results) -> String {
-    let mut text = String::new();
+/// Builds a table with one row per policy and tier. Returns `None` if there are no dependencies.
+pub(super) fn table(results: &Results) -> Option<Table> {
+    let has_one_policy = results.points.len() == 1;
+    let mut rows = Vec::new();
     for point in &results.points {
-        let tiers = Tier::all(point);
-        if tiers.is_empty() {
-            continue;
+        for (index, tier) in Tier::all(point).iter().enumerate() {
+            let has_label = index == 0 && !has_one_policy;
+            let mut row = vec![
+                if has_label { &point.policy } else { "" }.to_owned(),
+                tier.name.clone(),
+                format!("{:.2}", tier.attempts_per_request),
+            ];
+            row.extend(TABLE_METRICS.map(|id| metrics::mean_cell(&tier.point, id.metric())));
+            rows.push(row);
         }
-        let mut table = format::table(tiers.iter().map(table_row), 1..usize::MAX);
-        let header = [&*point.policy, "attempts a request"].into_iter();
-        table.set_header(header.chain(TABLE_METRICS.map(MetricId::name)));
-        text.extend(["\n", &table.trim_fmt(), "\n"]);
     }
-    text
-}
-
-fn table_row(tier: &Tier) -> Vec<String> {
-    let mut row = vec![
-        tier.name.clone(),
-        format!("{:.2}", tier.attempts_per_request),
-    ];
-    row.extend(TABLE_METRICS.map(|id| {
-        let mean = tier.point.estimate(id).map(|estimate| Interval {
-            half_width: None,
-            ..estimate
-        });
-        number::estimate_or_dash(mean, id.metric().unit)
-    }));
-    row
+    let policy = if has_one_policy { "" } else { "POLICY" };
+    let header = [policy, "TIER", "ATTEMPTS PER REQUEST"].map(str::to_owned);
+    let header = (header.into_iter()).chain(TABLE_METRICS.map(|id| metrics::header(id.metric())));
+    (!rows.is_empty()).then(|| Table::new(header).numbers(2..).rows(rows))
 }

@@ -6,6 +6,8 @@ use lbsim_analysis::comparison::{Setting, compare};
 use lbsim_analysis::drill::{Sizing, min_servers_in_group};
 use lbsim_analysis::scenario::Overrides;
 use lbsim_render::error::CliError;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::number::percentage;
 use lbsim_render::text::comparison::{self, parse_ranking_metric};
 use lbsim_render::text::drill::summary::sizing_clause;
 use sim_core::metrics::{MetricId, Point, Results};
@@ -49,7 +51,9 @@ pub fn sizing_note(
     let with_largest = [overrides, &[(by.to_owned(), largest_count)]].concat();
     for overrides in [overrides, &with_largest] {
         let Some(sizing) = size_if_quick(context, overrides, group)? else {
-            return Ok("`lbsim drill` tells how many survive accidents".to_owned());
+            return Ok(
+                "Run `lbsim drill` to find how many servers the failure tests need.".to_owned(),
+            );
         };
         let min_servers = sizing.as_ref().ok();
         let required = min_servers.and_then(|min_servers| min_servers.required.as_ref());
@@ -80,19 +84,19 @@ fn size_if_quick(
     })
 }
 
-/// Repeats a comparison of retry or hedging settings in an overload, and returns a line with the
+/// Repeats a comparison of retry or hedging settings in an overload, and returns a row with the
 /// result. Settings that help when servers fail can make an overload much worse.
 ///
-/// The line is empty if `by` is another key, if the runs would take long, or if the request rate is
+/// There is no row if `by` is another key, if the runs would take long, or if the request rate is
 /// unknown, as it can be for a trace.
-pub fn overload_note(task: &Task<'_>, results: &Results, by: &str) -> Result<String, CliError> {
+pub fn overload_note(task: &Task<'_>, results: &Results, by: &str) -> Result<Facts, CliError> {
     let adds_load = by.starts_with("workload.retries") || by.starts_with("workload.hedge");
     let has_rate = |point: &Point| point.scenario.arrivals_per_s() > 0.0;
     if !adds_load
         || task.plan.estimated_time_s() > MAX_VARIANT_TIME_S
         || !results.points.iter().all(has_rate)
     {
-        return Ok(String::new());
+        return Ok(Facts::new());
     }
     let simulate_overloaded = |point: &Point| {
         let mut scenario = point.scenario.with_only_policy(point.policy_index);
@@ -114,9 +118,8 @@ pub fn overload_note(task: &Task<'_>, results: &Results, by: &str) -> Result<Str
     // An overload has no steady state, so latencies cannot be compared.
     let scenario = &overloaded.points[0].scenario;
     let metric = parse_ranking_metric(MetricId::SuccessRate.name(), scenario)?;
-    Ok(format!(
-        "with {:.0} % more requests than the servers can do: {}",
-        100.0 * OVERLOAD,
-        comparison::summary(&compare(&overloaded, by, metric)?, 1)
-    ))
+    let conclusion = comparison::conclude(&compare(&overloaded, by, metric)?);
+    let load = percentage(1.0 + OVERLOAD);
+    let text = format!("Repeated at {load} of capacity and without faults:\n{conclusion}");
+    Ok(Facts::new().row("Overload", text))
 }

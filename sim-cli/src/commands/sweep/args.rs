@@ -9,7 +9,7 @@ use lbsim_analysis::scenario::{Overrides, find, parse_override};
 
 #[derive(clap::Args)]
 pub struct SweepArgs {
-    /// The sweep: a file, one of `lbsim list samples`, or - for standard input
+    /// The sweep: a file, one of `lbsim list examples`, or - for standard input
     #[arg(value_name = "SWEEP",
           value_parser = PathBufValueParser::new().try_map(|path| find(path, &[SWEEPS])))]
     pub file: PathBuf,
@@ -29,13 +29,16 @@ pub struct SweepArgs {
     /// Run only shard I of N, counted from 0; afterwards, run without --shard to write the tables
     #[arg(long, value_name = "I/N", value_parser = parse_shard, conflicts_with = "html")]
     pub shard: Option<Shard>,
-    /// Number of concurrent runs; it does not change the results [default: all cores]
-    #[arg(long, value_name = "J", value_parser = clap::value_parser!(u32).range(1..=1024))]
-    pub jobs: Option<u32>,
+    /// Number of threads; it does not change the results [default: all cores]
+    #[arg(long, value_name = "T", value_parser = clap::value_parser!(u32).range(1..=1024))]
+    pub threads: Option<u32>,
     /// Write the results as a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
-    /// Print one JSON object and nothing else
+    /// Show one row per combination, with more metrics
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// Print the results as one JSON object
     #[arg(long)]
     pub json: bool,
     /// Print no progress and no tables
@@ -61,7 +64,7 @@ fn parse_shard(text: &str) -> Result<Shard, String> {
     shard
         .filter(|shard| shard.index < shard.count)
         .ok_or_else(|| {
-            "write the number of the shard, from 0, and how many there are: 3/20".to_owned()
+            "expected INDEX/COUNT with an index from 0 to COUNT - 1, such as 3/20".to_owned()
         })
 }
 

@@ -13,7 +13,8 @@ use bench_harness::{memory, results_dir};
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::scenario::read;
 use lbsim_render::error::{CliError, EXIT_INTERNAL};
-use lbsim_render::html;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::{html, text};
 use serde::Serialize;
 use sim_core::config::TraceConfig;
 
@@ -45,7 +46,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
         .out
         .clone()
         .unwrap_or_else(|| Path::new("out").join(&plan.file.name));
-    let executor = Executor::new(args.jobs.map(|jobs| jobs as usize));
+    let executor = Executor::new(args.threads.map(|threads| threads as usize));
     let (shard, traces) = (args.shard.unwrap_or(Shard::ALL), lbsim_analysis::traces());
     let open = |config: &TraceConfig| traces.open(&plan.resolve_path(&config.file), config);
     let task = Task {
@@ -70,7 +71,7 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
             html::write_report(
                 html,
                 &results,
-                "",
+                &Facts::new(),
                 RankingMetric::for_results(&results, &results.metrics),
                 None,
                 None,
@@ -79,13 +80,13 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
         match (json, quiet) {
             (true, _) => summary::json(&results, &out),
             (_, true) => String::new(),
-            _ => summary::text(&results, &plan, &out),
+            _ => text::sweep::screen(&results, &out, args.html.as_deref(), args.verbose),
         }
     } else {
         let Shard { index, count } = shard;
         let (finished, reused) = (runs.finished.len(), runs.reused);
         match (json, quiet) {
-            (true, _) => bench_harness::json::to_line(&ShardSummary {
+            (true, _) => lbsim_render::json::versioned_line(&ShardSummary {
                 shard: index,
                 shards: count,
                 runs: finished,
@@ -94,10 +95,17 @@ pub fn sweep(args: &SweepArgs) -> Result<ExitCode, CliError> {
                 peak_memory_bytes: memory::peak_bytes(),
             }),
             (_, true) => String::new(),
-            _ => format!(
-                "shard {index}/{count} is done: {finished} runs, {reused} of them finished earlier, {failures} failed\n\
-                 when all shards are done, the same command without --shard writes the tables\n"
-            ),
+            _ => Facts::new()
+                .row("Shard", format!("{index}/{count} is done"))
+                .row(
+                    "Runs",
+                    format!("{finished} ({reused} reused, {failures} failed)"),
+                )
+                .row(
+                    "Next",
+                    "When all shards are done, run without --shard to write the CSV files.",
+                )
+                .to_string(),
         }
     };
     terminal::print(&text)?;

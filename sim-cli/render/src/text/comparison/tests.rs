@@ -20,17 +20,33 @@ fn compare_p99<'r>(results: &'r Results, by: &str) -> Comparison<'r> {
     compare(results, by, RankingMetric::default()).expect("the key varies")
 }
 
+/// Formats the conclusion of comparing the values of `by` on the p99 latency.
+fn conclusion(results: &Results, by: &str) -> String {
+    format!("{}\n", conclude(&compare_p99(results, by)))
+}
+
 #[test]
-fn details_match_the_snapshot() {
+fn screens_match_their_snapshots() {
     let results = results_from_csv(RUNS);
-    let text = details(&compare_p99(&results, POLICY_KEY), &[]);
-    insta::assert_snapshot!("rankings", text);
-    let text = details(&compare_p99(&results, "heartbeat.interval"), &[]);
-    assert!(
-        text.contains("policy = fast: exactly the same for heartbeat.interval = 20ms, 100ms"),
-        "{text}"
-    );
+    for (name, by) in [
+        ("rankings", POLICY_KEY),
+        ("by_interval", "heartbeat.interval"),
+    ] {
+        let text = screen(&compare_p99(&results, by), &[]);
+        insta::assert_snapshot!(name, format::style::plain(&text));
+    }
     assert!(comparison_key(&results, Some("gossip.fanout")).is_err());
+}
+
+#[test]
+fn the_legend_explains_intervals_only_if_there_are_any() {
+    for (rows, lines) in [
+        ("a±,1,10\nb,1,20\n", 0),
+        ("a,1,10\na,1,11\nb,1,20\nb,1,22\n", 2),
+    ] {
+        let results = results_from_csv(&format!("policy,success_rate,latency_ms_p99\n{rows}"));
+        assert_eq!(legend(&compare_p99(&results, POLICY_KEY)).len(), lines);
+    }
 }
 
 #[test]
@@ -65,36 +81,14 @@ fn violations_are_listed_with_their_values() {
     let comparison = compare(&results, POLICY_KEY, ranked_on.expect("the metric exists"));
     assert_eq!(
         violations(&comparison.expect("the policy varies").settings[0].alternatives[0]),
-        "answers 92.1 % instead of 99.0 % and gives 8 false alarms instead of 0"
+        "7.9% errors instead of 1% and 8 false alarms instead of 0"
     );
-}
-
-#[test]
-fn small_differences_are_not_shown_as_zero() {
-    for (difference, expected) in [
-        (None, ""),
-        (Some(0.0), ""),
-        (Some(-0.04), " (by less than 0.1 %)"),
-        (Some(3.26), " (+3.3 %)"),
-    ] {
-        assert_eq!(percent_suffix(difference), expected);
-    }
 }
 
 /// Each string is a setting, and names the alternatives that are tied for the lowest latency in it.
 #[test]
 fn alternatives_with_equally_many_wins_are_listed_together() {
-    for (settings, expected) in [
-        (
-            &["ab", "ab"][..],
-            "p = a and b are best in both settings; where several are best",
-        ),
-        (
-            &["ab", "ab", "abc"],
-            "p = a and b are best in all 3 settings, c in 1; where",
-        ),
-        (&["a", "a", "b"], "p = a is best in 2 of 3 settings, b in 1"),
-    ] {
+    let texts = [&["ab", "ab"][..], &["ab", "ab", "abc"], &["a", "a", "b"]].map(|settings| {
         let mut csv = "n,p,policy,success_rate,latency_ms_p99\n".to_owned();
         for (n, fastest) in settings.iter().enumerate() {
             for p in ["a", "b", "c"] {
@@ -104,12 +98,9 @@ fn alternatives_with_equally_many_wins_are_listed_together() {
                 }
             }
         }
-        let text = summary(&compare_p99(&results_from_csv(&csv), "p"), 0);
-        assert!(
-            text.starts_with(&format!("latency_ms_p99: {expected}")),
-            "{text}"
-        );
-    }
+        conclusion(&results_from_csv(&csv), "p")
+    });
+    insta::assert_snapshot!("wins", texts.join("\n"));
 }
 
 /// With one replication there are no confidence intervals, but the guardrail still applies.
@@ -118,22 +109,21 @@ fn an_alternative_that_fails_more_requests_is_not_a_leader() {
     let results = results_from_csv(
         "servers.0.backlog,policy,success_rate,latency_ms_p99\n0,a,0.29,20\n9,a,1,10\n0,b,1,10\n9,b,1,20\n",
     );
-    let text = summary(&compare_p99(&results, "servers.0.backlog"), 0);
-    let headline = "latency_ms_p99: servers.0.backlog = 9 is best in both settings, 0 in 1";
-    assert!(text.starts_with(headline), "{text}");
+    let comparison = compare_p99(&results, "servers.0.backlog");
+    let wins = comparison.wins();
+    let wins: Vec<_> = wins.iter().map(|wins| (wins.name, wins.settings)).collect();
+    assert_eq!(wins, [("9", 2), ("0", 1)]);
 }
 
-/// The more requests a policy refuses here, the lower its latency.
+/// The more requests a policy rejects here, the lower its latency.
 #[test]
-fn under_overload_the_headline_names_the_most_reliable_policies() {
+fn under_overload_the_conclusion_names_the_most_reliable_policies() {
     let results = results_from_csv(
         "policy,offered_load,arrived,ok,success_rate,latency_ms_p99\n\
          a,2,1000,80,0.08,100\nb,2,1000,784,0.784,300\nc,2,1000,785,0.785,301\n",
     );
-    let text = summary(&compare_p99(&results, POLICY_KEY), 0);
-    let headline = "latency_ms_p99: b, c answer most requests; a answers 8 % instead of 78 % (uncertain); \
-                    latency_ms_p99 cannot be compared: ";
-    assert!(text.starts_with(headline), "{text}");
+    let text = screen(&compare_p99(&results, POLICY_KEY), &[]);
+    insta::assert_snapshot!("overload", format::style::plain(&text));
 }
 
 /// Policy `a` has a success rate of 99.7%. The three runs in `SLOW` vary so much that no difference
@@ -141,83 +131,37 @@ fn under_overload_the_headline_names_the_most_reliable_policies() {
 #[test]
 fn a_far_better_time_outweighs_only_a_minor_loss() {
     const SLOW: [u32; 3] = [1_000, 9_000, 50_000];
-    for (a, b, success_rates, expected) in [
-        (
-            SLOW,
-            [900; 3],
-            [0.997, 0.997, 0.991],
-            "b is best, though b answers 99.50 % instead of 99.70 % (uncertain); a is probably slower (+",
-        ),
-        (
-            SLOW,
-            [900; 3],
-            [0.997, 0.997, 0.1],
-            "a is best; b is probably faster (-95.5 %), but answers",
-        ),
-        (
-            SLOW,
-            [900; 3],
-            [0.97; 3],
-            "a is best; b is probably faster (-95.5 %), but answers",
-        ),
-        (
-            SLOW,
-            [9_000; 3],
-            [0.995; 3],
-            "a is best; b is probably faster (-55.0 %), but answers",
-        ),
-        (
-            [900; 3],
-            SLOW,
-            [0.995; 3],
-            "a is best; b is probably slower (+2122.2 %), and answers",
-        ),
-        (
-            SLOW,
-            [19_000; 3],
-            [0.995; 3],
-            "a is best; b is as fast, but answers",
-        ),
-    ] {
+    let texts = [
+        (SLOW, [900; 3], [0.997, 0.997, 0.991], "b"),
+        (SLOW, [900; 3], [0.997, 0.997, 0.1], "a"),
+        (SLOW, [900; 3], [0.97; 3], "a"),
+        (SLOW, [9_000; 3], [0.995; 3], "a"),
+        ([900; 3], SLOW, [0.995; 3], "a"),
+        (SLOW, [19_000; 3], [0.995; 3], "a"),
+    ]
+    .map(|(a, b, success_rates, winner)| {
         let a = a.map(|ms| format!("a,0.997,{ms}\n")).concat();
-        let b = [0, 1, 2]
-            .map(|run| format!("b,{},{}\n", success_rates[run], b[run]))
-            .concat();
-        let results = results_from_csv(&format!("policy,success_rate,latency_ms_p99\n{a}{b}"));
-        let comparison = &compare_p99(&results, POLICY_KEY);
-        let text = summary(comparison, 0);
-        assert!(
-            text.starts_with(&format!("latency_ms_p99: {expected}")),
-            "{text}"
-        );
+        let b = [0, 1, 2].map(|run| format!("b,{},{}\n", success_rates[run], b[run]));
+        let csv = format!("policy,success_rate,latency_ms_p99\n{a}{}", b.concat());
+        let results = results_from_csv(&csv);
+        let comparison = compare_p99(&results, POLICY_KEY);
         let leaders = comparison.settings[0].leaders();
-        assert!(
-            leaders.len() == 1 && expected.starts_with(&leaders[0].name),
-            "{text}"
-        );
-    }
+        let leaders: Vec<_> = leaders.iter().map(|leader| &leader.name).collect();
+        assert_eq!(leaders, [winner], "{csv}");
+        conclusion(&results, POLICY_KEY)
+    });
+    insta::assert_snapshot!("trade_offs", texts.join("\n"));
 }
 
 /// Each run has 100 requests, of which 100, 100, 90 and 50 meet the goal.
 #[test]
 fn a_latency_goal_determines_the_capacity_limit() {
-    for (key, values, expected) in [
-        (
-            "servers.0.count",
-            [12, 8, 6, 4],
-            "servers.0.count = 8 is enough while nothing fails: 163; 6, 4 miss the goal of 500 ms: with 6 it",
-        ),
-        (
-            "requests.0.closed_loop.clients",
-            [20, 50, 100, 200],
-            "keeps the goal up to requests.0.closed_loop.clients = 50: 163; 100, 200 miss the goal of 500 ms",
-        ),
-        (
-            "nodes.count",
-            [1, 2, 3, 4],
-            "; 3, 4 miss the goal of 500 ms",
-        ),
-    ] {
+    let texts = [
+        ("servers.0.count", [12, 8, 6, 4]),
+        ("requests.0.closed_loop.clients", [20, 50, 100, 200]),
+        ("nodes.count", [1, 2, 3, 4]),
+    ]
+    .map(|(key, values)| {
         let rows = values
             .iter()
             .zip(["100,36", "100,163", "90,1259", "50,3589"]);
@@ -227,11 +171,13 @@ fn a_latency_goal_determines_the_capacity_limit() {
             "{key},policy,arrived,ok,goodput_per_s,latency_ms_p99\n{rows}"
         ));
         add_latency_goal(&mut results);
-        let text = summary(&compare_p99(&results, key), 0);
-        assert!(text.contains(expected), "{text}");
+        let text = screen(&compare_p99(&results, key), &[]);
         // The limit is the same if only one value meets the goal.
         results.points.remove(0);
-        let text = summary(&compare_p99(&results, key), 0);
-        assert!(text.contains(expected), "{text}");
-    }
+        format!(
+            "{text}\nWithout the first value:\n{}",
+            conclusion(&results, key)
+        )
+    });
+    insta::assert_snapshot!("goals", format::style::plain(&texts.join("\n")));
 }

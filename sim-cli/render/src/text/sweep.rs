@@ -1,0 +1,342 @@
+//! Describes a sweep and its results, as `lbsim check` and `lbsim sweep` print them.
+
+use std::fmt::Write;
+use std::iter::once;
+use std::path::Path;
+
+use bench_harness::sweep::plan::Plan;
+use lbsim_analysis::comparison::{
+    Alternative, Comparison, POLICY_KEY, RankingMetric, Setting, compare, comparison_key,
+};
+use sim_core::config::keys::KEYS;
+use sim_core::metrics::stability::MAX_STABLE_ERROR_RATE;
+use sim_core::metrics::{Metric, MetricId, Point, Results};
+use sim_core::util::format::unique;
+use sim_core::util::statistics::ranking::Direction;
+
+use super::{comparison, ranking, scenario};
+use crate::format::facts::Facts;
+use crate::format::number::{self, group_digits, percentage, pluralize};
+use crate::format::table::{Column, Table};
+use crate::format::{self, MAX_WIDTH, join_truncated, metrics, style};
+
+/// An axis value that is longer than this, in bytes, is replaced by a number and a footnote.
+const MAX_CELL_BYTES: usize = 30;
+/// The maximum number of rows in a table. The CSV files have all of them.
+const MAX_ROWS: usize = 48;
+/// Policies are described only if there are at most this many.
+const MAX_DESCRIBED_POLICIES: usize = 6;
+/// The metrics that are shown first if the sweep file names none.
+const DEFAULT_METRICS: [MetricId; 3] = [
+    MetricId::LatencyMsP99,
+    MetricId::ErrorRate,
+    MetricId::LatencyMsMean,
+];
+
+/// Describes what a sweep will simulate and how long that takes.
+pub fn plan_summary(plan: &Plan) -> Facts {
+    let at_least = if plan.replications.targets.is_empty() {
+        ""
+    } else {
+        "at least "
+    };
+    let size = format!(
+        "{}: {}, {at_least}{}",
+        plan.file.name,
+        pluralize(plan.points.len() as u64, "combination"),
+        pluralize(plan.run_count(), "run")
+    );
+    let axes = plan.file.keys();
+    let axes = axes.map(|axis| format!("{} = {}", axis.key, join_truncated(&axis.texts)));
+    let time = number::rough_duration(plan.estimated_time_s());
+    Facts::new()
+        .row("Sweep", size)
+        .rows("Varies", axes)
+        .row("Run time", format!("about {time} on one core (estimate)"))
+}
+
+/// Formats the results of a sweep whose files are in the directory `out`.
+///
+/// The table has one row per setting and one column per alternative. If that does not fit, or if
+/// `is_verbose` is set, it has one row per point and one column per metric instead.
+pub fn screen(results: &Results, out: &Path, html: Option<&Path>, is_verbose: bool) -> String {
+    let ranked_on = RankingMetric::for_results(results, &results.metrics);
+    let by = comparison_key(results, None).unwrap_or(POLICY_KEY);
+    let comparison = compare(results, by, ranked_on).ok();
+    let axes = Axes::new(results);
+    let grid = (comparison.as_ref())
+        .filter(|_| !is_verbose)
+        .and_then(|comparison| grid(results, comparison, &axes));
+    let (body, mut footnotes) = grid.unwrap_or_else(|| list(results, &axes));
+    footnotes.extend(axes.footnotes());
+    let mut facts = Facts::new();
+    if let Some(comparison) = &comparison {
+        facts = comparison::conclude(comparison).facts();
+    }
+    if let failed @ 1.. = results.failed_runs() {
+        let runs = results.runs().count();
+        let text = format!("{failed} of {runs} runs; see the column `error` of runs.csv");
+        facts.push("Failed", style::fail(text));
+    }
+    let next = format!(
+        "`lbsim compare {}` ranks the results in detail.",
+        out.display()
+    );
+    let facts = facts
+        .row("Wrote", written_files(results, out, html))
+        .rows("Next", comparison.is_some().then_some(next));
+    let (setup, footnotes) = (setup(results, &axes), format::footnotes(&footnotes));
+    format!("{setup}\n{body}{footnotes}\n{facts}")
+}
+
+/// The keys that have more than one value, including the policy.
+struct Axes<'r>(Vec<Axis<'r>>);
+
+struct Axis<'r> {
+    key: &'r str,
+    /// The value in each point of the results.
+    by_point: Vec<&'r str>,
+    /// The distinct values, in the order of the points.
+    values: Vec<&'r str>,
+}
+
+impl<'r> Axes<'r> {
+    fn new(results: &'r Results) -> Self {
+        let keys = results.axes.iter().map(String::as_str).chain([POLICY_KEY]);
+        let axis = |(index, key): (usize, &'r str)| {
+            let value = |point: &'r Point| &**point.axis_values.get(index).unwrap_or(&point.policy);
+            let by_point: Vec<&str> = results.points.iter().map(value).collect();
+            Axis {
+                key,
+                values: unique(by_point.iter().copied()),
+                by_point,
+            }
+        };
+        let axes = keys.enumerate().map(axis);
+        Self(axes.filter(|axis| axis.values.len() > 1).collect())
+    }
+
+    /// Formats a value for a table. A long value becomes its number, such as `#2`.
+    fn cell(&self, key: &str, value: &str) -> String {
+        let axis = self.0.iter().find(|axis| axis.key == key);
+        let index = axis
+            .filter(|_| value.len() > MAX_CELL_BYTES)
+            .and_then(|axis| axis.values.iter().position(|other| *other == value));
+        index.map_or_else(|| value.to_owned(), |index| format!("#{}", index + 1))
+    }
+
+    /// Spells out the values that tables show as numbers.
+    fn footnotes(&self) -> impl Iterator<Item = String> {
+        self.0.iter().flat_map(|axis| {
+            let values = (1..).zip(&axis.values);
+            let long = values.filter(|(_, value)| value.len() > MAX_CELL_BYTES);
+            long.map(|(number, value)| format!("{} #{number} is {value}", axis.key))
+        })
+    }
+}
+
+/// Describes what was simulated, what was varied, and the policies.
+fn setup(results: &Results, axes: &Axes<'_>) -> Facts {
+    let points = &results.points;
+    let counts = || points.iter().map(|point| point.runs.len());
+    let replications = match (counts().min().unwrap_or(0), counts().max().unwrap_or(0)) {
+        (min, max) if min == max => pluralize(max as u64, "replication"),
+        (min, max) => format!("{min} to {max} replications"),
+    };
+    let size = format!(
+        "{}: {} x {replications} = {}",
+        results.name,
+        pluralize(points.len() as u64, "combination"),
+        pluralize(results.runs().count() as u64, "simulation run")
+    );
+    let varied = axes.0.iter().map(|Axis { key, values, .. }| {
+        let values = pluralize(values.len() as u64, "value");
+        match key_meaning(key).filter(|_| *key != POLICY_KEY) {
+            Some(meaning) => format!("{key} ({values}): {meaning}"),
+            None if *key == POLICY_KEY => {
+                format!("{key} ({values}): How a load balancer chooses a server.")
+            }
+            None => format!("{key} ({values})"),
+        }
+    });
+    let scenarios: Vec<_> = points.iter().map(|point| &*point.scenario).collect();
+    Facts::new()
+        .row("Sweep", size)
+        .row("Scenario", scenario::common_setup(&scenarios))
+        .rows("Faults", scenario::common_faults(&scenarios))
+        .rows("Varied", varied)
+        .row("Policies", describe_policies(results))
+}
+
+/// Returns the first sentence of the documentation of a scenario key.
+fn key_meaning(key: &str) -> Option<&'static str> {
+    let is_index = |part: &str| part.parse::<usize>().is_ok();
+    let parts = key
+        .split('.')
+        .map(|part| if is_index(part) { "N" } else { part });
+    let path = parts.collect::<Vec<_>>().join(".");
+    let documented = KEYS.iter().find(|documented| documented.path == path)?;
+    Some(first_sentence(documented.meaning))
+}
+
+fn first_sentence(text: &str) -> &str {
+    text.split_inclusive(". ").next().unwrap_or(text).trim_end()
+}
+
+/// Lists the policies with what they do, or only their names if they are many.
+fn describe_policies(results: &Results) -> String {
+    let points = results.points.iter();
+    let policies = unique(points.map(|point| (&point.policy, point.config().description())));
+    if policies.len() > MAX_DESCRIBED_POLICIES {
+        let names: Vec<String> = policies.iter().map(|(name, _)| (*name).clone()).collect();
+        return join_truncated(&names);
+    }
+    let lines = policies.iter();
+    let lines = lines.map(|(name, description)| format!("{name}: {}", first_sentence(description)));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Formats the ranking metric with one row per setting and one column per alternative, and returns
+/// it with its footnotes. Returns `None` if there is only one setting, or if the table is too wide.
+fn grid(
+    results: &Results,
+    comparison: &Comparison<'_>,
+    axes: &Axes<'_>,
+) -> Option<(String, Vec<String>)> {
+    let RankingMetric { metric, better } = comparison.ranked_on;
+    let all = &comparison.settings;
+    let settings = &all[..all.len().min(MAX_ROWS)];
+    // A comparison leaves out the points that have nothing to be compared with.
+    let compared: usize = all.iter().map(|setting| setting.alternatives.len()).sum();
+    if all.len() < 2 || compared < results.points.len() {
+        return None;
+    }
+    let keys = all[0].keys.iter().enumerate().map(|(index, (key, _))| {
+        let value = |setting: &Setting<'_>| axes.cell(key, &setting.keys[index].1);
+        Column::text(ranking::key_header(key), settings.iter().map(value))
+    });
+    let names = comparison.names_best_first().into_iter();
+    let values = names.map(|name| {
+        let header = axes.cell(&comparison.by, name);
+        Column::numbers(header + "  ", grid_cells(settings, name, metric))
+    });
+    let columns: Vec<Column> = keys.chain(values).collect();
+    if Column::total_width(&columns) > MAX_WIDTH {
+        return None;
+    }
+    let direction = match better {
+        Direction::Less => "lower",
+        Direction::More => "higher",
+    };
+    let label = metrics::label_with_unit(metric);
+    let title = format!("{label} for each {} ({direction} is better)", comparison.by);
+    let mut footnotes = ranking::legend(results.points.iter(), &[metric]);
+    let leaders = if all.iter().all(|setting| setting.capacity_curve().is_some()) {
+        "* marks the values that pass."
+    } else {
+        "* marks the best in each row, and any result that is not significantly worse."
+    };
+    footnotes.insert(0, leaders.to_owned());
+    footnotes.extend(omitted_rows(all.len()));
+    let table = Table::from_columns(columns);
+    Some((format!("{}\n{table}", style::heading(title)), footnotes))
+}
+
+/// Formats the column of one alternative. Errors and failed runs get a line below the value.
+fn grid_cells(settings: &[Setting<'_>], name: &str, metric: &Metric) -> Vec<String> {
+    let is_named = |alternative: &&Alternative<'_>| alternative.name == name;
+    let points = || {
+        let alternatives = settings
+            .iter()
+            .map(|setting| setting.alternatives.iter().find(is_named));
+        alternatives.map(|alternative| Some(alternative?.point))
+    };
+    let estimate = |point: Option<&Point>| point.map(|point| metrics::cell(point, metric));
+    let estimates = number::align(points().map(|point| estimate(point).unwrap_or_default()));
+    let cell = |((estimate, point), setting): ((String, Option<&Point>), &Setting<'_>)| {
+        let mut cell = if setting.leaders().iter().any(is_named) {
+            style::pass(estimate + " *")
+        } else {
+            estimate + "  "
+        };
+        let errors = (point.and_then(|point| point.mean(MetricId::ErrorRate)))
+            .filter(|rate| *rate > MAX_STABLE_ERROR_RATE && metric.id != MetricId::ErrorRate)
+            .map(|rate| style::warn(format!("{} errors", percentage(rate))));
+        for remark in errors
+            .into_iter()
+            .chain(point.and_then(ranking::failed_runs))
+        {
+            let _ = write!(cell, "\n{remark}  ");
+        }
+        cell
+    };
+    let rows = estimates.into_iter().zip(points()).zip(settings);
+    rows.map(cell).collect()
+}
+
+/// Formats one row per point, with as many metrics as fit, and returns it with its footnotes.
+fn list(results: &Results, axes: &Axes<'_>) -> (String, Vec<String>) {
+    let points = &results.points[..results.points.len().min(MAX_ROWS)];
+    let keys = axes.0.iter().map(|axis| {
+        let values = axis.by_point[..points.len()].iter();
+        let cells = values.map(|value| axes.cell(axis.key, value));
+        Column::text(ranking::key_header(axis.key), cells)
+    });
+    let mut columns: Vec<Column> = keys.collect();
+    let status = Column::text("STATUS", points.iter().map(ranking::status));
+    let metrics = listed_metrics(results);
+    let mut shown = 0;
+    for metric in &metrics {
+        let cells = number::align(points.iter().map(|point| metrics::cell(point, metric)));
+        let column = Column::numbers(metrics::header(metric), cells);
+        if shown > 0 && Column::total_width(columns.iter().chain([&column, &status])) > MAX_WIDTH {
+            break;
+        }
+        columns.push(column);
+        shown += 1;
+    }
+    columns.push(status);
+    let mut footnotes = ranking::legend(points.iter(), &metrics[..shown]);
+    footnotes.extend(omitted_rows(results.points.len()));
+    if shown < metrics.len() {
+        let omitted: Vec<&str> = metrics[shown..].iter().map(|metric| metric.name).collect();
+        footnotes.push(format!("points.csv also has {}.", omitted.join(", ")));
+    }
+    (Table::from_columns(columns).to_string(), footnotes)
+}
+
+fn omitted_rows(total: usize) -> Option<String> {
+    let total_text = group_digits(total as u64);
+    (total > MAX_ROWS).then(|| {
+        format!("These are the first {MAX_ROWS} of {total_text} rows; points.csv has all.")
+    })
+}
+
+/// Returns the metrics that the sweep file names, or else the defaults followed by those for the
+/// features that the scenario uses.
+fn listed_metrics(results: &Results) -> Vec<&'static Metric> {
+    if !results.metrics.is_empty() {
+        return results.metrics.clone();
+    }
+    let defaults = DEFAULT_METRICS.into_iter().map(MetricId::metric);
+    let features = metrics::for_features(&results.points[0].scenario);
+    defaults.chain(features).collect()
+}
+
+/// Lists the files of a sweep with what they contain.
+fn written_files(results: &Results, out: &Path, html: Option<&Path>) -> Table {
+    let has_baseline = results.points.iter().any(|point| point.baseline.is_some());
+    let paired = (
+        out.join("paired.csv"),
+        "differences from the sweep's baseline",
+    );
+    let files = once((
+        out.join("points.csv"),
+        "one row per combination: means and intervals",
+    ))
+    .chain([(out.join("runs.csv"), "one row per run: all metrics")])
+    .chain(has_baseline.then_some(paired))
+    .chain(html.map(|html| (html.to_owned(), "report with charts")));
+    let rows = files.map(|(path, content)| [path.display().to_string(), content.to_owned()]);
+    Table::new(["", ""]).rows(rows)
+}
