@@ -17,7 +17,7 @@ function shareableTest() {
 
 /** Returns a link to the fleet and its failure test at time `t`, without the imported files. */
 async function createLink(t) {
-  const { file, ...fleet } = current.fleet,
+  const { file, imported, ...fleet } = current.fleet,
     { toml, sides } = current;
   const state = await encodeState({ toml, sides, fleet, test: current.test && shareableTest(), t });
   return `${location.href.split('#')[0]}#${isSite ? '' : `${token}.`}${state}`;

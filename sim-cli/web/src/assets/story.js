@@ -32,7 +32,7 @@ function showAbout() {
     createElement('h3', {}, name),
     createElement('p', {}, ...withCodeSpans(summary)),
     collapsible(
-      'Assumed values, to correct in the scenario file',
+      'Assumed values',
       assumptions.map(({ key, value }) => `\`${key} = ${value}\``),
     ),
     collapsible('Import warnings', warnings),

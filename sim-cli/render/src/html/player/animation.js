@@ -27,7 +27,7 @@ const PLAYER_HTML = `
     <button class="plain step" aria-label="Next frame" title="Next frame (.)">›</button>
     <span class="clock"></span>
     <div class="choice" role="group" aria-label="Speed"></div>
-    <span class="legend">Timeline: p99 latency over the last second, errors, server utilization</span>
+    <span class="legend">util. = server utilization</span>
   </div>
   <div class="line">
     <canvas aria-hidden="true"></canvas>
@@ -40,10 +40,10 @@ const SIDE_HTML = `
   </header>
   <canvas role="img"></canvas>
   <dl>
-    <div class="main"><dt>p99 latency</dt><dd></dd></div>
+    <div class="main"><dt>p99, last second</dt><dd></dd></div>
     <div class="main"><dt>Failed requests</dt><dd></dd></div>
     <div><dt>In flight</dt><dd></dd></div>
-    <div><dt>Median latency</dt><dd></dd></div>
+    <div><dt>Median</dt><dd></dd></div>
     <div><dt>Utilization</dt><dd></dd></div>
   </dl>`;
 
@@ -412,7 +412,7 @@ class Player {
         const freeLane = lanes.findIndex(end_s => end_s <= event.from_s),
           lane = freeLane < 0 ? Math.min(2, lanes.length) : freeLane;
         const end_s = (lanes[lane] = event.to_s ?? duration_s);
-        label.textContent = `${capitalize(describeTargets(event))} ${describeEffect(event)}${event.kind === 'restart' ? ' in turn' : ''}`;
+        label.textContent = `${capitalize(describeTargets(event))}: ${describeEffect(event)}${event.kind === 'restart' ? ' in turn' : ''}`;
         label.title = event.text;
         label.style.left = `${(100 * event.from_s) / duration_s}%`;
         label.style.width = `${(100 * (Math.min(end_s, duration_s) - event.from_s)) / duration_s}%`;

@@ -24,7 +24,8 @@ pub fn tests_done(done: usize, total: usize) -> String {
 /// Says why a test fails, and against which SLO. The number of failing tests is included only if
 /// the report `has_all_tests`.
 pub fn test_facts(report: &DrillReport, result: &TestResult, has_all_tests: bool) -> Facts {
-    let assumed = "The server load is assumed, not measured. Import an access log.";
+    let assumed = "These results rest on assumed values, so no capacity was estimated. Import an \
+                   access log to measure them.";
     Facts::new()
         .rows("Cause", result.fails().then(|| summary::cause(result)))
         .row("SLO", slo_bounds(&report.slo))
