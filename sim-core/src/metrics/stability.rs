@@ -75,7 +75,7 @@ impl Verdict {
     pub(crate) const STEADY: [Self; 3] = [Self::Stable, Self::Failing, Self::Refusing];
 
     /// Returns whether the metrics are independent of the length of the run.
-    pub(crate) fn is_steady(self) -> bool {
+    pub fn is_steady(self) -> bool {
         Self::STEADY.contains(&self)
     }
 }

@@ -434,9 +434,7 @@ pub enum KeyVisitor<'a, 'w, 't> {
 
 impl KeyVisitor<'_, '_, '_> {
     /// Serializes the keys that `visit` visits and returns them with their values.
-    pub(crate) fn serialize(
-        visit: impl FnOnce(&mut KeyVisitor<'_, '_, '_>),
-    ) -> Vec<(String, Serialized)> {
+    pub fn serialize(visit: impl FnOnce(&mut KeyVisitor<'_, '_, '_>)) -> Vec<(String, Serialized)> {
         let mut pairs = Vec::new();
         visit(&mut KeyVisitor::Write(&mut pairs));
         pairs
