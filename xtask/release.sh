@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# Makes in target/dist what .github/workflows/release.yml publishes, and publishes nothing: an archive for each program in
-# target/*/release, with its manual and completions, and the folder that sim-cli/Dockerfile copies from. Wheels are in target/wheels.
+# Assembles in target/dist what .github/workflows/release.yml publishes, without publishing it: one
+# archive per binary in target/*/release, with man pages and completions, and the directory that
+# sim-cli/Dockerfile copies from. Wheels are in target/wheels.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# In the workflow other jobs have built the programs, one for each system.
+# In the workflow, other jobs have already built one binary per platform.
 if [ -z "${GITHUB_ACTIONS:-}" ]; then
     export CARGO_BUILD_TARGET
     CARGO_BUILD_TARGET=$(uname -m)-unknown-linux-musl
     if ! rustup target add "$CARGO_BUILD_TARGET"; then
         CARGO_BUILD_TARGET=$(rustc --print host-tuple)
-        echo "There is no Rust for musl here: the program needs the C library of this machine, and runs in no empty container."
+        echo "warning: the musl target is not installed, so the binary needs this machine's C library and will not run in an empty container"
     fi
     rm -rf target/wheels
     cargo xtask wheel

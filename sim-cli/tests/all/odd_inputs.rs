@@ -29,7 +29,7 @@ fn unwritable_output_streams_are_handled() {
         ("check nowhere.toml", 2),
         ("check b.toml --set nodes.count=0", 2),
         ("run nowhere.toml", 2),
-        ("sweep sweep.toml --out out", 1),
+        ("sweep sweep.toml --out out", 3),
     ] {
         let status = sandbox
             .command(arguments)
