@@ -186,8 +186,8 @@ fn more_rows_than_fit_in_memory_are_sorted() {
 /// Checks an import against the expectations of a test case, and appends its messages to
 /// `transcript` for a snapshot.
 ///
-/// `fails = true` expects an error. Every other key is a scenario key with its expected value, where
-/// `none` means that it is absent.
+/// `fails = true` expects an error. Every other key is a scenario key with its expected value,
+/// where `none` means that it is absent.
 pub fn assert_import(
     result: Result<ImportedScenario, String>,
     expected: &Table,

@@ -1,4 +1,5 @@
-//! `lbsim verify`: runs a failure test on the user's real proxy and compares it with the simulation.
+//! `lbsim verify`: runs a failure test on the user's real proxy and compares it with the
+//! simulation.
 //!
 //! The proxy runs on loopback between emulated clients and servers, once with the current
 //! configuration and once with the change that `lbsim drill` recommends.

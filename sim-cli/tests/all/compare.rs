@@ -4,9 +4,9 @@ use crate::sandbox::{SMALL, Sandbox, assert_contains};
 
 #[test]
 fn invalid_input_exits_with_code_2() {
-    let room = Sandbox::with_scenario(SMALL);
-    std::fs::create_dir(room.path("empty")).expect("made");
-    room.run_quietly("run small.toml --set policy=random --out one");
+    let sandbox = Sandbox::with_scenario(SMALL);
+    std::fs::create_dir(sandbox.path("empty")).expect("made");
+    sandbox.run_quietly("run small.toml --set policy=random --out one");
     for (arguments, message) in [
         ("small.toml --metric speed", "there is no metric `speed`"),
         ("small.toml --metric p99", "do you mean latency_ms_p99"),
@@ -21,7 +21,7 @@ fn invalid_input_exits_with_code_2() {
         ("empty", "holds no results"),
         ("none", "no such file, nor a sample"),
     ] {
-        room.assert_rejects(&format!("compare {arguments}"), message);
+        sandbox.assert_rejects(&format!("compare {arguments}"), message);
     }
 }
 
@@ -30,8 +30,8 @@ fn invalid_input_exits_with_code_2() {
 fn a_file_and_its_saved_results_give_the_same_comparison() {
     let target = "warmup = \"auto\"\nreplications_max = 3\ntarget.latency_ms_mean = \"0.001%\"";
     let scenario = SMALL.replace("warmup = \"200ms\"", target);
-    let room = Sandbox::with_scenario(&scenario);
-    let text = room.stdout("run small.toml --out out");
+    let sandbox = Sandbox::with_scenario(&scenario);
+    let text = sandbox.stdout("run small.toml --out out");
     assert_contains(
         &text,
         &[
@@ -41,13 +41,13 @@ fn a_file_and_its_saved_results_give_the_same_comparison() {
     );
     let sweep = "name = \"swept\"\nbase = \"base.toml\"\nreplications = 3\n[axes]\n\
                  policy = [\"random\", \"two_choices\"]\n\"heartbeat.interval\" = [\"50ms\", \"200ms\"]\n";
-    room.write("base.toml", SMALL);
-    room.write("sweep.toml", sweep);
-    room.sweep("swept");
+    sandbox.write("base.toml", SMALL);
+    sandbox.write("sweep.toml", sweep);
+    sandbox.sweep("swept");
     for (file, results) in [("small.toml", "out"), ("sweep.toml", "swept")] {
-        let from_results = room.stdout(&format!("compare {results}"));
+        let from_results = sandbox.stdout(&format!("compare {results}"));
         assert_eq!(
-            room.stdout(&format!("compare {file} --threads 1")),
+            sandbox.stdout(&format!("compare {file} --threads 1")),
             from_results
         );
     }

@@ -1,7 +1,7 @@
 //! Checks that every repository file that a Markdown file names exists.
 //!
 //! A link must resolve relative to its document. A path in text or code may be shortened to its
-//! last components: `engine/tick.rs` names `sim-core/src/engine/tick.rs`.
+//! last components: `engine/tiers.rs` names `sim-core/src/engine/tiers.rs`.
 
 use std::fs;
 use std::path::Path;

@@ -45,8 +45,8 @@ on = ["refused", "lost", "failed", "timed_out"]
 "#;
 
 /// Runs a command with `--json`, and returns its exit code and its document.
-fn run_json(room: &Sandbox, arguments: &str) -> (i32, Value) {
-    let (code, output, errors) = room.lbsim(&format!("{arguments} --json"));
+fn run_json(sandbox: &Sandbox, arguments: &str) -> (i32, Value) {
+    let (code, output, errors) = sandbox.lbsim(&format!("{arguments} --json"));
     let document: Value = serde_json::from_str(&output).expect(&errors);
     assert_eq!(document["schema_version"], 1);
     (code, document)
@@ -68,12 +68,12 @@ fn test_ids(document: &Value, is_included: impl Fn(&Value) -> bool) -> Vec<&str>
 /// that, recommends a change that meets the SLO, and puts an animation in the HTML report.
 #[test]
 fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
-    let room = Sandbox::with_files(&[("shop.toml", SHOP)]);
-    let (code, text, errors) = room.lbsim("drill shop.toml --verbose --html page.html");
+    let sandbox = Sandbox::with_files(&[("shop.toml", SHOP)]);
+    let (code, text, errors) = sandbox.lbsim("drill shop.toml --verbose --html page.html");
     assert_eq!(code, 1, "{text}{errors}");
     assert_snapshot!("verbose", text);
 
-    let page = room.read("page.html");
+    let page = sandbox.read("page.html");
     let (_, body) = page.split_once("<main>").expect("a body");
     let (results, animations) = body.split_once("<section hidden>").expect("an animation");
     assert_snapshot!("html", results);
@@ -82,9 +82,9 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
 
 #[test]
 fn only_the_selected_tests_and_the_baseline_run() {
-    let room = Sandbox::with_files(&[("shop.toml", SHOP)]);
+    let sandbox = Sandbox::with_files(&[("shop.toml", SHOP)]);
     let (code, drill) = run_json(
-        &room,
+        &sandbox,
         "drill shop.toml --test server-5xx --test server-hang",
     );
     // The required test fails, but it was not selected.
@@ -96,10 +96,10 @@ fn only_the_selected_tests_and_the_baseline_run() {
     assert_eq!(drill["min_servers"], Value::Null);
     assert_snapshot!("selected", screen(&drill));
 
-    let (code, drill) = run_json(&room, "drill shop.toml --test two-5xx");
+    let (code, drill) = run_json(&sandbox, "drill shop.toml --test two-5xx");
     assert_eq!((code, &drill["failed_required"]), (1, &json!(["two-5xx"])));
 
-    let (code, error) = run_json(&room, "drill shop.toml --test server-5x");
+    let (code, error) = run_json(&sandbox, "drill shop.toml --test server-5x");
     assert_eq!((code, &error["exit_code"]), (2, &json!(2)));
     assert_snapshot!("unknown_test", error["error"].as_str().expect("a message"));
 }
@@ -108,13 +108,14 @@ fn only_the_selected_tests_and_the_baseline_run() {
 /// fails. Tests that apply to only one fleet are listed.
 #[test]
 fn two_fleets_are_compared_test_by_test() {
-    let room = Sandbox::with_files(&[("shop.toml", SHOP), ("new.toml", &[SHOP, RETRIES].concat())]);
+    let sandbox =
+        Sandbox::with_files(&[("shop.toml", SHOP), ("new.toml", &[SHOP, RETRIES].concat())]);
     let blocks = |test: &Value| test["blocks"] == true;
     let better = "drill new.toml --against shop.toml";
-    let (code, comparison) = run_json(&room, better);
+    let (code, comparison) = run_json(&sandbox, better);
     assert_eq!((code, test_ids(&comparison, blocks)), (1, vec!["two-5xx"]));
     assert_snapshot!("against_required", screen(&comparison));
-    let (code, comparison) = run_json(&room, &format!("{better} --set drill.required=[]"));
+    let (code, comparison) = run_json(&sandbox, &format!("{better} --set drill.required=[]"));
     assert_eq!((code, &comparison["passed"]), (0, &json!(true)));
 
     // This fleet has two zones and 5% slower servers, which puts the p99 just above its bound.
@@ -122,18 +123,18 @@ fn two_fleets_are_compared_test_by_test() {
         .replace("{ a = 12 }", "{ b = 6, c = 6 }")
         .replace("{ a = 1 }", "{ b = 1, c = 1 }")
         + "[slo]\nlatency_ms_p99 = '<= 485'\n";
-    room.write("zones.toml", &zones);
+    sandbox.write("zones.toml", &zones);
     let slower = "drill zones.toml --set servers.0.speed=0.95 --against new.toml";
-    let (code, comparison) = run_json(&room, slower);
+    let (code, comparison) = run_json(&sandbox, slower);
     assert_eq!((code, test_ids(&comparison, blocks)[0]), (1, "baseline"));
     let only_in_one = test_ids(&comparison, |test| test["trend"] == "not_comparable");
     assert_eq!(only_in_one, ["lb-crash", "zone-down"]);
     assert_snapshot!("against_slower", screen(&comparison));
 
     // The loss of a zone is the same test after the zone is renamed.
-    room.write("renamed.toml", &zones.replace("{ b", "{ a"));
+    sandbox.write("renamed.toml", &zones.replace("{ b", "{ a"));
     let renamed = "drill renamed.toml --against zones.toml --set drill.required=[]";
-    let (_, comparison) = run_json(&room, renamed);
+    let (_, comparison) = run_json(&sandbox, renamed);
     let changed = test_ids(&comparison, |test| test["trend"] != "neutral");
     assert_eq!(changed, [""; 0]);
 }
@@ -174,9 +175,9 @@ struct RunMetrics {
 /// file.
 #[test]
 fn the_claims_of_the_summary_hold_in_independent_runs() {
-    let room = shop();
+    let sandbox = shop();
     let json = |arguments: &str| -> Value {
-        serde_json::from_str(&room.stdout(&format!("{arguments} --json"))).expect("JSON")
+        serde_json::from_str(&sandbox.stdout(&format!("{arguments} --json"))).expect("JSON")
     };
     let number = |value: &Value| {
         value
@@ -185,16 +186,16 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     };
     let drill = json("drill access.log haproxy.cfg --concurrency 4");
     assert_eq!(
-        crate::sandbox::files(&room.path("")).len(),
+        crate::sandbox::files(&sandbox.path("")).len(),
         2,
         "it leaves no file behind"
     );
     let text = screen(&drill);
     assert_snapshot!("imported", text);
     let import = |name: &str| {
-        room.write(
+        sandbox.write(
             name,
-            &room
+            &sandbox
                 .lbsim("import access.log haproxy.cfg --concurrency 4")
                 .1,
         );
@@ -203,10 +204,10 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     // `patch` finds the diff in the whole report.
     let diff = drill["recommendations"][0]["diff"].as_str();
     assert_contains(text, &[diff.expect("a diff")]);
-    room.write("report.txt", text);
+    sandbox.write("report.txt", text);
     let mut patch = Command::new("patch");
     patch.args(["-p0", "--batch", "-i", "report.txt"]);
-    let (code, output, errors) = run(patch.current_dir(room.path("")));
+    let (code, output, errors) = run(patch.current_dir(sandbox.path("")));
     assert_eq!(code, 0, "{output}{errors}");
     import("new.toml");
     let run = |file: &str, factor: f64, options: &str| {
@@ -280,7 +281,9 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     )
     .mean_ms;
     assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
-    let compared = room.lbsim("compare new.toml --by servers.0.count=6,10").1;
+    let compared = sandbox
+        .lbsim("compare new.toml --by servers.0.count=6,10")
+        .1;
     assert_contains(&compared, &[&format!("{required} of your 10 servers")]);
 }
 
@@ -313,18 +316,18 @@ esac
 
 #[test]
 fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
-    let room = Sandbox::with_files(&[("kubectl", KUBECTL), ("curl", CURL)]);
+    let sandbox = Sandbox::with_files(&[("kubectl", KUBECTL), ("curl", CURL)]);
     for program in ["kubectl", "curl"] {
-        std::fs::set_permissions(room.path(program), PermissionsExt::from_mode(0o755))
+        std::fs::set_permissions(sandbox.path(program), PermissionsExt::from_mode(0o755))
             .expect(program);
     }
     let path = format!(
         "{}:{}",
-        room.path("").display(),
+        sandbox.path("").display(),
         std::env::var("PATH").expect("a path")
     );
     let drill = |options: &str| {
-        run(room
+        run(sandbox
             .command(&format!("drill -n sales {options}"))
             .env("PATH", &path))
     };

@@ -24,14 +24,14 @@ fn a_report_matches_the_terminal_output() {
     let hostile = "# </pre></script><script>alert(1)</script><img src=x onerror=alert(1)>\n";
     let zones = SMALL.replace("count = 10", "count = { a = 5, b = 5 }");
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
-    let room = Sandbox::with_scenario(&(hostile.to_owned() + &zones));
-    let text = room.stdout("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
+    let sandbox = Sandbox::with_scenario(&(hostile.to_owned() + &zones));
+    let text = sandbox.stdout("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
     assert!(
         text.ends_with("files are in out, the report is in new/run.html\n"),
         "{text}"
     );
-    room.stdout("compare out --html again.html");
-    let [page, again] = ["new/run.html", "again.html"].map(|name| room.read(name));
+    sandbox.stdout("compare out --html again.html");
+    let [page, again] = ["new/run.html", "again.html"].map(|name| sandbox.read(name));
 
     // The report has the headline of the terminal, and the p99 with its confidence interval.
     let plain = |html: &str| {
@@ -106,13 +106,13 @@ fn a_report_matches_the_terminal_output() {
 
 #[test]
 fn a_sweep_report_has_chart_data_for_each_metric() {
-    let room = Sandbox::new(
+    let sandbox = Sandbox::new(
         "name = \"small-sweep\"\nbase = \"base.toml\"\nreplications = 3\n\
          metrics = [\"latency_ms_mean\", \"utilization\", \"herd_index\"]\n[axes]\n\
          policy = [\"two_choices\", \"random\"]\nheartbeat.interval = [\"10ms\", \"20ms\"]\n",
     );
-    room.sweep("out --html sweep.html");
-    let page = room.read("sweep.html");
+    sandbox.sweep("out --html sweep.html");
+    let page = sandbox.read("sweep.html");
     let lines = between(&page, "<script type=\"application/json\">", "</script>")[0];
     let lines: Value = serde_json::from_str(lines).expect("JSON");
     assert_eq!(lines["keys"], json!(["heartbeat.interval", "policy"]));
@@ -137,7 +137,7 @@ fn a_sweep_report_has_chart_data_for_each_metric() {
 
 #[test]
 fn an_unwritable_report_path_is_rejected_before_simulating() {
-    let room = Sandbox::with_scenario(SMALL);
+    let sandbox = Sandbox::with_scenario(SMALL);
     for (html, reason) in [
         (".", "it is a folder"),
         ("small.toml", "holds something else"),
@@ -148,11 +148,11 @@ fn an_unwritable_report_path_is_rejected_before_simulating() {
             "compare small.toml",
             "sweep small.toml --out out",
         ] {
-            room.assert_rejects(&format!("{command} --html {html}"), reason);
+            sandbox.assert_rejects(&format!("{command} --html {html}"), reason);
         }
     }
     // The request log must not overwrite the scenario either.
-    room.assert_rejects("run small.toml --log small.toml", "holds something else");
-    assert_eq!(room.read("small.toml"), SMALL);
-    assert_eq!(fs::read_dir(room.path("")).expect("a folder").count(), 1);
+    sandbox.assert_rejects("run small.toml --log small.toml", "holds something else");
+    assert_eq!(sandbox.read("small.toml"), SMALL);
+    assert_eq!(fs::read_dir(sandbox.path("")).expect("a folder").count(), 1);
 }

@@ -20,24 +20,24 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
         ("60%", "fifo"),
         ("85%", "processor_sharing"),
     ] {
-        let room = Sandbox::new("");
+        let sandbox = Sandbox::new("");
         let fleet = FLEET.replace("LOAD", load) + &format!("discipline = '{discipline}'\n");
-        room.write("fleet.toml", &fleet);
+        sandbox.write("fleet.toml", &fleet);
         let run = |arguments: &str| {
-            let out = room.stdout(arguments);
+            let out = sandbox.stdout(arguments);
             serde_json::from_str::<serde_json::Value>(&out).expect("JSON")["metrics"].clone()
         };
         let original = run("run fleet.toml --log log.csv --json");
         // At low utilization the log does not reveal the concurrency.
         let slots = if load == "30%" { "--concurrency 2" } else { "" };
-        let (code, scenario, stderr) = room.lbsim(&format!("import log.csv {slots}"));
+        let (code, scenario, stderr) = sandbox.lbsim(&format!("import log.csv {slots}"));
         assert_eq!(code, 0, "{stderr}");
         assert_eq!(
             scenario.contains("processor_sharing"),
             discipline != "fifo",
             "{scenario}"
         );
-        room.write("again.toml", &scenario);
+        sandbox.write("again.toml", &scenario);
         let servers = &settings(&scenario)["servers"][0];
         let size = ["count", "concurrency"].map(|key| servers[key].as_integer());
         assert_eq!(size, [Some(4), Some(2)], "{scenario}");
@@ -64,24 +64,24 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
 /// says. Without the utilization, the import asks for it.
 #[test]
 fn a_connection_limit_is_not_taken_as_the_concurrency() {
-    let room = Sandbox::new("");
+    let sandbox = Sandbox::new("");
     let fleet = FLEET.replace("count = 4\nconcurrency = 2", "count = 40\nconcurrency = 8");
     let fleet = fleet.replace("'100s'", "'6s'").replace("LOAD", "45%");
     let fleet = fleet.replace(
         "exponential.mean = '50ms'",
         "lognormal = { mean = '120ms', cv = 1.3 }",
     );
-    room.write("shop.toml", &fleet);
-    room.run_quietly("run shop.toml --log log.csv");
+    sandbox.write("shop.toml", &fleet);
+    sandbox.run_quietly("run shop.toml --log log.csv");
     let servers = (0..40).map(|server| format!(" server s{server} 10.0.0.{server}:80 check\n"));
     let backend = "backend b\n balance leastconn\n default-server maxconn 100\n".to_owned();
-    room.write("haproxy.cfg", &(backend + &servers.collect::<String>()));
+    sandbox.write("haproxy.cfg", &(backend + &servers.collect::<String>()));
     // Returns the concurrency, and whether it is only assumed.
     let import = |options: &str| {
-        let json = room.stdout(&format!("import log.csv haproxy.cfg --json {options}"));
+        let json = sandbox.stdout(&format!("import log.csv haproxy.cfg --json {options}"));
         let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
         let scenario = json["scenario"].as_str().expect("a text");
-        room.write("fleet.toml", scenario);
+        sandbox.write("fleet.toml", scenario);
         let mut assumptions = json["assumptions"].as_array().expect("a list").iter();
         (
             settings(scenario)["servers"][0]["concurrency"].as_integer(),
@@ -89,20 +89,20 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
         )
     };
     assert!(import("").1);
-    room.assert_rejects(
+    sandbox.assert_rejects(
         "compare fleet.toml --by servers.0.count=15,20,40",
         "--utilization",
     );
     assert_eq!(import("--utilization 45%"), (Some(8), false));
     insta::assert_snapshot!(
         "concurrency_needed",
-        room.stdout("compare fleet.toml --by servers.0.concurrency=3,5,8")
+        sandbox.stdout("compare fleet.toml --by servers.0.concurrency=3,5,8")
     );
 }
 
 #[test]
 fn files_are_not_overwritten_and_bad_lines_are_counted() {
-    let room = Sandbox::new("");
+    let sandbox = Sandbox::new("");
     let line = |second: u32, rest: &str| {
         format!(
             "192.0.2.7 - - [24/Nov/2026:10:{:02}:{:02} +0000] {rest}\n",
@@ -123,14 +123,14 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
     );
     log += &line(302, "\"GET /old HTTP/1.1\" 301 162 \"-\" \"curl\" 0.000 -");
     log += "half a li\n";
-    room.write("web.log", &log);
-    let (code, scenario, stderr) = room.lbsim("import web.log");
+    sandbox.write("web.log", &log);
+    let (code, scenario, stderr) = sandbox.lbsim("import web.log");
     assert_eq!(code, 0, "{stderr}");
     insta::assert_snapshot!("log_with_bad_lines", stderr + &scenario);
-    room.write("web.toml", &scenario);
-    room.run_quietly("run web.toml");
+    sandbox.write("web.toml", &scenario);
+    sandbox.run_quietly("run web.toml");
     // An import overwrites only files that an import wrote.
-    let (code, _, stderr) = room.lbsim("import web.log");
+    let (code, _, stderr) = sandbox.lbsim("import web.log");
     assert!(code == 0 && !stderr.contains("replacing"), "{stderr}");
     let file = |scenario: &str| {
         let (_, rest) = scenario.split_once("file = \"").expect("a file");
@@ -141,18 +141,18 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
         requests.starts_with("web-") && requests.ends_with(".requests.csv"),
         "{requests}"
     );
-    room.write(&requests, "mine\n");
-    room.assert_rejects("import web.log", &format!("`{requests}`"));
-    assert_eq!(room.read(&requests), "mine\n");
-    room.assert_rejects("import web.log --requests .", "--requests");
+    sandbox.write(&requests, "mine\n");
+    sandbox.assert_rejects("import web.log", &format!("`{requests}`"));
+    assert_eq!(sandbox.read(&requests), "mine\n");
+    sandbox.assert_rejects("import web.log --requests .", "--requests");
     // Different requests get a different file, even if the log has the same name.
-    std::fs::create_dir(room.path("eu")).expect("made");
-    room.write("eu/web.log", &(good(299) + &log));
-    let (_, scenario, _) = room.lbsim("import eu/web.log");
+    std::fs::create_dir(sandbox.path("eu")).expect("made");
+    sandbox.write("eu/web.log", &(good(299) + &log));
+    let (_, scenario, _) = sandbox.lbsim("import eu/web.log");
     assert_ne!(file(&scenario), requests);
     // A newline in a file name must not end the TOML comment that holds the name.
-    room.write("a\nseed = 77\n#.log", &log);
-    let imported = room
+    sandbox.write("a\nseed = 77\n#.log", &log);
+    let imported = sandbox
         .command("import")
         .arg("a\nseed = 77\n#.log")
         .output()
@@ -163,33 +163,33 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
         "{scenario}"
     );
     // More than 1% of bad lines is an error.
-    room.write("bad.log", &(log + &"half a li\n".repeat(9)));
-    room.assert_rejects("import bad.log", "bad.log:303: ");
-    room.assert_rejects("import base.toml", "unknown file format");
+    sandbox.write("bad.log", &(log + &"half a li\n".repeat(9)));
+    sandbox.assert_rejects("import bad.log", "bad.log:303: ");
+    sandbox.assert_rejects("import base.toml", "unknown file format");
 }
 
 /// A scenario finds its trace in whichever directory it is written. The log comes from standard
 /// input.
 #[test]
 fn scenarios_in_other_folders_find_their_requests() {
-    let room = Sandbox::new("");
+    let sandbox = Sandbox::new("");
     let lines = (0..300).map(|i| format!("{}.5,{},a\n", 1_795_514_400 + i, 5 + i % 7));
-    room.write(
+    sandbox.write(
         "a.csv",
         &("start_s,took_ms,server\n".to_owned() + &lines.collect::<String>()),
     );
-    std::fs::create_dir(room.path("other")).expect("made");
+    std::fs::create_dir(sandbox.path("other")).expect("made");
     for (file, is_relative) in [("a.toml", true), ("other/a.toml", false)] {
-        let output = std::fs::File::create(room.path(file)).expect("a file");
-        let input = std::fs::File::open(room.path("a.csv")).expect("there");
-        let status = room
+        let output = std::fs::File::create(sandbox.path(file)).expect("a file");
+        let input = std::fs::File::open(sandbox.path("a.csv")).expect("there");
+        let status = sandbox
             .command("import -")
             .stdin(input)
             .stdout(output)
             .status();
         assert!(status.expect("started").success());
-        let is_found = room.read(file).contains("file = \"standard-input-");
-        assert_eq!(is_found, is_relative, "{}", room.read(file));
-        room.run_quietly(&format!("run {file}"));
+        let is_found = sandbox.read(file).contains("file = \"standard-input-");
+        assert_eq!(is_found, is_relative, "{}", sandbox.read(file));
+        sandbox.run_quietly(&format!("run {file}"));
     }
 }

@@ -16,8 +16,8 @@ fn fleet(policy: &str, servers: &str, rate: u32) -> Sandbox {
 }
 
 /// Runs a drill on `a.toml`, and returns its JSON document. The `text` in it is verbose.
-fn run_drill(room: &Sandbox) -> serde_json::Value {
-    let output = room.stdout(&format!("drill a.toml {QUICK} --verbose --json"));
+fn run_drill(sandbox: &Sandbox) -> serde_json::Value {
+    let output = sandbox.stdout(&format!("drill a.toml {QUICK} --verbose --json"));
     serde_json::from_str(&output).expect("JSON")
 }
 
@@ -35,11 +35,11 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
         sample("s_mean", 0.7),
     ]
     .join(",");
-    let room = Sandbox::with_files(&[
+    let sandbox = Sandbox::with_files(&[
         ("fleet.yaml", &manifests),
         ("answers.json", &format!("[{samples}]")),
     ]);
-    let (_, scenario, messages) = room.lbsim("import fleet.yaml answers.json");
+    let (_, scenario, messages) = sandbox.lbsim("import fleet.yaml answers.json");
     let words = "preStop terminationGracePeriodSeconds livenessProbe.timeoutSeconds readinessProbe.periodSeconds \
                  initialDelaySeconds scaleUp.pods scaleUp.every stabilizationWindowSeconds scaleDown maxReplicas minReplicas \
                  proxy-read-timeout limit-rpm";
@@ -52,8 +52,8 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
             "simulated: `container:sql-proxy` (line 82)\n",
         ],
     );
-    room.write("a.toml", &scenario);
-    let drill = run_drill(&room);
+    sandbox.write("a.toml", &scenario);
+    let drill = run_drill(&sandbox);
     let recommendations = drill["recommendations"].to_string();
     assert_contains(&recommendations, &["minReplicas: 16"]);
     // The causes must name the liveness probe and the slow autoscaler.
@@ -78,12 +78,12 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
 #[test]
 fn a_fleet_with_enough_capacity_can_crash_in_waves() {
     let servers = "count = 6, concurrency = 8, service_time.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
-    let room = fleet("kubernetes = {}", servers, 100);
+    let sandbox = fleet("kubernetes = {}", servers, 100);
     assert_contains(
-        &room.stdout(&format!("run a.toml {QUICK}")),
+        &sandbox.stdout(&format!("run a.toml {QUICK}")),
         &["crashes in waves"],
     );
-    let text = room.stdout(&format!("run a.toml {QUICK} --set policy=nginx_least_conn"));
+    let text = sandbox.stdout(&format!("run a.toml {QUICK} --set policy=nginx_least_conn"));
     assert_contains(&text, &["answers 100 %"]);
 }
 
@@ -104,16 +104,17 @@ fn an_unhealthy_fleet_fails_the_baseline_test() {
 
 #[test]
 fn diagnoses_name_connection_limits_and_request_kinds() {
-    let room = fleet(
+    let sandbox = fleet(
         "haproxy = {}",
         "count = 6, concurrency = 8, service_time.exponential.mean = '200ms'",
         100,
     );
     let run = |keys: &str| {
-        room.lbsim(&format!(
-            "run a.toml {QUICK} --set duration=30s --set {keys}"
-        ))
-        .1
+        sandbox
+            .lbsim(&format!(
+                "run a.toml {QUICK} --set duration=30s --set {keys}"
+            ))
+            .1
     };
     assert_contains(
         &run("max_connections=20"),
@@ -147,9 +148,9 @@ fn responses_that_end_together_make_requests_pile_up_at_one_engine() {
         workload = { arrivals.closed_loop = { clients = 512, think.constant.mean = '10ms' }, tokens = { prompt = 2000, output = 6000 } }
         [[servers]]\ncount = 8\nconcurrency = 64\nbacklog = 'unbounded'\ncache.size = 400_000
         tokens = { prefill = '20000/s', step = '15ms', context = '20us' }";
-    let room = Sandbox::with_files(&[("a.toml", text)]);
-    room.stdout("run a.toml --out out");
-    let series = std::fs::read_to_string(room.path("out/server_series.csv")).expect("a file");
+    let sandbox = Sandbox::with_files(&[("a.toml", text)]);
+    sandbox.stdout("run a.toml --out out");
+    let series = std::fs::read_to_string(sandbox.path("out/server_series.csv")).expect("a file");
     let mut rows = series.lines().map(|row| row.split(','));
     let column = rows
         .next()

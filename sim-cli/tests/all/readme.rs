@@ -29,15 +29,15 @@ enum Step<'p> {
 
 /// Returns the Markdown files in `directory` and its subdirectories.
 fn pages(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for path in files(directory) {
         if path.is_dir() {
-            found.extend(pages(&path));
+            paths.extend(pages(&path));
         } else if path.extension() == Some("md".as_ref()) {
-            found.push(path);
+            paths.push(path);
         }
     }
-    found
+    paths
 }
 
 /// Returns the arguments of an `lbsim` command line, without its comment and redirection.

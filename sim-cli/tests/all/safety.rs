@@ -15,8 +15,8 @@ fn haproxy(directives: &str) -> String {
     format!("backend app\n  balance leastconn\n{directives}\n{servers}")
 }
 
-fn drill_json(room: &Sandbox, arguments: &str) -> Value {
-    serde_json::from_str(&room.stdout(&format!("drill {arguments} --json"))).expect("JSON")
+fn drill_json(sandbox: &Sandbox, arguments: &str) -> Value {
+    serde_json::from_str(&sandbox.stdout(&format!("drill {arguments} --json"))).expect("JSON")
 }
 
 #[test]
@@ -48,15 +48,15 @@ fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
 /// The scenario carries the protocol, so the drill does not need the configuration file.
 #[test]
 fn an_imported_tcp_backend_gets_no_http_directive() {
-    let room = Sandbox::with_files(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
-    room.write(
+    let sandbox = Sandbox::with_files(&[("haproxy.cfg", &haproxy("  mode tcp"))]);
+    sandbox.write(
         "fleet.toml",
-        &room
+        &sandbox
             .lbsim("import haproxy.cfg --rate 40/s --concurrency 4")
             .1,
     );
     let drill = drill_json(
-        &room,
+        &sandbox,
         "fleet.toml --set network.node_server.constant.mean=10ms",
     );
     let changes = drill["recommendations"].to_string();
@@ -106,10 +106,10 @@ fn against_names_changed_lines_without_their_values() {
         ),
     ] {
         let [old, new] = ["CANARYold", "CANARYnew"].map(|secret| text.replace("CANARY", secret));
-        let room = Sandbox::with_files(&[("old", &old), ("new", &new)]);
+        let sandbox = Sandbox::with_files(&[("old", &old), ("new", &new)]);
         let arguments = "drill new --against old --rate 20/s --concurrency 4 --verbose";
         for format in ["", "--json"] {
-            let (code, output, errors) = room.lbsim(&format!("{arguments} {format}"));
+            let (code, output, errors) = sandbox.lbsim(&format!("{arguments} {format}"));
             assert_eq!(code, 0, "{errors}");
             assert!(!(errors + &output).contains("CANARY"), "{output}");
             if format == "--json" {

@@ -16,7 +16,7 @@ use crate::sandbox::{SMALL, Sandbox, assert_contains, run};
 
 /// A running `lbsim ui` in its own temporary directory. Dropping it kills the process.
 struct Ui {
-    room: Sandbox,
+    sandbox: Sandbox,
     process: Child,
     port: u16,
     token: String,
@@ -34,12 +34,12 @@ impl Drop for Ui {
 impl Ui {
     fn new(scenario: &str) -> Self {
         let trace = "t_us\n0\n5\n600\n";
-        let room = Sandbox::with_files(&[
+        let sandbox = Sandbox::with_files(&[
             ("own.toml", scenario),
             ("own.csv", trace),
             ("other.csv", trace),
         ]);
-        let mut process = room.command("ui own.toml --no-open");
+        let mut process = sandbox.command("ui own.toml --no-open");
         let mut process = process.stdout(Stdio::piped()).spawn().expect("started");
         let mut address = String::new();
         let stdout = process.stdout.take().expect("a pipe");
@@ -53,7 +53,7 @@ impl Ui {
         let (port, token) = address.split_once("/#").expect("a token");
         let (port, token) = (port.parse().expect("a port"), token.to_owned());
         Self {
-            room,
+            sandbox,
             process,
             port,
             token,
@@ -234,25 +234,25 @@ fn other_local_users_cannot_get_the_token_or_block_the_server() {
     drop(silent);
     let browser =
         "#!/bin/sh\n{ echo \"$1\"; stat -c %a \"$1\"; cat \"$1\"; } > new; mv new opened\n";
-    ui.room.write("xdg-open", browser);
-    let path = ui.room.path("");
+    ui.sandbox.write("xdg-open", browser);
+    let path = ui.sandbox.path("");
     run(Command::new("chmod").arg("+x").arg(path.join("xdg-open")));
     let path = format!("{}:{}", path.display(), env::var("PATH").expect("a path"));
     let mut server = ui
-        .room
+        .sandbox
         .command("ui")
         .env("PATH", path)
         .stdout(Stdio::null())
         .spawn()
         .expect("started");
-    let opened = ui.room.path("opened");
+    let opened = ui.sandbox.path("opened");
     let has_opened = (0..500).any(|_| {
         thread::sleep(Duration::from_millis(20));
         opened.exists()
     });
     server.kill().and_then(|()| server.wait()).expect("ended");
     assert!(has_opened, "no browser was started");
-    let opened = ui.room.read("opened");
+    let opened = ui.sandbox.read("opened");
     let (argument, page) = opened.split_once('\n').expect("two lines");
     assert!(!argument.contains("127.0.0.1"), "{argument}");
     assert_contains(page, &["600\n", "url=http://127.0.0.1:"]);
@@ -381,14 +381,14 @@ fn an_animation_ends_with_the_metrics_of_lbsim_run() {
     );
 
     let toml = header["scenario"].as_str().expect("a text");
-    ui.room.write("saved.toml", toml);
+    ui.sandbox.write("saved.toml", toml);
     for (side, policy) in ["random", "haproxy_leastconn"].iter().enumerate() {
         let arguments = format!("run saved.toml --json --replications 1 --set policy={policy}");
-        let run: Value = serde_json::from_str(&ui.room.stdout(&arguments)).expect("JSON");
+        let run: Value = serde_json::from_str(&ui.sandbox.stdout(&arguments)).expect("JSON");
         assert_eq!(last["sides"][side]["metrics"], run["metrics"], "{policy}");
         assert_eq!(last["sides"][side]["verdict"], run["verdict"], "{policy}");
     }
-    let run = ui.room.stdout("run saved.toml --json");
+    let run = ui.sandbox.stdout("run saved.toml --json");
     let run: Value = serde_json::from_str(&run).expect("JSON");
     let (status, shown) = ui.ask("POST /run", &scenario_body(toml));
     assert_eq!(status, 200);

@@ -404,7 +404,8 @@ fn the_tour_leads_to_a_drill_of_a_new_fleet() {
     // The slow servers of the database, and their slowdown.
     wait_for_sentence(&mut page, &["0", "3", "100"]);
 
-    // An error is shown at the field that causes it. Here the traffic is too low for the utilization.
+    // An error is shown at the field that causes it. Here the traffic is too low for the
+    // utilization.
     page.run(
         "$('#open-create').click();
         window.submitFleet = values => {

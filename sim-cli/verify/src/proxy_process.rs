@@ -65,7 +65,7 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
         programs,
         trials,
         stop,
-        on_progress: told,
+        on_progress,
     } = experiment;
     raise_descriptor_limit();
     let temp_dir = tempfile::Builder::new().prefix("lbsim-verify-").tempdir();
@@ -117,7 +117,7 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
             && !testbeds.iter().all(ScopedJoinHandle::is_finished)
         {
             is_ready.store(now.elapsed() >= SETTLE_TIME, Relaxed);
-            told((now.elapsed().as_secs_f64() / duration_s).min(1.0));
+            on_progress((now.elapsed().as_secs_f64() / duration_s).min(1.0));
             sleep(POLL_INTERVAL);
         }
         is_over.store(true, Relaxed);

@@ -1,5 +1,5 @@
-//! The `[[assumptions]]` tables: values that are assumed rather than known. `lbsim import` writes them
-//! when its input leaves a setting open.
+//! The `[[assumptions]]` tables: values that are assumed rather than known. `lbsim import` writes
+//! them when its input leaves a setting open.
 
 use std::fmt;
 

@@ -11,8 +11,8 @@ settings! {
     /// Calls to a dependency. A request makes them after its own work. It keeps its slot until they
     /// return, but uses no CPU in the meantime.
     pub struct CallsConfig {
-        /// The dependency, a `[dependency.NAME]`, that each request calls after its own work. `calls =
-        /// "NAME"` is short for this key.
+        /// The dependency, a `[dependency.NAME]`, that each request calls after its own work.
+        /// `calls = "NAME"` is short for this key.
         "to" => to: String = "database".to_owned(),
             NonEmptyText("the name of a [dependency.NAME]"), "required";
         /// Mean number of sequential calls per request. With 0.3, 30% of requests make one call.

@@ -8,8 +8,8 @@ use crate::util::time::Nanos;
 pub struct AttemptResult {
     /// When the attempt ended at the node.
     pub at_ns: Nanos,
-    /// When the attempt was sent. It is 0 unless the policy declares in [`crate::policy::Requirements`]
-    /// that it needs response times.
+    /// When the attempt was sent. It is 0 unless the policy declares in
+    /// [`crate::policy::Requirements`] that it needs response times.
     pub sent_ns: Nanos,
     /// How the attempt ended. `None` if the node stopped waiting for the response, because the
     /// request timed out or another attempt succeeded first.

@@ -116,6 +116,7 @@ struct Round {
     /// Total weight of the eligible servers.
     total: f64,
     step: f64,
+    /// The number of queue entries created so far, which is also the number of the newest.
     entries: u64,
     /// Servers that have further turns in this round, ordered by the step at which they are due.
     due: Queue,
@@ -137,6 +138,7 @@ impl Round {
             self.entries += 1;
             position.entry = self.entries;
             self.total += weight;
+            // Inverting the bits of a positive float reverses its order, so the heaviest is first.
             self.unserved
                 .push(Reverse((!weight.to_bits(), self.entries, server)));
         } else {

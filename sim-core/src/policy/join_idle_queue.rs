@@ -45,7 +45,7 @@ impl Parameters for JoinIdleQueueConfig {
 struct JoinIdleQueue {
     /// Idle servers in the order of their signals.
     idle: LruMap<()>,
-    /// For each server, the lowest sequence number that is not outdated.
+    /// For each server, the lowest sequence number that a new signal may have.
     next_numbers: Vec<u32>,
     config: JoinIdleQueueConfig,
 }

@@ -57,6 +57,7 @@ struct LeastConnections {
     ranking: Ranking,
     /// The sequence number of each server's last request or response.
     changed: Vec<u64>,
+    /// The last sequence number that was assigned.
     changes: u64,
     /// Whether any server was in slow start at the last selection.
     had_slow_starts: bool,
@@ -72,6 +73,7 @@ impl LeastConnections {
 impl Policy for LeastConnections {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let has_slow_starts = candidates.has_slow_starts();
+        // Keys change with time during slow start, so reset the tracker to recompute them all.
         if std::mem::replace(&mut self.had_slow_starts, has_slow_starts) || has_slow_starts {
             self.ranking.tracker = ChangeTracker::default();
         }

@@ -222,13 +222,13 @@ impl Preset {
 
 impl System {
     fn new(name: &'static str, mut settings: Vec<PresetSetting>) -> Self {
-        let [title, version, usual] =
+        let [title, version, typical_description] =
             ["title", "version", "usual"].map(|key| take(&mut settings, key));
         Self {
             name,
             title,
             version,
-            typical_description: usual,
+            typical_description,
             settings,
             typical_settings: Vec::new(),
             plain_settings: Vec::new(),

@@ -1,7 +1,7 @@
 //! Draws an eligible server in proportion to its configured weight.
 //!
 //! Cost: O(1) while most servers are eligible. Source: the weighted random policy of many proxies,
-//! such as Envoy's `random` and AWS's `weighted_random`.
+//! such as AWS's `weighted_random`.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ struct WeightedRandom {
 }
 
 impl Policy for WeightedRandom {
-    /// Tries a few draws from all servers, then scans. Both methods follow the weights of the
-    /// eligible servers.
+    /// Draws from all servers a few times, and scans the eligible ones if no draw was eligible.
+    /// Either way, an eligible server is selected in proportion to its weight.
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         for _ in 0..MAX_RANDOM_DRAWS {
             let server = self.draw.draw(candidates, stream)?;

@@ -30,9 +30,9 @@ settings! {
         /// by utilization, from the servers' load reports.
         "weights" => are_reported: bool = false,
             Words(&[("configured", false), ("reported", true)]);
-        /// How servers send load reports if `weights = "reported"`. `responses`: with each response.
-        /// `heartbeats`: with each heartbeat, which also covers servers without traffic but is less
-        /// fresh.
+        /// How servers send load reports if `weights = "reported"`. `responses`: with each
+        /// response. `heartbeats`: with each heartbeat, which also covers servers without traffic
+        /// but is less fresh.
         "load_reports" => with_heartbeats: bool = false,
             Words(&[("responses", false), ("heartbeats", true)]);
         /// Time after a server's first load report before its reported weight is used. Until then,

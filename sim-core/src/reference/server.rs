@@ -79,8 +79,9 @@ pub(crate) struct Server<'a> {
     heartbeat_stream: SimRng,
     /// Exact due time of the next heartbeat, and the quantum in which it is sent.
     heartbeat_due: (Nanos, u64),
-    /// Quantum of the newest heartbeat.
+    /// The quantum in which the newest heartbeat was sent.
     pub(crate) reported: u32,
+    /// The faults that distort this server's heartbeats.
     pub(crate) misreport: HeartbeatFaults,
 }
 
@@ -177,6 +178,7 @@ impl<'a> Server<'a> {
     pub(crate) fn check(&mut self, check: Check, events: &mut Events) {
         let checks = self.setup.health.health_checks.as_ref();
         let are_requests = checks.is_some_and(HealthChecks::are_requests);
+        // A server that hangs still accepts connections.
         let is_accepted = self.down == Some(CrashMode::Hang) && !self.is_absent;
         if is_accepted && checks.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(check, Status::Ok, events);

@@ -242,7 +242,7 @@ pub struct Count {
     unit: &'static str,
 }
 
-/// Returns the value type for integers in `range`, whose bounds must be inclusive or open.
+/// Returns the value type for integers in `range`, which must not have an exclusive bound.
 pub fn count(range: impl RangeBounds<u64>) -> Count {
     let min = if let Bound::Included(&min) = range.start_bound() {
         min

@@ -23,8 +23,9 @@ pub struct TimeGrid {
 impl TimeGrid {
     /// Creates the grid. `tick_ns` must be from 1 to 2^29, and `quantum_ns` a multiple of it.
     pub(crate) fn new(tick_ns: Nanos, quantum_ns: Nanos) -> Self {
-        // With W = tick_ns and e = magic * W - 2^64 in (0, W], floor(t * magic / 2^64) = floor(t / W) as long as
-        // t * e < 2^64, that is for every t below 2^64 / W.
+        // With W = tick_ns and e = magic * W - 2^64 in (0, W],
+        // floor(t * magic / 2^64) = floor(t / W) as long as t * e < 2^64, that is for every t below
+        // 2^64 / W.
         let magic = (u64::MAX / tick_ns).saturating_add(1);
         // A tick is at most 2^29 ns, which leaves the three lowest bits free for flags.
         let offset_bits = (Nanos::BITS - (tick_ns - 1).leading_zeros()).clamp(1, 29);

@@ -15,8 +15,8 @@ use super::slo::Slo;
 use super::suite::Suite;
 use super::target::DrillTarget;
 
-/// If the error rates differ by more than this, the latency is ignored. It only covers the requests
-/// that got a response.
+/// If the error rates differ by more than this, latency is ignored, because it covers only the
+/// requests that got a response.
 const DECISIVE_ERROR_RATE_DIFFERENCE: f64 = 0.1;
 
 /// The comparison of an old and a new fleet.
@@ -117,8 +117,8 @@ struct TestPair {
     new: Option<FailureTest>,
 }
 
-/// Runs the tests of both fleets on both, as far as they apply, with the current configuration of
-/// each.
+/// Compares two fleets with their current configurations. Each test of either fleet runs on every
+/// fleet that it applies to.
 pub fn check_regressions(
     old: &DrillTarget<'_>,
     new: &DrillTarget<'_>,

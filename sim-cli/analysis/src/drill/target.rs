@@ -72,7 +72,8 @@ impl<'a> DrillTarget<'a> {
         }
     }
 
-    /// Returns whether the scenario lists `test` under `drill.required`, the tests that have to pass.
+    /// Returns whether the scenario lists `test` under `drill.required`, the tests that have to
+    /// pass.
     pub fn requires(&self, test: &FailureTest) -> bool {
         self.builder.base.drill.required.contains(&test.id)
     }

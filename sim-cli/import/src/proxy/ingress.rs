@@ -5,8 +5,8 @@ use super::kubernetes;
 use super::yaml::Node;
 use super::{Directive, Upstream, strip_directive};
 
-/// The known controllers: a word in the class name, the annotation prefix, and the system name. An
-/// annotation without its prefix is a directive.
+/// The known controllers: a word in the class name, the annotation prefix, and the system name.
+/// Removing the prefix from an annotation gives the name of its directive.
 const CONTROLLERS: [(&str, &str, &str); 4] = [
     ("nginx", "nginx.ingress.kubernetes.io/", "nginx"),
     ("alb", "alb.ingress.kubernetes.io/", "aws_alb"),
@@ -15,7 +15,8 @@ const CONTROLLERS: [(&str, &str, &str); 4] = [
 ];
 
 /// Returns the system name, the annotation prefix and the directives of an Ingress's controller.
-/// Returns `None` if `object` is not an Ingress or its controller is unknown.
+/// `others` is searched for the controller's ConfigMap. Returns `None` if `object` is not an
+/// Ingress or its controller is unknown.
 fn rules(
     object: Node<'_>,
     others: &[Node<'_>],

@@ -54,7 +54,7 @@ pub struct ServerEntry {
 /// cluster, or the pods of a Kubernetes workload.
 #[derive(Clone, Debug, Default)]
 pub struct Upstream {
-    /// The name of the load balancer in `lbsim list systems`.
+    /// The kind of load balancer, such as `haproxy`, as `lbsim list systems` names it.
     pub system: &'static str,
     /// The configuration's term for an upstream, such as `backend` or `Deployment`.
     pub kind: String,
@@ -122,7 +122,7 @@ const PARSERS: [Parser; 6] = [
 ];
 
 /// Parses the upstreams of a configuration. Returns `None` if `text` is in no known format. An
-/// error has the line number and the fix.
+/// error includes the line number and a suggested fix.
 pub fn read(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
     let text = text.trim_start_matches('\u{feff}');
     PARSERS.iter().find_map(|parse| parse(text))

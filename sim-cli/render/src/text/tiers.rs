@@ -19,7 +19,8 @@ const TABLE_METRICS: [MetricId; 3] = [
     MetricId::Utilization,
 ];
 
-/// Describes the expected load on each dependency, and warns of connection pools that are too large.
+/// Describes the expected load on each dependency, and warns of connection pools that are too
+/// large.
 pub(super) fn describe_loads(front: &Scenario) -> Vec<String> {
     let mut lines = Vec::new();
     for load in DependencyLoad::all(front) {

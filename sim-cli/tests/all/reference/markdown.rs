@@ -1,4 +1,5 @@
-//! Writes Markdown blocks. Each block starts with an empty line, so that blocks can be concatenated.
+//! Writes Markdown blocks. Each block starts with an empty line, so that blocks can be
+//! concatenated.
 
 /// Formats a heading of the given level.
 pub fn heading(level: usize, text: &str) -> String {

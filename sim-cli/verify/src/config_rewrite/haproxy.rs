@@ -35,7 +35,7 @@ pub fn rewrite(
     let mut copied = RewrittenConfig::default();
     copied.add(0, &format!("listen fleet\n  bind {}", places.balancer));
     let raw: Vec<&str> = file.text.lines().collect();
-    // Global settings belong to the user's process, not to this one.
+    // Skip the `global` section, which configures the process and not the backend.
     let directives = file
         .upstream
         .directives
@@ -103,8 +103,8 @@ pub fn rewrite(
     Ok(copied)
 }
 
-/// Returns the words after a server's address, or those of `default-server` if it has none. The
-/// parser made one directive per word, with that word in second place.
+/// Returns the option words of a server's line, or those of `default-server` if the line has none.
+/// The parser stores each word as the second word of a separate directive.
 fn server_words(server: &ServerEntry) -> Vec<&str> {
     let line = server.directives.last().map(|directive| directive.line);
     server

@@ -3,7 +3,8 @@
 //! For each request the node (one load balancer) compares a few available servers: two drawn in
 //! proportion to their estimated throughput, and two that have just responded quickly. A server
 //! that is predicted to have a free slot beats one that is not. Otherwise the lower cost wins: see
-//! [`Adaptive::score`]. `docs/explanation/adaptive.md` explains each rule and measures what it contributes.
+//! [`Adaptive::score`]. `docs/explanation/adaptive.md` explains each rule and measures what it
+//! contributes.
 //!
 //! A selection takes O(1) expected time, and heartbeats cost nothing because the policy does not
 //! implement [`Policy::on_heartbeat`]. It reads a server's newest heartbeat from the view when it

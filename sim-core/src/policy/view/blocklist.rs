@@ -1,8 +1,9 @@
 //! Tracks servers that must not be used, however recent their heartbeats are.
 //!
-//! A selection tests availability with one comparison: `sent_quantum >= oldest_live`. A *blocked*
-//! server has the sentinel [`BLOCKED`] in that field, which is below every `oldest_live`. A side
-//! table holds the true send time and the reasons for these few servers.
+//! A selection tests availability with one comparison: `sent_quantum >= oldest_live`, where
+//! `oldest_live` is the earliest send time that has not timed out. A *blocked* server has the
+//! sentinel [`BLOCKED`] as its `sent_quantum`, which is below every `oldest_live`. A side table
+//! holds the true send time and the reasons for these few servers.
 //!
 //! Invariants:
 //!
@@ -141,8 +142,9 @@ impl View {
         self.states.len() as u32 - self.blocklist.unknown
     }
 
-    /// Returns the number of known servers that have no lasting reason to be blocked. Servers whose
-    /// heartbeats have timed out are included. O(blocked servers).
+    /// Returns the number of known servers that have no reason to be blocked other than
+    /// [`BlockReasons::TRIED`]. Servers whose heartbeats have timed out are included. O(blocked
+    /// servers).
     pub(crate) fn healthy_count(&self) -> u32 {
         let lasting = BlockReasons(u8::MAX).without(BlockReasons::TRIED);
         self.known_count()

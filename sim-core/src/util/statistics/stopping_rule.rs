@@ -4,7 +4,7 @@
 //! a maximum is reached. The rule is applied to the first `n` replications, for each `n` in
 //! [`checkpoints`]. The final count therefore does not depend on the order in which runs finish.
 //!
-//! Stopping as soon as an interval looks narrow is slightly too early on average. The stated
+//! The rule tends to stop slightly early, because an interval can be narrow by chance. The stated
 //! confidence holds only in the limit of narrow targets (Chow and Robbins 1965). In a test with an
 //! M/M/1 queue, with 5 initial replications and 11 on average, the 95% interval of the mean latency
 //! contained the true value in 91% of 200 experiments (`sim-core/src/tests/coverage.rs`). More

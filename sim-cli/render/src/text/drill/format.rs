@@ -73,7 +73,8 @@ pub fn slo_bounds(slo: &Slo) -> String {
     bounds.join(", ")
 }
 
-/// Lists the bounds of an SLO. If the user has not set them, a second line says where they are from.
+/// Lists the bounds of an SLO. If the user has not set them, a second line says where they are
+/// from.
 pub fn slo_with_source(slo: &Slo) -> String {
     let bounds = slo_bounds(slo);
     let latency = match slo.source {

@@ -237,7 +237,8 @@ fn min_servers(report: &DrillReport) -> Option<String> {
 }
 
 /// Describes a sizing result without a capital letter or a final period: `you need 10 servers to
-/// keep passing these tests if traffic grows by 20%`. Returns `None` for the reasons that need no sentence.
+/// keep passing these tests if traffic grows by 20%`. Returns `None` for the reasons that need no
+/// sentence.
 pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
     match sizing {
         Ok(min_servers) => Some(min_servers_clause(min_servers)),
