@@ -37,8 +37,8 @@ pub(crate) struct Autoscaler {
     /// The cumulative busy time of each server at the last two decisions, oldest first. `None`
     /// means that the server was down.
     busy_ns: [Vec<Option<Nanos>>; 2],
-    /// The recent results of [`desired_servers`], each preceded by its time. They form the
-    /// stabilization window.
+    /// The recent results of [`desired_servers`], as `(time, servers)`. They form the stabilization
+    /// window.
     recommendations: VecDeque<(u64, u32)>,
     /// The changes that are still to come, by time and server.
     scheduled: BTreeMap<(u64, u32), ServerChange>,
@@ -166,11 +166,11 @@ impl Autoscaler {
         let down_after = self.ticks.quantum_from(down_after_ns);
         self.recommendations
             .retain(|&(at, _)| at + up_after.max(down_after) >= quantum);
-        let within = |time: u64| {
+        let within = |window: u64| {
             let recent = self
                 .recommendations
                 .iter()
-                .filter(move |&&(at, _)| at + time >= quantum);
+                .filter(move |&&(at, _)| at + window >= quantum);
             recent.map(|&(_, desired)| desired)
         };
         // Scaling down follows the highest recent recommendation, and scaling up the lowest.

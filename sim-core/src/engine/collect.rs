@@ -97,27 +97,29 @@ fn first_suspicions(setup: &RunParams, nodes: &[NodeResult]) -> Vec<Nanos> {
 pub(crate) fn assemble(
     setup: &RunParams,
     recorders: Recorders,
-    meters: &ServiceTotals,
+    totals: &ServiceTotals,
     in_transit: u64,
 ) -> RunResult {
     let mut result = RunResult {
         replication: setup.replication,
-        wait_sum_ns: meters.wait_sum_ns,
-        service_sum_ns: meters.service_sum_ns,
-        served: meters.served,
-        waited: meters.waited,
+        wait_sum_ns: totals.wait_sum_ns,
+        service_sum_ns: totals.service_sum_ns,
+        served: totals.served,
+        waited: totals.waited,
         consistency: recorders.consistency.finish(),
         membership: recorders.agreement.finish(),
         ..recorders.result
     };
-    let offered_ns = available_slots::available_slot_ns(setup)
+    let available_ns = available_slots::available_slot_ns(setup)
         .into_iter()
         .zip(&*setup.capacities);
-    for (server, (offered_ns, &slots)) in result.servers.iter_mut().zip(offered_ns) {
-        let broken_ns = u128::from(server.overload_downtime_ns) * u128::from(slots);
-        // Busy time can exceed the offered time, because servers that leave, drain or lose slots
+    for (server, (available_ns, &slots)) in result.servers.iter_mut().zip(available_ns) {
+        let downtime_slot_ns = u128::from(server.overload_downtime_ns) * u128::from(slots);
+        // Busy time can exceed the available time, because servers that leave, drain or lose slots
         // still finish their requests.
-        server.slot_ns = offered_ns.saturating_sub(broken_ns).max(server.busy_ns);
+        server.slot_ns = available_ns
+            .saturating_sub(downtime_slot_ns)
+            .max(server.busy_ns);
     }
     for node in &result.nodes {
         result.total.add(&node.total);
@@ -167,7 +169,7 @@ pub(super) fn requests_in_transit<'a>(
         requests.extend(
             event_loop
                 .iter()
-                .flat_map(|events| &events.sent)
+                .flat_map(|event_loop| &event_loop.sent)
                 .map(|(_, sent)| node_and_arrival(sent)),
         );
         requests.sort_unstable();
@@ -186,7 +188,7 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
     let setup: RunParams = take(world);
     let clock: Clock = take(world);
     let links: Links = take(world);
-    let mut truth: ActualState = take(world);
+    let mut actual: ActualState = take(world);
     let Workers(mut workers) = take(world);
     let mut recorders: Recorders = take(world);
     let event_loop = world.remove_resource::<EventLoop>();
@@ -194,7 +196,7 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
     result.end_ns = clock.now_ns();
     let mut in_transit = event_loop
         .as_ref()
-        .map_or(0, |events| events.sent.len() as u64);
+        .map_or(0, |event_loop| event_loop.sent.len() as u64);
     let mut connections = vec![
         0;
         if setup.subset.is_some() {
@@ -204,10 +206,10 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
         }
     ];
     let quantum = result.end_ns / setup.ticks.quantum_ns;
-    truth.advance(&setup, quantum);
-    let now = ControlStep {
+    actual.advance(&setup, quantum);
+    let step = ControlStep {
         setup: &setup,
-        actual: &truth,
+        actual: &actual,
         links: &links,
         quantum,
     };
@@ -238,14 +240,14 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
         if health.is_running {
             view.count_subset_members(&mut connections);
         }
-        let detection = health.finish(&now, view);
+        let detection = health.finish(&step, view);
         add_node(&setup, result, counters.clone(), detection, open_since_ns);
     }
-    let mut meters = ServiceTotals::default();
+    let mut totals = ServiceTotals::default();
     for mut shard in world.query::<&mut Servers>().iter_mut(world) {
         result.cut_off += shard.lost_to_partition;
         result.servers.extend(shard.results(&setup, result.end_ns));
-        meters.add(&shard.totals.until(quantum));
+        totals.add(&shard.totals.until(quantum));
     }
     for (server, nodes) in result.servers.iter_mut().zip(connections) {
         server.connections = nodes;
@@ -256,5 +258,5 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
         worker.kinds.add_to(result);
         worker.tokens.add_to(result);
     }
-    assemble(&setup, recorders, &meters, in_transit)
+    assemble(&setup, recorders, &totals, in_transit)
 }

@@ -43,7 +43,7 @@ pub(crate) struct NodeBundle {
     /// The last known state of each server. It is as stale as the heartbeats that built it.
     pub(crate) view: View,
     /// The policy and its data structure, such as the min-heap of `lowest_latency`.
-    pub(crate) index: PolicyState,
+    pub(crate) policy_state: PolicyState,
     /// The source of the requests that arrive at this node.
     pub(crate) traffic: Traffic,
     /// Open requests with their attempts and timers, and requests that wait for a server.

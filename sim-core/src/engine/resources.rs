@@ -2,7 +2,7 @@
 //!
 //! | Resource         | Contents                                        | Written by             |
 //! |------------------|-------------------------------------------------|------------------------|
-//! | [`RunParams`]        | parameters of the run and the fault schedule    | autoscalers only       |
+//! | [`RunParams`]    | parameters of the run and the fault schedule    | autoscalers only       |
 //! | [`Clock`]        | the current tick                                | `advance_clock`        |
 //! | [`NextDue`]      | when each schedule must run again               | nearly every system    |
 //! | [`Parallelism`]  | how many tasks a system splits into             | `selection`            |

@@ -126,7 +126,7 @@ fn node(scenario: &Scenario, setup: &RunParams, statuses: &NodeStatuses, id: Nod
     health.select_subset(setup, 0, &mut view);
     NodeBundle {
         view,
-        index: PolicyState::new(setup, id, &mut streams.policy),
+        policy_state: PolicyState::new(setup, id, &mut streams.policy),
         traffic,
         in_flight: InFlight::new(setup),
         health,

@@ -20,7 +20,7 @@ use crate::config::Scenario;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::node::traffic::Arrival;
-use crate::server::event::calls::Call;
+use crate::server::event::calls::{Call, CallerId};
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
@@ -80,10 +80,10 @@ impl Tiers {
             // The earliest tier may run until a lower-numbered tier can call it, which takes no
             // time, or a higher-numbered tier can respond, which takes one hop.
             let (mut earliest, mut now_ns, mut until_ns) = (0, Nanos::MAX, Nanos::MAX);
-            for (number, tier) in tiers.iter().enumerate() {
+            for (tier_index, tier) in tiers.iter().enumerate() {
                 let next_ns = tier.event_loop.next_ns;
                 if next_ns < now_ns {
-                    (earliest, until_ns, now_ns) = (number, now_ns, next_ns);
+                    (earliest, until_ns, now_ns) = (tier_index, now_ns, next_ns);
                 } else {
                     until_ns = until_ns.min(next_ns.saturating_add(self.hop_ns));
                 }
@@ -99,31 +99,31 @@ impl Tiers {
     /// Runs tick 0 of every tier on the first call.
     fn start(&mut self, tiers: &mut [impl Tier]) {
         if !std::mem::replace(&mut self.has_started, true) {
-            for number in 0..tiers.len() {
-                tiers[number].run_tick();
-                self.forward_messages(number, tiers);
+            for tier_index in 0..tiers.len() {
+                tiers[tier_index].run_tick();
+                self.forward_messages(tier_index, tiers);
             }
         }
     }
 
     /// Runs the tiers whose next tick starts at `now_ns`. Returns false if tier 0 has ended.
     fn run_tick_at(&mut self, now_ns: Nanos, tiers: &mut [impl Tier]) -> bool {
-        for number in 0..tiers.len() {
-            if tiers[number].next_tick_ns() == now_ns {
-                if !tiers[number].advance_clock() && number == 0 {
+        for tier_index in 0..tiers.len() {
+            if tiers[tier_index].next_tick_ns() == now_ns {
+                if !tiers[tier_index].advance_clock() && tier_index == 0 {
                     return false;
                 }
-                tiers[number].run_tick();
-                self.forward_messages(number, tiers);
+                tiers[tier_index].run_tick();
+                self.forward_messages(tier_index, tiers);
             }
         }
         true
     }
 
-    /// Delivers the calls that tier `number` has made, and the responses that it has produced.
+    /// Delivers the calls that a tier has made, and the responses that it has produced.
     #[inline]
-    fn forward_messages(&mut self, number: usize, tiers: &mut [impl Tier]) {
-        let (callers, rest) = tiers.split_at_mut(number);
+    fn forward_messages(&mut self, tier_index: usize, tiers: &mut [impl Tier]) {
+        let (callers, rest) = tiers.split_at_mut(tier_index);
         let [tier, callees @ ..] = rest else { return };
         let source = tier.port();
 
@@ -141,20 +141,21 @@ impl Tiers {
         if !self.calls.is_empty() {
             self.calls.sort_unstable();
             let callee_of = |call: &Call| {
-                self.callee_of_group[number][source.setup.group_of(ServerId(call.caller.number))]
+                self.callee_of_group[tier_index]
+                    [source.setup.group_of(ServerId(call.caller.server))]
             };
             for calls in self.calls.chunk_by(|a, b| callee_of(a) == callee_of(b)) {
                 let callee = callee_of(&calls[0]);
-                let mut port = callees[callee - number - 1].port();
+                let mut port = callees[callee - tier_index - 1].port();
                 for call in calls {
-                    let node = self.node_of_caller[callee][call.caller.number as usize];
+                    let node = self.node_of_caller[callee][call.caller.server as usize];
                     port.receive_call(call, node, self.hop_ns);
                 }
             }
             self.calls.clear();
         }
 
-        let Some(caller) = callers.get_mut(self.caller[number]) else {
+        let Some(caller) = callers.get_mut(self.caller[tier_index]) else {
             return;
         };
         for worker in source
@@ -165,11 +166,12 @@ impl Tiers {
         {
             let mut port = caller.port();
             while let Some((at_ns, session, outcome)) = worker.ended_calls.pop() {
+                let caller_id = CallerId::from_session(session);
                 let (at_ns, shard) = (
                     at_ns + self.hop_ns,
-                    Servers::shard_of(port.servers, session.number),
+                    Servers::shard_of(port.servers, caller_id.server),
                 );
-                port.servers[shard].end_call(port.setup, at_ns, session, outcome);
+                port.servers[shard].end_call(port.setup, at_ns, caller_id, outcome);
                 port.wake_at(at_ns);
             }
         }
@@ -231,7 +233,7 @@ impl Port<'_> {
                 at_ns,
                 demand,
                 key,
-                session: caller,
+                session: caller.to_session(),
             };
             if let Some(event_loop) = &mut self.event_loop {
                 event_loop.push_call(node, arrival);
@@ -245,8 +247,8 @@ impl Port<'_> {
         let timer = Timer {
             at_ns,
             kind: TimerKind::CallerCanceled,
-            number: caller.generation,
-            slot: caller.number,
+            number: caller.admission,
+            slot: caller.server,
         };
         // If nodes can crash, the call may have failed over to any other node.
         let can_crash = !self.setup.plan.nodes.is_empty();

@@ -116,12 +116,12 @@ impl SignalMessage {
             node,
             offset_ns,
             server,
-            sequence: number,
+            sequence,
             ..
         } = *self;
         (
             (node as u64) << 32 | offset_ns as u64,
-            (server as u64) << 32 | number as u64,
+            (server as u64) << 32 | sequence as u64,
         )
     }
 }

@@ -484,17 +484,17 @@ impl Responses {
     pub(crate) fn open(&mut self, ticks: &TimeGrid, tick: u64) {
         let Self {
             inbox,
-            service_times: services,
-            signals: notes,
+            service_times,
+            signals,
         } = self;
         inbox.open(tick, Response::key, Response::precedes);
-        if let Some(notes) = notes {
+        if let Some(signals) = signals {
             let offset = |signal: &SignalMessage| signal.offset_ns << ticks.offset_shift;
             let key =
                 |signal: &SignalMessage| u64::from(signal.node) << 32 | u64::from(offset(signal));
-            notes.open(tick, key, |a, b| a.sort_key() < b.sort_key());
+            signals.open(tick, key, |a, b| a.sort_key() < b.sort_key());
         }
-        if let Some(ServiceTimes { mailbox, sorted }) = services {
+        if let Some(ServiceTimes { mailbox, sorted }) = service_times {
             mailbox.receive(tick);
             sorted.take();
         }
@@ -507,7 +507,7 @@ impl Responses {
         self.inbox.pending.open(tick);
         self.service_times
             .iter_mut()
-            .for_each(|services| services.mailbox.pending.open(tick));
+            .for_each(|service_times| service_times.mailbox.pending.open(tick));
     }
 
     /// Returns the earliest remaining response of the tick that [`Self::open_for_event_loop`]
@@ -536,12 +536,12 @@ impl Responses {
             ..
         } = *to;
         let (tick, offset_ns) = ticks.split(at_ns);
-        let moment = ArrivalOrder::new(ticks, offset_ns, status);
+        let arrival = ArrivalOrder::new(ticks, offset_ns, status);
         self.inbox.pending.push(
             tick,
             Response {
                 node,
-                arrival: moment,
+                arrival,
                 server,
                 attempt,
                 request,
@@ -567,12 +567,12 @@ impl Responses {
         time: ServiceTime,
     ) {
         let mut request = to.request;
-        if let Some(services) = &mut self.service_times {
+        if let Some(service_times) = &mut self.service_times {
             if time.service_ns < INLINE_SERVICE_LIMIT_NS && time.decode_ns == 0 {
                 request |= time.service_ns << 32;
             } else {
                 std::hint::cold_path();
-                services
+                service_times
                     .mailbox
                     .pending
                     .push(ticks.tick_of(at_ns), ((to.node, to.attempt), time));
@@ -585,8 +585,8 @@ impl Responses {
     /// signals.
     pub(crate) fn push_signal(&mut self, ticks: &TimeGrid, at_ns: Nanos, signal: SignalMessage) {
         let (tick, offset_ns) = ticks.split(at_ns);
-        if let Some(notes) = &mut self.signals {
-            notes.pending.push(
+        if let Some(signals) = &mut self.signals {
+            signals.pending.push(
                 tick,
                 SignalMessage {
                     offset_ns,
@@ -613,8 +613,8 @@ impl Responses {
 
     /// Returns the load signals that reach `node` in the current tick, in order.
     pub(crate) fn signals_for(&self, node: u32) -> &[SignalMessage] {
-        self.signals.as_ref().map_or(&[], |notes| {
-            addressed_to(notes.due.sorted(), node, |signal| signal.node)
+        self.signals.as_ref().map_or(&[], |signals| {
+            addressed_to(signals.due.sorted(), node, |signal| signal.node)
         })
     }
 
@@ -631,8 +631,8 @@ impl Responses {
             .sorted()
             .iter()
             .for_each(|response| visit(response.node));
-        if let Some(notes) = &self.signals {
-            notes
+        if let Some(signals) = &self.signals {
+            signals
                 .due
                 .sorted()
                 .iter()
@@ -645,7 +645,7 @@ impl Responses {
         let next_signal = self
             .signals
             .as_ref()
-            .and_then(|notes| notes.pending.next_due());
+            .and_then(|signals| signals.pending.next_due());
         self.inbox
             .pending
             .next_due()

@@ -124,8 +124,8 @@ impl ClusterView {
         message: &MembershipMessage,
         context: &mut PeerContext<'_>,
     ) {
-        self.drive(context, |membership, turn| {
-            membership.handle(from, message, turn)
+        self.drive(context, |membership, cx| {
+            membership.handle(from, message, cx)
         });
     }
 

@@ -130,13 +130,13 @@ impl Connections {
     ) -> ConnectionSetup {
         let Some(ConnectionsConfig { max_age_ns, .. }) = self.config else {
             let idle = &mut self.idle[server.0 as usize];
-            let opening = if *idle == 0 {
+            let connection_setup = if *idle == 0 {
                 ConnectionSetup::Handshake
             } else {
                 ConnectionSetup::Reused
             };
             *idle = idle.saturating_sub(1);
-            return opening;
+            return connection_setup;
         };
         let closed = connection.filter(|connection| self.server(*connection, at_ns).is_none());
         let Some(closed) = closed.map(|closed| &mut self.persistent[closed as usize]) else {
@@ -181,12 +181,12 @@ impl Connections {
 
     /// Closes the persistent connections to `server` no later than `at_ns`, and empties its pool.
     fn close_by(&mut self, server: ServerId, at_ns: Nanos) {
-        for ended in self
+        for connection in self
             .persistent
             .iter_mut()
             .filter(|connection| connection.server == server)
         {
-            ended.ends_ns = ended.ends_ns.min(at_ns);
+            connection.ends_ns = connection.ends_ns.min(at_ns);
         }
         if let Some(idle) = self.idle.get_mut(server.0 as usize) {
             *idle = 0;
@@ -196,10 +196,10 @@ impl Connections {
     /// Closes the connections to the servers that went down or came up in this control step. In
     /// both cases the old process is gone, and the host's reset reaches the node after half a round
     /// trip.
-    pub(crate) fn on_actual_changes(&mut self, now: &ControlStep<'_>, node: u32) {
-        let reset_ns = now.now_ns() + (now.setup.round_trip_ns / 2.0) as Nanos;
-        for &(server, _) in &now.actual.changed {
-            if now.resets_connections(node, server) {
+    pub(crate) fn on_actual_changes(&mut self, step: &ControlStep<'_>, node: u32) {
+        let reset_ns = step.now_ns() + (step.setup.round_trip_ns / 2.0) as Nanos;
+        for &(server, _) in &step.actual.changed {
+            if step.resets_connections(node, server) {
                 self.close_by(server, reset_ns);
             }
         }

@@ -88,11 +88,11 @@ impl NodeCounters {
     ) {
         self.record_outcome(measured, outcome);
         if outcome.has_latency() {
-            let part = usize::from(measured);
-            self.latency_sum_ns[part] += u128::from(latency_ns);
+            let index = usize::from(measured);
+            self.latency_sum_ns[index] += u128::from(latency_ns);
             worker
                 .recent
-                .record(worker.latency[part].record(latency_ns));
+                .record(worker.latency[index].record(latency_ns));
         }
     }
 }
@@ -131,8 +131,8 @@ pub(crate) struct WorkerBuffers {
     pub(crate) outbox: DispatchOutbox,
 }
 
-/// A call from another tier that has ended: its end time in nanoseconds, its caller and its
-/// outcome.
+/// A call from another tier that has ended: its end time in nanoseconds, its encoded
+/// [`CallerId`](crate::server::event::calls::CallerId) and its outcome.
 pub(crate) type EndedCall = (Nanos, Session, Outcome);
 
 /// The token metrics that one task contributes to a [`RunResult`].
@@ -142,7 +142,7 @@ pub(crate) struct TokenCounters {
     first_token: Vec<LatencyHistogram>,
     token_gap: LatencyHistogram,
     output_tokens: u64,
-    late: u64,
+    goal_misses: u64,
 }
 
 impl TokenCounters {
@@ -160,13 +160,13 @@ impl TokenCounters {
     pub(crate) fn add_to(&self, result: &mut RunResult) {
         self.first_token
             .iter()
-            .for_each(|table| result.first_token.merge(table));
-        for (kind, table) in result.kinds.iter_mut().zip(&self.first_token) {
-            kind.first_token.merge(table);
+            .for_each(|histogram| result.first_token.merge(histogram));
+        for (kind, histogram) in result.kinds.iter_mut().zip(&self.first_token) {
+            kind.first_token.merge(histogram);
         }
         result.token_gap.merge(&self.token_gap);
         result.output_tokens += self.output_tokens;
-        result.goal_misses += self.late;
+        result.goal_misses += self.goal_misses;
     }
 
     /// Records the token metrics of a response that took `latency_ns` in total, of which
@@ -186,14 +186,14 @@ impl TokenCounters {
             self.token_gap.record(gap_ns);
         }
         let TokenGoals {
-            ttft_ns: first_token_goal_ns,
-            tpot_ns: gap_goal_ns,
+            ttft_ns: ttft_goal_ns,
+            tpot_ns: tpot_goal_ns,
         } = setup.workload.goals.unwrap_or_default();
-        let is_late = first_token_goal_ns.is_some_and(|goal_ns| first_token_ns > goal_ns)
-            || gap_goal_ns
+        let is_late = ttft_goal_ns.is_some_and(|goal_ns| first_token_ns > goal_ns)
+            || tpot_goal_ns
                 .zip(gap_ns)
                 .is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
-        self.late += u64::from(is_late && setup.parts.kind(demand).is_none());
+        self.goal_misses += u64::from(is_late && setup.parts.kind(demand).is_none());
         self.output_tokens += output as u64;
     }
 }
@@ -338,15 +338,15 @@ mod tests {
 
     #[test]
     fn quantile_is_within_one_bucket_above_the_value() {
-        let mut table = CoarseHistogram::default();
-        assert_eq!(table.quantile_ns(0.99), 0);
+        let mut histogram = CoarseHistogram::default();
+        assert_eq!(histogram.quantile_ns(0.99), 0);
         for value in 1..=1_000_u64 {
-            table.record(bucket_index(value * 10_007));
+            histogram.record(bucket_index(value * 10_007));
         }
-        let p99 = table.quantile_ns(0.99);
+        let p99 = histogram.quantile_ns(0.99);
         assert!((9_906_930..=9_906_930 * 33 / 32).contains(&p99), "{p99}");
         assert_eq!(
-            table.since(&table.clone()).quantile_ns(0.5),
+            histogram.since(&histogram.clone()).quantile_ns(0.5),
             0,
             "nothing is new"
         );

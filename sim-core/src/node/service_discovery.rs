@@ -36,7 +36,7 @@ fn announced_lifecycle(setup: &RunParams, change: ServerChange) -> Option<Lifecy
 
 /// Returns one announcement for each server that a change affects.
 fn announcements_for(setup: &RunParams, planned: &Planned<ServerChange>) -> Vec<Heartbeat> {
-    let Some(stage) = announced_lifecycle(setup, planned.change) else {
+    let Some(lifecycle) = announced_lifecycle(setup, planned.change) else {
         return Vec::new();
     };
     let version = planned.quantum.max(1) as u32;
@@ -45,7 +45,7 @@ fn announcements_for(setup: &RunParams, planned: &Planned<ServerChange>) -> Vec<
         version,
         sent_quantum: version,
         capacity: setup.assumed_capacities[server as usize],
-        lifecycle: stage,
+        lifecycle,
         ..Heartbeat::default()
     };
     (planned.first..planned.end).map(heartbeat).collect()

@@ -73,13 +73,10 @@ impl OpenSession {
             .requests
             .is_some_and(|requests| unit_interval(stream.next_u64()) * requests < 1.0)
         {
-            let Session {
-                number,
-                generation: earlier,
-            } = self.session;
+            let Session { number, generation } = self.session;
             self.session = Session {
                 number,
-                generation: earlier + 1,
+                generation: generation + 1,
             };
             (self.key, self.conversation) = (None, None);
         }
@@ -270,9 +267,9 @@ pub(crate) fn deliver_cookies<'a>(
     for (visit, node) in visits {
         let has_moved = cookies.record(setup, &visit);
         if let Some(has_moved) = has_moved.filter(|_| setup.window().contains(&visit.at_ns)) {
-            let stays = &mut nodes[node].1.affinity;
-            stays.returned += 1;
-            stays.moved += u64::from(has_moved);
+            let affinity = &mut nodes[node].1.affinity;
+            affinity.returned += 1;
+            affinity.moved += u64::from(has_moved);
         }
     }
 }

@@ -84,7 +84,7 @@ pub struct NodeStatuses {
 impl NodeStatuses {
     /// Creates the statuses at time 0. Nodes that join later are down.
     pub(crate) fn new(setup: &RunParams) -> Self {
-        let (out, up): (Vec<u32>, Vec<u32>) =
+        let (unavailable, up): (Vec<u32>, Vec<u32>) =
             (0..setup.nodes).partition(|&node| joins_later(&setup.plan.nodes, node));
         let entry = StatusEntry {
             status: NodeStatus::Up,
@@ -92,10 +92,10 @@ impl NodeStatuses {
             effective_ns: 0,
         };
         let mut entries = vec![entry; setup.nodes as usize];
-        for &node in &out {
+        for &node in &unavailable {
             entries[node as usize].status = NodeStatus::Down;
         }
-        let first = |node| MembershipChange {
+        let initial_change = |node| MembershipChange {
             quantum: 0,
             node,
             is_up: true,
@@ -103,10 +103,10 @@ impl NodeStatuses {
         };
         Self {
             entries,
-            unavailable: out,
+            unavailable,
             round_robin: 0,
             next: 0,
-            unsampled_changes: up.into_iter().map(first).collect(),
+            unsampled_changes: up.into_iter().map(initial_change).collect(),
         }
     }
 
@@ -139,7 +139,7 @@ impl NodeStatuses {
         let at_ns = quantum * setup.ticks.quantum_ns;
         let noticed_ns = at_ns.saturating_add(setup.failover_delay_ns);
         // A caller with a dedicated node, such as a sidecar, never fails over to another one.
-        let [lost_until_ns, back_ns] = if setup.callers_share_nodes() {
+        let [lost_until_ns, available_ns] = if setup.callers_share_nodes() {
             [noticed_ns; 2]
         } else {
             [Nanos::MAX, at_ns]
@@ -151,17 +151,17 @@ impl NodeStatuses {
                 NodeChange::Leave => (NodeStatus::Leaving, at_ns),
                 NodeChange::Recover | NodeChange::Join => {
                     entry.incarnation += 1;
-                    (NodeStatus::Up, back_ns)
+                    (NodeStatus::Up, available_ns)
                 }
             };
             if let Err(index) = self.unavailable.binary_search(&node) {
                 self.unavailable.insert(index, node);
             }
-            let is_here = entry.status == NodeStatus::Up;
+            let is_up = entry.status == NodeStatus::Up;
             self.unsampled_changes.push(MembershipChange {
                 quantum,
                 node,
-                is_up: is_here,
+                is_up,
                 is_initial: false,
             });
             on_change(node, planned.change, entry.incarnation);

@@ -103,7 +103,7 @@ mod tests {
     use crate::policy::view::subset::RingSlice;
 
     /// Returns the subset of each node.
-    fn pools(config: SubsetConfig, nodes: u32, seed: u64, servers: u32) -> Vec<ServerSubset> {
+    fn all_subsets(config: SubsetConfig, nodes: u32, seed: u64, servers: u32) -> Vec<ServerSubset> {
         let mut scenario = fixture::scenario();
         (scenario.subset, scenario.nodes.count, scenario.seed) = (Some(config), nodes, seed);
         let setup = RunParams::new(&scenario, 0, 0);
@@ -126,9 +126,10 @@ mod tests {
                 let mean = f64::from(size);
                 let variance = |seed| {
                     let mut counts = [0.0; 100];
-                    for pool in pools(config, 100, seed, 100) {
-                        assert_eq!(pool.members.len(), size as usize);
-                        pool.members
+                    for subset in all_subsets(config, 100, seed, 100) {
+                        assert_eq!(subset.members.len(), size as usize);
+                        subset
+                            .members
                             .iter()
                             .for_each(|&server| counts[server as usize] += 1.0);
                     }
@@ -159,24 +160,24 @@ mod tests {
             (1, 100, 12),
             (13, 100, 1),
         ] {
-            let mut parts = vec![0; servers as usize];
+            let mut coverage = vec![0; servers as usize];
             let config = SubsetConfig::DeterministicAperture { aperture };
-            for pool in pools(config, nodes, 9, servers) {
+            for subset in all_subsets(config, nodes, 9, servers) {
                 let RingSlice {
-                    segment: piece,
-                    offset: from,
+                    segment,
+                    offset,
                     length,
-                } = pool.slice.unwrap();
-                for point in from..from + length {
-                    let index = (point / piece) as usize % pool.members.len();
-                    parts[pool.members[index] as usize] += 1;
+                } = subset.slice.unwrap();
+                for point in offset..offset + length {
+                    let index = (point / segment) as usize % subset.members.len();
+                    coverage[subset.members[index] as usize] += 1;
                 }
-                assert!(pool.members.len() >= aperture.min(servers) as usize);
+                assert!(subset.members.len() >= aperture.min(servers) as usize);
             }
             // Every point is covered by `width` slices, and a server spans `nodes` points.
             let width = (aperture * nodes).div_ceil(servers).min(nodes);
             assert_eq!(
-                parts,
+                coverage,
                 vec![width * nodes; servers as usize],
                 "{nodes} {servers}"
             );
@@ -186,7 +187,7 @@ mod tests {
     #[test]
     fn rendezvous_subsets_replace_a_removed_server_and_no_other() {
         let config = SubsetConfig::Rendezvous { size: 10 };
-        let [before, after] = [100, 99].map(|servers| pools(config, 50, 4, servers));
+        let [before, after] = [100, 99].map(|servers| all_subsets(config, 50, 4, servers));
         for (before, after) in before.iter().zip(&after) {
             let lost = before
                 .members

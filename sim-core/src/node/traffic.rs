@@ -27,8 +27,8 @@ pub struct Traffic {
     keys: Option<(KeySampler, SimRng)>,
     sessions: Option<OpenSessions>,
     node: u32,
-    /// Requests of the current tick that come from failover or from a calling tier, each preceded
-    /// by its original node.
+    /// Requests of the current tick that come from failover or from a calling tier, as `(original
+    /// node, request)`.
     injected: Vec<(u32, Arrival)>,
     /// The node's closed-loop clients, if the workload has any.
     pub(crate) clients: Option<Box<Clients>>,
@@ -44,7 +44,8 @@ pub struct Arrival {
     pub demand: u64,
     /// The key of the request, or 0 if the workload has no keys.
     pub key: u64,
-    /// The session of the request. In a called tier, it identifies the caller.
+    /// The session of the request. In a called tier, it holds a
+    /// [`CallerId`](crate::server::event::calls::CallerId) instead.
     pub(crate) session: Session,
 }
 

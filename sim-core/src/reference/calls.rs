@@ -6,8 +6,9 @@ use super::Events;
 use super::server::{Attempt, Server};
 use crate::config::{CallsConfig, WhenBusy};
 use crate::messages::Status;
-use crate::model::session::Session;
-use crate::server::event::calls::{Call, call_demand, number_of_calls, status_after_call};
+use crate::server::event::calls::{
+    Call, CallerId, call_demand, number_of_calls, status_after_call,
+};
 use crate::server::{ServiceTotals, window_overlap_ns};
 use crate::util::rng::mix;
 use crate::util::time::Nanos;
@@ -49,10 +50,10 @@ impl<'a> Server<'a> {
     }
 
     /// Returns the ID of a caller: its server, and the number of attempts admitted there before it.
-    fn caller_id(&self, admission: u64) -> Session {
-        Session {
-            number: self.id.0,
-            generation: admission as u32 - 1,
+    fn caller_id(&self, admission: u64) -> CallerId {
+        CallerId {
+            server: self.id.0,
+            admission: admission as u32 - 1,
         }
     }
 

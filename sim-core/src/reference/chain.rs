@@ -5,7 +5,7 @@ use super::{Event, NewChanges, Reference};
 use crate::config::Scenario;
 use crate::config::setup::zones::nodes_of_callers;
 use crate::node::traffic::Arrival;
-use crate::server::event::calls::{Call, call_status};
+use crate::server::event::calls::{Call, CallerId, call_status};
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
@@ -44,15 +44,15 @@ impl CallGraph {
     fn deliver(&self, fleets: &mut [Reference<'_>], fleet_index: usize) {
         let fleet = &mut fleets[fleet_index];
         let calls = std::mem::take(&mut fleet.events.calls);
-        let ended: Vec<_> = fleet
+        let ended_calls: Vec<_> = fleet
             .nodes
             .iter_mut()
-            .flat_map(|node| node.ended.drain(..))
+            .flat_map(|node| node.ended_calls.drain(..))
             .collect();
         if let Some(caller) = self.callers[fleet_index] {
-            for (at_ns, caller_id, outcome) in ended {
+            for (at_ns, session, outcome) in ended_calls {
                 let event = Event::CallEnded {
-                    caller: caller_id,
+                    caller: CallerId::from_session(session),
                     status: call_status(outcome),
                 };
                 fleets[caller].events.add(at_ns + self.hop_ns, event);
@@ -64,7 +64,7 @@ impl CallGraph {
             demand,
         } in calls
         {
-            let group = fleets[fleet_index].setup.group_of(ServerId(caller.number));
+            let group = fleets[fleet_index].setup.group_of(ServerId(caller.server));
             let callee = self.called_by_group[fleet_index][group];
             let Reference { setup, events, .. } = &mut fleets[callee];
             if let Some(demand) = demand {
@@ -73,9 +73,9 @@ impl CallGraph {
                     at_ns,
                     demand,
                     key,
-                    session: caller,
+                    session: caller.to_session(),
                 };
-                let node = self.nodes[callee][caller.number as usize];
+                let node = self.nodes[callee][caller.server as usize];
                 events.add(at_ns, Event::Call { node, arrival });
             } else {
                 events.add(at_ns + self.hop_ns, Event::CallerCanceled { caller });

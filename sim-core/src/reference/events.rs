@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use super::server::{Attempt, Check};
 use crate::messages::Status;
 use crate::model::arrivals::TraceRecord;
-use crate::model::session::Session;
 use crate::node::traffic::Arrival;
-use crate::server::event::calls::Call;
+use crate::server::event::calls::{Call, CallerId};
 use crate::util::time::Nanos;
 
 /// An event between two control steps.
@@ -48,7 +47,7 @@ pub(crate) enum Event {
         number: u32,
     },
     /// A calling server stops waiting for its call.
-    CallerCanceled { caller: Session },
+    CallerCanceled { caller: CallerId },
     /// A request reaches the time limit of a node's queue.
     QueueTimeout { node: u32, serial: u32 },
     /// A client request arrives. `record` is set if it comes from a trace.
@@ -59,7 +58,7 @@ pub(crate) enum Event {
     /// A call from a server of the calling fleet arrives.
     Call { node: u32, arrival: Arrival },
     /// The result of a call reaches the calling server.
-    CallEnded { caller: Session, status: Status },
+    CallEnded { caller: CallerId, status: Status },
 }
 
 /// Pending events. Simultaneous events are ordered by kind, then by their IDs, then by insertion.
@@ -79,7 +78,7 @@ impl Events {
         let order = match event {
             Event::Completion { server, admission } => [0, server, 0, admission as u32],
             Event::CallEnded { caller, status } => {
-                [0, caller.number, 1 + status as u32, caller.generation]
+                [0, caller.server, 1 + status as u32, caller.admission]
             }
             Event::Attempt { server, attempt } => [1, server, attempt.node, attempt.number],
             Event::Cancel {
@@ -96,12 +95,13 @@ impl Events {
             Event::AttemptTimeout { node, number, .. } => [4, node, number, 0],
             Event::Retry { node, request } => [5, node, request, 0],
             Event::Hedge { node, number, .. } => [6, node, number, 0],
-            Event::CallerCanceled { caller } => [7, caller.generation, caller.number, 0],
+            Event::CallerCanceled { caller } => [7, caller.admission, caller.server, 0],
             Event::QueueTimeout { node, serial } => [8, node, serial, 0],
             Event::Arrival { node, .. } => [9, node, 0, 0],
             Event::Call {
                 node,
                 arrival: Arrival { session, .. },
+                // The session of a call is its encoded `CallerId`.
             } => [9, node, session.number, session.generation],
         };
         self.added += 1;

@@ -36,7 +36,6 @@ use crate::engine::systems::gossip::draw_peers;
 use crate::messages::Heartbeat;
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{Outcome, RunResult};
-use crate::model::session::Session;
 use crate::node::actual_state::ActualState;
 use crate::node::counters::CoarseHistogram;
 use crate::node::gossip::GossipMessage;
@@ -60,7 +59,7 @@ struct Reference<'a> {
     nodes: Vec<Node<'a>>,
     statuses: NodeStatuses,
     links: Links,
-    truth: ActualState,
+    actual: ActualState,
     autoscalers: Vec<Autoscaler>,
     /// Heartbeats in transit, keyed by arrival quantum and receiving node.
     heartbeats: BTreeMap<(u64, u32), Vec<Heartbeat>>,
@@ -136,7 +135,7 @@ fn new_fleet<'a>(
         nodes: (0..setup.nodes).map(node).collect(),
         statuses,
         links: Links::default(),
-        truth: ActualState::new(setup),
+        actual: ActualState::new(setup),
         autoscalers: Autoscaler::all(setup),
         heartbeats: BTreeMap::new(),
         messages: BTreeMap::new(),
@@ -184,12 +183,12 @@ impl Reference<'_> {
         }
         self.merge_heartbeats(quantum, at_ns);
         self.gossip(quantum);
-        self.truth.advance(setup, quantum);
+        self.actual.advance(setup, quantum);
         for node in &mut self.nodes {
             node.apply_health_rules(
                 &ControlStep {
                     setup,
-                    actual: &self.truth,
+                    actual: &self.actual,
                     links: &self.links,
                     quantum,
                 },
@@ -216,7 +215,7 @@ impl Reference<'_> {
             .filter(|autoscaler| autoscaler.next_due() == quantum);
         let mut changes: Vec<_> = due
             .flat_map(|autoscaler| {
-                autoscaler.advance(quantum, |id| servers[id as usize].worked_ns(at_ns))
+                autoscaler.advance(quantum, |id| servers[id as usize].total_busy_ns(at_ns))
             })
             .collect();
         changes.retain(|change| !setup.plan.servers.contains(change));
@@ -251,7 +250,7 @@ impl Reference<'_> {
             .filter(|fault| fault.quantum == quantum)
         {
             for server in &mut servers[fault.first as usize..fault.end as usize] {
-                server.misreport.apply_change(fault.change);
+                server.faults.apply_change(fault.change);
             }
         }
     }
@@ -277,24 +276,24 @@ impl Reference<'_> {
             setup,
             statuses,
             nodes,
-            truth,
+            actual,
             links,
             ..
         } = self;
-        let now = ControlStep {
+        let step = ControlStep {
             setup,
-            actual: truth,
+            actual,
             links,
             quantum,
         };
-        while statuses.apply_next_change(setup, quantum, |id, change, starts| {
+        while statuses.apply_next_change(setup, quantum, |id, change, incarnation| {
             let node = &mut nodes[id as usize];
             match change {
                 NodeChange::Leave => node.gossip.pause(),
-                NodeChange::Crash => node.stop(&now),
+                NodeChange::Crash => node.stop(&step),
                 NodeChange::Recover | NodeChange::Join => {
-                    node.stop(&now);
-                    node.start(starts, quantum);
+                    node.stop(&step);
+                    node.start(incarnation, quantum);
                 }
             }
         }) {}
@@ -302,7 +301,7 @@ impl Reference<'_> {
 
     fn merge_heartbeats(&mut self, quantum: u64, at_ns: Nanos) {
         for (id, node) in (0..).zip(&mut self.nodes) {
-            node.listen(at_ns);
+            node.start_control_step(at_ns);
             let mut heartbeats = self.heartbeats.remove(&(quantum, id)).unwrap_or_default();
             heartbeats.retain(|heartbeat| !self.links.is_blocked_to_node(heartbeat.server, id));
             heartbeats.sort_by_key(Heartbeat::sort_key);
@@ -328,11 +327,11 @@ impl Reference<'_> {
                 let Node {
                     gossip,
                     view,
-                    index,
+                    policy_state,
                     ..
                 } = &mut self.nodes[id as usize];
                 let response = gossip.receive(config, view, from, &message, |server, state| {
-                    index.on_heartbeat(server, state);
+                    policy_state.on_heartbeat(server, state);
                 });
                 if let Some(response) = response {
                     self.send_gossip(quantum, id, from, response);
@@ -348,10 +347,11 @@ impl Reference<'_> {
             } = &mut self.nodes[id as usize];
             if gossip.rounds.due == Some(quantum) {
                 let peers = draw_peers(setup, config, id, cluster, gossip);
-                let open = |&peer: &u32| gossip.start_exchange(config, peer, &view.versions);
-                let opened: Vec<GossipMessage> = peers.iter().map(open).collect();
+                let start_exchange =
+                    |&peer: &u32| gossip.start_exchange(config, peer, &view.versions);
+                let first_messages: Vec<GossipMessage> = peers.iter().map(start_exchange).collect();
                 gossip.rounds.advance(setup, config, quantum);
-                for (peer, message) in peers.into_iter().zip(opened) {
+                for (peer, message) in peers.into_iter().zip(first_messages) {
                     self.send_gossip(quantum, id, peer, message);
                 }
             }
@@ -365,14 +365,14 @@ impl Reference<'_> {
         let Node {
             outbox, counters, ..
         } = &mut self.nodes[from as usize];
-        let postage = Transmission::new(message.bytes(), config.mtu_bytes.into(), config.loss);
+        let transmission = Transmission::new(message.bytes(), config.mtu_bytes.into(), config.loss);
         outbox.send(
             self.setup,
             counters,
             quantum,
             to,
             Payload::Gossip(message),
-            postage,
+            transmission,
         );
         for Envelope {
             to,
@@ -414,7 +414,7 @@ impl Reference<'_> {
                 .known_version(ServerId(server))
                 .filter(|_| statuses.is_running(node as u32))
         };
-        let newest = |server: u32| servers[server as usize].reported;
+        let newest = |server: u32| servers[server as usize].last_heartbeat_quantum;
         recorders
             .consistency
             .update(setup, quantum, newest, known_version);
@@ -434,21 +434,14 @@ impl Reference<'_> {
                 .iter()
                 .map(|server| server.snapshot(at_ns))
                 .collect();
-            let observed = nodes.iter().map(|node| NodeSample {
+            let samples = nodes.iter().map(|node| NodeSample {
                 view: &node.view,
                 cluster: &node.cluster,
                 counters: &node.counters,
                 queued: node.waiting.len(),
             });
-            let observed: Vec<_> = observed.collect();
-            recorders.sample(
-                setup,
-                quantum,
-                &snapshots,
-                &observed,
-                statuses,
-                &self.recent,
-            );
+            let samples: Vec<_> = samples.collect();
+            recorders.sample(setup, quantum, &snapshots, &samples, statuses, &self.recent);
             if at_ns >= setup.window_start_ns {
                 recorders.consistency.watch(setup, quantum, known_version);
             }
@@ -489,8 +482,8 @@ impl Reference<'_> {
                 status,
             } => {
                 if !links.is_blocked_to_node(server, check.node) {
-                    let rules = &mut nodes[check.node as usize].rules;
-                    rules.on_check_response(ServerId(server), check.number, events.now_ns, status);
+                    let health = &mut nodes[check.node as usize].health;
+                    health.on_check_response(ServerId(server), check.number, events.now_ns, status);
                 }
             }
             Event::Response { attempt, status } => {
@@ -529,17 +522,11 @@ impl Reference<'_> {
             }
             Event::Arrival { node, record } => self.arrive(node, record),
             Event::Call { node, arrival } => self.route(node, &arrival),
-            Event::CallEnded {
-                caller:
-                    Session {
-                        number,
-                        generation: earlier,
-                    },
-                status,
-            } => {
+            Event::CallEnded { caller, status } => {
                 let totals = &mut self.totals;
-                servers[number as usize].on_call_ended(
-                    u64::from(earlier) + 1,
+                // The reference server counts admissions from 1.
+                servers[caller.server as usize].on_call_ended(
+                    u64::from(caller.admission) + 1,
                     status,
                     events,
                     totals,
@@ -595,10 +582,10 @@ impl Reference<'_> {
         self.record_latencies();
         let setup = self.setup;
         let quantum = end_ns / setup.ticks.quantum_ns;
-        self.truth.advance(setup, quantum);
-        let now = ControlStep {
+        self.actual.advance(setup, quantum);
+        let step = ControlStep {
             setup,
-            actual: &self.truth,
+            actual: &self.actual,
             links: &self.links,
             quantum,
         };
@@ -614,7 +601,7 @@ impl Reference<'_> {
         result.latency = self.latency;
         self.nodes
             .iter_mut()
-            .for_each(|node| node.finish(&now, result));
+            .for_each(|node| node.finish(&step, result));
         collect::assemble(
             setup,
             self.recorders,

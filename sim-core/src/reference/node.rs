@@ -27,6 +27,7 @@ use crate::node::statuses::NodeStatuses;
 use crate::node::traffic::Traffic;
 use crate::policy::view::{Candidates, Freshness, View};
 use crate::policy::{PolicyState, fallback, tie_step};
+use crate::server::event::calls::CallerId;
 use crate::util::ids::{NodeId, ServerId};
 use crate::util::rng::SimRng;
 use crate::util::time::Nanos;
@@ -36,10 +37,10 @@ pub(crate) struct Node<'a> {
     pub(crate) setup: &'a RunParams,
     pub(crate) id: u32,
     pub(crate) view: View,
-    pub(crate) index: PolicyState,
-    /// Replaces `index` for the `lowest_latency` policy.
+    pub(crate) policy_state: PolicyState,
+    /// Replaces `policy_state` for the `lowest_latency` policy.
     scan: Option<LatencyScan>,
-    pub(crate) rules: HealthMonitor,
+    pub(crate) health: HealthMonitor,
     pub(crate) gossip: GossipState,
     pub(crate) cluster: ClusterView,
     pub(crate) outbox: PeerOutbox,
@@ -47,7 +48,7 @@ pub(crate) struct Node<'a> {
     /// Latencies not yet in the histograms, each with whether the request is measured.
     pub(crate) latencies_ns: Vec<(bool, Nanos)>,
     /// End time, session and outcome of the requests that ended during the current event.
-    pub(crate) ended: Vec<(Nanos, Session, Outcome)>,
+    pub(crate) ended_calls: Vec<(Nanos, Session, Outcome)>,
     kinds: KindCounters,
     pub(crate) traffic: Traffic,
     pub(crate) streams: NodeStreams,
@@ -74,9 +75,9 @@ impl<'a> Node<'a> {
         statuses: &NodeStatuses,
     ) -> Self {
         let mut streams = NodeStreams::new(setup, id);
-        let (index, scan) = new_policy_state(setup, id, &mut streams.policy);
-        let mut rules = HealthMonitor::new(setup, id);
-        rules.is_running = statuses.is_running(id.0);
+        let (policy_state, scan) = new_policy_state(setup, id, &mut streams.policy);
+        let mut health = HealthMonitor::new(setup, id);
+        health.is_running = statuses.is_running(id.0);
         let mut gossip = GossipState::new(setup, id);
         if !statuses.is_up(id.0) {
             gossip.pause();
@@ -86,15 +87,15 @@ impl<'a> Node<'a> {
             setup,
             id: id.0,
             view: View::new(setup, setup.policy.corrects_reported_load()),
-            index,
+            policy_state,
             scan,
-            rules,
+            health,
             gossip,
             cluster: ClusterView::new(setup, id, statuses),
             outbox: PeerOutbox::new(setup, id),
             counters: NodeCounters::default(),
             latencies_ns: Vec::new(),
-            ended: Vec::new(),
+            ended_calls: Vec::new(),
             kinds: KindCounters::default(),
             traffic: Traffic::new(setup, arrivals, id),
             streams,
@@ -111,7 +112,7 @@ impl<'a> Node<'a> {
     }
 
     /// Stops the node. All of its requests are lost.
-    pub(crate) fn stop(&mut self, now: &ControlStep<'_>) {
+    pub(crate) fn stop(&mut self, step: &ControlStep<'_>) {
         let waiting = std::mem::take(&mut self.waiting)
             .into_iter()
             .map(|(_, request)| request);
@@ -122,7 +123,7 @@ impl<'a> Node<'a> {
             self.record_end(
                 &request,
                 Outcome::Lost,
-                now.quantum * self.setup.ticks.quantum_ns,
+                step.quantum * self.setup.ticks.quantum_ns,
             );
         }
         self.retry_budget.reset();
@@ -131,19 +132,19 @@ impl<'a> Node<'a> {
             .for_each(|sessions| sessions.reset());
         self.hedge_budget.reset();
         self.hedge_delay.iter_mut().for_each(HedgeDelay::reset);
-        self.rules.stop(now, &self.view);
+        self.health.stop(step, &self.view);
         self.gossip.pause();
     }
 
     /// Restarts the node with an empty view, which service discovery then fills.
-    pub(crate) fn start(&mut self, starts: u32, quantum: u64) {
+    pub(crate) fn start(&mut self, incarnation: u32, quantum: u64) {
         let setup = self.setup;
-        self.rules.start(quantum);
+        self.health.start(quantum);
         self.view = View::empty(setup, setup.policy.corrects_reported_load());
-        (self.index, self.scan) =
+        (self.policy_state, self.scan) =
             new_policy_state(setup, NodeId(self.id), &mut self.streams.policy);
         self.merge_announcements(&service_discovery::initial_list(setup, quantum));
-        self.gossip.reset(setup, starts, quantum);
+        self.gossip.reset(setup, incarnation, quantum);
     }
 
     /// Returns true if the request arrived in the measurement window.
@@ -152,14 +153,14 @@ impl<'a> Node<'a> {
     }
 
     fn freshness(&self, at_ns: Nanos) -> Freshness {
-        if self.rules.in_panic_mode {
+        if self.health.in_panic_mode {
             return Freshness::ALL;
         }
         Freshness::new(&self.setup.ticks, at_ns, self.setup.heartbeat_timeout_ns)
     }
 
     /// Prepares the view for the heartbeats of this control step.
-    pub(crate) fn listen(&mut self, at_ns: Nanos) {
+    pub(crate) fn start_control_step(&mut self, at_ns: Nanos) {
         let freshness = Freshness::new(&self.setup.ticks, at_ns, self.setup.heartbeat_timeout_ns);
         self.view.start_control_step(freshness.oldest_live(at_ns));
     }
@@ -169,7 +170,8 @@ impl<'a> Node<'a> {
         for announcement in announcements {
             if self.view.merge(announcement) {
                 let server = ServerId(announcement.server);
-                self.index.on_heartbeat(server, &self.view.states[server]);
+                self.policy_state
+                    .on_heartbeat(server, &self.view.states[server]);
             }
         }
     }
@@ -179,7 +181,8 @@ impl<'a> Node<'a> {
         self.counters.reports += 1;
         if self.view.merge(heartbeat) {
             let server = ServerId(heartbeat.server);
-            self.index.on_heartbeat(server, &self.view.states[server]);
+            self.policy_state
+                .on_heartbeat(server, &self.view.states[server]);
             if self.setup.gossip.is_some() {
                 self.gossip.log.push(heartbeat, None, &self.view.versions);
             }
@@ -187,10 +190,10 @@ impl<'a> Node<'a> {
     }
 
     /// Applies the health rules. Unlike the real engine, this runs in every quantum.
-    pub(crate) fn apply_health_rules(&mut self, now: &ControlStep<'_>, events: &mut Events) {
-        let rules = &mut self.rules;
-        rules.apply(now, &mut self.view);
-        for (arrival_ns, message) in rules
+    pub(crate) fn apply_health_rules(&mut self, step: &ControlStep<'_>, events: &mut Events) {
+        let health = &mut self.health;
+        health.apply(step, &mut self.view);
+        for (arrival_ns, message) in health
             .checks
             .iter_mut()
             .flat_map(|checks| checks.outgoing.drain(..))
@@ -208,12 +211,12 @@ impl<'a> Node<'a> {
             };
             events.add(arrival_ns, Event::Check { server, check });
         }
-        if rules.is_running {
-            for server in rules.readmitted.drain(..) {
-                self.index
+        if health.is_running {
+            for server in health.readmitted.drain(..) {
+                self.policy_state
                     .on_heartbeat(server, &self.view.count_notification(server));
             }
-            rules
+            health
                 .dropped
                 .drain(..)
                 .for_each(|server| self.gossip.forget(server));
@@ -248,13 +251,15 @@ impl<'a> Node<'a> {
         let freshness = self.freshness(at_ns);
         let candidates = Candidates::new(&self.view, &freshness, at_ns, avoid)
             .with_key(key)
-            .with_slow_starts(self.rules.slow_starts(at_ns));
+            .with_slow_starts(self.health.slow_starts(at_ns));
         if candidates.server_count() == 0 {
             return None;
         }
         match &mut self.scan {
             Some(scan) => scan.choose(&candidates, &mut self.streams.policy),
-            None => self.index.choose(&candidates, &mut self.streams.policy),
+            None => self
+                .policy_state
+                .choose(&candidates, &mut self.streams.policy),
         }
     }
 
@@ -271,7 +276,7 @@ impl<'a> Node<'a> {
             return server;
         };
         let slow_start = self
-            .rules
+            .health
             .slow_start
             .as_mut()
             .filter(|_| !self.setup.policy.handles_slow_start());
@@ -285,7 +290,7 @@ impl<'a> Node<'a> {
     pub(crate) fn record_end(&mut self, request: &Request, outcome: Outcome, at_ns: Nanos) {
         let is_measured = self.is_measured(request);
         self.counters.record_outcome(is_measured, outcome);
-        self.ended.push((at_ns, request.session, outcome));
+        self.ended_calls.push((at_ns, request.session, outcome));
         self.kinds.record(
             self.setup,
             (request.demand, None),
@@ -314,9 +319,9 @@ impl<'a> Node<'a> {
         self.retry_budget.deposit();
         self.hedge_budget.deposit();
         let number = setup.workload.sessions.map(|_| request.session.number);
-        let connections = self.rules.connections.as_mut();
+        let connections = self.health.connections.as_mut();
         request.connection = connections.map_or(0, |pool| pool.assign(setup, number, at_ns));
-        let connected = self.rules.connection_server(request.connection, at_ns);
+        let connected = self.health.connection_server(request.connection, at_ns);
         let in_flight = self.requests.len() + self.waiting.len();
         if setup
             .health
@@ -356,7 +361,7 @@ impl<'a> Node<'a> {
         let serial = self.next_serial;
         self.next_serial += 1;
         self.waiting.push_back((serial, request));
-        self.rules.tracker.stats.queued += 1;
+        self.health.tracker.stats.queued += 1;
         let at_ns = events.now_ns.saturating_add(wait_limit(self.setup).0);
         events.add(
             at_ns,
@@ -379,7 +384,8 @@ impl<'a> Node<'a> {
     }
 
     /// Ends the request of a calling server that no longer waits for the response.
-    pub(crate) fn cancel_caller(&mut self, caller: Session, events: &mut Events) {
+    pub(crate) fn cancel_caller(&mut self, caller: CallerId, events: &mut Events) {
+        let caller = caller.to_session();
         let mut requests = self.requests.iter();
         if let Some((&request_id, _)) = requests.find(|(_, request)| request.session == caller) {
             self.time_out(request_id, false, events);
@@ -401,38 +407,38 @@ impl<'a> Node<'a> {
             && !health.connections_exhausted(self.requests.len())
             && let Some((_, request)) = self.waiting.pop_front()
         {
-            let connected = self.rules.connection_server(request.connection, at_ns);
+            let connected = self.health.connection_server(request.connection, at_ns);
             let bound = connected.or_else(|| self.sticky_server(at_ns, request.session, None));
             match bound.or_else(|| self.choose_first(at_ns, request.key)) {
                 Some(server) => self.start_request(request, server, events),
                 None => self.record_end(&request, Outcome::Rejected, at_ns),
             }
         }
-        let mut misses = 0;
-        while misses < MAX_FULL_SELECTIONS
+        let mut full_selections = 0;
+        while full_selections < MAX_FULL_SELECTIONS
             && !health.connections_exhausted(self.requests.len())
             && let Some((_, request)) = self.waiting.front().cloned()
             && let Some(server) = self
-                .rules
+                .health
                 .connection_server(request.connection, events.now_ns)
                 .or_else(|| self.choose(events.now_ns, request.key, request.session, None))
         {
             let state = &self.view.states[server];
             let free_slots = u32::from(state.capacity).saturating_sub(self.view.load(state));
             if free_slots == 0 {
-                misses += 1;
+                full_selections += 1;
                 continue;
             }
             self.waiting.pop_front();
             self.start_request(request, server, events);
-            if let Some(pacing) = &mut self.rules.pacing {
+            if let Some(pacing) = &mut self.health.pacing {
                 pacing.on_send(server, free_slots, &mut self.view);
             }
         }
     }
 
     /// Adds the node's counters and unfinished requests to `result`.
-    pub(crate) fn finish(&mut self, now: &ControlStep<'_>, result: &mut RunResult) {
+    pub(crate) fn finish(&mut self, step: &ControlStep<'_>, result: &mut RunResult) {
         let waiting = self.waiting.iter().map(|(_, request)| request);
         let unfinished = self.requests.values().chain(waiting);
         for Request {
@@ -448,9 +454,9 @@ impl<'a> Node<'a> {
         }
         self.kinds.add_to(result);
         let unfinished = unfinished.map(|request| request.arrived_ns);
-        let detection = self.rules.finish(now, &self.view);
+        let detection = self.health.finish(step, &self.view);
         collect::add_node(
-            now.setup,
+            step.setup,
             result,
             self.counters.clone(),
             detection,
@@ -461,15 +467,15 @@ impl<'a> Node<'a> {
 
 /// Returns how long a request may be queued at a node, and its outcome if that time runs out.
 fn wait_limit(setup: &RunParams) -> (Nanos, Outcome) {
-    let client = (
+    let deadline = (
         setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX),
         Outcome::TimedOut,
     );
     match setup.health.on_no_server {
-        OnNoServer::Queue { timeout_ns, .. } if timeout_ns < client.0 => {
+        OnNoServer::Queue { timeout_ns, .. } if timeout_ns < deadline.0 => {
             (timeout_ns, Outcome::Rejected)
         }
-        _ => client,
+        _ => deadline,
     }
 }
 
@@ -484,7 +490,7 @@ fn new_policy_state(
         _ => return (PolicyState::new(setup, id, stream), None),
     };
     let mut stream_copy = stream.clone();
-    let index = PolicyState::new(setup, id, stream);
+    let policy_state = PolicyState::new(setup, id, stream);
     let rank = |_| {
         if config.ties == LatencyTies::Random {
             tie_step(&mut stream_copy)
@@ -494,7 +500,7 @@ fn new_policy_state(
     };
     let ranks = (0..setup.servers).map(rank).collect();
     (
-        index,
+        policy_state,
         Some(LatencyScan {
             config,
             ranks,

@@ -27,7 +27,7 @@ pub(crate) struct Request {
     pub(crate) connection: u32,
     retries: u32,
     /// The server that a pending retry is bound to. It counts toward that server's load meanwhile.
-    held_by: Option<ServerId>,
+    pinned_server: Option<ServerId>,
     /// Kind and server of the most recent failed attempt.
     last_failure: Option<(FailureKind, ServerId)>,
     /// All attempts of the request, oldest first.
@@ -107,12 +107,13 @@ impl Node<'_> {
         self.counters.dispatched += 1;
         self.counters.cross_zone += u64::from(setup.crosses_zones(node, server.0));
         self.view.states[server].local_in_flight += 1;
-        self.index.on_send(server, &self.view.states[server], at_ns);
-        self.rules.on_send(server, at_ns, &mut self.view);
+        self.policy_state
+            .on_send(server, &self.view.states[server], at_ns);
+        self.health.on_send(server, at_ns, &mut self.view);
         let connection = Some(self.request(request_id).connection).filter(|_| !is_hedge);
-        let opens = self
-            .rules
-            .connect(setup, connection, server, at_ns, &mut self.counters);
+        let needs_handshake =
+            self.health
+                .connect(setup, connection, server, at_ns, &mut self.counters);
         let session = self.request(request_id).session;
         if let (false, Some(sessions)) = (is_hedge, &mut self.sessions) {
             sessions.on_send(
@@ -125,8 +126,12 @@ impl Node<'_> {
             );
         }
         let request = self.request(request_id);
-        let demand =
-            setup.demand_to_send((request.demand, None), request.sent.len(), server, opens);
+        let demand = setup.demand_to_send(
+            (request.demand, None),
+            request.sent.len(),
+            server,
+            needs_handshake,
+        );
         request.sent.push(SentAttempt {
             number,
             server,
@@ -204,7 +209,7 @@ impl Node<'_> {
         events: &mut Events,
     ) {
         let at_ns = events.now_ns;
-        self.rules
+        self.health
             .on_attempt_end(sent.at_ns, sent.server, at_ns, Some(status), &mut self.view);
         self.release(request_id, sent, Some(status), at_ns);
         let session = self.request(request_id).session;
@@ -232,7 +237,7 @@ impl Node<'_> {
                 }
                 self.counters.extra_attempts.hedges_won += u64::from(sent.is_hedge);
                 while let Some(other) = self.requests[&request_id].newest_awaited() {
-                    self.rules.abandon(other.server, other.at_ns);
+                    self.health.abandon(other.server, other.at_ns);
                     self.release(request_id, &other, None, at_ns);
                     if self
                         .setup
@@ -298,8 +303,8 @@ impl Node<'_> {
                 },
             );
             if retry_config.avoid == Avoid::Others {
-                self.request(request_id).held_by = Some(sent.server);
-                self.index.on_heartbeat(
+                self.request(request_id).pinned_server = Some(sent.server);
+                self.policy_state.on_heartbeat(
                     sent.server,
                     &self.view.update_retry_reservation(sent.server, true),
                 );
@@ -308,13 +313,13 @@ impl Node<'_> {
     }
 
     /// Releases the server that a pending retry is bound to, if any.
-    fn end_hold(&mut self, request_id: u32) {
+    fn end_backoff(&mut self, request_id: u32) {
         if let Some(server) = self
             .requests
             .get_mut(&request_id)
-            .and_then(|r| r.held_by.take())
+            .and_then(|r| r.pinned_server.take())
         {
-            self.index
+            self.policy_state
                 .on_heartbeat(server, &self.view.update_retry_reservation(server, false));
         }
     }
@@ -335,13 +340,13 @@ impl Node<'_> {
 
     /// Sends a retry. Does nothing if the request has ended.
     pub(crate) fn retry(&mut self, request_id: u32, events: &mut Events) {
-        self.end_hold(request_id);
+        self.end_backoff(request_id);
         let Some(request) = self.requests.get(&request_id) else {
             return;
         };
         let (key, session, at_ns) = (request.key, request.session, events.now_ns);
-        let (kind, last) = request.last_failure.expect("a retry follows a failure");
-        let connected = self.rules.connection_server(request.connection, at_ns);
+        let (kind, last_server) = request.last_failure.expect("a retry follows a failure");
+        let connected = self.health.connection_server(request.connection, at_ns);
         let server = match self.setup.workload.attempts.retries.avoid {
             _ if connected.is_some() => connected,
             Avoid::Nothing => self.choose(at_ns, key, session, None),
@@ -349,10 +354,10 @@ impl Node<'_> {
                 at_ns,
                 key,
                 session,
-                Some(last).filter(|_| self.setup.servers > 1),
+                Some(last_server).filter(|_| self.setup.servers > 1),
             ),
             Avoid::Tried => self.choose_untried(request_id, at_ns),
-            Avoid::Others => Some(last),
+            Avoid::Others => Some(last_server),
             Avoid::Redraw(draws) => {
                 let tried: Vec<ServerId> = request.sent.iter().map(|sent| sent.server).collect();
                 let mut chosen = self.choose(at_ns, key, session, None);
@@ -402,7 +407,8 @@ impl Node<'_> {
         let chosen = self.choose(at_ns, key, session, None);
         for &server in tried.iter().rev() {
             if self.view.unblock(server, BlockReasons::TRIED) {
-                self.index.on_heartbeat(server, &self.view.states[server]);
+                self.policy_state
+                    .on_heartbeat(server, &self.view.states[server]);
             }
         }
         chosen
@@ -410,7 +416,7 @@ impl Node<'_> {
 
     /// Times out a request. Does nothing if it has ended.
     pub(crate) fn time_out(&mut self, request_id: u32, is_blamed: bool, events: &mut Events) {
-        self.end_hold(request_id);
+        self.end_backoff(request_id);
         while let Some(sent) = self
             .requests
             .get(&request_id)
@@ -445,7 +451,7 @@ impl Node<'_> {
         events: &mut Events,
     ) {
         let blame = Blame::server_if(is_blamed);
-        self.rules.on_timeout(
+        self.health.on_timeout(
             sent.server,
             sent.at_ns,
             events.now_ns,
@@ -453,7 +459,7 @@ impl Node<'_> {
             &mut self.view,
         );
         let connection = self.request(request_id).connection;
-        self.rules
+        self.health
             .connections
             .iter_mut()
             .for_each(|pool| pool.abandon(connection, sent.at_ns));
@@ -508,7 +514,7 @@ impl Node<'_> {
             sent_ns: sent.at_ns,
             status,
         };
-        self.index.on_response(sent.server, state, &response);
+        self.policy_state.on_response(sent.server, state, &response);
     }
 
     fn end(&mut self, request_id: u32, outcome: Outcome, at_ns: Nanos) {

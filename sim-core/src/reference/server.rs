@@ -60,9 +60,9 @@ pub(crate) struct Server<'a> {
     /// True if the server has not been added yet or has been removed.
     is_absent: bool,
     /// How the server crashed, or `None` if it is running.
-    down: Option<CrashMode>,
-    connecting: PendingConnections,
-    stage: Lifecycle,
+    crash_mode: Option<CrashMode>,
+    pending_connections: PendingConnections,
+    lifecycle: Lifecycle,
     slots: u32,
     slowdown: Option<Slowdown>,
     /// Probability that an attempt fails immediately.
@@ -74,15 +74,15 @@ pub(crate) struct Server<'a> {
     latency: LatencyEwma,
     /// Total busy time of all slots since the start of the run, excluding attempts still in
     /// service.
-    worked_ns: Nanos,
+    total_busy_ns: Nanos,
     pub(crate) result: ServerResult,
     heartbeat_stream: SimRng,
     /// Exact due time of the next heartbeat, and the quantum in which it is sent.
     heartbeat_due: (Nanos, u64),
     /// The quantum in which the newest heartbeat was sent.
-    pub(crate) reported: u32,
+    pub(crate) last_heartbeat_quantum: u32,
     /// The faults that distort this server's heartbeats.
-    pub(crate) misreport: HeartbeatFaults,
+    pub(crate) faults: HeartbeatFaults,
 }
 
 impl<'a> Server<'a> {
@@ -100,9 +100,9 @@ impl<'a> Server<'a> {
             checks: Vec::new(),
             arrived: 0,
             is_absent: id.0 >= setup.initial_servers,
-            down: None,
-            connecting: PendingConnections::default(),
-            stage: Lifecycle::Serving,
+            crash_mode: None,
+            pending_connections: PendingConnections::default(),
+            lifecycle: Lifecycle::Serving,
             slots: group.concurrency,
             slowdown: None,
             fail_probability: 0.0,
@@ -111,7 +111,7 @@ impl<'a> Server<'a> {
             fail_stream: setup.server_stream(Purpose::ServerFault, id),
             response_stream: setup.server_stream(Purpose::NetworkBack, id),
             latency: LatencyEwma::default(),
-            worked_ns: 0,
+            total_busy_ns: 0,
             result: ServerResult::default(),
             heartbeat_stream,
             heartbeat_due: (
@@ -122,10 +122,8 @@ impl<'a> Server<'a> {
                     u64::MAX
                 },
             ),
-            reported: 0,
-            misreport: HeartbeatFaults::new(
-                setup.server_stream(heartbeat_faults::STREAM_PURPOSE, id),
-            ),
+            last_heartbeat_quantum: 0,
+            faults: HeartbeatFaults::new(setup.server_stream(heartbeat_faults::STREAM_PURPOSE, id)),
         }
     }
 
@@ -143,12 +141,18 @@ impl<'a> Server<'a> {
         attempt.response_delay_ns =
             setup.to_node_ns(self.id.0, attempt.node, &mut self.response_stream);
         attempt.arrived_ns = at_ns;
-        if self.down.is_some() || self.is_absent {
+        if self.crash_mode.is_some() || self.is_absent {
             self.result.arrived_dead += 1;
             // A server that hangs never responds.
-            let mut hangs = matches!(self.down, Some(CrashMode::Hang | CrashMode::Unreachable));
-            let end = self.down.unwrap_or_default();
-            if let Some(wait_ns) = self.connecting.wait_ns(setup, end, attempt.node, at_ns) {
+            let mut hangs = matches!(
+                self.crash_mode,
+                Some(CrashMode::Hang | CrashMode::Unreachable)
+            );
+            let mode = self.crash_mode.unwrap_or_default();
+            if let Some(wait_ns) =
+                self.pending_connections
+                    .wait_ns(setup, mode, attempt.node, at_ns)
+            {
                 attempt.response_delay_ns = wait_ns.max(attempt.response_delay_ns);
                 hangs = false;
             }
@@ -179,11 +183,11 @@ impl<'a> Server<'a> {
         let checks = self.setup.health.health_checks.as_ref();
         let are_requests = checks.is_some_and(HealthChecks::are_requests);
         // A server that hangs still accepts connections.
-        let is_accepted = self.down == Some(CrashMode::Hang) && !self.is_absent;
+        let is_accepted = self.crash_mode == Some(CrashMode::Hang) && !self.is_absent;
         if is_accepted && checks.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(check, Status::Ok, events);
         }
-        let status = if self.down.is_some() || self.is_absent {
+        let status = if self.crash_mode.is_some() || self.is_absent {
             Status::Refused
         } else if !are_requests {
             Status::Ok
@@ -197,7 +201,7 @@ impl<'a> Server<'a> {
             self.checks.push((self.result.admitted, check));
             return self.respond_to_queued_checks(events);
         };
-        if self.down.is_none_or(|end| end == CrashMode::Exit) {
+        if self.crash_mode.is_none_or(|mode| mode == CrashMode::Exit) {
             self.respond_to_check(check, status, events);
         }
     }
@@ -264,7 +268,7 @@ impl<'a> Server<'a> {
         let attempt = self.active.remove(index);
         let served_ns = window_overlap_ns(self.setup, attempt.started_ns, at_ns);
         self.result.busy_ns += u128::from(served_ns);
-        self.worked_ns += at_ns - attempt.started_ns;
+        self.total_busy_ns += at_ns - attempt.started_ns;
         Attempt {
             served_ns,
             ..attempt
@@ -332,7 +336,7 @@ impl<'a> Server<'a> {
         match change {
             ServerChange::Slow(slowdown) => self.slowdown = Some(slowdown),
             ServerChange::EndSlow => self.slowdown = None,
-            ServerChange::Recover => self.down = None,
+            ServerChange::Recover => self.crash_mode = None,
             ServerChange::FailFast {
                 share,
                 passes_checks,
@@ -343,22 +347,24 @@ impl<'a> Server<'a> {
             ServerChange::SetConcurrency(slots) => self.slots = slots,
             ServerChange::RestoreConcurrency => self.slots = self.group.concurrency,
             ServerChange::Join => {
-                (self.is_absent, self.down, self.stage) = (false, None, Lifecycle::Serving);
+                (self.is_absent, self.crash_mode, self.lifecycle) =
+                    (false, None, Lifecycle::Serving);
                 (self.is_stopping, self.latency) = (false, LatencyEwma::default());
             }
-            ServerChange::Drain => self.stage = Lifecycle::Draining,
-            ServerChange::Resume => self.stage = Lifecycle::Serving,
-            ServerChange::Leave => self.stage = Lifecycle::Leaving,
+            ServerChange::Drain => self.lifecycle = Lifecycle::Draining,
+            ServerChange::Resume => self.lifecycle = Lifecycle::Serving,
+            ServerChange::Leave => self.lifecycle = Lifecycle::Leaving,
             ServerChange::Stop => self.is_stopping = true,
             ServerChange::Close => self.is_absent = true,
             ServerChange::Open => {
-                (self.is_absent, self.down, self.stage) = (false, None, Lifecycle::Serving);
+                (self.is_absent, self.crash_mode, self.lifecycle) =
+                    (false, None, Lifecycle::Serving);
                 self.is_stopping = false;
             }
-            ServerChange::Crash(end) => {
-                let silent = end != CrashMode::Exit;
-                self.down = Some(end);
-                self.is_absent |= self.stage == Lifecycle::Leaving;
+            ServerChange::Crash(mode) => {
+                let silent = mode != CrashMode::Exit;
+                self.crash_mode = Some(mode);
+                self.is_absent |= self.lifecycle == Lifecycle::Leaving;
                 self.latency = LatencyEwma::default();
                 self.result.lost += u64::from(self.load());
                 let mut lost = Vec::new();
@@ -382,10 +388,10 @@ impl<'a> Server<'a> {
 
     /// Returns the total busy time of all slots since the start of the run, or `None` if the server
     /// has crashed.
-    pub(crate) fn worked_ns(&self, at_ns: Nanos) -> Option<Nanos> {
+    pub(crate) fn total_busy_ns(&self, at_ns: Nanos) -> Option<Nanos> {
         let in_service = self.active.iter().map(|attempt| at_ns - attempt.started_ns);
-        let is_up = self.is_absent || self.down.is_none();
-        is_up.then(|| self.worked_ns + in_service.sum::<Nanos>())
+        let is_up = self.is_absent || self.crash_mode.is_none();
+        is_up.then(|| self.total_busy_ns + in_service.sum::<Nanos>())
     }
 
     pub(crate) fn snapshot(&self, at_ns: Nanos) -> ServerSnapshot {
@@ -393,11 +399,11 @@ impl<'a> Server<'a> {
             active: self.occupied_slots() as u32,
             waiting: self.waiting.len() as u32,
             capacity: self.slots,
-            stage: self.stage,
+            lifecycle: self.lifecycle,
             latency_ns: self
                 .latency
                 .reported_ns(at_ns, self.setup.heartbeat.latency_decay_ns),
-            up: self.down.is_none() && !self.is_absent,
+            up: self.crash_mode.is_none() && !self.is_absent,
         }
     }
 
@@ -417,22 +423,18 @@ impl<'a> Server<'a> {
         let snapshot = self.snapshot(at_ns);
         let stream = &mut self.heartbeat_stream;
         if snapshot.up {
-            self.reported = quantum as u32;
-            let mut report = snapshot.to_heartbeat(self.id, quantum);
-            let mut misreport = Some(&mut self.misreport).filter(|misreport| misreport.is_active());
-            if let Some(misreport) = &mut misreport {
-                report = misreport.distort(report);
+            self.last_heartbeat_quantum = quantum as u32;
+            let mut heartbeat = snapshot.to_heartbeat(self.id, quantum);
+            let mut faults = Some(&mut self.faults).filter(|faults| faults.is_active());
+            if let Some(faults) = &mut faults {
+                heartbeat = faults.distort(heartbeat);
             }
-            heartbeats::send(
-                setup,
-                self.id,
-                quantum,
-                stream,
-                misreport,
-                |node, arrival| {
-                    in_transit.entry((arrival, node)).or_default().push(report);
-                },
-            );
+            heartbeats::send(setup, self.id, quantum, stream, faults, |node, arrival| {
+                in_transit
+                    .entry((arrival, node))
+                    .or_default()
+                    .push(heartbeat);
+            });
         }
         let next_ns = heartbeats::next_due_ns(setup, due_ns, stream);
         self.heartbeat_due = (next_ns, heartbeats::quantum_after(setup, next_ns, quantum));

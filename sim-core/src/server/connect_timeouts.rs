@@ -32,7 +32,7 @@ impl PendingConnections {
     pub(crate) fn wait_ns(
         &mut self,
         setup: &RunParams,
-        end: CrashMode,
+        crash_mode: CrashMode,
         node: u32,
         at_ns: Nanos,
     ) -> Option<Nanos> {
@@ -41,7 +41,7 @@ impl PendingConnections {
             connects_in_pools,
             ..
         } = setup.workload.attempts.retries;
-        let timeout_ns = connect_timeout_ns.filter(|_| end == CrashMode::Unreachable)?;
+        let timeout_ns = connect_timeout_ns.filter(|_| crash_mode == CrashMode::Unreachable)?;
         if !connects_in_pools {
             return Some(timeout_ns);
         }
@@ -76,10 +76,10 @@ mod tests {
                 0,
                 0,
             );
-            let mut connecting = PendingConnections::default();
-            assert_eq!(connecting.wait_ns(&setup, CrashMode::Hang, 7, 0), None);
+            let mut pending = PendingConnections::default();
+            assert_eq!(pending.wait_ns(&setup, CrashMode::Hang, 7, 0), None);
             let waits = [0, 30, 60, 110, 120, 170]
-                .map(|at_ns| connecting.wait_ns(&setup, CrashMode::Unreachable, 7, at_ns));
+                .map(|at_ns| pending.wait_ns(&setup, CrashMode::Unreachable, 7, at_ns));
             assert_eq!(waits, expected.map(Some));
         }
     }

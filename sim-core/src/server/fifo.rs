@@ -169,7 +169,7 @@ impl FifoServers {
             active,
             waiting: in_server - active,
             capacity,
-            stage: Lifecycle::Serving,
+            lifecycle: Lifecycle::Serving,
             latency_ns: server
                 .latency
                 .reported_ns(at_ns, setup.heartbeat.latency_decay_ns),
@@ -238,7 +238,8 @@ impl FifoServer {
         if let ServerMessage::HealthCheck(delay_ns) = dispatch.message() {
             return self.check(context, at_ns, dispatch, delay_ns);
         }
-        let (status, done_ns, spent_ns) = self.admit(context.setup, context.totals, at_ns, demand);
+        let (status, done_ns, measured_service_ns) =
+            self.admit(context.setup, context.totals, at_ns, demand);
         let network = &mut context.network[(server - context.first) as usize];
         let setup = context.setup;
         // Checking for a constant delay first saves five instructions per request.
@@ -246,7 +247,7 @@ impl FifoServer {
         let delay_ns = delay_ns.unwrap_or_else(|| setup.to_node_ns(server, node, network));
         let response_ns = done_ns + delay_ns;
         let time = ServiceTime {
-            service_ns: spent_ns,
+            service_ns: measured_service_ns,
             decode_ns: 0,
         };
         context
@@ -293,7 +294,7 @@ impl FifoServer {
     fn admit(
         &mut self,
         setup: &RunParams,
-        meters: &mut ServiceTotals,
+        totals: &mut ServiceTotals,
         at_ns: Nanos,
         demand: u64,
     ) -> (Status, Nanos, Nanos) {
@@ -309,15 +310,15 @@ impl FifoServer {
         }
         let begin_ns = self.attempts.earliest_below_ns(group.concurrency, at_ns);
         let finish_ns = begin_ns + group.service_ns(demand, setup.demand_is_service, None);
-        let spent_ns = if meters.record(setup, at_ns, begin_ns, finish_ns) {
+        let measured_service_ns = if totals.record(setup, at_ns, begin_ns, finish_ns) {
             finish_ns - begin_ns
         } else {
             window_overlap_ns(setup, begin_ns, finish_ns)
         };
-        self.busy_ns += spent_ns;
+        self.busy_ns += measured_service_ns;
         // Converting from `i64` is one instruction, whereas `u64` needs a branch.
         let sojourn_ns = (finish_ns - at_ns).cast_signed() as f32;
         self.attempts.insert(finish_ns, sojourn_ns);
-        (Status::Ok, finish_ns, spent_ns)
+        (Status::Ok, finish_ns, measured_service_ns)
     }
 }

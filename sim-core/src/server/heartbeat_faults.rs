@@ -43,7 +43,7 @@ impl ShardHeartbeatFaults {
     pub(crate) fn for_server(&mut self, server: ServerId) -> Option<&mut HeartbeatFaults> {
         self.by_server
             .get_mut(&server.0)
-            .filter(|misreport| misreport.is_active())
+            .filter(|faults| faults.is_active())
     }
 }
 
@@ -102,13 +102,13 @@ impl HeartbeatFaults {
     }
 
     /// Returns the heartbeat that the server sends in place of the true one.
-    pub(crate) fn distort(&mut self, report: Heartbeat) -> Heartbeat {
-        let mut sent = report;
+    pub(crate) fn distort(&mut self, actual: Heartbeat) -> Heartbeat {
+        let mut sent = actual;
         if let Some([load, latency]) = self.faults.lie {
             // The cast saturates, so a large factor cannot wrap around.
-            sent.load = (f64::from(report.load) * load).round() as u16;
-            sent.active = sent.load.min(report.capacity);
-            sent.latency_ns = (f64::from(report.latency_ns) * latency) as f32;
+            sent.load = (f64::from(actual.load) * load).round() as u16;
+            sent.active = sent.load.min(actual.capacity);
+            sent.latency_ns = (f64::from(actual.latency_ns) * latency) as f32;
         }
         if let Some((kind, probability)) = self.faults.inconsistent
             && draw(&mut self.stream, probability)

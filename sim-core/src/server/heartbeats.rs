@@ -95,8 +95,8 @@ pub(crate) fn server_layout(setup: &RunParams) -> ServerLayout {
     ServerLayout::from_order(&servers)
 }
 
-/// Returns the time of the heartbeat after the one at `at_ns`, which is `interval * U(1 - jitter, 1
-/// + jitter)` later.
+/// Returns the time of the heartbeat after the one at `at_ns`. The gap is the interval times a
+/// uniformly random factor between `1 - jitter` and `1 + jitter`.
 pub(crate) fn next_due_ns(setup: &RunParams, at_ns: Nanos, stream: &mut SimRng) -> Nanos {
     let heartbeat = &setup.heartbeat;
     if heartbeat.jitter == 0.0 {
@@ -126,7 +126,7 @@ pub(crate) fn send(
     server: ServerId,
     quantum: u64,
     stream: &mut SimRng,
-    mut misreport: Option<&mut HeartbeatFaults>,
+    mut faults: Option<&mut HeartbeatFaults>,
     mut deliver: impl FnMut(u32, u64),
 ) {
     let mut send_to = |node: u32, stream: &mut SimRng| {
@@ -134,9 +134,9 @@ pub(crate) fn send(
             return;
         }
         let delay_ns = setup.to_node_ns(server.0, node, stream);
-        let extra_ns = misreport
+        let extra_ns = faults
             .as_mut()
-            .map_or(Some(0), |misreport| misreport.draw_extra_delay_ns());
+            .map_or(Some(0), |faults| faults.draw_extra_delay_ns());
         if let Some(extra_ns) = extra_ns {
             deliver(node, arrival_quantum(setup, quantum, delay_ns + extra_ns));
         }

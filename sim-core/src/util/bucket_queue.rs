@@ -117,8 +117,8 @@ impl BucketQueue {
 
     /// Returns the item with the smallest key, rank and index, or `None` if no item has a key.
     pub(crate) fn first(&self) -> Option<u32> {
-        let least = self.heads[0].higher;
-        (least != 0).then(|| self.members[(self.items + least) as usize].after)
+        let lowest_head = self.heads[0].higher;
+        (lowest_head != 0).then(|| self.members[(self.items + lowest_head) as usize].after)
     }
 
     /// Returns the head for `key`, and adds one if there is none. The search starts at head `at`.

@@ -20,7 +20,7 @@ pub const RESOLUTION: f64 = 1.0 / OCTAVE as f64;
 /// Invariants:
 /// 1. `counts` ends with the octave of `max_ns`, and is empty if nothing was recorded. Histograms
 ///    of the same durations therefore compare equal.
-/// 2. `counts[bucket_of(max_ns)] > 0` unless `counts` is empty.
+/// 2. `counts[bucket_index(max_ns)] > 0` unless `counts` is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LatencyHistogram {
     counts: Vec<u64>,
@@ -134,11 +134,11 @@ impl LatencyHistogram {
     /// `ceil(q * n)` of the `n` durations are counted. It is never too low, and less than 0.1% too
     /// high. Unlike in `HdrHistogram`, it never exceeds the longest duration.
     pub fn quantile_ns(&self, q: f64) -> Option<Nanos> {
-        let wanted = ((q.clamp(0.0, 1.0) * self.count() as f64).ceil() as u64).max(1);
+        let rank = ((q.clamp(0.0, 1.0) * self.count() as f64).ceil() as u64).max(1);
         let mut counted = 0;
         let bucket = self.counts.iter().position(|count| {
             counted += count;
-            counted >= wanted
+            counted >= rank
         });
         bucket.map(|bucket| bucket_upper_bound(bucket).min(self.max_ns))
     }

@@ -123,21 +123,21 @@ mod tests {
     fn the_drawn_item_matches_a_linear_scan() {
         let mut changes = stream(1, 0, Purpose::Chaos, 0);
         let mut draws = stream(1, 0, Purpose::Policy, 0);
-        let (mut ties, mut keys) = (MinSet::new(1_500), vec![None; 1_500]);
+        let (mut set, mut keys) = (MinSet::new(1_500), vec![None; 1_500]);
         for _ in 0..3_000 {
             let item = changes.random_range(0..1_500_u32);
             let key = changes
                 .random_bool(0.9)
                 .then(|| f64::from(changes.random_range(0..4_u8)));
             let before = std::mem::replace(&mut keys[item as usize], key);
-            assert_eq!(ties.set(item, key), before != key);
+            assert_eq!(set.set(item, key), before != key);
 
             let smallest = keys.iter().flatten().copied().min_by(f64::total_cmp);
             let tied = (0..)
                 .zip(&keys)
                 .filter(|(_, key)| key.is_some() && **key == smallest);
             let tied: Vec<u32> = tied.map(|(item, _)| item).collect();
-            let drawn = ties.draw(&mut draws.clone());
+            let drawn = set.draw(&mut draws.clone());
             let index = if tied.len() > 1 {
                 uniform_below(&mut draws, tied.len() as u32)
             } else {

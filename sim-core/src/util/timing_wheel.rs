@@ -344,9 +344,9 @@ impl<T: Copy + Default> TimingWheel<T> {
         let from = self.base;
         let slot = from & self.mask;
         let first = (slot / 64) as usize;
-        let here = self.occupied[first] >> (slot % 64);
-        if here != 0 {
-            return Some(from + u64::from(here.trailing_zeros()));
+        let remaining_bits = self.occupied[first] >> (slot % 64);
+        if remaining_bits != 0 {
+            return Some(from + u64::from(remaining_bits.trailing_zeros()));
         }
         let words = self.occupied.len();
         // Scan the following words 64 at a time, wrapping around to include the first word again.

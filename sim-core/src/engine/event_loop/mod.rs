@@ -69,8 +69,8 @@ pub(crate) fn supports_fast_path(scenario: &Scenario, setup: &RunParams) -> bool
 pub(crate) struct EventLoop {
     /// A lower bound for the time of the next event or control step.
     pub(crate) next_ns: Nanos,
-    /// On the fast path, the attempts that arrive after the next control step. Each is preceded by
-    /// its arrival time, and they are in that order.
+    /// On the fast path, the attempts that arrive after the next control step, as `(arrival time,
+    /// attempt)` in order of arrival.
     pub(crate) sent: VecDeque<(Nanos, Dispatch)>,
     /// The slot of the timing wheels after the one that is open.
     next_slot: u64,
@@ -216,7 +216,7 @@ pub(crate) struct EventLoopFleet<'w> {
     /// When each node next has work to do.
     pub(crate) wakeups: &'w mut [NextWakeup],
     views: &'w mut [View],
-    indexes: &'w mut [PolicyState],
+    policy_states: &'w mut [PolicyState],
     /// The request source of each node.
     pub(crate) traffic: &'w mut [Traffic],
     /// The open requests of each node.
@@ -235,7 +235,7 @@ impl<'w> EventLoopFleet<'w> {
     pub(crate) fn new(params: EventLoopParams<'w, '_>) -> Self {
         let (servers, responses, heartbeats) = columns(params.shards);
         let (
-            (wakeups, views, indexes, traffic, in_flight, health, streams, counters),
+            (wakeups, views, policy_states, traffic, in_flight, health, streams, counters),
             (gossip, clusters, inboxes, outboxes),
         ) = columns(params.nodes);
         Self {
@@ -256,7 +256,7 @@ impl<'w> EventLoopFleet<'w> {
             heartbeats,
             wakeups,
             views,
-            indexes,
+            policy_states,
             traffic,
             in_flight,
             health,
@@ -310,7 +310,7 @@ impl<'w> EventLoopFleet<'w> {
             self.statuses,
             serial,
             self.heartbeats,
-            (self.views, self.indexes, self.gossip, self.counters),
+            (self.views, self.policy_states, self.gossip, self.counters),
         ));
         if gossip::is_needed(setup) {
             self.next_due.gossip_at(gossip::exchange_messages(
@@ -321,7 +321,7 @@ impl<'w> EventLoopFleet<'w> {
                 serial,
                 (
                     self.views,
-                    self.indexes,
+                    self.policy_states,
                     self.gossip,
                     self.clusters,
                     self.inboxes,
@@ -337,7 +337,7 @@ impl<'w> EventLoopFleet<'w> {
                 serial,
                 self.oracle,
                 self.servers,
-                (self.views, self.indexes),
+                (self.views, self.policy_states),
             ));
         }
         self.next_due.control_at(health::apply_health_rules(
@@ -351,7 +351,7 @@ impl<'w> EventLoopFleet<'w> {
             (
                 self.health,
                 self.views,
-                self.indexes,
+                self.policy_states,
                 self.gossip,
                 self.wakeups,
             ),

@@ -28,7 +28,7 @@ impl EventLoopFleet<'_> {
         let mut nodes = NodeColumns::new((
             self.wakeups,
             self.views,
-            self.indexes,
+            self.policy_states,
             self.traffic,
             self.in_flight,
             self.health,
@@ -75,14 +75,14 @@ impl EventLoopFleet<'_> {
                 let node_ns = response_ns.min(call_ns).min(state.next_wakeup.0);
                 if server_ns < limit_ns && server_ns < node_ns.saturating_add(lookahead_ns) {
                     // A server's own event comes before a simultaneous attempt.
-                    let has_events = if attempt_ns < server_event_ns {
+                    let uses_event_model = if attempt_ns < server_event_ns {
                         servers.receive(setup, start_ns, &outbox.take_first(), responses)
                     } else {
                         servers.process_next_event(setup, start_ns, responses);
                         true
                     };
                     response_ns = next_response_ns(responses);
-                    if !has_events {
+                    if !uses_event_model {
                         continue;
                     }
                     server_event_ns = time_of(servers.next_offset_ns());
@@ -106,7 +106,7 @@ impl EventLoopFleet<'_> {
                     state.freshness.renew(setup, node_ns);
                     let (freshness, responses) =
                         (&state.freshness, std::slice::from_ref(responses));
-                    let shared = TickContext {
+                    let context = TickContext {
                         setup,
                         start_ns,
                         freshness,
@@ -115,7 +115,7 @@ impl EventLoopFleet<'_> {
                         responses,
                     };
                     let node = nodes.get(id as usize);
-                    if single_event::on_event(&shared, id, node, worker, node_ns, event)
+                    if single_event::on_event(&context, id, node, worker, node_ns, event)
                         || may_end && nodes.counters[id as usize].is_done()
                     {
                         until_ns = until_ns.min(request_control(node_ns));
@@ -150,7 +150,7 @@ impl EventLoopFleet<'_> {
         let nodes = &mut NodeColumns::new((
             self.wakeups,
             self.views,
-            self.indexes,
+            self.policy_states,
             self.traffic,
             self.in_flight,
             self.health,
@@ -173,7 +173,7 @@ impl EventLoopFleet<'_> {
             loop {
                 let (start_ns, freshness) =
                     (end_ns.wrapping_sub(setup.ticks.tick_ns), &state.freshness);
-                let shared = TickContext {
+                let context = TickContext {
                     setup,
                     start_ns,
                     freshness,
@@ -184,7 +184,7 @@ impl EventLoopFleet<'_> {
                 while let Some(first) = responses.peek()
                     && start_ns + Nanos::from(first.arrival.offset_ns(&setup.ticks)) <= last_ns
                 {
-                    single_event::on_response_fast(&shared, nodes, worker, &responses.pop());
+                    single_event::on_response_fast(&context, nodes, worker, &responses.pop());
                 }
                 if last_ns < end_ns {
                     break;
@@ -198,7 +198,7 @@ impl EventLoopFleet<'_> {
             }
             state.freshness.renew(setup, arrival_ns);
             let freshness = &state.freshness;
-            let shared = TickContext {
+            let context = TickContext {
                 setup,
                 start_ns: 0,
                 freshness,
@@ -206,7 +206,7 @@ impl EventLoopFleet<'_> {
                 cookies,
                 responses: &[],
             };
-            match single_event::on_arrival_fast(&shared, nodes, worker, id) {
+            match single_event::on_arrival_fast(&context, nodes, worker, id) {
                 Some((at_ns, attempt)) if at_ns < until_ns => {
                     servers.receive_fifo(setup, at_ns, &attempt, responses);
                 }

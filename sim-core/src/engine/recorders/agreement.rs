@@ -43,21 +43,21 @@ impl Agreement {
         pending.retain_mut(|(change, observer)| {
             let MembershipChange {
                 node,
-                is_up: is_here,
-                quantum: since,
-                is_initial: is_first,
+                is_up,
+                quantum: change_quantum,
+                is_initial,
             } = *change;
             let knows = |observer: u32| {
                 observer == node
                     || !statuses.is_up(observer)
-                    || nodes[observer as usize].considers_alive(node) == is_here
+                    || nodes[observer as usize].considers_alive(node) == is_up
             };
             while *observer < setup.nodes && knows(*observer) {
                 *observer += 1;
             }
             let is_known = *observer == setup.nodes;
-            if is_known && !is_first {
-                let elapsed_ns = (quantum - since) * setup.ticks.quantum_ns;
+            if is_known && !is_initial {
+                let elapsed_ns = (quantum - change_quantum) * setup.ticks.quantum_ns;
                 result.changes_known += 1;
                 result.known_sum_ns += u128::from(elapsed_ns);
                 result.known_max_ns = result.known_max_ns.max(elapsed_ns);

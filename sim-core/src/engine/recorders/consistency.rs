@@ -64,33 +64,33 @@ impl Consistency {
         for (i, left) in versions.iter().enumerate() {
             for right in &versions[..i] {
                 // This loop has no branches, so that the compiler can vectorize it.
-                let (mut both, mut differ) = (0_u32, 0_u32);
+                let (mut known_to_both, mut differing) = (0_u32, 0_u32);
                 for (&left, &right) in left.iter().zip(right) {
                     let known = u32::from(left != UNKNOWN) & u32::from(right != UNKNOWN);
-                    both += known;
-                    differ += known & u32::from(left != right);
+                    known_to_both += known;
+                    differing += known & u32::from(left != right);
                 }
-                let (servers, differs) = (u64::from(both), u64::from(differ));
-                bin.view_compared += servers;
-                bin.view_divergent += differs;
-                if in_window && servers > 0 {
+                let (compared, divergent) = (u64::from(known_to_both), u64::from(differing));
+                bin.view_compared += compared;
+                bin.view_divergent += divergent;
+                if in_window && compared > 0 {
                     let result = &mut self.result;
-                    result.compared += servers;
-                    result.divergent += differs;
-                    let ppm = differs * 1_000_000 / servers;
+                    result.compared += compared;
+                    result.divergent += divergent;
+                    let ppm = divergent * 1_000_000 / compared;
                     result.divergence_max_ppm = result.divergence_max_ppm.max(ppm);
                 }
             }
         }
     }
 
-    /// Starts to watch a few servers. `held(node, server)` returns the version that a node holds,
-    /// or `None` if the node is down or does not know the server.
+    /// Starts to watch a few servers. `version_at(node, server)` returns the version that a node
+    /// holds, or `None` if the node is down or does not know the server.
     pub(crate) fn watch(
         &mut self,
         setup: &RunParams,
         quantum: u64,
-        held: impl Fn(usize, u32) -> Option<u32>,
+        version_at: impl Fn(usize, u32) -> Option<u32>,
     ) {
         if setup.nodes < 2 || !setup.has_heartbeats {
             return;
@@ -100,7 +100,7 @@ impl Consistency {
             let step = u64::from(setup.planned_servers / WATCHES_PER_SAMPLE).max(1);
             let server = ((sample + u64::from(i) * step) % u64::from(setup.planned_servers)) as u32;
             let baseline = (0..setup.nodes as usize)
-                .filter_map(|node| held(node, server))
+                .filter_map(|node| version_at(node, server))
                 .max();
             if let Some(baseline) = baseline.filter(|_| self.watches.len() < MAX_WATCHES) {
                 self.watches.push(Watch {
@@ -113,15 +113,15 @@ impl Consistency {
         }
     }
 
-    /// Advances the watches. `newest(server)` returns the version of the server's latest heartbeat,
-    /// which is ignored with an oracle because it uses higher versions. `held(node, server)`
-    /// returns the version that a node holds.
+    /// Advances the watches. `newest(server)` returns the version of the server's latest heartbeat.
+    /// It is ignored with an oracle, whose versions are higher. `version_at(node, server)` returns
+    /// the version that a node holds.
     pub(crate) fn update(
         &mut self,
         setup: &RunParams,
         quantum: u64,
         newest: impl Fn(u32) -> u32,
-        held: impl Fn(usize, u32) -> Option<u32>,
+        version_at: impl Fn(usize, u32) -> Option<u32>,
     ) {
         let Self { watches, result } = self;
         let nodes = setup.nodes as usize;
@@ -130,7 +130,7 @@ impl Consistency {
                 if !setup.reports.oracle && newest(watch.server) <= watch.baseline {
                     return true;
                 }
-                let known = (0..nodes).filter_map(|node| held(node, watch.server));
+                let known = (0..nodes).filter_map(|node| version_at(node, watch.server));
                 let first = known.filter(|&version| version > watch.baseline).min();
                 watch.change = first.map(|version| (version, quantum));
             }
@@ -138,7 +138,7 @@ impl Consistency {
                 return true;
             };
             while watch.node < nodes
-                && held(watch.node, watch.server).is_none_or(|held| held >= version)
+                && version_at(watch.node, watch.server).is_none_or(|held| held >= version)
             {
                 watch.node += 1;
             }

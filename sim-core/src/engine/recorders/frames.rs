@@ -65,7 +65,7 @@ impl FrameRecorder {
                 } = shard.snapshot(setup, index, now_ns);
                 let condition = shard.condition(index as usize);
                 let server = ServerId(shard.first + index);
-                let awaited = || {
+                let in_flight_at_nodes = || {
                     views
                         .iter()
                         .map(|view| view.states[server].local_in_flight)
@@ -77,7 +77,7 @@ impl FrameRecorder {
                     active,
                     waiting,
                     hanging: if condition == ServerCondition::Hanging {
-                        awaited()
+                        in_flight_at_nodes()
                     } else {
                         0
                     },
@@ -91,7 +91,7 @@ impl FrameRecorder {
         counters
             .iter()
             .flat_map(|node| &node.counts)
-            .for_each(|part| counts.add(part));
+            .for_each(|node_counts| counts.add(node_counts));
         Frame {
             start_ns: std::mem::replace(&mut self.start_ns, now_ns),
             counts: counts.since(&std::mem::replace(&mut self.counts, counts)),

@@ -92,7 +92,7 @@ impl Recorders {
     ) {
         let now_ns = quantum * setup.ticks.quantum_ns;
         let in_window = now_ns >= setup.window_start_ns && now_ns <= setup.window_end_ns;
-        let mut bin = self.count(nodes);
+        let mut bin = self.counts_since_last_sample(nodes);
         let before = std::mem::replace(&mut self.latencies, latencies.clone());
         bin.latency_p99_ns = latencies.since(&before).quantile_ns(0.99);
         sample_servers(servers, &mut bin);
@@ -134,7 +134,7 @@ impl Recorders {
     }
 
     /// Returns a bin with what the nodes have counted since the last sample.
-    fn count(&mut self, nodes: &[NodeSample<'_>]) -> SeriesBin {
+    fn counts_since_last_sample(&mut self, nodes: &[NodeSample<'_>]) -> SeriesBin {
         let mut totals = SeriesBin::default();
         for NodeSample { counters, .. } in nodes {
             counters

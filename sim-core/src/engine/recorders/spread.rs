@@ -29,27 +29,35 @@ mod tests {
 
     #[test]
     fn only_servers_that_take_requests_are_compared() {
-        let server = |(active, waiting, (up, stage))| ServerSnapshot {
+        let server = |(active, waiting, (up, lifecycle))| ServerSnapshot {
             active,
             waiting,
             capacity: 2,
-            stage,
+            lifecycle,
             latency_ns: 0.0,
             up,
         };
-        let (on, off) = ((true, Lifecycle::Serving), (false, Lifecycle::Serving));
+        let (serving, down) = ((true, Lifecycle::Serving), (false, Lifecycle::Serving));
         let draining = (true, Lifecycle::Draining);
-        for (servers, ratio_ppm, split) in [
-            (vec![(2, 4, on), (1, 0, on), (2, 0, on)], 2_000_000, 1),
-            (vec![(2, 1, on), (2, 1, on)], 1_000_000, 0),
+        for (servers, ratio_ppm, queued_while_idle) in [
+            (
+                vec![(2, 4, serving), (1, 0, serving), (2, 0, serving)],
+                2_000_000,
+                1,
+            ),
+            (vec![(2, 1, serving), (2, 1, serving)], 1_000_000, 0),
             // One server queues, and no other takes requests.
             (
-                vec![(2, 4, on), (0, 0, off), (0, 0, draining)],
+                vec![(2, 4, serving), (0, 0, down), (0, 0, draining)],
                 1_000_000,
                 0,
             ),
-            (vec![(1, 0, on), (2, 9, draining), (0, 0, on)], 2_000_000, 0),
-            (vec![(0, 0, on), (0, 0, on)], 0, 0),
+            (
+                vec![(1, 0, serving), (2, 9, draining), (0, 0, serving)],
+                2_000_000,
+                0,
+            ),
+            (vec![(0, 0, serving), (0, 0, serving)], 0, 0),
         ] {
             let servers: Vec<ServerSnapshot> = servers.into_iter().map(server).collect();
             let mut result = SpreadResult::default();
@@ -59,7 +67,7 @@ mod tests {
                 samples: 1,
                 loaded,
                 max_over_mean_sum_ppm: ratio_ppm,
-                queued_while_idle: split,
+                queued_while_idle,
             };
             assert_eq!(result, expected, "{servers:?}");
         }

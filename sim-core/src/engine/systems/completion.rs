@@ -50,7 +50,7 @@ fn fill_inbox(
 ) {
     let Servers {
         inbox,
-        lost_to_partition: cut_off,
+        lost_to_partition,
         ..
     } = servers;
     inbox.clear();
@@ -63,7 +63,7 @@ fn fill_inbox(
     if !links.all_connected() {
         inbox.retain(|message| {
             let is_blocked = links.is_blocked_to_server(message.node, message.server);
-            *cut_off += u64::from(is_blocked && message.is_attempt());
+            *lost_to_partition += u64::from(is_blocked && message.is_attempt());
             !is_blocked
         });
     }

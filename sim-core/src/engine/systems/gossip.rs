@@ -53,7 +53,7 @@ pub(crate) fn exchange_messages(
     links: &Links,
     statuses: &NodeStatuses,
     parallelism: &Parallelism,
-    (views, indexes, states, clusters, inboxes, outboxes, counters): (
+    (views, policy_states, states, clusters, inboxes, outboxes, counters): (
         &mut [View],
         &mut [PolicyState],
         &mut [GossipState],
@@ -65,7 +65,7 @@ pub(crate) fn exchange_messages(
 ) -> u64 {
     let nodes = (
         views,
-        indexes,
+        policy_states,
         &mut *states,
         &mut *clusters,
         &mut *inboxes,
@@ -73,7 +73,7 @@ pub(crate) fn exchange_messages(
         counters,
     );
     for_each_row(parallelism.node_tasks(), nodes, |id, node| {
-        let (id, (view, index, state, cluster, inbox, outbox, counters)) = (id as u32, node);
+        let (id, (view, policy_state, state, cluster, inbox, outbox, counters)) = (id as u32, node);
         let context = &mut PeerContext {
             setup,
             statuses,
@@ -84,7 +84,7 @@ pub(crate) fn exchange_messages(
         if statuses.is_up(id) {
             while let Some((from, payload)) = inbox.take(quantum) {
                 if !links.is_blocked_between(from, id) {
-                    receive(context, from, payload, view, index, state, cluster);
+                    receive(context, from, payload, view, policy_state, state, cluster);
                 }
             }
             cluster.tick(context);
@@ -124,7 +124,7 @@ fn receive(
     from: u32,
     payload: Payload,
     view: &mut View,
-    index: &mut PolicyState,
+    policy_state: &mut PolicyState,
     state: &mut GossipState,
     cluster: &mut ClusterView,
 ) {
@@ -132,7 +132,7 @@ fn receive(
         (Payload::Membership(message), _) => cluster.handle(from, &message, context),
         (Payload::Gossip(message), Some(config)) => {
             let reply = state.receive(config, view, from, &message, |server, server_state| {
-                index.on_heartbeat(server, server_state);
+                policy_state.on_heartbeat(server, server_state);
             });
             if let Some(reply) = reply {
                 send(context, config, from, reply);

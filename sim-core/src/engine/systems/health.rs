@@ -49,7 +49,7 @@ pub(crate) fn apply_health_rules(
     actual: &mut ActualState,
     workers: &mut Workers,
     shards: &mut [Servers],
-    (health, views, indexes, gossip, wakeups): (
+    (health, views, policy_states, gossip, wakeups): (
         &mut [HealthMonitor],
         &mut [View],
         &mut [PolicyState],
@@ -68,35 +68,35 @@ pub(crate) fn apply_health_rules(
         );
     }
 
-    let now = ControlStep {
+    let step = ControlStep {
         setup,
         actual,
         links,
         quantum,
     };
     let workers = &mut workers.0[..parallelism.node_tasks()];
-    let nodes = (health, views, indexes, gossip, &mut *wakeups);
+    let nodes = (health, views, policy_states, gossip, &mut *wakeups);
     for_each_chunk(
         workers,
         nodes,
-        |_, (health, views, indexes, gossip, wakeups), worker| {
+        |_, (health, views, policy_states, gossip, wakeups), worker| {
             for (i, wakeup) in wakeups.iter_mut().enumerate() {
                 let (health, view) = (&mut health[i], &mut views[i]);
                 let is_idle = wakeup.health_quantum > quantum
-                    && now.actual.changed.is_empty()
+                    && step.actual.changed.is_empty()
                     && !view.has_merge_records()
                     && health.is_running;
                 if is_idle {
                     continue;
                 }
-                health.apply(&now, view);
+                health.apply(&step, view);
                 wakeup.health_quantum = health.next_due(setup, quantum).unwrap_or(NEVER);
                 if health.is_running {
                     publish(
                         setup,
                         health,
                         view,
-                        &mut indexes[i],
+                        &mut policy_states[i],
                         &mut gossip[i],
                         &mut worker.outbox,
                     );
@@ -117,12 +117,12 @@ fn publish(
     setup: &RunParams,
     health: &mut HealthMonitor,
     view: &mut View,
-    index: &mut PolicyState,
+    policy_state: &mut PolicyState,
     gossip: &mut GossipState,
     outbox: &mut DispatchOutbox,
 ) {
     for server in health.readmitted.drain(..) {
-        index.on_heartbeat(server, &view.count_notification(server));
+        policy_state.on_heartbeat(server, &view.count_notification(server));
     }
     health
         .dropped

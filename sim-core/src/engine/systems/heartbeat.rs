@@ -65,15 +65,15 @@ fn send_from_shard(
         due,
         absent,
         streams,
-        faults: misreports,
+        faults,
         to_all,
         to_one,
     } = heartbeats;
-    to_all.open(quantum, |report| {
-        setup.column_layout.position(report.server)
+    to_all.open(quantum, |heartbeat| {
+        setup.column_layout.position(heartbeat.server)
     });
     to_one.open(quantum, |&(node, _)| node);
-    misreports.advance(setup, quantum, servers.first, servers.first + servers.len);
+    faults.advance(setup, quantum, servers.first, servers.first + servers.len);
 
     let now_ns = quantum * setup.ticks.quantum_ns;
     let sends_signals = setup.needs.push_signals == Some(SignalTrigger::Heartbeats);
@@ -94,24 +94,35 @@ fn send_from_shard(
             if setup.heartbeat.is_on {
                 servers.last_heartbeat_quantum[index as usize] = quantum as u32;
             }
-            let mut report = snapshot.to_heartbeat(id, quantum);
-            let mut misreport = misreports.for_server(id);
-            if let Some(misreport) = &mut misreport {
-                report = misreport.distort(report);
+            let mut heartbeat = snapshot.to_heartbeat(id, quantum);
+            let mut server_faults = faults.for_server(id);
+            if let Some(server_faults) = &mut server_faults {
+                heartbeat = server_faults.distort(heartbeat);
             }
-            if let Some(arrival) = broadcast_arrival.filter(|_| misreport.is_none()) {
-                to_all.pending.push(arrival, report);
+            if let Some(arrival) = broadcast_arrival.filter(|_| server_faults.is_none()) {
+                to_all.pending.push(arrival, heartbeat);
             } else {
-                send(setup, id, quantum, stream, misreport, |node, arrival| {
-                    if setup.heartbeat.is_on {
-                        to_one.pending.push(arrival, (node, report));
-                    }
-                    if sends_signals {
-                        let (server, mut cx) =
-                            servers.event_server_mut(setup, index, now_ns, responses);
-                        server.send_with_heartbeat(&mut cx, node, arrival * setup.ticks.quantum_ns);
-                    }
-                });
+                send(
+                    setup,
+                    id,
+                    quantum,
+                    stream,
+                    server_faults,
+                    |node, arrival| {
+                        if setup.heartbeat.is_on {
+                            to_one.pending.push(arrival, (node, heartbeat));
+                        }
+                        if sends_signals {
+                            let (server, mut cx) =
+                                servers.event_server_mut(setup, index, now_ns, responses);
+                            server.send_with_heartbeat(
+                                &mut cx,
+                                node,
+                                arrival * setup.ticks.quantum_ns,
+                            );
+                        }
+                    },
+                );
             }
             if setup.needs.push_signals == Some(SignalTrigger::Idle) {
                 let (server, mut cx) = servers.event_server_mut(setup, index, now_ns, responses);

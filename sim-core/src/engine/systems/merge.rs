@@ -72,41 +72,45 @@ pub(crate) fn merge_heartbeats(
     } else {
         1
     };
-    for_each_row(tasks, nodes, |id, (view, index, gossip, counters)| {
-        let id = id as u32;
-        view.start_control_step(oldest_live);
-        if !statuses.is_running(id) {
-            return;
-        }
-        if !announced.is_empty() {
-            merge_into_view(view, &mut **index, &announced, |_| ());
-        }
-        if !has_heartbeats {
-            return;
-        }
-        let direct = shards
-            .iter()
-            .flat_map(|s| addressed_to(&s.to_one.due, id, |&(node, _)| node));
-        let mut inbox: Vec<Heartbeat> = direct.map(|&(_, heartbeat)| heartbeat).collect();
-        if copies_broadcasts {
-            inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
-            inbox.retain(|heartbeat| !links.is_blocked_to_node(heartbeat.server, id));
-            inbox.sort_by_key(Heartbeat::sort_key);
-        }
-        let broadcasts = if copies_broadcasts { &[] } else { shards };
-        let broadcasts = broadcasts.iter().map(|shard| &shard.to_all.due);
-        with_policy!(index, policy => {
-            for heartbeats in iter::once(&inbox).chain(broadcasts) {
-                merge_into_view(view, policy, heartbeats, |heartbeat| {
-                    if setup.gossip.is_some() {
-                        gossip.unlogged.push(*heartbeat);
-                    }
-                });
-                counters.reports += heartbeats.len() as u64;
+    for_each_row(
+        tasks,
+        nodes,
+        |id, (view, policy_state, gossip, counters)| {
+            let id = id as u32;
+            view.start_control_step(oldest_live);
+            if !statuses.is_running(id) {
+                return;
             }
-        });
-        gossip.log_merged(&view.versions);
-    });
+            if !announced.is_empty() {
+                merge_into_view(view, &mut **policy_state, &announced, |_| ());
+            }
+            if !has_heartbeats {
+                return;
+            }
+            let direct = shards
+                .iter()
+                .flat_map(|s| addressed_to(&s.to_one.due, id, |&(node, _)| node));
+            let mut inbox: Vec<Heartbeat> = direct.map(|&(_, heartbeat)| heartbeat).collect();
+            if copies_broadcasts {
+                inbox.extend(shards.iter().flat_map(|shard| &shard.to_all.due));
+                inbox.retain(|heartbeat| !links.is_blocked_to_node(heartbeat.server, id));
+                inbox.sort_by_key(Heartbeat::sort_key);
+            }
+            let broadcasts = if copies_broadcasts { &[] } else { shards };
+            let broadcasts = broadcasts.iter().map(|shard| &shard.to_all.due);
+            with_policy!(policy_state, policy => {
+                for heartbeats in iter::once(&inbox).chain(broadcasts) {
+                    merge_into_view(view, policy, heartbeats, |heartbeat| {
+                        if setup.gossip.is_some() {
+                            gossip.unlogged.push(*heartbeat);
+                        }
+                    });
+                    counters.reports += heartbeats.len() as u64;
+                }
+            });
+            gossip.log_merged(&view.versions);
+        },
+    );
     service_discovery::next_due(setup, clock.quantum).unwrap_or(NEVER)
 }
 

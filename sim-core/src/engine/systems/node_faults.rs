@@ -42,11 +42,21 @@ pub(crate) fn node_faults(
         &mut NextWakeup,
     )>,
 ) {
-    let (views, indexes, traffic, in_flight, health, gossip, clusters, streams, counters, wakeups) =
-        columns(nodes);
+    let (
+        views,
+        policy_states,
+        traffic,
+        in_flight,
+        health,
+        gossip,
+        clusters,
+        streams,
+        counters,
+        wakeups,
+    ) = columns(nodes);
     let (setup, quantum) = (&*setup, clock.quantum);
     links.advance(setup, quantum);
-    let now = ControlStep {
+    let step = ControlStep {
         setup,
         actual: &actual,
         links: &links,
@@ -74,18 +84,18 @@ pub(crate) fn node_faults(
             &mut traffic[i],
             &mut counters[i],
         );
-        lose_requests(&now, node, &mut workers.0[0]);
-        health.stop(&now, view);
+        lose_requests(&step, node, &mut workers.0[0]);
+        health.stop(&step, view);
         if is_starting {
             health.start(quantum);
             gossip.reset(setup, incarnation, quantum);
             clusters[i].start(setup, incarnation, quantum);
             *view = View::empty(setup, setup.policy.corrects_reported_load());
             health.select_subset(setup, quantum, view);
-            indexes[i] = PolicyState::new(setup, NodeId(id), &mut streams[i].policy);
+            policy_states[i] = PolicyState::new(setup, NodeId(id), &mut streams[i].policy);
             merge_into_view(
                 view,
-                &mut *indexes[i],
+                &mut *policy_states[i],
                 &service_discovery::initial_list(setup, quantum),
                 |_| (),
             );
@@ -129,7 +139,7 @@ pub(crate) fn update_subsets(
 
 /// Ends all open requests of one node as `lost`.
 fn lose_requests(
-    now: &ControlStep<'_>,
+    step: &ControlStep<'_>,
     (view, health, in_flight, traffic, counters): (
         &View,
         &HealthMonitor,
@@ -139,8 +149,8 @@ fn lose_requests(
     ),
     worker: &mut WorkerBuffers,
 ) {
-    let setup = now.setup;
-    let now_ns = now.quantum * setup.ticks.quantum_ns;
+    let setup = step.setup;
+    let now_ns = step.quantum * setup.ticks.quantum_ns;
     in_flight.drop_all(
         now_ns,
         |ClientRequest {

@@ -56,29 +56,34 @@ pub(crate) fn reveal_servers(
         .flat_map(|shard| shard.snapshots(setup, now_ns));
     let previous = std::mem::replace(&mut state.0, snapshots.collect());
     let servers = || (0..).map(ServerId).zip(&state.0);
-    let report = |(server, snapshot): (ServerId, &ServerSnapshot)| {
+    let to_heartbeat = |(server, snapshot): (ServerId, &ServerSnapshot)| {
         (snapshot.to_heartbeat(server, ORACLE_VERSION), snapshot.up)
     };
-    let changed = servers().filter(|(server, now)| previous.get(server.index()) != Some(now));
-    let changed: Vec<_> = changed.map(report).collect();
+    let changed =
+        servers().filter(|(server, current)| previous.get(server.index()) != Some(current));
+    let changed: Vec<_> = changed.map(to_heartbeat).collect();
 
-    for_each_row(parallelism.node_tasks(), nodes, |_, (view, index)| {
-        let is_new = view.known_count() == 0;
-        let mut unknown = Vec::new();
-        // A node that has just started, or whose subset has grown, also needs unchanged servers.
-        if view.take_subset_grew() || is_new {
-            let all =
-                servers().filter(|(server, _)| view.reasons(*server).has(BlockReasons::UNKNOWN));
-            unknown.extend(all.map(report));
-        }
-        let changed = if is_new { &[] } else { &changed[..] };
-        with_policy!(index, policy => for (report, is_up) in unknown.iter().chain(changed) {
-            let server = ServerId(report.server);
-            if !view.is_outside_subset(server) {
-                view.set_ground_truth(report, *is_up);
-                policy.on_heartbeat(server, &view.states[server]);
+    for_each_row(
+        parallelism.node_tasks(),
+        nodes,
+        |_, (view, policy_state)| {
+            let is_new = view.known_count() == 0;
+            let mut unknown = Vec::new();
+            // A node that has just started, or whose subset has grown, also needs unchanged servers.
+            if view.take_subset_grew() || is_new {
+                let unknown_servers = servers()
+                    .filter(|(server, _)| view.reasons(*server).has(BlockReasons::UNKNOWN));
+                unknown.extend(unknown_servers.map(to_heartbeat));
             }
-        });
-    });
+            let changed = if is_new { &[] } else { &changed[..] };
+            with_policy!(policy_state, policy => for (heartbeat, is_up) in unknown.iter().chain(changed) {
+                let server = ServerId(heartbeat.server);
+                if !view.is_outside_subset(server) {
+                    view.set_ground_truth(heartbeat, *is_up);
+                    policy.on_heartbeat(server, &view.states[server]);
+                }
+            });
+        },
+    );
     quantum + 1
 }

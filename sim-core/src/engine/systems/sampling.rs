@@ -56,8 +56,10 @@ pub(in crate::engine) fn record_samples(
         shards.iter_mut().for_each(Servers::mark_window_edge);
     }
     if is_multiple(setup.herd_quanta) {
-        let picks = shards.iter_mut().map(Servers::take_interval_arrivals);
-        let (max, total) = picks.fold((0, 0), |(max, sum), (m, n)| (m.max(max), sum + n));
+        let arrivals = shards.iter_mut().map(Servers::take_interval_arrivals);
+        let (max, total) = arrivals.fold((0, 0), |(max, total), (shard_max, shard_total)| {
+            (shard_max.max(max), total + shard_total)
+        });
         recorders.record_herding(setup, now_ns, max, total);
     }
 

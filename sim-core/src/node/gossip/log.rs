@@ -93,16 +93,20 @@ impl ChangeLog {
 
     /// Returns all live heartbeats. Messages share one copy until the log or the view changes.
     pub(crate) fn snapshot(&mut self, versions: &ByServer<u32>) -> Arc<[Heartbeat]> {
-        let is_current = |(all, last): &&(Arc<[Heartbeat]>, u64)| {
-            *last == self.last_lsn && all.iter().all(|heartbeat| is_live(heartbeat, versions))
+        let is_current = |(snapshot, last_lsn): &&(Arc<[Heartbeat]>, u64)| {
+            *last_lsn == self.last_lsn
+                && snapshot
+                    .iter()
+                    .all(|heartbeat| is_live(heartbeat, versions))
         };
-        if let Some((all, _)) = self.cached_snapshot.as_ref().filter(is_current) {
-            return all.clone();
+        if let Some((snapshot, _)) = self.cached_snapshot.as_ref().filter(is_current) {
+            return snapshot.clone();
         }
-        let (reports, last) = self.collect(0, versions, usize::MAX, |entry| Some(entry.heartbeat));
-        let all: Arc<[Heartbeat]> = reports.into();
-        self.cached_snapshot = Some((all.clone(), last));
-        all
+        let (heartbeats, last_lsn) =
+            self.collect(0, versions, usize::MAX, |entry| Some(entry.heartbeat));
+        let snapshot: Arc<[Heartbeat]> = heartbeats.into();
+        self.cached_snapshot = Some((snapshot.clone(), last_lsn));
+        snapshot
     }
 }
 

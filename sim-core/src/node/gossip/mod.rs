@@ -143,10 +143,7 @@ impl GossipMessage {
     /// Returns the heartbeats that the message carries.
     pub(crate) fn heartbeats(&self) -> &[Heartbeat] {
         match self {
-            Self::Full {
-                heartbeats: reports,
-                ..
-            } => reports,
+            Self::Full { heartbeats, .. } => heartbeats,
             _ => self.delta().map_or(&[], |delta| &delta.heartbeats),
         }
     }
@@ -237,10 +234,10 @@ impl GossipState {
                 GossipMessage::Syn(Box::new(self.digest(config, peer, versions)))
             }
             (GossipPayload::Full, mode) => {
-                let asks = mode == GossipMode::PushPull;
+                let wants_reply = mode == GossipMode::PushPull;
                 GossipMessage::Full {
                     heartbeats: self.log.snapshot(versions),
-                    wants_reply: asks,
+                    wants_reply,
                 }
             }
         }
@@ -398,7 +395,7 @@ impl GossipState {
                 .is_ok_and(|at| listed[at].1 >= heartbeat.version)
         };
         let limit = entries_per_packet(config, DELTA_BYTES, ENTRY_BYTES);
-        let (reports, to) = self.log.collect(after, versions, limit, |entry| {
+        let (heartbeats, to) = self.log.collect(after, versions, limit, |entry| {
             (entry.from != Some(peer) && !peer_has(&entry.heartbeat)).then_some(entry.heartbeat)
         });
         let (incarnation, requester_incarnation) = (self.incarnation, digest.incarnation);
@@ -408,7 +405,7 @@ impl GossipState {
             after,
             to,
             listed_to: digest.listed_to,
-            heartbeats: reports,
+            heartbeats,
         })
     }
 }

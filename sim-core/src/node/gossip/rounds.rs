@@ -21,13 +21,13 @@ impl GossipTimer {
     /// Creates the timer of `node` and schedules its first round.
     pub(crate) fn new(setup: &RunParams, node: NodeId) -> Self {
         let stream = setup.node_stream(Purpose::Gossip, node);
-        let mut rounds = Self {
+        let mut timer = Self {
             stream,
             due_ns: 0,
             due: None,
         };
-        rounds.restart(setup, 0);
-        rounds
+        timer.restart(setup, 0);
+        timer
     }
 
     /// Schedules the first round of a node that starts in `quantum`.

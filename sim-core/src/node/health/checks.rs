@@ -146,18 +146,18 @@ impl HealthChecker {
         match config.next {
             NextCheck::Reconnect(_) => {}
             NextCheck::Rounds => {
-                let phase = checks.stream.random::<f64>() * config.interval_ns as f64;
+                let phase_ns = checks.stream.random::<f64>() * config.interval_ns as f64;
                 for round in [HEALTHY_ROUND, FAILED_ROUND] {
-                    checks.schedule_round(setup, round, phase as Nanos, 0);
+                    checks.schedule_round(setup, round, phase_ns as Nanos, 0);
                 }
             }
             NextCheck::AfterEnd | NextCheck::FixedRate => {
-                let mut phase = 0.0;
+                let mut phase_ns = 0.0;
                 for server in (0..setup.servers).map(ServerId) {
                     if server.0 == 0 || !config.are_together {
-                        phase = checks.stream.random::<f64>() * config.interval_ns as f64;
+                        phase_ns = checks.stream.random::<f64>() * config.interval_ns as f64;
                     }
-                    checks.schedule_check(setup, server, phase as Nanos, 0);
+                    checks.schedule_check(setup, server, phase_ns as Nanos, 0);
                 }
             }
         }
@@ -297,9 +297,9 @@ impl HealthChecker {
                 status: None,
             });
         }
-        let mut ended = std::mem::take(&mut self.results);
-        ended.sort_unstable();
-        ended
+        let mut results = std::mem::take(&mut self.results);
+        results.sort_unstable();
+        results
     }
 
     /// Counts a result and schedules the next check. `is_down` says whether the checks currently
@@ -308,7 +308,7 @@ impl HealthChecker {
         &mut self,
         setup: &RunParams,
         quantum: u64,
-        ended: &CheckResult,
+        result: &CheckResult,
         is_down: bool,
     ) -> Option<bool> {
         let CheckResult {
@@ -316,7 +316,7 @@ impl HealthChecker {
             number,
             at_ns,
             status,
-        } = *ended;
+        } = *result;
         let HealthChecks {
             next,
             fall,
@@ -329,7 +329,7 @@ impl HealthChecker {
             // The node already knows that the connection is lost, and is reconnecting.
             return None;
         }
-        let passed = ended.passed();
+        let passed = result.passed();
         let is_stale = std::mem::take(&mut state.is_stale);
         let is_first = std::mem::take(&mut state.is_new);
         let streak = &mut state.streak;
@@ -347,11 +347,11 @@ impl HealthChecker {
             (Some(Status::Failed | Status::Full), _) => fall_on_errors,
             _ => fall,
         };
-        let flips = !is_stale && is_down == passed && streak >= threshold;
+        let changes_state = !is_stale && is_down == passed && streak >= threshold;
         match next {
             NextCheck::FixedRate => {}
             NextCheck::AfterEnd => {
-                let wait_ns = self.config.wait_ns(is_down != flips, signed_streak);
+                let wait_ns = self.config.wait_ns(is_down != changes_state, signed_streak);
                 self.schedule_check(setup, server, at_ns + wait_ns, quantum);
             }
             NextCheck::Rounds => {
@@ -359,20 +359,20 @@ impl HealthChecker {
                     .rounds
                     .iter()
                     .position(|round| round.current == Some(server.0));
-                let turn = |round| CheckTimer {
+                let continue_timer = |round| CheckTimer {
                     kind: CheckTimerKind::ContinueRound,
                     target: round as u32,
                     number: 0,
                 };
-                self.due.extend(round.map(turn));
+                self.due.extend(round.map(continue_timer));
             }
             NextCheck::Reconnect(_) if passed => {}
-            NextCheck::Reconnect(waits) => {
-                let wait_ns = waits.wait_ns(streak - 1, &mut self.stream);
+            NextCheck::Reconnect(backoff) => {
+                let wait_ns = backoff.wait_ns(streak - 1, &mut self.stream);
                 self.schedule_check(setup, server, at_ns + wait_ns, quantum);
             }
         }
-        flips.then_some(!is_down)
+        changes_state.then_some(!is_down)
     }
 
     /// Appends the checks that are due to [`Self::outgoing`], and returns their number.
@@ -549,14 +549,14 @@ mod tests {
                     'e' => Some(Status::Failed),
                     _ => None,
                 };
-                let ended = CheckResult {
+                let check_result = CheckResult {
                     server,
                     number: 1,
                     at_ns: 0,
                     status,
                 };
                 is_down = checks
-                    .apply_result(&setup, 0, &ended, is_down)
+                    .apply_result(&setup, 0, &check_result, is_down)
                     .unwrap_or(is_down);
                 if is_down { 'o' } else { 'i' }
             };

@@ -78,17 +78,17 @@ impl ControlStep<'_> {
         !self.actual.hangs(server) && !self.links.is_blocked_to_node(server.0, node)
     }
 
-    /// Returns when a server times out if its last heartbeat was sent in the quantum `stamp`.
-    pub(crate) fn heartbeat_timeout_ns(&self, stamp: u32) -> Nanos {
-        u64::from(stamp).saturating_mul(self.setup.ticks.quantum_ns)
+    /// Returns when a server times out if its last heartbeat was sent in `sent_quantum`.
+    pub(crate) fn heartbeat_timeout_ns(&self, sent_quantum: u32) -> Nanos {
+        u64::from(sent_quantum).saturating_mul(self.setup.ticks.quantum_ns)
             + self.setup.heartbeat_timeout_ns
     }
 
     /// Returns whether overdue heartbeats or health checks mark a server as failed.
-    fn is_failed(&self, known: &MergeRecord) -> bool {
-        let is_silent = self.heartbeat_timeout_ns(known.sent_quantum) < self.now_ns();
-        !known.reasons.has(BlockReasons::UNUSABLE)
-            && (is_silent || known.reasons.has(BlockReasons::CHECKS_FAILED))
+    fn is_failed(&self, record: &MergeRecord) -> bool {
+        let is_overdue = self.heartbeat_timeout_ns(record.sent_quantum) < self.now_ns();
+        !record.reasons.has(BlockReasons::UNUSABLE)
+            && (is_overdue || record.reasons.has(BlockReasons::CHECKS_FAILED))
     }
 
     /// Returns the oldest heartbeat timestamp that has not timed out, in quanta.
@@ -102,71 +102,76 @@ impl ControlStep<'_> {
 }
 
 impl DetectionTracker {
-    /// Updates the statistics after a heartbeat was merged into `view`. `heard` is the server's
+    /// Updates the statistics after a heartbeat was merged into `view`. `before` is the server's
     /// state before the merge.
-    pub(crate) fn on_heartbeat(&mut self, now: &ControlStep<'_>, heard: &MergeRecord, view: &View) {
+    pub(crate) fn on_heartbeat(
+        &mut self,
+        step: &ControlStep<'_>,
+        before: &MergeRecord,
+        view: &View,
+    ) {
         let MergeRecord {
             server,
             reasons,
-            sent_quantum: stamp,
+            sent_quantum,
             ..
-        } = *heard;
+        } = *before;
         if reasons.has(BlockReasons::UNKNOWN) {
             let entered = self.entered.remove(&server.0).unwrap_or(0);
-            let since = u64::from(now.actual.started_at(server))
+            let since = u64::from(step.actual.started_at(server))
                 .max(self.started)
                 .max(entered);
-            let quanta = now.quantum.saturating_sub(since);
+            let quanta = step.quantum.saturating_sub(since);
             self.stats
                 .discovery_ns
-                .push(quanta * now.setup.ticks.quantum_ns);
+                .push(quanta * step.setup.ticks.quantum_ns);
         }
-        let silent_ns = now.heartbeat_timeout_ns(stamp);
+        let timeout_ns = step.heartbeat_timeout_ns(sent_quantum);
         if reasons.is_empty()
-            && silent_ns < now.now_ns()
+            && timeout_ns < step.now_ns()
             && let Some(&UndetectedChange {
                 is_up: false,
                 quantum: down_quantum,
             }) = self.pending.get(&server.0)
         {
-            self.record_detection(now, server, silent_ns, down_quantum);
+            self.record_detection(step, server, timeout_ns, down_quantum);
         }
-        self.update_false_failure(now, heard, view);
+        self.update_false_failure(step, before, view);
     }
 
     /// Begins or ends a false failure after the state of a server in `view` has changed. `before`
     /// is its previous state.
     pub(crate) fn update_false_failure(
         &mut self,
-        now: &ControlStep<'_>,
+        step: &ControlStep<'_>,
         before: &MergeRecord,
         view: &View,
     ) {
         let server = before.server;
-        if now.actual.is_up_since(server, before.version) {
-            self.record_overdue_heartbeat(now, before);
+        if step.actual.is_up_since(server, before.version) {
+            self.record_overdue_heartbeat(step, before);
         }
-        let known = view.current_record(server);
-        if !now.is_failed(&known) {
-            self.end_false_failure(now.now_ns(), server);
-        } else if !now.is_failed(before) && now.actual.is_up_since(server, known.version) {
+        let record = view.current_record(server);
+        if !step.is_failed(&record) {
+            self.end_false_failure(step.now_ns(), server);
+        } else if !step.is_failed(before) && step.actual.is_up_since(server, record.version) {
             self.false_failure_since_ns
                 .entry(server.0)
-                .or_insert(now.now_ns());
+                .or_insert(step.now_ns());
         }
     }
 
     /// Begins a false failure if the heartbeats of a healthy server are overdue.
-    fn record_overdue_heartbeat(&mut self, now: &ControlStep<'_>, known: &MergeRecord) {
-        let silent_ns = now.heartbeat_timeout_ns(known.sent_quantum);
-        if silent_ns < now.now_ns()
-            && !known
+    fn record_overdue_heartbeat(&mut self, step: &ControlStep<'_>, record: &MergeRecord) {
+        let timeout_ns = step.heartbeat_timeout_ns(record.sent_quantum);
+        if timeout_ns < step.now_ns()
+            && !record
                 .reasons
                 .has(BlockReasons::UNUSABLE.with(BlockReasons::CHECKS_FAILED))
         {
             self.false_failure_since_ns
-                .entry(known.server.0)
-                .or_insert(silent_ns);
+                .entry(record.server.0)
+                .or_insert(timeout_ns);
         }
     }
 
@@ -180,43 +185,43 @@ impl DetectionTracker {
     /// Records that a crash in `down_quantum` was detected at `at_ns`.
     fn record_detection(
         &mut self,
-        now: &ControlStep<'_>,
+        step: &ControlStep<'_>,
         server: ServerId,
         at_ns: Nanos,
         down_quantum: u64,
     ) {
-        let down_ns = down_quantum * now.setup.ticks.quantum_ns;
+        let down_ns = down_quantum * step.setup.ticks.quantum_ns;
         self.stats.detection_ns.push(at_ns.saturating_sub(down_ns));
         self.pending.remove(&server.0);
     }
 
     /// Records the servers that have actually gone down or come up in this control step.
-    pub(crate) fn on_actual_changes(&mut self, now: &ControlStep<'_>, view: &View) {
-        for &(server, up) in &now.actual.changed {
+    pub(crate) fn on_actual_changes(&mut self, step: &ControlStep<'_>, view: &View) {
+        for &(server, up) in &step.actual.changed {
             self.scanned_changes = None;
-            self.resolve_pending(now, view, server);
-            let known = view.current_record(server);
+            self.resolve_pending(step, view, server);
+            let record = view.current_record(server);
             if !up {
-                if now.actual.started_at(server) <= known.version {
-                    self.record_overdue_heartbeat(now, &known);
+                if step.actual.started_at(server) <= record.version {
+                    self.record_overdue_heartbeat(step, &record);
                 }
-                self.end_false_failure(now.now_ns(), server);
+                self.end_false_failure(step.now_ns(), server);
             }
             let undetected = self.pending.remove(&server.0);
-            if known.reasons.has(BlockReasons::UNUSABLE) || now.actual.is_leaving(server) {
+            if record.reasons.has(BlockReasons::UNUSABLE) || step.actual.is_leaving(server) {
                 continue;
             }
             if up && undetected.is_some_and(|change| !change.is_up) {
                 self.stats.missed_failures += 1;
-            } else if now.is_available(view, server) != up {
+            } else if step.is_available(view, server) != up {
                 self.pending.insert(
                     server.0,
                     UndetectedChange {
                         is_up: up,
-                        quantum: now.quantum,
+                        quantum: step.quantum,
                     },
                 );
-            } else if known.reasons.has(BlockReasons::DOWN) {
+            } else if record.reasons.has(BlockReasons::DOWN) {
                 // With an oracle view, the node detects a crash immediately.
                 self.stats.detection_ns.push(0);
             } else if !up {
@@ -226,63 +231,64 @@ impl DetectionTracker {
     }
 
     /// Records the pending crashes and recoveries that `view` now reflects.
-    pub(crate) fn observe(&mut self, now: &ControlStep<'_>, view: &View) {
+    pub(crate) fn observe(&mut self, step: &ControlStep<'_>, view: &View) {
         if self.scanned_changes == Some(view.changes())
-            && self.next_timeout.is_none_or(|due| due > now.quantum)
+            && self.next_timeout.is_none_or(|due| due > step.quantum)
         {
-            debug_assert_eq!(self.detected(now, view).0, [], "detected too early");
+            debug_assert_eq!(self.detected(step, view).0, [], "detected too early");
             return;
         }
         self.scanned_changes = Some(view.changes());
-        let (detected, oldest) = self.detected(now, view);
+        let (detected, oldest) = self.detected(step, view);
         for server in detected {
-            self.resolve_pending(now, view, server);
+            self.resolve_pending(step, view, server);
         }
-        let quantum_ns = now.setup.ticks.quantum_ns;
-        self.next_timeout = oldest.map(|stamp| now.heartbeat_timeout_ns(stamp) / quantum_ns + 1);
+        let quantum_ns = step.setup.ticks.quantum_ns;
+        self.next_timeout =
+            oldest.map(|sent_quantum| step.heartbeat_timeout_ns(sent_quantum) / quantum_ns + 1);
     }
 
     /// Returns the servers whose pending change `view` reflects, sorted by ID, and the oldest
     /// heartbeat timestamp among the crashed servers that are still undetected.
-    fn detected(&self, now: &ControlStep<'_>, view: &View) -> (Vec<ServerId>, Option<u32>) {
-        let oldest_live = now.oldest_live();
+    fn detected(&self, step: &ControlStep<'_>, view: &View) -> (Vec<ServerId>, Option<u32>) {
+        let oldest_live = step.oldest_live();
         let (mut detected, mut oldest) = (Vec::new(), None);
-        for (&server, &UndetectedChange { is_up: up, .. }) in &self.pending {
-            let stamp = view.states[ServerId(server)].sent_quantum;
-            if (stamp >= oldest_live) == up {
+        for (&server, &UndetectedChange { is_up, .. }) in &self.pending {
+            let sent_quantum = view.states[ServerId(server)].sent_quantum;
+            if (sent_quantum >= oldest_live) == is_up {
                 detected.push(ServerId(server));
-            } else if !up {
-                oldest = Some(oldest.map_or(stamp, |oldest: u32| oldest.min(stamp)));
+            } else if !is_up {
+                oldest = Some(oldest.map_or(sent_quantum, |oldest: u32| oldest.min(sent_quantum)));
             }
         }
         (detected, oldest)
     }
 
     /// Records the detection or recovery time of `server` if `view` reflects its pending change.
-    fn resolve_pending(&mut self, now: &ControlStep<'_>, view: &View, server: ServerId) {
+    fn resolve_pending(&mut self, step: &ControlStep<'_>, view: &View, server: ServerId) {
         let Some(&UndetectedChange {
-            is_up: up,
-            quantum: since,
+            is_up,
+            quantum: change_quantum,
         }) = self.pending.get(&server.0)
         else {
             return;
         };
-        if now.is_available(view, server) != up {
+        if step.is_available(view, server) != is_up {
             return;
         }
-        if up {
+        if is_up {
             self.stats
                 .recovery_ns
-                .push(now.now_ns() - since * now.setup.ticks.quantum_ns);
+                .push(step.now_ns() - change_quantum * step.setup.ticks.quantum_ns);
             self.pending.remove(&server.0);
         } else {
-            let stamp = view.states[server].sent_quantum;
-            let at_ns = if stamp == BLOCKED {
-                now.now_ns()
+            let sent_quantum = view.states[server].sent_quantum;
+            let at_ns = if sent_quantum == BLOCKED {
+                step.now_ns()
             } else {
-                now.heartbeat_timeout_ns(stamp)
+                step.heartbeat_timeout_ns(sent_quantum)
             };
-            self.record_detection(now, server, at_ns, since);
+            self.record_detection(step, server, at_ns, change_quantum);
         }
     }
 
@@ -295,19 +301,19 @@ impl DetectionTracker {
 
     /// Ends all false failures and clears everything but the statistics. Call it when the node
     /// stops or the run ends.
-    pub(crate) fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
-        let oldest_live = now.oldest_live();
+    pub(crate) fn stop(&mut self, step: &ControlStep<'_>, view: &View) {
+        let oldest_live = step.oldest_live();
         for (server, _) in view
             .states
             .iter()
             .filter(|(_, state)| state.sent_quantum < oldest_live)
         {
-            if now.actual.is_up_since(server, view.versions[server]) {
-                self.record_overdue_heartbeat(now, &view.current_record(server));
+            if step.actual.is_up_since(server, view.versions[server]) {
+                self.record_overdue_heartbeat(step, &view.current_record(server));
             }
         }
         while let Some((&server, _)) = self.false_failure_since_ns.first_key_value() {
-            self.end_false_failure(now.now_ns(), ServerId(server));
+            self.end_false_failure(step.now_ns(), ServerId(server));
         }
         *self = Self {
             stats: std::mem::take(&mut self.stats),

@@ -68,7 +68,7 @@ pub(crate) struct HealthMonitor {
     /// The limits on sending queued requests to recovered servers.
     pub(crate) pacing: Option<Pacing>,
     batcher: Option<UpdateBatcher>,
-    /// The servers that have left, each preceded by the quantum in which the view drops it.
+    /// The servers that have left, as `(quantum in which the view drops the server, server)`.
     tombstones: BTreeSet<(u64, u32)>,
     /// Measures how quickly and how accurately the node detects failures.
     pub(crate) tracker: DetectionTracker,
@@ -97,12 +97,12 @@ pub(crate) struct HealthMonitor {
 /// Returns the planned bad requests whose client errors count as failures of their servers. The
 /// list is empty unless outlier detection counts client errors.
 fn client_errors(setup: &RunParams) -> &[Planned<u32>] {
-    let counts = setup
+    let counts_client_errors = setup
         .health
         .outlier_detection
         .as_ref()
         .is_some_and(|config| config.client_errors);
-    if counts {
+    if counts_client_errors {
         &setup.plan.bad_requests
     } else {
         &[]
@@ -116,12 +116,12 @@ impl HealthMonitor {
         let checks = health
             .health_checks
             .as_ref()
-            .map(|c| HealthChecker::new(setup, c, node));
+            .map(|config| HealthChecker::new(setup, config, node));
         let stream = || setup.node_stream(Purpose::Ejection, node);
         let detector = health
             .outlier_detection
             .as_ref()
-            .map(|e| OutlierDetector::new(setup, e, stream()));
+            .map(|config| OutlierDetector::new(setup, config, stream()));
         let slow_start = health.discovery.slow_start.as_ref();
         let is_paced = matches!(health.on_no_server, OnNoServer::Queue { paced: true, .. });
         let can_exclude = checks.is_some() || detector.is_some();
@@ -164,9 +164,9 @@ impl HealthMonitor {
         self.tracker
             .entered
             .extend(entered.iter().map(|server| (server.0, quantum)));
-        for report in service_discovery::initial_list(setup, quantum) {
-            let server = ServerId(report.server);
-            if entered.contains(&server) && view.merge(&report) {
+        for announcement in service_discovery::initial_list(setup, quantum) {
+            let server = ServerId(announcement.server);
+            if entered.contains(&server) && view.merge(&announcement) {
                 self.readmitted.push(server);
             }
         }
@@ -213,35 +213,35 @@ impl HealthMonitor {
 
     /// Runs one control step: processes heartbeats, health checks and outlier detection, and
     /// updates `view`. While the node is down, only its timers advance.
-    pub(crate) fn apply(&mut self, now: &ControlStep<'_>, view: &mut View) {
+    pub(crate) fn apply(&mut self, step: &ControlStep<'_>, view: &mut View) {
         if self.is_running {
-            for heard in view.take_merge_records() {
-                self.on_heartbeat(now, &heard, view);
+            for record in view.take_merge_records() {
+                self.on_heartbeat(step, &record, view);
             }
-            self.on_actual_changes(now, view);
-            self.count_client_errors(now, view);
+            self.on_actual_changes(step, view);
+            self.count_client_errors(step, view);
         }
-        self.run_checks(now, view);
-        self.sweep_outliers(now, view);
+        self.run_checks(step, view);
+        self.sweep_outliers(step, view);
         if self.is_running {
-            self.flush_updates(now, view);
-            self.expire_tombstones(now, view);
-            self.update_panic(now, view);
-            self.tracker.observe(now, view);
+            self.flush_updates(step, view);
+            self.expire_tombstones(step, view);
+            self.update_panic(step, view);
+            self.tracker.observe(step, view);
         }
     }
 
     /// Reports the client errors of this quantum to outlier detection.
-    fn count_client_errors(&mut self, now: &ControlStep<'_>, view: &mut View) {
-        for bad in client_errors(now.setup)
+    fn count_client_errors(&mut self, step: &ControlStep<'_>, view: &mut View) {
+        for bad_requests in client_errors(step.setup)
             .iter()
-            .filter(|bad| bad.quantum == now.quantum)
+            .filter(|bad_requests| bad_requests.quantum == step.quantum)
         {
-            for server in
-                (bad.first..bad.end).flat_map(|id| (0..bad.change).map(move |_| ServerId(id)))
+            for server in (bad_requests.first..bad_requests.end)
+                .flat_map(|id| (0..bad_requests.change).map(move |_| ServerId(id)))
             {
                 if view.reasons(server).is_empty() {
-                    self.count_outcome(server, false, now.now_ns(), now.now_ns(), view);
+                    self.count_outcome(server, false, step.now_ns(), step.now_ns(), view);
                 }
             }
         }
@@ -252,33 +252,34 @@ impl HealthMonitor {
         self.has_outlier_changes || self.checks.as_ref().is_some_and(HealthChecker::has_results)
     }
 
-    /// Reacts to a heartbeat that was merged into the view. `heard` is the server's state before
+    /// Reacts to a heartbeat that was merged into the view. `record` is the server's state before
     /// the merge.
-    fn on_heartbeat(&mut self, now: &ControlStep<'_>, heard: &MergeRecord, view: &mut View) {
-        self.tracker.on_heartbeat(now, heard, view);
+    fn on_heartbeat(&mut self, step: &ControlStep<'_>, record: &MergeRecord, view: &mut View) {
+        self.tracker.on_heartbeat(step, record, view);
         let MergeRecord {
             server,
             reasons: before,
-            sent_quantum: stamp,
+            sent_quantum,
             ..
-        } = *heard;
+        } = *record;
         if let Some(checks) = self
             .checks
             .as_mut()
             .filter(|_| before.has(BlockReasons::UNKNOWN))
-            && checks.on_server_added(now.setup, server, now.quantum)
+            && checks.on_server_added(step.setup, server, step.quantum)
         {
             view.block(server, BlockReasons::CHECKS_FAILED);
         }
         let reasons = view.reasons(server);
-        let was_available = before.is_empty() && now.heartbeat_timeout_ns(stamp) >= now.now_ns();
+        let was_available =
+            before.is_empty() && step.heartbeat_timeout_ns(sent_quantum) >= step.now_ns();
         if reasons.is_empty() && !was_available {
-            self.begin_slow_start(server, now.now_ns());
+            self.begin_slow_start(server, step.now_ns());
         }
         if reasons.has(BlockReasons::GONE) && !before.has(BlockReasons::GONE) {
-            let ttl_ns = now.setup.health.discovery.tombstone_ttl_ns;
+            let ttl_ns = step.setup.health.discovery.tombstone_ttl_ns;
             self.tombstones.insert((
-                now.setup.ticks.quantum_from(now.now_ns() + ttl_ns),
+                step.setup.ticks.quantum_from(step.now_ns() + ttl_ns),
                 server.0,
             ));
         }
@@ -289,13 +290,13 @@ impl HealthMonitor {
         let starts = self
             .slow_start
             .as_ref()
-            .filter(|warming| warming.is_active(now_ns))?;
+            .filter(|slow_start| slow_start.is_active(now_ns))?;
         Some(starts)
     }
 
     fn begin_slow_start(&mut self, server: ServerId, now_ns: Nanos) {
-        if let Some(warming) = &mut self.slow_start {
-            warming.begin(server, now_ns);
+        if let Some(slow_start) = &mut self.slow_start {
+            slow_start.begin(server, now_ns);
         }
     }
 
@@ -317,18 +318,18 @@ impl HealthMonitor {
         health: ServerHealth,
         at_ns: Nanos,
     ) {
-        let is_out = health == ServerHealth::Unhealthy;
+        let is_unhealthy = health == ServerHealth::Unhealthy;
         if let Some(batcher) = &mut self.batcher {
             let reasons = batcher
                 .pending(server)
                 .unwrap_or_else(|| view.reasons(server));
-            let reasons = if is_out {
+            let reasons = if is_unhealthy {
                 reasons.with(reason)
             } else {
                 reasons.without(reason)
             };
             batcher.push(server, reasons, at_ns);
-        } else if is_out {
+        } else if is_unhealthy {
             view.block(server, reason);
         } else {
             self.readmit(view, server, reason, at_ns);
@@ -336,11 +337,11 @@ impl HealthMonitor {
     }
 
     /// Applies the batched health changes to `view` if they are due.
-    fn flush_updates(&mut self, now: &ControlStep<'_>, view: &mut View) {
+    fn flush_updates(&mut self, step: &ControlStep<'_>, view: &mut View) {
         let due = self
             .batcher
             .as_mut()
-            .map(|batcher| batcher.take_due(now.now_ns()));
+            .map(|batcher| batcher.take_due(step.now_ns()));
         for (server, reasons) in due.into_iter().flatten() {
             let before = view.current_record(ServerId(server));
             if before.reasons.has(BlockReasons::UNKNOWN) {
@@ -350,36 +351,37 @@ impl HealthMonitor {
                 if reasons.has(reason) {
                     view.block(ServerId(server), reason);
                 } else {
-                    self.readmit(view, ServerId(server), reason, now.now_ns());
+                    self.readmit(view, ServerId(server), reason, step.now_ns());
                 }
             }
-            self.tracker.update_false_failure(now, &before, view);
+            self.tracker.update_false_failure(step, &before, view);
         }
     }
 
     /// Reacts to the servers that have actually gone down or come up in this control step.
-    fn on_actual_changes(&mut self, now: &ControlStep<'_>, view: &View) {
-        self.tracker.on_actual_changes(now, view);
+    fn on_actual_changes(&mut self, step: &ControlStep<'_>, view: &View) {
+        self.tracker.on_actual_changes(step, view);
         if let Some(connections) = &mut self.connections {
-            connections.on_actual_changes(now, self.node);
+            connections.on_actual_changes(step, self.node);
         }
         let Some(checks) = &mut self.checks else {
             return;
         };
-        for &(server, up) in &now.actual.changed {
-            if !up && !now.actual.is_leaving(server) && now.resets_connections(self.node, server) {
-                checks.on_server_crash(now.setup, server, now.quantum);
+        for &(server, up) in &step.actual.changed {
+            if !up && !step.actual.is_leaving(server) && step.resets_connections(self.node, server)
+            {
+                checks.on_server_crash(step.setup, server, step.quantum);
             }
         }
     }
 
     /// Processes the results of health checks, and sends the checks that are due.
-    fn run_checks(&mut self, now: &ControlStep<'_>, view: &mut View) {
+    fn run_checks(&mut self, step: &ControlStep<'_>, view: &mut View) {
         let Some(checks) = &mut self.checks else {
             return;
         };
-        for ended in checks.take_results(now.setup, now.quantum) {
-            self.on_check_result(now, &ended, view);
+        for result in checks.take_results(step.setup, step.quantum) {
+            self.on_check_result(step, &result, view);
         }
         let Some(checks) = &mut self.checks else {
             return;
@@ -389,21 +391,21 @@ impl HealthMonitor {
             let is_checked = self.is_running && !reasons.has(BlockReasons::UNUSABLE);
             is_checked.then(|| reasons.has(BlockReasons::CHECKS_FAILED))
         };
-        let sent = checks.send_due(now.setup, now.quantum, is_down);
+        let sent = checks.send_due(step.setup, step.quantum, is_down);
         self.tracker.stats.checks += sent;
     }
 
-    fn on_check_result(&mut self, now: &ControlStep<'_>, ended: &CheckResult, view: &mut View) {
-        let server = ended.server;
+    fn on_check_result(&mut self, step: &ControlStep<'_>, result: &CheckResult, view: &mut View) {
+        let server = result.server;
         let before = view.current_record(server);
         let pending = self
             .batcher
             .as_ref()
             .and_then(|batcher| batcher.pending(server));
-        let is_out = pending
+        let is_unhealthy = pending
             .unwrap_or(before.reasons)
             .has(BlockReasons::CHECKS_FAILED);
-        let ends_ejections = now
+        let ends_ejections = step
             .setup
             .health
             .health_checks
@@ -412,7 +414,7 @@ impl HealthMonitor {
             .detector
             .as_mut()
             .filter(|detector| !detector.ends_by_checks());
-        if ended.passed()
+        if result.passed()
             && ends_ejections
             && detector.is_some_and(|detector| detector.release(server))
         {
@@ -421,25 +423,26 @@ impl HealthMonitor {
                 server,
                 BlockReasons::EJECTED,
                 ServerHealth::Healthy,
-                now.now_ns(),
+                step.now_ns(),
             );
         }
         let Some(checks) = &mut self.checks else {
             return;
         };
-        let change = checks.apply_result(now.setup, now.quantum, ended, is_out);
-        let Some(is_out) = change.filter(|_| !before.reasons.has(BlockReasons::UNUSABLE)) else {
+        let change = checks.apply_result(step.setup, step.quantum, result, is_unhealthy);
+        let Some(is_unhealthy) = change.filter(|_| !before.reasons.has(BlockReasons::UNUSABLE))
+        else {
             return;
         };
         if let Some(detector) = self
             .detector
             .as_mut()
             .filter(|detector| detector.ends_by_checks())
-            && !is_out
+            && !is_unhealthy
         {
             detector.release(server);
         }
-        let health = if is_out {
+        let health = if is_unhealthy {
             ServerHealth::Unhealthy
         } else {
             ServerHealth::Healthy
@@ -449,9 +452,9 @@ impl HealthMonitor {
             server,
             BlockReasons::CHECKS_FAILED,
             health,
-            now.now_ns(),
+            step.now_ns(),
         );
-        self.tracker.update_false_failure(now, &before, view);
+        self.tracker.update_false_failure(step, &before, view);
     }
 
     /// Returns the server of a persistent connection, or `None` if it is closed or the node has no
@@ -475,9 +478,9 @@ impl HealthMonitor {
         let Some(connections) = &mut self.connections else {
             return false;
         };
-        let opening = connections.acquire(setup, connection, server, at_ns);
-        counters.connections += u64::from(opening != ConnectionSetup::Reused);
-        opening == ConnectionSetup::Handshake
+        let connection_setup = connections.acquire(setup, connection, server, at_ns);
+        counters.connections += u64::from(connection_setup != ConnectionSetup::Reused);
+        connection_setup == ConnectionSetup::Handshake
     }
 
     /// Records that an attempt was sent. If it is the trial of an ejected server, excludes the
@@ -528,8 +531,8 @@ impl HealthMonitor {
     }
 
     /// Drops the servers whose tombstones have expired from the view, unless they have returned.
-    fn expire_tombstones(&mut self, now: &ControlStep<'_>, view: &mut View) {
-        let later = self.tombstones.split_off(&(now.quantum + 1, 0));
+    fn expire_tombstones(&mut self, step: &ControlStep<'_>, view: &mut View) {
+        let later = self.tombstones.split_off(&(step.quantum + 1, 0));
         for (_, server) in std::mem::replace(&mut self.tombstones, later) {
             let server = ServerId(server);
             if view.reasons(server).has(BlockReasons::GONE) {
@@ -540,23 +543,24 @@ impl HealthMonitor {
     }
 
     /// Ends expired ejections and ejects servers with a low success rate, if that is due.
-    fn sweep_outliers(&mut self, now: &ControlStep<'_>, view: &mut View) {
-        let is_due = |detector: &&mut OutlierDetector| detector.next_due(now.setup) <= now.quantum;
+    fn sweep_outliers(&mut self, step: &ControlStep<'_>, view: &mut View) {
+        let is_due =
+            |detector: &&mut OutlierDetector| detector.next_due(step.setup) <= step.quantum;
         let Some(detector) = self.detector.as_mut().filter(is_due) else {
             return;
         };
-        let decision = detector.sweep(now.now_ns(), view.known_count());
-        for server in decision.readmitted {
+        let sweep = detector.sweep(step.now_ns(), view.known_count());
+        for server in sweep.readmitted {
             self.update_exclusion(
                 view,
                 server,
                 BlockReasons::EJECTED,
                 ServerHealth::Healthy,
-                now.now_ns(),
+                step.now_ns(),
             );
         }
-        for server in decision.ejected {
-            self.eject(server, now.now_ns(), view);
+        for server in sweep.ejected {
+            self.eject(server, step.now_ns(), view);
         }
     }
 
@@ -577,7 +581,7 @@ impl HealthMonitor {
     }
 
     /// Enters panic mode if too few servers are usable, and leaves it otherwise.
-    fn update_panic(&mut self, now: &ControlStep<'_>, view: &mut View) {
+    fn update_panic(&mut self, step: &ControlStep<'_>, view: &mut View) {
         self.has_outlier_changes = false;
         if self.panic_threshold == 0.0 {
             return;
@@ -587,7 +591,7 @@ impl HealthMonitor {
         let panics = f64::from(usable) < self.panic_threshold * f64::from(known);
         if panics && !self.in_panic_mode {
             self.tracker.stats.panics += 1;
-            self.readmitted.extend(view.timed_out(now.oldest_live()));
+            self.readmitted.extend(view.timed_out(step.oldest_live()));
         }
         self.in_panic_mode = panics;
         self.readmitted.extend(view.waive(if panics {
@@ -609,8 +613,8 @@ impl HealthMonitor {
         view: &mut View,
     ) {
         let is_ok = status == Some(Status::Ok);
-        if is_ok && let Some(inspector) = view.plausibility_checker_mut() {
-            inspector.record_response(server.0, at_ns, at_ns - sent_ns);
+        if is_ok && let Some(checker) = view.plausibility_checker_mut() {
+            checker.record_response(server.0, at_ns, at_ns - sent_ns);
         }
         if let (Some(connections), Some(Status::Ok | Status::Failed | Status::Full)) =
             (&mut self.connections, status)
@@ -662,21 +666,21 @@ impl HealthMonitor {
     }
 
     /// Stops the node at the end of the run, and takes its detection statistics.
-    pub(crate) fn finish(&mut self, now: &ControlStep<'_>, view: &View) -> DetectionTimes {
-        self.stop(now, view);
+    pub(crate) fn finish(&mut self, step: &ControlStep<'_>, view: &View) -> DetectionTimes {
+        self.stop(step, view);
         std::mem::take(&mut self.tracker.stats)
     }
 
     /// Clears all state except the statistics, because the node has stopped. Does nothing if it is
     /// already stopped.
-    pub(crate) fn stop(&mut self, now: &ControlStep<'_>, view: &View) {
+    pub(crate) fn stop(&mut self, step: &ControlStep<'_>, view: &View) {
         if !std::mem::replace(&mut self.is_running, false) {
             return;
         }
-        if let Some(inspector) = view.plausibility_checker() {
+        if let Some(checker) = view.plausibility_checker() {
             let detection = &mut self.tracker.stats;
-            detection.quarantines += inspector.quarantines;
-            for (sum, count) in detection.flaws.iter_mut().zip(inspector.counts) {
+            detection.quarantines += checker.quarantines;
+            for (sum, count) in detection.flaws.iter_mut().zip(checker.counts) {
                 *sum += count;
             }
         }
@@ -687,7 +691,7 @@ impl HealthMonitor {
         self.batcher.iter_mut().for_each(UpdateBatcher::reset);
         self.connections.iter_mut().for_each(Connections::reset);
         self.tombstones.clear();
-        self.tracker.stop(now, view);
+        self.tracker.stop(step, view);
         self.readmitted.clear();
         self.in_panic_mode = false;
     }

@@ -81,8 +81,8 @@ impl OutlierDetector {
         }
     }
 
-    /// Counts the outcome of an attempt that was sent at `sent_ns` and ended at `at_ns`. `known` is
-    /// the number of servers that the node knows.
+    /// Counts the outcome of an attempt that was sent at `sent_ns` and ended at `at_ns`.
+    /// `known_servers` is the number of servers in the node's view.
     ///
     /// Returns `Some(true)` if the server is ejected or has failed its trial, `Some(false)` if it
     /// has passed its trial, and `None` if nothing changes.
@@ -92,7 +92,7 @@ impl OutlierDetector {
         is_ok: bool,
         sent_ns: Nanos,
         at_ns: Nanos,
-        known: u32,
+        known_servers: u32,
     ) -> Option<bool> {
         let record = &mut self.servers[server.index()];
         record.successes += u32::from(is_ok);
@@ -117,7 +117,7 @@ impl OutlierDetector {
             // As in Envoy, the count restarts even if the cap prevents the ejection.
             record.consecutive_failures = 0;
         }
-        (is_over_limit && self.eject(server, at_ns, known)).then_some(true)
+        (is_over_limit && self.eject(server, at_ns, known_servers)).then_some(true)
     }
 
     /// Records an attempt to `server`. Returns whether it is the trial, in which case the caller
@@ -143,11 +143,11 @@ impl OutlierDetector {
     }
 
     /// Ejects a server unless it is already ejected or the cap is reached. Returns whether it did.
-    fn eject(&mut self, server: ServerId, at_ns: Nanos, known: u32) -> bool {
+    fn eject(&mut self, server: ServerId, at_ns: Nanos, known_servers: u32) -> bool {
         let OutlierDetection {
             cap, max_ejected, ..
         } = self.config;
-        let limit = max_ejected * f64::from(known);
+        let limit = max_ejected * f64::from(known_servers);
         let ejected = self.ejected.len() as f64;
         let fits = match cap {
             EjectionCap::Never => ejected + 1.0 <= limit,
@@ -205,10 +205,10 @@ impl OutlierDetector {
     }
 
     /// Starts the trials that are due. At the end of an interval, also ends expired ejections and
-    /// ejects servers with a low success rate. `known` is the number of servers that the node
-    /// knows.
-    pub(crate) fn sweep(&mut self, now_ns: Nanos, known: u32) -> SweepResult {
-        let mut decision = SweepResult::default();
+    /// ejects servers with a low success rate. `known_servers` is the number of servers in the
+    /// node's view.
+    pub(crate) fn sweep(&mut self, now_ns: Nanos, known_servers: u32) -> SweepResult {
+        let mut result = SweepResult::default();
         let is_sweep = self.next_sweep_ns <= now_ns;
         let has_expired = |server: &u32| {
             let ServerRecord {
@@ -216,7 +216,7 @@ impl OutlierDetector {
             } = self.servers[*server as usize];
             until_ns <= now_ns && trial == TrialState::None
         };
-        decision.readmitted.extend(
+        result.readmitted.extend(
             self.ejected
                 .iter()
                 .copied()
@@ -224,14 +224,14 @@ impl OutlierDetector {
                 .map(ServerId),
         );
         if self.config.ends == EjectionEnd::Trial {
-            for server in &decision.readmitted {
+            for server in &result.readmitted {
                 self.servers[server.index()].trial = TrialState::Open;
             }
         } else if !is_sweep {
-            decision.readmitted.clear();
+            result.readmitted.clear();
         }
         if !is_sweep {
-            return decision;
+            return result;
         }
         while self.next_sweep_ns <= now_ns {
             self.next_sweep_ns += self.config.interval_ns;
@@ -242,19 +242,19 @@ impl OutlierDetector {
             }
         }
         if self.config.ends == EjectionEnd::Sweep {
-            decision
+            result
                 .readmitted
                 .iter()
                 .for_each(|server| _ = self.ejected.remove(&server.0));
         }
-        decision.ejected = self.outliers();
-        decision
+        result.ejected = self.outliers();
+        result
             .ejected
-            .retain(|&server| self.eject(server, now_ns, known));
+            .retain(|&server| self.eject(server, now_ns, known_servers));
         for record in &mut self.servers {
             (record.successes, record.failures) = (0, 0);
         }
-        decision
+        result
     }
 
     /// Returns the servers that are not ejected and whose success rate is too low, sorted by ID.
@@ -343,9 +343,10 @@ mod tests {
     }
 
     /// Reports five consecutive failures, and returns whether the server was ejected.
-    fn fail(detector: &mut OutlierDetector, server: u32, at_ns: Nanos, known: u32) -> bool {
-        let count = |_| detector.record_outcome(ServerId(server), false, at_ns, at_ns, known);
-        (0..5).filter_map(count).any(|out| out)
+    fn fail(detector: &mut OutlierDetector, server: u32, at_ns: Nanos, known_servers: u32) -> bool {
+        let count =
+            |_| detector.record_outcome(ServerId(server), false, at_ns, at_ns, known_servers);
+        (0..5).filter_map(count).any(|is_ejected| is_ejected)
     }
 
     /// Every server fails. Each case gives the fleet size and how many servers may be ejected
@@ -388,7 +389,7 @@ mod tests {
             let ejected = outcomes
                 .chars()
                 .map(count)
-                .map(|out| if out { 'x' } else { ' ' });
+                .map(|is_ejected| if is_ejected { 'x' } else { ' ' });
             assert_eq!(ejected.collect::<String>(), expected, "{server}");
         }
     }
@@ -459,7 +460,7 @@ mod tests {
     /// and the threshold is 0.665.
     #[test]
     fn a_low_success_rate_ejects_a_server() {
-        for (settings, is_out) in [
+        for (settings, is_ejected) in [
             ("outlier_detection.consecutive_failures = 0", true),
             ("outlier_detection.success_rate = 'off'", false),
             (
@@ -478,7 +479,7 @@ mod tests {
                     assert_eq!(detector.record_outcome(server, is_good, 1, 1, 10), None);
                 }
             }
-            let ejected = if is_out {
+            let ejected = if is_ejected {
                 vec![ServerId(3)]
             } else {
                 Vec::new()

@@ -43,7 +43,7 @@ const MAX_HEALTH_SCORE: u32 = 7;
 /// The effects of calls to a [`Membership`], which the caller must process and clear.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MembershipOutput {
-    /// The messages to send, in order, each preceded by its receiver.
+    /// The messages to send, in order, as `(receiver, message)`.
     pub(crate) messages: Vec<(u32, MembershipMessage)>,
     /// The changes of the member list.
     pub(crate) events: Vec<MembershipEvent>,
@@ -174,11 +174,11 @@ impl Membership {
             },
             cx,
         );
-        let is_list = message.kind.has_full_list();
+        let has_full_list = message.kind.has_full_list();
         for &claim in &message.claims {
             // A death in a full list may have been refuted since, so memberlist treats it as a
             // suspicion.
-            let may_be_refuted = is_list && claim.state == MemberState::Dead;
+            let may_be_refuted = has_full_list && claim.state == MemberState::Dead;
             let suspected = Claim {
                 state: MemberState::Suspect,
                 author: from,
@@ -201,7 +201,7 @@ impl Membership {
                 }
             }
         }
-        if was_alone && !self.others.is_empty() && !is_list {
+        if was_alone && !self.others.is_empty() && !has_full_list {
             // An isolated node, such as a restarted seed, asks its first contact for the full list.
             self.send(from, MessageKind::Join, cx);
         }
@@ -250,8 +250,8 @@ impl Membership {
             reconnect,
             self.next_join,
         ];
-        let ends = self.suspicions.iter().map(|suspicion| suspicion.expires);
-        ends.chain(times).fold(u64::MAX, u64::min)
+        let expiries = self.suspicions.iter().map(|suspicion| suspicion.expires);
+        expiries.chain(times).fold(u64::MAX, u64::min)
     }
 
     /// Merges a claim: accepts it if it is newer than the known one, or counts it as a confirmation
@@ -280,7 +280,7 @@ impl Membership {
         let Claim {
             node,
             state,
-            author: by,
+            author,
             ..
         } = claim;
         let was_live = self.considers_alive(node);
@@ -306,10 +306,10 @@ impl Membership {
         if state == MemberState::Suspect {
             let members = self.others.len() as u32 + 1;
             self.suspicions
-                .push(Suspicion::new(node, by, members, cx.quantum, cx.rules));
+                .push(Suspicion::new(node, author, members, cx.quantum, cx.rules));
             cx.out
                 .events
-                .extend((by == self.me).then_some(MembershipEvent::Suspected(node)));
+                .extend((author == self.me).then_some(MembershipEvent::Suspected(node)));
         }
         self.broadcasts.add(claim);
     }

@@ -30,7 +30,7 @@ pub(crate) struct Prober {
     relays: Vec<Relay>,
 }
 
-/// A probe that has not been on_ack yet.
+/// A probe that has not been acknowledged yet.
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     target: u32,

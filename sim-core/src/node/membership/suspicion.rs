@@ -21,33 +21,32 @@ pub(crate) struct Suspicion {
 }
 
 impl Suspicion {
-    /// Starts a suspicion of `node` in `quantum`, in a cluster of `members` nodes. `by` is the
-    /// first accuser.
+    /// Starts a suspicion of `node` by `accuser` in `quantum`, in a cluster of `members` nodes.
     pub(crate) fn new(
         node: u32,
-        by: u32,
+        accuser: u32,
         members: u32,
         quantum: u64,
         rules: &MembershipTiming,
     ) -> Self {
-        let ends = quantum + rules.suspicion_timeout(members, 0);
+        let expires = quantum + rules.suspicion_timeout(members, 0);
         Self {
             node,
-            expires: ends,
+            expires,
             opened: quantum,
             members,
-            accusers: vec![by],
+            accusers: vec![accuser],
         }
     }
 
-    /// Adds the accuser `by` and shortens the timeout. Returns `false` if that accuser is already
-    /// known or the timeout is at its minimum.
-    pub(crate) fn confirm(&mut self, by: u32, rules: &MembershipTiming) -> bool {
+    /// Adds `accuser` and shortens the timeout. Returns `false` if that accuser is already known or
+    /// the timeout is at its minimum.
+    pub(crate) fn confirm(&mut self, accuser: u32, rules: &MembershipTiming) -> bool {
         let accusers = self.accusers.len() as u32;
         let is_counted =
-            accusers <= rules.confirmations(self.members) && !self.accusers.contains(&by);
+            accusers <= rules.confirmations(self.members) && !self.accusers.contains(&accuser);
         if is_counted {
-            self.accusers.push(by);
+            self.accusers.push(accuser);
             self.expires = self.opened + rules.suspicion_timeout(self.members, accusers);
         }
         is_counted

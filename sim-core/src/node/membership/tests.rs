@@ -21,12 +21,12 @@ struct TestCluster {
     rules: MembershipTiming,
     nodes: Vec<Membership>,
     streams: Vec<SimRng>,
-    /// The messages in transit by quantum of arrival, each preceded by its receiver and its sender.
+    /// The messages in transit by quantum of arrival, as `(receiver, sender, message)`.
     in_transit: BTreeMap<u64, Vec<(u32, u32, MembershipMessage)>>,
     quantum: u64,
     /// Returns the delay in quanta from a sender to a receiver, or `None` if the message is lost.
     delay: fn(u32, u32) -> Option<u64>,
-    notices: Vec<MembershipEvent>,
+    events: Vec<MembershipEvent>,
 }
 
 impl TestCluster {
@@ -41,7 +41,7 @@ impl TestCluster {
             in_transit: BTreeMap::new(),
             quantum: 0,
             delay: |_, _| Some(1),
-            notices: Vec::new(),
+            events: Vec::new(),
         };
         for me in 0..nodes {
             cluster.call(me, |node, cx| node.start(0, cx));
@@ -80,7 +80,7 @@ impl TestCluster {
                     .push((to, me, message));
             }
         }
-        self.notices.extend(out.events);
+        self.events.extend(out.events);
     }
 
     /// Runs up to, but not including, `quantum`.
@@ -171,11 +171,11 @@ fn lifeguard_reduces_false_accusations_by_a_slow_node() {
             let mut cluster = TestCluster::new(16, seed, lifeguard);
             cluster.delay = |_, to| Some(if to == 3 { 130 } else { 1 });
             cluster.run_to(30_000);
-            let is_false = |notice: &&MembershipEvent| match notice {
+            let is_false = |event: &&MembershipEvent| match event {
                 MembershipEvent::Suspected(node) | MembershipEvent::Died(node) => *node != 3,
                 MembershipEvent::Joined(_) => false,
             };
-            cluster.notices.iter().filter(is_false).count()
+            cluster.events.iter().filter(is_false).count()
         });
         accused.sum::<usize>()
     });
@@ -190,7 +190,7 @@ fn lists_keep_the_highest_claim_regardless_of_order() {
     for seed in 0..200 {
         let mut rng = stream(seed, 0, Purpose::Policy, 0);
         let mut cluster = TestCluster::new(4, 0, true);
-        let mut largest = [(0, 0); 4];
+        let mut highest_rank = [(0, 0); 4];
         for _ in 0..12 {
             let states = [
                 MemberState::Alive,
@@ -205,10 +205,10 @@ fn lists_keep_the_highest_claim_regardless_of_order() {
                 author: rng.random_range(1..4),
             };
             cluster.call(0, |node, cx| node.merge_claim(claim, cx));
-            let largest = &mut largest[claim.node as usize];
-            *largest = claim.rank().max(*largest);
+            let highest_rank = &mut highest_rank[claim.node as usize];
+            *highest_rank = claim.rank().max(*highest_rank);
             let held = cluster.nodes[0].members[claim.node as usize].unwrap();
-            assert_eq!(held.claim.rank(), *largest, "seed {seed}");
+            assert_eq!(held.claim.rank(), *highest_rank, "seed {seed}");
         }
     }
 }

@@ -20,7 +20,7 @@ const REFRESH_NS: Nanos = 3 * SECOND;
 #[derive(Clone, Debug)]
 pub(crate) struct HedgeDelay {
     after: HedgeAfter,
-    table: CoarseHistogram,
+    latencies: CoarseHistogram,
     count: u32,
     /// When the percentile was last computed.
     refreshed_ns: Nanos,
@@ -35,10 +35,10 @@ impl HedgeDelay {
         } else {
             None
         };
-        let table = CoarseHistogram::default();
+        let latencies = CoarseHistogram::default();
         Self {
             after: hedge.after,
-            table,
+            latencies,
             count: 0,
             refreshed_ns: 0,
             current_ns,
@@ -49,7 +49,7 @@ impl HedgeDelay {
     pub(crate) fn measure(&mut self, at_ns: Nanos, latency_ns: Nanos) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
             self.refresh(at_ns);
-            self.table.record(bucket_index(latency_ns));
+            self.latencies.record(bucket_index(latency_ns));
             self.count += 1;
         }
     }
@@ -66,7 +66,8 @@ impl HedgeDelay {
             return;
         };
         if self.count >= MIN_SAMPLES && at_ns >= self.refreshed_ns.saturating_add(REFRESH_NS) {
-            self.current_ns = Some(std::mem::take(&mut self.table).quantile_ns(percent / 100.0));
+            self.current_ns =
+                Some(std::mem::take(&mut self.latencies).quantile_ns(percent / 100.0));
             (self.count, self.refreshed_ns) = (0, at_ns);
         }
     }
@@ -74,7 +75,7 @@ impl HedgeDelay {
     /// Discards the latencies and the percentile, but keeps the time of the last computation.
     pub(crate) fn reset(&mut self) {
         if matches!(self.after, HedgeAfter::Percentile(_)) {
-            (self.table, self.count, self.current_ns) = (CoarseHistogram::default(), 0, None);
+            (self.latencies, self.count, self.current_ns) = (CoarseHistogram::default(), 0, None);
         }
     }
 }

@@ -21,7 +21,8 @@ pub(crate) struct ClientRequest {
     pub(crate) client: Option<u32>,
     /// The key that hashing policies use.
     pub key: u64,
-    /// The session of the request. In a called tier, it identifies the caller.
+    /// The session of the request. In a called tier, it holds a
+    /// [`CallerId`](crate::server::event::calls::CallerId) instead.
     pub(crate) session: Session,
     /// The index of the persistent connection that carries the request.
     pub(crate) connection: u32,
@@ -48,7 +49,7 @@ pub(crate) struct RequestQueue {
 impl RequestQueue {
     /// Creates an empty queue with the limits of the scenario.
     pub(crate) fn new(setup: &RunParams) -> Self {
-        let (limit, queue_ns) = match setup.health.on_no_server {
+        let (limit, queue_timeout_ns) = match setup.health.on_no_server {
             OnNoServer::Queue {
                 limit, timeout_ns, ..
             } => (limit as usize, timeout_ns),
@@ -61,19 +62,19 @@ impl RequestQueue {
                 ..
             }
         );
-        let client_ns = setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX);
-        let outcome = if client_ns <= queue_ns {
+        let deadline_ns = setup.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX);
+        let timeout_outcome = if deadline_ns <= queue_timeout_ns {
             Outcome::TimedOut
         } else {
             Outcome::Rejected
         };
-        let timeout_ns = client_ns.min(queue_ns);
+        let timeout_ns = deadline_ns.min(queue_timeout_ns);
         Self {
             requests: VecDeque::new(),
             limit,
             timeout_ns,
             only_when_full: is_only_for_full,
-            timeout_outcome: outcome,
+            timeout_outcome,
             last_event_ns: 0,
         }
     }

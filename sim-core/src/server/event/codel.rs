@@ -84,7 +84,7 @@ mod tests {
                 target_ns,
                 interval_ns: target_ns + rng.random_range(1..30),
             };
-            let mut waits = CoDelState::default();
+            let mut state = CoDelState::default();
             let (mut min_delay_ns, mut interval_time_ns) = (0, 0);
             let (mut reset_delay, mut overloaded) = (true, false);
             let (mut now_ns, mut max_wait_ns) = (0, 1);
@@ -106,7 +106,7 @@ mod tests {
                     wait_ns.min(min_delay_ns)
                 };
                 reset_delay = false;
-                let sheds = waits.should_shed(codel, now_ns, wait_ns);
+                let sheds = state.should_shed(codel, now_ns, wait_ns);
                 assert_eq!(sheds, expected, "seed {seed}, step {step}");
                 shed += u32::from(sheds);
             }

@@ -68,11 +68,11 @@ impl EventServer {
             .map_or(0, |since_ns| window_overlap_ns(setup, since_ns, at_ns))
     }
 
-    /// Applies a crash fault. `end` is how the crash appears to clients.
-    pub(super) fn crash(&mut self, cx: &mut Context<'_>, end: CrashMode) {
-        (self.is_down, self.crash_mode) = (true, end);
+    /// Applies a crash fault. `mode` is how the crash appears to clients.
+    pub(super) fn crash(&mut self, cx: &mut Context<'_>, mode: CrashMode) {
+        (self.is_down, self.crash_mode) = (true, mode);
         // A server that was leaving does not come back.
-        self.is_absent |= self.stage == Lifecycle::Leaving;
+        self.is_absent |= self.lifecycle == Lifecycle::Leaving;
         self.drop_all_attempts(cx, self.hangs());
     }
 
@@ -81,11 +81,11 @@ impl EventServer {
         self.finished_busy_ns = self.total_busy_ns(cx.setup, cx.at_ns);
         (self.latency, self.codel) = Default::default();
         self.cache.reset();
-        self.batch.iter_mut().for_each(|writing| writing.reset());
+        self.batch.iter_mut().for_each(|batch| batch.reset());
         self.signals.iter_mut().for_each(|signals| signals.reset());
         self.work_clock
             .iter_mut()
-            .for_each(|pace| pace.finishing.clear());
+            .for_each(|work_clock| work_clock.finishing.clear());
         self.result.lost += u64::from(self.in_server());
         self.result.busy_ns += self.busy_ns(cx.setup, cx.at_ns);
         self.admissions.clear();

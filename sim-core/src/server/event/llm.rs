@@ -102,24 +102,24 @@ impl Batch {
         self.slowdown * (tokens.step_ns + tokens.context_ns * context)
     }
 
-    /// Advances the batch to `at_ns`. `held` is the number of shared prefix tokens that it keeps in
-    /// the cache.
+    /// Advances the batch to `at_ns`. `pinned_tokens` is the number of shared prefix tokens that it
+    /// keeps in the cache.
     pub(super) fn advance(
         &mut self,
         tokens: &LlmParams,
-        memory: &CacheParams,
-        held: u64,
+        cache: &CacheParams,
+        pinned_tokens: u64,
         at_ns: Nanos,
     ) {
-        let (passed_ns, before) = ((at_ns - self.at_ns) as f64, self.private_tokens());
+        let (elapsed_ns, before) = ((at_ns - self.at_ns) as f64, self.private_tokens());
         if self.prefilling.is_none() && !self.decoding.is_empty() {
-            self.clock += passed_ns / self.step_ns(tokens);
+            self.clock += elapsed_ns / self.step_ns(tokens);
         }
-        if self.prefilling.is_none() && passed_ns > 0.0 {
+        if self.prefilling.is_none() && elapsed_ns > 0.0 {
             self.prefilled_since_step = 0.0;
         }
-        let used = held as f64 + f64::midpoint(before, self.private_tokens());
-        self.memory_ns += passed_ns * used / memory.limits.size as f64;
+        let used = pinned_tokens as f64 + f64::midpoint(before, self.private_tokens());
+        self.memory_ns += elapsed_ns * used / cache.limits.size as f64;
         self.at_ns = at_ns;
     }
 
@@ -167,8 +167,9 @@ impl Batch {
         prefilling.chain(decoding).sum()
     }
 
-    /// Returns when the prefill ends, a request completes, or the `free` cache tokens run out.
-    fn next_ns(&self, tokens: &LlmParams, free: f64) -> Option<Nanos> {
+    /// Returns when the prefill ends, a request completes, or the `free_tokens` of the cache run
+    /// out.
+    fn next_ns(&self, tokens: &LlmParams, free_tokens: f64) -> Option<Nanos> {
         if let Some((_, end_ns)) = self.prefilling {
             return Some(end_ns);
         }
@@ -176,8 +177,8 @@ impl Batch {
             .decoding
             .iter()
             .map(|sequence| sequence.start + sequence.output - self.clock);
-        let room = (free / self.decoding.len() as f64).max(1.0);
-        let next = remaining.reduce(f64::min)?.min(room).max(0.0);
+        let steps_until_full = (free_tokens / self.decoding.len() as f64).max(1.0);
+        let next = remaining.reduce(f64::min)?.min(steps_until_full).max(0.0);
         Some(self.at_ns + (next * self.step_ns(tokens)).ceil() as Nanos)
     }
 }
@@ -196,7 +197,7 @@ impl EventServer {
     fn store(&mut self, cx: &Context<'_>, tokens: &LlmParams, demand: u64) -> f64 {
         let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
         cx.cache()
-            .inspect(|memory| self.cache.insert(&memory.limits, parts, demand, at_ns));
+            .inspect(|cache| self.cache.insert(&cache.limits, parts, demand, at_ns));
         let Some(offload) = tokens.offload else {
             return 0.0;
         };
@@ -211,27 +212,27 @@ impl EventServer {
     }
 
     /// Returns the KV cache tokens that the batch does not need.
-    fn free(&self, memory: &CacheParams) -> f64 {
+    fn free_tokens(&self, cache: &CacheParams) -> f64 {
         let private_tokens = self
             .batch
             .as_ref()
-            .map_or(0.0, |writing| writing.private_tokens());
-        memory.limits.size as f64 - self.cache.pinned as f64 - private_tokens
+            .map_or(0.0, |batch| batch.private_tokens());
+        cache.limits.size as f64 - self.cache.pinned as f64 - private_tokens
     }
 
     /// Returns the fraction of the KV cache that the batch needs, or 0 if this is not an LLM
     /// server.
     pub(super) fn memory_used(&self, cx: &Context<'_>) -> f32 {
-        let memory = cx.cache().filter(|_| self.batch.is_some());
-        memory.map_or(0.0, |memory| {
-            1.0 - (self.free(memory) / memory.limits.size as f64) as f32
+        let cache = cx.cache().filter(|_| self.batch.is_some());
+        cache.map_or(0.0, |cache| {
+            1.0 - (self.free_tokens(cache) / cache.limits.size as f64) as f32
         })
     }
 
     /// Admits the next request if it fits, and schedules the next poll. Call it after every change
     /// of state.
     pub(super) fn advance_batch(&mut self, cx: &mut Context<'_>, tokens: &LlmParams) {
-        let Some(memory) = cx.cache() else { return };
+        let Some(cache) = cx.cache() else { return };
         if self.batch_mut().prefilling.is_none()
             && let Some(&next) = self.waiting.front()
             && self.has_free_slot()
@@ -240,15 +241,15 @@ impl EventServer {
                 || sequence.private_tokens
                     + sequence.generated
                     + self.cache.unpinned_size(&cx.setup.parts, sequence.demand) as f64
-                    <= self.free(memory))
+                    <= self.free_tokens(cache))
             && let Some(job) = self.next_waiting(cx)
         {
-            self.admit_to_batch(cx, tokens, memory, job, sequence);
+            self.admit_to_batch(cx, tokens, cache, job, sequence);
         }
-        let free = self.free(memory);
-        let writing = self.batch_mut();
-        writing.latest_poll = writing.latest_poll.wrapping_add(1);
-        let (next_ns, latest_poll) = (writing.next_ns(tokens, free), writing.latest_poll);
+        let free_tokens = self.free_tokens(cache);
+        let batch = self.batch_mut();
+        batch.latest_poll = batch.latest_poll.wrapping_add(1);
+        let (next_ns, latest_poll) = (batch.next_ns(tokens, free_tokens), batch.latest_poll);
         if let Some(next_ns) = next_ns.filter(|&next_ns| next_ns < cx.setup.after_end_ns()) {
             cx.schedule(next_ns.max(cx.at_ns), Step::Poll, latest_poll);
         }
@@ -282,12 +283,12 @@ impl EventServer {
         &mut self,
         cx: &mut Context<'_>,
         tokens: &LlmParams,
-        memory: &CacheParams,
+        cache: &CacheParams,
         job: Job,
         sequence: Sequence,
     ) {
         let (parts, at_ns) = (&cx.setup.parts, cx.at_ns);
-        let (limits, prefix_tokens) = (&memory.limits, parts.size(sequence.demand) as f64);
+        let (limits, prefix_tokens) = (&cache.limits, parts.size(sequence.demand) as f64);
         let private_tokens = self.batch_mut().private_tokens();
         self.cache
             .shrink((limits.size as f64 - private_tokens).max(0.0) as u64);
@@ -307,15 +308,15 @@ impl EventServer {
         let loading_ns = tokens
             .offload
             .map_or(0.0, |offload| loaded / offload.load_per_s * 1e9);
-        let writing = self.batch_mut();
-        writing.preempted.remove(&sequence.admission);
+        let batch = self.batch_mut();
+        batch.preempted.remove(&sequence.admission);
         let prefill_ns = if is_handed_over {
             0.0
         } else {
-            writing.start_prefill(tokens, missing, loading_ns)
+            batch.start_prefill(tokens, missing, loading_ns)
         };
-        writing.prefilling = Some((sequence, at_ns + prefill_ns.ceil() as Nanos));
-        let private_tokens = writing.private_tokens();
+        batch.prefilling = Some((sequence, at_ns + prefill_ns.ceil() as Nanos));
+        let private_tokens = batch.private_tokens();
         self.cache
             .shrink((limits.size as f64 - private_tokens).max(0.0) as u64);
         self.occupy_slot(Job {
@@ -331,20 +332,18 @@ impl EventServer {
         tokens: &LlmParams,
         latest_poll: u32,
     ) {
-        let writing = self.batch_mut();
-        if writing.latest_poll != latest_poll {
+        let batch = self.batch_mut();
+        if batch.latest_poll != latest_poll {
             return;
         }
-        if let Some((mut sequence, _)) = writing
-            .prefilling
-            .take_if(|(_, end_ns)| *end_ns <= cx.at_ns)
+        if let Some((mut sequence, _)) = batch.prefilling.take_if(|(_, end_ns)| *end_ns <= cx.at_ns)
         {
-            sequence.start = writing.clock - sequence.generated;
-            writing.decoding.push(sequence);
+            sequence.start = batch.clock - sequence.generated;
+            batch.decoding.push(sequence);
             if sequence.first_token_ns == 0 {
                 // The step that ends the prefill produces the first token.
-                let first_token_ns = cx.at_ns + writing.step_ns(tokens) as Nanos;
-                writing
+                let first_token_ns = cx.at_ns + batch.step_ns(tokens) as Nanos;
+                batch
                     .decoding
                     .last_mut()
                     .expect("just pushed")
@@ -354,33 +353,33 @@ impl EventServer {
             // vLLM publishes its cache events at the end of a step (v1/core/sched/scheduler.py).
             self.broadcast_cache_event(cx, SignalKind::CacheInsert, sequence.demand);
         }
-        let is_done = |writing: &Batch, sequence: &Sequence| {
-            sequence.start + sequence.output <= writing.clock + TOKEN_TOLERANCE
+        let is_done = |batch: &Batch, sequence: &Sequence| {
+            sequence.start + sequence.output <= batch.clock + TOKEN_TOLERANCE
         };
-        while let writing = self.batch_mut()
-            && let Some(done) = writing
+        while let batch = self.batch_mut()
+            && let Some(done) = batch
                 .decoding
                 .iter()
-                .position(|sequence| is_done(writing, sequence))
+                .position(|sequence| is_done(batch, sequence))
         {
-            let sequence = writing.decoding.remove(done);
+            let sequence = batch.decoding.remove(done);
             self.cache
                 .set_pinned(&cx.setup.parts, sequence.demand, false);
             if let Some(with_output) = cx.setup.parts.after_response(sequence.demand) {
                 let prompt = cx.setup.parts.after_prefill(sequence.demand);
-                let known = if self.is_prefill_only(cx) {
+                let cache_entry = if self.is_prefill_only(cx) {
                     prompt
                 } else {
                     with_output
                 };
-                self.store(cx, tokens, known);
-                self.broadcast_cache_event(cx, SignalKind::CacheInsert, known);
+                self.store(cx, tokens, cache_entry);
+                self.broadcast_cache_event(cx, SignalKind::CacheInsert, cache_entry);
             }
             let decode_ns = cx.at_ns.saturating_sub(sequence.first_token_ns);
             self.complete(cx, sequence.admission, decode_ns);
         }
-        if let Some(memory) = cx.cache() {
-            self.preempt_if_full(cx, memory);
+        if let Some(cache) = cx.cache() {
+            self.preempt_if_full(cx, cache);
         }
         self.after_change(cx, None);
     }
@@ -399,21 +398,22 @@ impl EventServer {
     }
 
     /// Evicts cached prefixes, and then preempts requests, until the batch fits in the KV cache.
-    fn preempt_if_full(&mut self, cx: &Context<'_>, memory: &CacheParams) {
+    fn preempt_if_full(&mut self, cx: &Context<'_>, cache: &CacheParams) {
         loop {
-            let room = memory.limits.size as f64 - self.batch_mut().private_tokens() + 0.5;
-            let fits = self.cache.shrink(room.max(0.0) as u64) && room >= 0.0;
+            let prefix_capacity =
+                cache.limits.size as f64 - self.batch_mut().private_tokens() + 0.5;
+            let fits = self.cache.shrink(prefix_capacity.max(0.0) as u64) && prefix_capacity >= 0.0;
             if fits || self.batch_mut().decoding.len() < 2 {
                 return;
             }
-            let writing = self.batch_mut();
-            let priority = |index: &usize| cx.setup.parts.priority(writing.decoding[*index].demand);
-            let Some(last) = (0..writing.decoding.len()).max_by_key(priority) else {
+            let batch = self.batch_mut();
+            let priority = |index: &usize| cx.setup.parts.priority(batch.decoding[*index].demand);
+            let Some(victim_index) = (0..batch.decoding.len()).max_by_key(priority) else {
                 return;
             };
-            let mut newest = writing.decoding.remove(last);
-            newest.generated = writing.clock - newest.start;
-            writing.preempted.insert(newest.admission, newest);
+            let mut newest = batch.decoding.remove(victim_index);
+            newest.generated = batch.clock - newest.start;
+            batch.preempted.insert(newest.admission, newest);
             self.cache.set_pinned(&cx.setup.parts, newest.demand, false);
             self.result.put_back += 1;
             if let Some((job, _)) = self.release_slot(cx, newest.admission) {
@@ -436,18 +436,18 @@ impl EventServer {
 
     /// Removes a canceled request from the batch.
     pub(super) fn remove_from_batch(&mut self, cx: &Context<'_>, admission: u32) {
-        let Some(writing) = &mut self.batch else {
+        let Some(batch) = &mut self.batch else {
             return;
         };
-        let prefilling = writing
+        let prefilling = batch
             .prefilling
             .take_if(|(sequence, _)| sequence.admission == admission);
-        let index = writing
+        let index = batch
             .decoding
             .iter()
             .position(|sequence| sequence.admission == admission);
-        let generated = index.map(|index| writing.decoding.remove(index));
-        if let Some(sequence) = prefilling.map(|(sequence, _)| sequence).or(generated) {
+        let decoding = index.map(|index| batch.decoding.remove(index));
+        if let Some(sequence) = prefilling.map(|(sequence, _)| sequence).or(decoding) {
             self.cache
                 .set_pinned(&cx.setup.parts, sequence.demand, false);
         }

@@ -60,12 +60,12 @@ impl Signals {
         kind: SignalKind,
         (active, waiting): (u32, u32),
     ) -> SignalMessage {
-        let (server, number, load) = (self.server, self.next_sequence, active + waiting);
-        self.next_sequence = number.wrapping_add(1);
+        let (server, sequence, load) = (self.server, self.next_sequence, active + waiting);
+        self.next_sequence = sequence.wrapping_add(1);
         SignalMessage {
             node,
             server,
-            sequence: number,
+            sequence,
             kind,
             load,
             waiting,
@@ -130,13 +130,13 @@ impl EventServer {
         self.after_change(cx, None);
     }
 
-    /// Sends one signal to `node`. `memory` becomes [`SignalMessage::cache_entry`].
+    /// Sends one signal to `node`. See [`SignalMessage::cache_entry`] for the last argument.
     pub(super) fn send_signal(
         &mut self,
         cx: &mut Context<'_>,
         node: u32,
         kind: SignalKind,
-        memory: u64,
+        cache_entry: u64,
     ) {
         let load = self.load();
         let Some(signals) = &mut self.signals else {
@@ -146,7 +146,7 @@ impl EventServer {
         signals.send(
             cx,
             SignalMessage {
-                cache_entry: memory,
+                cache_entry,
                 ..signal
             },
         );
@@ -157,10 +157,10 @@ impl EventServer {
         &mut self,
         cx: &mut Context<'_>,
         kind: SignalKind,
-        memory: u64,
+        cache_entry: u64,
     ) {
         if cx.setup.needs.cache_events == Some(CacheEventScope::All) {
-            (0..cx.setup.nodes).for_each(|node| self.send_signal(cx, node, kind, memory));
+            (0..cx.setup.nodes).for_each(|node| self.send_signal(cx, node, kind, cache_entry));
         }
     }
 
@@ -176,13 +176,13 @@ impl EventServer {
         let Some(signals) = &mut self.signals else {
             return;
         };
-        let report = signals.new_message(node, SignalKind::Heartbeat, load);
-        let report = SignalMessage {
+        let signal = signals.new_message(node, SignalKind::Heartbeat, load);
+        let signal = SignalMessage {
             memory_used,
             counters,
-            ..report
+            ..signal
         };
-        cx.out.push_signal(&cx.setup.ticks, arrival_ns, report);
+        cx.out.push_signal(&cx.setup.ticks, arrival_ns, signal);
     }
 
     /// Returns the server's cumulative counters, or zeros if the policy does not use them.
@@ -224,7 +224,7 @@ impl EventServer {
             keys.for_each(|key| self.broadcast_cache_event(cx, SignalKind::CacheEvict, key));
         }
         let load = self.load();
-        let is_idle = load == (0, 0) && self.is_up() && self.stage == Lifecycle::Serving;
+        let is_idle = load == (0, 0) && self.is_up() && self.lifecycle == Lifecycle::Serving;
         let Some(signals) = &mut self.signals else {
             return;
         };

@@ -69,18 +69,18 @@ struct Disturbance {
 }
 
 impl Disturbance {
-    /// Draws the duration of the current state from `lengths`, which is `[off, on]`.
-    fn extend(&mut self, lengths: &[ServiceSampler; 2]) {
-        let length = lengths[usize::from(self.is_on)].sample_ns(self.stream.next_u64());
+    /// Draws the duration of the current state from `durations`, which is `[off, on]`.
+    fn extend(&mut self, durations: &[ServiceSampler; 2]) {
+        let length = durations[usize::from(self.is_on)].sample_ns(self.stream.next_u64());
         let length_ns = round_to_u64(length).unwrap_or(length as u64).max(1);
         self.end_ns = self.end_ns.saturating_add(length_ns);
     }
 }
 
 /// Returns the `[off, on]` duration samplers of each disturbance that the server has.
-fn lengths(behavior: &BehaviorParams) -> [Option<&[ServiceSampler; 2]>; 2] {
+fn durations(behavior: &BehaviorParams) -> [Option<&[ServiceSampler; 2]>; 2] {
     [
-        behavior.antagonist.as_ref().map(|(lengths, _)| lengths),
+        behavior.antagonist.as_ref().map(|(durations, _)| durations),
         behavior.pauses.as_ref(),
     ]
 }
@@ -95,14 +95,14 @@ impl WorkClock {
         let disturbances = std::array::from_fn(|i| {
             let (purpose, probability_on) = starts[i];
             let mut stream = setup.server_stream(purpose, id);
-            lengths(behavior)[i].map(|lengths| {
+            durations(behavior)[i].map(|durations| {
                 let is_on = unit_interval(stream.next_u64()) < probability_on;
                 let mut disturbance = Disturbance {
                     is_on,
                     end_ns: 0,
                     stream,
                 };
-                disturbance.extend(lengths);
+                disturbance.extend(durations);
                 disturbance
             })
         });
@@ -146,31 +146,31 @@ impl WorkClock {
     pub(super) fn advance(&mut self, setup: &RunParams, behavior: &BehaviorParams, at_ns: Nanos) {
         while self.next_change_ns() <= at_ns {
             let change_ns = self.next_change_ns();
-            self.count_to(setup, change_ns);
-            for (disturbance, lengths) in self.disturbances.iter_mut().zip(lengths(behavior)) {
-                if let (Some(disturbance), Some(lengths)) = (disturbance, lengths)
+            self.advance_at_current_speed(setup, change_ns);
+            for (disturbance, durations) in self.disturbances.iter_mut().zip(durations(behavior)) {
+                if let (Some(disturbance), Some(durations)) = (disturbance, durations)
                     && disturbance.end_ns == change_ns
                 {
                     disturbance.is_on = !disturbance.is_on;
-                    disturbance.extend(lengths);
+                    disturbance.extend(durations);
                 }
             }
             self.set_speed(behavior);
         }
-        self.count_to(setup, at_ns);
+        self.advance_at_current_speed(setup, at_ns);
     }
 
     /// Advances the clock to `at_ns` at the current speed.
-    fn count_to(&mut self, setup: &RunParams, at_ns: Nanos) {
-        let inside_ns = window_overlap_ns(setup, self.at_ns, at_ns);
+    fn advance_at_current_speed(&mut self, setup: &RunParams, at_ns: Nanos) {
+        let measured_ns = window_overlap_ns(setup, self.at_ns, at_ns);
         let active_disturbances = self.active_disturbances();
-        for (taken_ns, is_on) in self.disturbed_ns.iter_mut().zip(active_disturbances) {
-            *taken_ns += inside_ns * Nanos::from(is_on);
+        for (disturbed_ns, is_on) in self.disturbed_ns.iter_mut().zip(active_disturbances) {
+            *disturbed_ns += measured_ns * Nanos::from(is_on);
         }
         self.work += u128::from(self.speed) * u128::from(at_ns - self.at_ns);
-        self.busy_per_attempt += u128::from(self.share) * u128::from(inside_ns);
+        self.busy_per_attempt += u128::from(self.share) * u128::from(measured_ns);
         let slots_in_use = self.load.active.min(self.load.slots);
-        self.busy_ns += u128::from(slots_in_use) * u128::from(inside_ns);
+        self.busy_ns += u128::from(slots_in_use) * u128::from(measured_ns);
         self.total_busy_ns += Nanos::from(slots_in_use) * (at_ns - self.at_ns);
         self.at_ns = at_ns;
     }
@@ -231,13 +231,15 @@ impl WorkClock {
         }
         let next_ns = self.finishing.peek().map(|Reverse((reading, _))| {
             let remaining_work = reading.saturating_sub(self.work);
-            let in_ns = if self.speed == 0 {
+            let remaining_ns = if self.speed == 0 {
                 u128::MAX
             } else {
                 remaining_work.div_ceil(self.speed.into())
             };
-            let in_ns = Nanos::try_from(in_ns).unwrap_or(Nanos::MAX);
-            self.at_ns.saturating_add(in_ns).min(self.next_change_ns())
+            let remaining_ns = Nanos::try_from(remaining_ns).unwrap_or(Nanos::MAX);
+            self.at_ns
+                .saturating_add(remaining_ns)
+                .min(self.next_change_ns())
         });
         if next_ns == self.next_poll_ns {
             return None;

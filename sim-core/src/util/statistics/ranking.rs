@@ -223,16 +223,16 @@ mod tests {
 
     #[test]
     fn a_barred_candidate_never_wins() {
-        let costly = |values| Candidate {
+        let barred = |values| Candidate {
             can_win: false,
             ..candidate(values)
         };
         let candidates = [
-            costly(&[8.0, 8.1]),
+            barred(&[8.0, 8.1]),
             candidate(&[10.0, 10.1]),
-            costly(&[10.1, 10.0]),
-            costly(&[20.0, 20.1]),
-            costly(&[9.0]),
+            barred(&[10.1, 10.0]),
+            barred(&[20.0, 20.1]),
+            barred(&[9.0]),
         ];
         let result = rank(Direction::Less, 0.0, &candidates).expect("one may lead");
         let expected = [
@@ -242,7 +242,7 @@ mod tests {
             (3, Finding::Worse),
         ];
         assert_eq!((result.best, findings(&result)), (1, expected.to_vec()));
-        assert_eq!(rank(Direction::Less, 0.0, &[costly(&[1.0, 1.0])]), None);
+        assert_eq!(rank(Direction::Less, 0.0, &[barred(&[1.0, 1.0])]), None);
     }
 
     /// The truly best candidate may be called worse in at most 5% of comparisons. The test ranks

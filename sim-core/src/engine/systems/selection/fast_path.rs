@@ -89,9 +89,9 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             let at_ns = arrival.at_ns;
             let offset_ns = (at_ns - self.start_ns) as u32;
             // `Failed` sorts last, so all simultaneous responses come before this arrival.
-            let moment = ArrivalOrder::new(&self.setup.ticks, offset_ns, Status::Failed);
+            let arrival_order = ArrivalOrder::new(&self.setup.ticks, offset_ns, Status::Failed);
             while let [response, rest @ ..] = due
-                && response.arrival <= moment
+                && response.arrival <= arrival_order
             {
                 self.update_view(response);
                 due = rest;
@@ -164,7 +164,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     fn update_view(&mut self, response: &Response) {
         let (server, status) = (ServerId(response.server), response.arrival.status());
         let at_ns = self.start_ns + Nanos::from(response.arrival.offset_ns(&self.setup.ticks));
-        self.forget_attempt(
+        self.record_attempt_end(
             server,
             &AttemptResult {
                 at_ns,

@@ -54,9 +54,10 @@ pub(crate) fn selection(
         &mut NodeCounters,
     )>,
 ) {
-    let (wakeups, views, indexes, traffic, in_flight, health, streams, counters) = columns(nodes);
+    let (wakeups, views, policy_states, traffic, in_flight, health, streams, counters) =
+        columns(nodes);
     let (responses, workers) = (columns(shards), &mut workers.0[..]);
-    let shared = TickContext {
+    let context = TickContext {
         setup: &setup,
         start_ns: clock.now_ns(),
         freshness: &clock.freshness,
@@ -76,11 +77,11 @@ pub(crate) fn selection(
         shard.for_each_receiver(|node| wakeups[node as usize].requests_ns = 0);
     }
 
-    let end_ns = shared.start_ns + setup.ticks.tick_ns;
+    let end_ns = context.start_ns + setup.ticks.tick_ns;
     let nodes = (
         &mut *wakeups,
         views,
-        indexes,
+        policy_states,
         traffic,
         in_flight,
         health,
@@ -95,7 +96,7 @@ pub(crate) fn selection(
             for i in 0..nodes.wakeups.len() {
                 if nodes.wakeups[i].requests_ns < end_ns {
                     step_balancer(
-                        &shared,
+                        &context,
                         clock.is_boundary,
                         (first + i) as u32,
                         nodes.get(i),
@@ -162,7 +163,7 @@ pub(in crate::engine) struct NodeColumns<'a> {
     /// When each node next has work to do.
     pub(crate) wakeups: &'a mut [NextWakeup],
     views: &'a mut [View],
-    indexes: &'a mut [PolicyState],
+    policy_states: &'a mut [PolicyState],
     /// The request source of each node.
     pub(crate) traffic: &'a mut [Traffic],
     in_flight: &'a mut [InFlight],
@@ -176,7 +177,7 @@ pub(in crate::engine) struct NodeColumns<'a> {
 pub(in crate::engine) struct NodeRow<'a> {
     wakeup: &'a mut NextWakeup,
     view: &'a mut View,
-    index: &'a mut PolicyState,
+    policy_state: &'a mut PolicyState,
     traffic: &'a mut Traffic,
     in_flight: &'a mut InFlight,
     health: &'a mut HealthMonitor,
@@ -188,7 +189,7 @@ impl<'a> NodeColumns<'a> {
     /// Slices all columns to one length, so that [`Self::get`] needs only one bounds check.
     #[inline(always)]
     pub(crate) fn new(
-        (wakeups, views, indexes, traffic, in_flight, health, streams, counters): (
+        (wakeups, views, policy_states, traffic, in_flight, health, streams, counters): (
             &'a mut [NextWakeup],
             &'a mut [View],
             &'a mut [PolicyState],
@@ -203,7 +204,7 @@ impl<'a> NodeColumns<'a> {
         Self {
             wakeups,
             views: &mut views[..len],
-            indexes: &mut indexes[..len],
+            policy_states: &mut policy_states[..len],
             traffic: &mut traffic[..len],
             in_flight: &mut in_flight[..len],
             health: &mut health[..len],
@@ -218,7 +219,7 @@ impl<'a> NodeColumns<'a> {
         NodeRow {
             wakeup: &mut self.wakeups[i],
             view: &mut self.views[i],
-            index: &mut self.indexes[i],
+            policy_state: &mut self.policy_states[i],
             traffic: &mut self.traffic[i],
             in_flight: &mut self.in_flight[i],
             health: &mut self.health[i],
@@ -232,19 +233,19 @@ impl<'a> NodeColumns<'a> {
 /// function could not take the remaining fields. `$has_panic_mode` says whether the node can be
 /// below its panic threshold, where it ignores the age of heartbeats.
 macro_rules! balancer_step {
-    ($shared:expr, $id:expr, $node:ident, $worker:expr, $policy:expr, panic_mode: $has_panic_mode:expr) => {
+    ($context:expr, $id:expr, $node:ident, $worker:expr, $policy:expr, panic_mode: $has_panic_mode:expr) => {
         BalancerStep {
             policy: $policy,
-            setup: $shared.setup,
-            start_ns: $shared.start_ns,
+            setup: $context.setup,
+            start_ns: $context.start_ns,
             freshness: if $has_panic_mode && $node.health.in_panic_mode {
                 &Freshness::ALL
             } else {
-                $shared.freshness
+                $context.freshness
             },
-            links: $shared.links,
-            cookies: $shared.cookies,
-            responses: $shared.responses,
+            links: $context.links,
+            cookies: $context.cookies,
+            responses: $context.responses,
             id: $id,
             view: $node.view,
             in_flight: $node.in_flight,
@@ -260,7 +261,7 @@ use balancer_step;
 
 /// Processes one tick of one node.
 fn step_balancer(
-    shared: &TickContext<'_>,
+    context: &TickContext<'_>,
     is_boundary: bool,
     id: u32,
     node: NodeRow<'_>,
@@ -271,7 +272,7 @@ fn step_balancer(
         start_ns,
         responses,
         ..
-    } = *shared;
+    } = *context;
     let end_ns = start_ns + setup.ticks.tick_ns;
     let mut sorter = None;
     let due = if let [shard] = responses {
@@ -297,16 +298,16 @@ fn step_balancer(
     if node.view.states.len() > MAX_CACHED_SERVERS {
         prefetch_view(node.view, due);
         let (view, stream) = (&*node.view, &node.streams.policy);
-        with_policy!(&mut *node.index, p => p.prefetch_for_selections(view, stream, arrivals.len()));
+        with_policy!(&mut *node.policy_state, p => p.prefetch_for_selections(view, stream, arrivals.len()));
     }
 
     if setup.needs_general_loop {
         let mut step =
-            balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true);
+            balancer_step!(context, id, node, worker, &mut **node.policy_state, panic_mode: true);
         step.run_general_loop(due, &arrivals, is_boundary);
     } else {
-        with_policy!(&mut *node.index, policy => {
-            balancer_step!(shared, id, node, worker, policy, panic_mode: false)
+        with_policy!(&mut *node.policy_state, policy => {
+            balancer_step!(context, id, node, worker, policy, panic_mode: false)
                 .run_fast_path(due, &arrivals);
         });
     }
@@ -417,10 +418,10 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             session,
             ..
         } = *request;
-        let number = self.setup.workload.sessions.map(|_| session.number);
+        let session_number = self.setup.workload.sessions.map(|_| session.number);
         let connections = self.health.connections.as_mut();
         request.connection = connections.map_or(0, |connections| {
-            connections.assign(self.setup, number, arrived_ns)
+            connections.assign(self.setup, session_number, arrived_ns)
         });
         request.demand = self
             .setup
@@ -525,8 +526,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
     }
 
     /// Removes an attempt that has ended from the view, and notifies the policy.
-    fn forget_attempt(&mut self, server: ServerId, response: &AttemptResult) {
+    fn record_attempt_end(&mut self, server: ServerId, result: &AttemptResult) {
         let state = self.view.update_in_flight(server, false);
-        self.policy.on_response(server, &state, response);
+        self.policy.on_response(server, &state, result);
     }
 }

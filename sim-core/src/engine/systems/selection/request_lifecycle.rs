@@ -22,7 +22,6 @@ use crate::messages::load_signal::SignalMessage;
 use crate::messages::{Response, ServerMessage, ServiceTime, Status};
 use crate::model::failure::FailureKind;
 use crate::model::result::{LoggedRequest, Outcome};
-use crate::model::session::Session;
 use crate::node::health::Blame;
 use crate::node::requests::InFlight;
 use crate::node::requests::attempts::Attempt;
@@ -33,6 +32,7 @@ use crate::node::traffic::Arrival;
 use crate::policy::Policy;
 use crate::policy::view::Candidates;
 use crate::policy::view::blocklist::BlockReasons;
+use crate::server::event::calls::CallerId;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
@@ -120,10 +120,10 @@ impl BalancerStep<'_, dyn Policy> {
             server,
             attempt: number,
             request,
-            arrival: moment,
+            arrival,
             ..
         } = *response;
-        let status = moment.status();
+        let status = arrival.status();
         if response.is_health_check() {
             if !self.links.is_blocked_to_node(server, self.id) {
                 self.health
@@ -278,11 +278,11 @@ impl BalancerStep<'_, dyn Policy> {
                     Blame::server_if(self.setup.workload.attempts.deadline_counts_as_failure());
                 self.time_out(at_ns, slot, blame);
             }
-            TimerKind::CallerCanceled => self.hang_up(
+            TimerKind::CallerCanceled => self.on_caller_canceled(
                 at_ns,
-                Session {
-                    number: slot,
-                    generation: number,
+                CallerId {
+                    server: slot,
+                    admission: number,
                 },
             ),
             TimerKind::Retry => {
@@ -296,7 +296,7 @@ impl BalancerStep<'_, dyn Policy> {
                 let Some(attempt) = awaited.filter(is_connected) else {
                     return;
                 };
-                self.give_up(at_ns, slot, &attempt, Some(Status::TimedOut), Blame::Server);
+                self.abandon_attempt(at_ns, slot, &attempt, Some(Status::TimedOut), Blame::Server);
                 self.counters.extra_attempts.attempts_timed_out += 1;
                 self.attempt_failed(at_ns, slot, &attempt, FailureKind::TimedOut);
                 self.serve_waiting(at_ns);
@@ -352,7 +352,7 @@ impl BalancerStep<'_, dyn Policy> {
         } else {
             0
         };
-        self.forget_attempt(
+        self.record_attempt_end(
             server,
             &AttemptResult {
                 at_ns,
@@ -493,7 +493,7 @@ impl BalancerStep<'_, dyn Policy> {
         if wait_ns > 0 && start_ns >= self.in_flight.deadline_ns(slot) {
             return None;
         }
-        let has_room = rules
+        let is_below_limit = rules
             .concurrency
             .is_none_or(|RetryConcurrency { share_ppm, min }| {
                 let requests = (self.in_flight.len + self.in_flight.waiting.requests.len()) as u64;
@@ -501,7 +501,7 @@ impl BalancerStep<'_, dyn Policy> {
                 let others = self.in_flight.retrying - u32::from(retries > 0);
                 u64::from(others) < share.max(min.into())
             });
-        let is_allowed = has_room && self.in_flight.budget.try_withdraw();
+        let is_allowed = is_below_limit && self.in_flight.budget.try_withdraw();
         self.counters.retries_denied += u64::from(!is_allowed);
         is_allowed.then_some(start_ns)
     }
@@ -509,7 +509,7 @@ impl BalancerStep<'_, dyn Policy> {
     /// Sends a retry. If no server is available, the request ends with its last failure.
     fn retry(&mut self, at_ns: Nanos, slot: u32) {
         let history = self.in_flight.attempts.history(slot);
-        let (kind, last) = (history.last_failure, history.last_server);
+        let (kind, last_server) = (history.last_failure, history.last_server);
         let request = history.request;
         let connected = self.health.connection_server(request.connection, at_ns);
         let server = connected.or_else(|| match self.setup.workload.attempts.retries.avoid {
@@ -517,10 +517,10 @@ impl BalancerStep<'_, dyn Policy> {
             Avoid::Last => self.choose(
                 at_ns,
                 &request,
-                Some(last).filter(|_| self.setup.servers > 1),
+                Some(last_server).filter(|_| self.setup.servers > 1),
             ),
             Avoid::Tried => self.choose_untried(at_ns, slot),
-            Avoid::Others => Some(last),
+            Avoid::Others => Some(last_server),
             Avoid::Redraw(draws) => self.redraw(at_ns, slot, draws),
         });
         let Some(server) = server else {
@@ -581,7 +581,7 @@ impl BalancerStep<'_, dyn Policy> {
             setup, in_flight, ..
         } = self;
         let number = in_flight.next_attempt_number();
-        let earlier = in_flight.attempts.history(slot).attempt_count as usize;
+        let earlier_attempts = in_flight.attempts.history(slot).attempt_count as usize;
         let attempt = Attempt {
             number,
             server,
@@ -623,7 +623,8 @@ impl BalancerStep<'_, dyn Policy> {
         let needs_handshake = self
             .health
             .connect(setup, connection, server, at_ns, self.counters);
-        let demand = setup.demand_to_send((demand, client), earlier, server, needs_handshake);
+        let demand =
+            setup.demand_to_send((demand, client), earlier_attempts, server, needs_handshake);
         if setup.has_affinity {
             self.record_affinity_start(at_ns, slot, &attempt);
         }

@@ -24,29 +24,29 @@ pub(crate) enum NodeEvent {
 /// control step.
 #[inline(always)]
 pub(crate) fn on_event(
-    shared: &TickContext<'_>,
+    context: &TickContext<'_>,
     id: u32,
     node: NodeRow<'_>,
     worker: &mut WorkerBuffers,
     at_ns: Nanos,
     event: NodeEvent,
 ) -> bool {
-    balancer_step!(shared, id, node, worker, &mut **node.index, panic_mode: true)
+    balancer_step!(context, id, node, worker, &mut **node.policy_state, panic_mode: true)
         .on_event(at_ns, event);
-    schedule_wakeup(shared.setup, at_ns, node)
+    schedule_wakeup(context.setup, at_ns, node)
 }
 
 /// Processes one response on the fast path.
 #[inline(always)]
 pub(crate) fn on_response_fast(
-    shared: &TickContext<'_>,
+    context: &TickContext<'_>,
     nodes: &mut NodeColumns<'_>,
     worker: &mut WorkerBuffers,
     response: &Response,
 ) {
     let (id, node) = (response.node, nodes.get(response.node as usize));
-    with_policy!(node.index, policy => {
-        balancer_step!(shared, id, node, worker, policy, panic_mode: false)
+    with_policy!(node.policy_state, policy => {
+        balancer_step!(context, id, node, worker, policy, panic_mode: false)
             .on_single_response(response);
     });
 }
@@ -55,16 +55,16 @@ pub(crate) fn on_response_fast(
 /// reaches its server and the attempt, or `None` if the request was rejected.
 #[inline(always)]
 pub(crate) fn on_arrival_fast(
-    shared: &TickContext<'_>,
+    context: &TickContext<'_>,
     nodes: &mut NodeColumns<'_>,
     worker: &mut WorkerBuffers,
     id: u32,
 ) -> Option<(Nanos, Dispatch)> {
     let node = nodes.get(id as usize);
     let arrival = node.traffic.take();
-    node.counters.record_arrival(shared.setup, arrival.at_ns);
-    with_policy!(node.index, policy => {
-        balancer_step!(shared, id, node, worker, policy, panic_mode: false)
+    node.counters.record_arrival(context.setup, arrival.at_ns);
+    with_policy!(node.policy_state, policy => {
+        balancer_step!(context, id, node, worker, policy, panic_mode: false)
             .on_single_arrival(arrival)
     })
 }

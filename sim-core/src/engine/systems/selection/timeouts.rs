@@ -3,10 +3,10 @@
 use super::BalancerStep;
 use crate::messages::Status;
 use crate::model::result::Outcome;
-use crate::model::session::Session;
 use crate::node::health::Blame;
 use crate::node::requests::attempts::Attempt;
 use crate::policy::Policy;
+use crate::server::event::calls::CallerId;
 use crate::util::time::Nanos;
 
 impl BalancerStep<'_, dyn Policy> {
@@ -16,14 +16,14 @@ impl BalancerStep<'_, dyn Policy> {
             self.end_backoff(slot);
         }
         while let Some(attempt) = self.in_flight.attempts.newest_awaited(slot) {
-            self.give_up(at_ns, slot, &attempt, None, blame);
+            self.abandon_attempt(at_ns, slot, &attempt, None, blame);
         }
         self.fail_request(at_ns, slot, Outcome::TimedOut);
         self.serve_waiting(at_ns);
     }
 
     /// Abandons one attempt. `status` is `None` if the whole request is abandoned.
-    pub(super) fn give_up(
+    pub(super) fn abandon_attempt(
         &mut self,
         at_ns: Nanos,
         slot: u32,
@@ -45,7 +45,8 @@ impl BalancerStep<'_, dyn Policy> {
 
     /// Cancels the request of a server in the calling tier, unless it has already ended.
     #[cold]
-    pub(super) fn hang_up(&mut self, at_ns: Nanos, caller: Session) {
+    pub(super) fn on_caller_canceled(&mut self, at_ns: Nanos, caller: CallerId) {
+        let caller = caller.to_session();
         let callers = self.in_flight.callers.as_ref();
         if let Some(&slot) = callers.and_then(|callers| callers.get(&caller)) {
             return self.time_out(at_ns, slot, Blame::None);

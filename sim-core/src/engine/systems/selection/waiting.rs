@@ -49,8 +49,8 @@ impl BalancerStep<'_, dyn Policy> {
 
     #[inline(never)]
     fn try_waiting(&mut self, at_ns: Nanos) {
-        let mut misses = 0;
-        while misses < MAX_FULL_SELECTIONS
+        let mut full_selections = 0;
+        while full_selections < MAX_FULL_SELECTIONS
             && !self.setup.health.connections_exhausted(self.in_flight.len)
             && let Some(&request) = self.in_flight.waiting.requests.front()
         {
@@ -69,7 +69,7 @@ impl BalancerStep<'_, dyn Policy> {
             let state = &self.view.states[server];
             let free_slots = u32::from(state.capacity).saturating_sub(self.view.load(state));
             if free_slots == 0 {
-                misses += 1;
+                full_selections += 1;
                 continue;
             }
             self.in_flight.waiting.requests.pop_front();
