@@ -32,7 +32,8 @@ settings! {
         /// Makes the servers LLM servers.
         "tokens" => tokens: Option<LlmConfig> = None, optional(Table);
         /// Calls that each request makes to a dependency.
-        "calls" => calls: Option<CallsConfig> = None, optional(Table);
+        "calls" => calls: Option<CallsConfig> = None,
+            WithShape(Shape::Either(&Shape::Text, &Shape::Table), optional(Table));
         => Self::check;
     }
 

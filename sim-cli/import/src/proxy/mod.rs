@@ -54,7 +54,7 @@ pub struct ServerEntry {
 /// cluster, or the pods of a Kubernetes workload.
 #[derive(Clone, Debug, Default)]
 pub struct Upstream {
-    /// The kind of load balancer, such as `haproxy`, as `lbsim list systems` names it.
+    /// The kind of load balancer, such as `haproxy`, as `lbsim list policies` names it.
     pub system: &'static str,
     /// The configuration's term for an upstream, such as `backend` or `Deployment`.
     pub kind: String,

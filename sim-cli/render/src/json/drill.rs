@@ -1,6 +1,7 @@
 //! The JSON documents of `lbsim drill`. The field names are part of the public format.
 //!
-//! [`versioned`](super::versioned) adds `schema_version` to each document.
+//! [`versioned`](super::versioned) adds `schema_version` to each document. The doc comments of
+//! the fields are published in `docs/reference/json.md`.
 
 use lbsim_analysis::drill::{
     Assumption, ChangedLine, Curve, Directive, DrillReport, Headroom, Measurement, MinServers,
@@ -9,6 +10,7 @@ use lbsim_analysis::drill::{
 };
 use lbsim_import::ImportedScenario;
 use lbsim_import::proxy::patch::ConfigFile;
+use schemars::JsonSchema;
 use serde::Serialize;
 use sim_core::metrics::MetricId;
 use sim_core::util::time::seconds;
@@ -21,7 +23,7 @@ use crate::text::drill::regression::RegressionText;
 use crate::text::drill::{DrillText, assumptions, changes, steps};
 
 /// The output of `lbsim drill --json`.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 pub struct DrillJson<'a> {
     /// The report that `lbsim drill` prints without `--json`. Its wording may change.
     text: String,
@@ -81,7 +83,7 @@ impl<'a> DrillJson<'a> {
 }
 
 /// The output of `lbsim drill --against FILE --json`.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 pub struct RegressionJson<'a> {
     /// The report that is printed without `--json`. Its wording may change.
     text: String,
@@ -116,7 +118,7 @@ impl<'a> RegressionJson<'a> {
 }
 
 /// The output of `lbsim drill --deployment --json` for a whole namespace.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 pub struct NamespaceJson<'a> {
     /// The Deployments that were drilled, worst first.
     deployments: Vec<DeploymentJson<'a>>,
@@ -144,7 +146,7 @@ impl<'a> NamespaceJson<'a> {
 
 /// The output of `lbsim drill --json` if the drill cannot run. The message also goes to standard
 /// error.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 pub struct DrillErrorJson {
     /// The error message, which may have several lines.
     error: String,
@@ -163,7 +165,7 @@ impl DrillErrorJson {
 }
 
 /// A Deployment that was drilled.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct DeploymentJson<'a> {
     /// The name of the Deployment.
     name: &'a str,
@@ -172,7 +174,7 @@ struct DeploymentJson<'a> {
 }
 
 /// A Deployment that could not be drilled.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct SkippedJson<'a> {
     /// The name of the Deployment.
     name: &'a str,
@@ -181,7 +183,7 @@ struct SkippedJson<'a> {
 }
 
 /// One test in the old and the new version.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct TestComparisonJson<'a> {
     /// The stable ID of the test.
     id: &'a str,
@@ -216,7 +218,7 @@ impl<'a> TestComparisonJson<'a> {
 }
 
 /// How the new version compares with the old one in a test.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum TrendJson {
     /// The new version does worse.
@@ -231,7 +233,7 @@ enum TrendJson {
 
 /// A line that only one version of a configuration has. Its values are omitted, because they may be
 /// secrets.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct ChangedLineJson<'a> {
     /// The file that has the line.
     file: &'a str,
@@ -252,7 +254,7 @@ impl<'a> ChangedLineJson<'a> {
 }
 
 /// One limit of the SLO.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct BoundJson<'a> {
     /// The name of the metric, such as `latency_ms_p99`.
     metric: &'a str,
@@ -274,7 +276,7 @@ impl<'a> BoundJson<'a> {
 }
 
 /// Whether a result meets the SLO.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum StatusJson {
     /// The SLO is met throughout the test.
@@ -286,7 +288,7 @@ enum StatusJson {
 }
 
 /// The result of one configuration in one test.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct MeasurementJson {
     /// Whether the result meets the SLO.
     status: StatusJson,
@@ -326,7 +328,7 @@ impl MeasurementJson {
 }
 
 /// One failure test and its results.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct TestJson<'a> {
     /// The stable ID of the test, such as `server-5xx`.
     id: &'a str,
@@ -351,7 +353,7 @@ impl<'a> TestJson<'a> {
 }
 
 /// A configuration change that fixes or improves a failing test.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct RecommendationJson<'a> {
     /// The directives of the change, on one line.
     summary: &'a str,
@@ -361,6 +363,7 @@ struct RecommendationJson<'a> {
     /// The configuration lines to write.
     directives: Vec<DirectiveJson<'a>>,
     /// The scenario settings that simulate the change.
+    #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     settings: &'a toml::Table,
     /// The IDs of the tests that fail now and pass with the change.
     fixes: Vec<&'a str>,
@@ -394,7 +397,7 @@ impl<'a> RecommendationJson<'a> {
 }
 
 /// One line of a recommended change.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct DirectiveJson<'a> {
     /// The line, in the syntax of the proxy.
     text: &'a str,
@@ -415,7 +418,7 @@ impl<'a> DirectiveJson<'a> {
 }
 
 /// The smallest fleet that passes the same tests as the current one, with 20% more traffic.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct MinServersJson<'a> {
     /// The current number of servers.
     current: u32,
@@ -445,7 +448,7 @@ impl<'a> MinServersJson<'a> {
 }
 
 /// A fleet that is too small.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct InsufficientJson<'a> {
     /// The number of servers.
     servers: u32,
@@ -456,7 +459,7 @@ struct InsufficientJson<'a> {
 }
 
 /// The quantity that a headroom search increases, which sets the unit of its levels.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum StressJson {
     /// The number of servers that crash at the same time.
@@ -468,7 +471,7 @@ enum StressJson {
 }
 
 /// How much of one kind of stress the fleet tolerates.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct HeadroomJson {
     /// The quantity that is increased.
     kind: StressJson,
@@ -497,7 +500,7 @@ impl HeadroomJson {
 }
 
 /// The headroom of one configuration.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct CurveJson {
     /// The highest level up to which the SLO is met.
     max_passing: f64,
@@ -522,7 +525,7 @@ impl CurveJson {
 }
 
 /// One run of a headroom search.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct ProbeJson {
     /// The number of crashed servers, or the additional traffic in percent.
     level: f64,
@@ -531,7 +534,7 @@ struct ProbeJson {
 }
 
 /// Something that the drill assumed.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct AssumptionJson<'a> {
     /// The assumption, as a sentence.
     text: String,
@@ -573,7 +576,7 @@ impl<'a> AssumptionJson<'a> {
 }
 
 /// The messages of the import.
-#[derive(Serialize)]
+#[derive(JsonSchema, Serialize)]
 struct ImportNotesJson {
     /// What was read from the files.
     notes: Vec<String>,

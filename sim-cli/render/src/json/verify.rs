@@ -1,9 +1,10 @@
 //! The result of `lbsim verify`, which `--json` prints and [`crate::text::verify`] describes.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The results of failure tests on a real proxy, next to the simulated ones.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct Verification {
     /// The name and the version of the proxy, such as `HAProxy 2.6.12`.
     pub proxy: String,
@@ -27,7 +28,7 @@ pub struct Verification {
 }
 
 /// The copy of a configuration file that the proxy ran with.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct ConfigCopy {
     /// The name of the original file.
     pub file: String,
@@ -40,7 +41,7 @@ pub struct ConfigCopy {
 }
 
 /// The largest difference between a real and a simulated error rate that counts as agreement.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, JsonSchema, Serialize)]
 pub struct Tolerance {
     /// The fixed part, as a fraction of all requests.
     pub absolute: f64,
@@ -49,7 +50,7 @@ pub struct Tolerance {
 }
 
 /// One failure test with the current configuration and with the recommended change.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct VerifiedTest {
     /// The ID of the test, as in `lbsim list tests`.
     pub id: String,
@@ -62,7 +63,7 @@ pub struct VerifiedTest {
 }
 
 /// The real and the simulated results of one test with one configuration.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct Comparison {
     /// The results of the real proxy.
     pub real: Metrics<Spread>,
@@ -73,7 +74,7 @@ pub struct Comparison {
 }
 
 /// The metrics that are compared.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct Metrics<T> {
     /// The fraction of requests that failed, from 0 to 1.
     pub error_rate: T,
@@ -82,7 +83,7 @@ pub struct Metrics<T> {
 }
 
 /// A metric over several runs.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, JsonSchema, Serialize)]
 pub struct Spread {
     /// The mean of the runs.
     pub mean: f64,
@@ -105,7 +106,7 @@ impl Spread {
 }
 
 /// A failure test that can only be simulated.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct SkippedTest {
     /// The ID of the test.
     pub id: String,
@@ -114,7 +115,7 @@ pub struct SkippedTest {
 }
 
 /// A fleet that was reduced at the same utilization, for both the real and the simulated runs.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct ScaledDown {
     /// The size in the scenario.
     pub from: FleetSize,
@@ -123,7 +124,7 @@ pub struct ScaledDown {
 }
 
 /// The size of a fleet.
-#[derive(Debug, Serialize)]
+#[derive(Debug, JsonSchema, Serialize)]
 pub struct FleetSize {
     /// The number of load balancers.
     pub load_balancers: u32,

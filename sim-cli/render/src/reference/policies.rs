@@ -121,7 +121,7 @@ impl Policy {
         Self {
             name: proxy.name,
             kind: PolicyKind::Proxy,
-            description: format!("{}; same as {preset}", product.trim_end()),
+            description: format!("{}; uses {preset}", product.trim_end()),
             proxy: Some(proxy.name),
             algorithm: Preset::named(preset).map(|preset| preset.policy),
             note: None,

@@ -216,12 +216,13 @@ impl Listed for Fault {
                        duration:\n\n  [[faults]]\n  at = \"8s\"\n  for = \"3s\"\n  crash = { \
                        servers = \"10%\" }\n\n`lbsim list faults NAME` shows the parameters of a \
                        fault.";
-        format!("{}\n{}", Self::matches(entries), wrap(example))
+        let rows = entries.iter().map(|fault| [fault.name, fault.description]);
+        let table = Table::new(["FAULT", "EFFECT"]).rows(rows);
+        format!("{table}\n{}", wrap(example))
     }
 
     fn matches(entries: &[Self]) -> String {
-        let rows = entries.iter().map(|fault| [fault.name, fault.description]);
-        Table::new(["FAULT", "EFFECT"]).rows(rows).to_string()
+        names_and_descriptions(entries)
     }
 
     fn details(&self) -> Option<String> {

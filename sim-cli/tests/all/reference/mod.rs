@@ -3,6 +3,7 @@
 //! Each page starts with a hand-written introduction, and everything below [`MARKER`] is generated.
 //! `cargo xtask docs` runs these tests with `LBSIM_UPDATE` set, which rewrites the files.
 
+mod json_fields;
 mod markdown;
 mod pages;
 mod schema;

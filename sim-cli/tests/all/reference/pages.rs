@@ -1,5 +1,7 @@
 //! The generated part of each reference page.
 
+use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
+use lbsim_render::json::verify::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
 use sim_core::config::PLACEHOLDERS;
 use sim_core::metrics::columns::tables::{
@@ -9,8 +11,10 @@ use sim_core::metrics::columns::{
     DETAIL_KEYS, KeyColumn, NODE_COLUMNS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
     SERVER_SERIES_COLUMNS,
 };
+use sim_core::settings::prelude::Shape;
 use sim_core::util::format::unique;
 
+use super::json_fields::JsonFields;
 use super::markdown::{
     code, code_block, collapsed, contents, heading, link_to_heading, paragraph, table,
 };
@@ -71,7 +75,14 @@ pub fn faults() -> String {
 }
 
 pub fn json() -> String {
-    String::new()
+    let mut fields = JsonFields::new();
+    [
+        fields.section::<DrillJson>("lbsim drill"),
+        fields.section::<RegressionJson>("lbsim drill --against"),
+        fields.section::<NamespaceJson>("lbsim drill --deployment"),
+        fields.section::<Verification>("lbsim verify"),
+    ]
+    .concat()
 }
 
 pub fn metrics() -> String {
@@ -238,8 +249,10 @@ pub fn scenario() -> String {
             .filter(|key| !sections.contains(&section_of(key))),
     );
     for section in sections {
-        page += &heading(2, &code(section));
-        if let Some(key) = keys.iter().find(|key| key.path == section) {
+        let table_key = keys.iter().find(|key| key.path == section);
+        let header = table_key.and_then(Key::header);
+        page += &heading(2, &code(&header.unwrap_or_else(|| format!("[{section}]"))));
+        if let Some(key) = table_key {
             page += &paragraph(key.description);
             let facts = [("Values", key.values()), ("Default", default(key))];
             let facts = facts.iter().filter(|(_, text)| !text.is_empty());
@@ -292,10 +305,10 @@ pub fn tests() -> String {
 
 fn key_table<'a>(keys: impl Iterator<Item = &'a Key>) -> String {
     let row = |key: &Key| {
-        let values = if key.shape.is_table() {
-            "a table".to_owned()
-        } else {
-            key.values()
+        let values = match key.shape {
+            Shape::Table => "a table".to_owned(),
+            Shape::Tables => "a list of tables".to_owned(),
+            _ => key.values(),
         };
         [
             code(key.path),

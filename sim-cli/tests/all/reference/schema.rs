@@ -51,6 +51,7 @@ fn short_forms_are_valid() {
         "policy.mine.lowest = 'active'",
         "policy.haproxy = { version = '3.3', health_checks.fall = 1, workload.retries.max = 1 }",
         "heartbeat = 'off'",
+        "servers = [{ calls = 'database' }]",
         "on_no_server = 'queue'",
         "nodes = { count = { a = 1, b = 2 }, traffic = [1, 2, 0.5] }",
         "workload.arrivals.trace.format.mooncake = {}",

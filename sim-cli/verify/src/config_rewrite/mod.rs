@@ -55,7 +55,7 @@ pub struct RewrittenConfig {
 
 /// How to configure and start one kind of proxy. Each process runs in its own directory.
 pub struct ProxyKind {
-    /// The name in `lbsim list systems`.
+    /// The name in `lbsim list policies`.
     pub name: &'static str,
     /// The name in messages.
     pub title: &'static str,
@@ -113,7 +113,7 @@ static SYSTEMS: [ProxyKind; 5] = [
     },
 ];
 
-/// Returns the proxy with this name in `lbsim list systems`, or `None` if it is not supported.
+/// Returns the proxy with this name in `lbsim list policies`, or `None` if it is not supported.
 pub fn system(name: &str) -> Option<&'static ProxyKind> {
     SYSTEMS.iter().find(|system| system.name == name)
 }
