@@ -376,7 +376,7 @@ mod tests {
         let reused = |replications| {
             let mut scenario = bench_workload::scenario(3, 1, "random", 10);
             scenario.replications = replications;
-            let scenarios = vec![("calm".to_owned(), scenario)];
+            let scenarios = vec![("steady".to_owned(), scenario)];
             let plan = Plan::for_scenarios("test", scenarios, Inputs::default(), Path::new(""));
             let plan = plan.expect("no trace");
             let task = Task {

@@ -81,7 +81,7 @@ impl Problem {
 /// How a policy does against the latency goals in `workload.goals`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct GoalResult {
-    /// Share of the requests that were answered within the goals.
+    /// Fraction of the requests whose response met the goals.
     pub on_time_share: f64,
     /// Whether that share is high enough.
     pub is_met: bool,

@@ -79,7 +79,7 @@ fn a_report_matches_the_terminal_output() {
 
     let (body, animation) = {
         let main = between(&page, "<main>", "</main>")[0];
-        let (before, rest) = main.split_once("<section hidden>").expect("a film");
+        let (before, rest) = main.split_once("<section hidden>").expect("an animation");
         let (animation, after) = rest.split_once("</section>\n").expect("its end");
         (before.to_owned() + after, animation)
     };

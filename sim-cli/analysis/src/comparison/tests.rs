@@ -94,11 +94,11 @@ fn only_a_time_can_outweigh_a_minor_loss() {
 fn false_alarms_count_only_when_ranking_on_detection_time() {
     let results = repeated(
         "policy,success_rate,false_failures_total,detection_ms_mean,latency_ms_p99",
-        &["jumpy,1,1,9,9", "calm,1,0,10,10"],
+        &["jumpy,1,1,9,9", "steady,1,0,10,10"],
     );
     assert_eq!(winner(&rank_policies(&results)).as_deref(), Some("jumpy"));
     let comparison = rank(&results, POLICY_KEY, MetricId::DetectionMsMean);
-    assert_eq!(winner(&comparison.settings[0]).as_deref(), Some("calm"));
+    assert_eq!(winner(&comparison.settings[0]).as_deref(), Some("steady"));
     let jumpy = &comparison.settings[0].alternatives[0];
     assert_eq!(jumpy.standing, Standing::Costly);
     let expected = GuardrailViolation {

@@ -132,7 +132,7 @@ columns! {
     time_s: "s" = i as f64 * seconds(s.engine.sample_interval_ns);
     /// Requests that arrived in the interval.
     arrived: "requests" = bin.counts.arrived;
-    /// Requests answered in the interval.
+    /// Requests that got a successful response in the interval.
     ok: "requests" = bin.counts.count(Outcome::Ok);
     /// Requests rejected in the interval.
     rejected: "requests" = bin.counts.count(Outcome::Rejected);
@@ -142,7 +142,7 @@ columns! {
     refused: "requests" = bin.counts.count(Outcome::Refused);
     /// Requests that timed out in the interval.
     timed_out: "requests" = bin.counts.count(Outcome::TimedOut);
-    /// Requests answered with an error in the interval.
+    /// Requests that got an error response in the interval.
     failed: "requests" = bin.counts.count(Outcome::Failed);
     /// Requests lost in crashes in the interval.
     lost: "requests" = bin.counts.count(Outcome::Lost);

@@ -201,7 +201,7 @@ metrics! {
     "hedged_total" => HedgedTotal: "attempts" = nodes(r, |node| node.extra_attempts.hedges);
     /// Hedges not sent because the hedge budget was spent.
     "hedges_denied_total" => HedgesDeniedTotal: "attempts" = nodes(r, |node| node.extra_attempts.hedges_denied);
-    /// Requests answered by a hedge.
+    /// Requests whose response came from a hedge.
     "hedges_won_total" => HedgesWonTotal: "requests" = nodes(r, |node| node.extra_attempts.hedges_won);
     /// Share of the responses in sessions that came from a different server than the session's
     /// previous response.
@@ -233,7 +233,7 @@ metrics! {
     "dispatched_dead_total" => DispatchedDeadTotal: "attempts", less = servers(r, |server| server.arrived_dead);
     /// Attempts of the whole run that found slots and backlog full.
     "dispatched_full_total" => DispatchedFullTotal: "attempts", less = servers(r, |server| server.full);
-    /// Attempts of the whole run that their server answered with an error.
+    /// Attempts of the whole run for which their server returned an error.
     "dispatched_failed_total" => DispatchedFailedTotal: "attempts", less = servers(r, |server| server.failed);
     /// Attempts of the whole run that a partition kept from reaching their server.
     "dispatched_cut_total" => DispatchedCutTotal: "attempts" = r.cut_off;
