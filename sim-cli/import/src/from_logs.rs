@@ -340,7 +340,7 @@ impl LogSummary {
                 let utilization = percent(per_server / f64::from(concurrency) / speed);
                 format!("a concurrency of {concurrency}{shared} and {utilization} utilization")
             } else {
-                format!("{per_server:.2} requests in flight on average and {concurrency} at most")
+                format!("{per_server:.2} requests in flight on average")
             };
             notes.push(format!("Servers: {servers}, each with {load}").into());
             let times = describe_times(&requests.service_times);

@@ -265,11 +265,10 @@ impl Inputs {
                 let in_file = |error| manifests.in_file(file, error);
                 front_tier = proxy::import_front_tier(upstreams, name).map_err(in_file)?;
                 let mut imported = proxy::import_upstream(upstreams, name).map_err(in_file)?;
-                for (tier, file) in front_tier
-                    .iter_mut()
-                    .zip(front_name)
-                    .chain([(&mut imported, file)])
-                {
+                // Kubernetes manifests can describe both tiers.
+                let front_file = front_name.as_ref().unwrap_or(file);
+                let front = front_tier.iter_mut().map(|tier| (tier, front_file));
+                for (tier, file) in front.chain([(&mut imported, file)]) {
                     for diagnostic in tier.notes.iter_mut().chain(&mut tier.warnings) {
                         diagnostic.resolve_lines(|line| Some(manifests.locate_in(file, line)));
                     }

@@ -531,7 +531,7 @@ impl Metrics {
             let waits = 100.0 * relative_wait(concurrency.into(), busy);
             if waits > 5.0 {
                 let warning = format!(
-                    "the service time is too high by about {waits:.0}%, because the latency includes queueing"
+                    "the service time may be about {waits:.0}% too high, because the latency includes queueing"
                 );
                 warnings.push(
                     Diagnostic::from(warning)

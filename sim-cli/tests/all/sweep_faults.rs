@@ -175,7 +175,7 @@ fn a_failed_run_is_a_row_with_its_error() {
         let (code, stdout, stderr) = sandbox.lbsim("sweep sweep.toml --out out");
         assert_eq!(
             (code, sandbox.journal("out").len()),
-            (1, journal),
+            (3, journal),
             "{stderr}"
         );
         assert_contains(&stdout, &["7 of 14 runs failed", " 7 runs failed"]);

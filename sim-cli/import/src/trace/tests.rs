@@ -240,7 +240,7 @@ fn unusable_files_are_rejected() {
     let skipped = read(hopeless.as_bytes(), &strict, usize::MAX).skipped;
     assert_eq!((skipped.lines, skipped.first_bad_lines.len()), (11, 1));
     assert!(
-        skipped.to_string().ends_with("(11 such lines)"),
+        skipped.to_string().ends_with("(11 affected lines)"),
         "{skipped}"
     );
     let window = TraceConfig {

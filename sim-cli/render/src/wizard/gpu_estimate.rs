@@ -29,7 +29,7 @@ fn parse_gpus(text: &str) -> Result<(f64, &'static Gpu), String> {
     let name = name.trim_start_matches([' ', 'x', '×']);
     let gpu = GPUS.iter().find(|gpu| gpu.name == name).ok_or_else(|| {
         let known = GPUS.map(|gpu| gpu.name).join(", ");
-        format!("the GPUs are missing or unknown\n  help: write `config.json on 2 h100`\n  note: known: {known}")
+        format!("the GPUs are missing or unknown\n  help: write `config.json on 2 h100`\n  note: the known GPUs are {known}")
     })?;
     Ok((count, gpu))
 }
@@ -94,7 +94,7 @@ mod tests {
             ("h100", "141 GB of weights"),
             ("3 h100", "cannot divide among 3"),
             ("64 h100", "the GPUs of one server"),
-            ("2 tpu", "known: h100"),
+            ("2 tpu", "GPUs are h100"),
         ] {
             let message = estimate(LLAMA_70B, gpus).expect_err(gpus);
             assert!(message.contains(expected), "{message}");

@@ -286,13 +286,13 @@ impl RequestLength {
             return Ok(());
         }
         let chat = if turns > 1.0 {
-            format!(", where both repeat for {turns} turns of --chat")
+            format!(", both repeated for {turns} chat turns")
         } else {
             String::new()
         };
         Err(format!(
             "a request has {tokens} tokens, but the model accepts at most {limit}\n  \
-             note: it consists of --shared {shared}, --prompt {prompt} and --output {output}{chat}\n  \
+             note: that is --shared {shared}, --prompt {prompt} and --output {output}{chat}\n  \
              help: use fewer tokens, or a model with a longer context"
         ))
     }
