@@ -1,6 +1,7 @@
 """Tests `lbsim mcp` with the official MCP client. Run by `cargo xtask wheel-test`."""
 
 import os
+import re
 import subprocess
 import tempfile
 from pathlib import Path
@@ -47,7 +48,7 @@ async def main(folder):
             return text
 
         text = await call("drill_against", old=str(old), new_text=OLD.replace(RETRIES, ""), **LOAD)
-        assert text.startswith("FAIL") and "server-5xx" in text, text
+        assert re.search("^Result +FAIL", text, re.MULTILINE) and "server-5xx" in text, text
 
         text = await call("drill", text=OLD.replace(RETRIES, ""), **LOAD)
         assert "server-5xx" in text and "\n+++ inline\n" in text and "\x1b" not in text, text

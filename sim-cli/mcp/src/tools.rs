@@ -57,7 +57,7 @@ pub const TOOLS: [Tool; 4] = [
         name: "drill_against",
         description: "Checks a change for regressions. Simulates the same failure tests with the old \
             and the new configuration or scenario, and returns the tests that get worse or better. \
-            The result starts with FAIL if a test that passed before now fails. Call it before you \
+            The Result row says FAIL if a test that passed before now fails. Call it before you \
             write the change to a file.",
         command: &["drill"],
         parameters: &[
