@@ -69,7 +69,8 @@ pub(crate) fn reveal_servers(
         |_, (view, policy_state)| {
             let is_new = view.known_count() == 0;
             let mut unknown = Vec::new();
-            // A node that has just started, or whose subset has grown, also needs unchanged servers.
+            // A node that has just started, or whose subset has grown, also needs unchanged
+            // servers.
             if view.take_subset_grew() || is_new {
                 let unknown_servers = servers()
                     .filter(|(server, _)| view.reasons(*server).has(BlockReasons::UNKNOWN));
