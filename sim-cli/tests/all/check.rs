@@ -77,7 +77,7 @@ fn scenarios_can_come_from_stdin_and_results_be_json() {
     };
     let (code, summary) = check("base.toml", "check - --json");
     assert_eq!(
-        (code, &summary["kind"], &summary["slots"]),
+        (code, &summary["kind"], &summary["concurrency"]),
         (0, &"scenario".into(), &16.into())
     );
     let (code, summary) = check("sweep.toml", "check - --json");

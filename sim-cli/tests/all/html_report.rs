@@ -26,10 +26,6 @@ fn a_report_matches_the_terminal_output() {
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
     let sandbox = Sandbox::with_scenario(&(hostile.to_owned() + &zones));
     let text = sandbox.stdout("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
-    assert!(
-        text.ends_with("files are in out, the report is in new/run.html\n"),
-        "{text}"
-    );
     sandbox.stdout("compare out --html again.html");
     let [page, again] = ["new/run.html", "again.html"].map(|name| sandbox.read(name));
 
@@ -40,24 +36,12 @@ fn a_report_matches_the_terminal_output() {
             .map(|part| part.split_once('>').map_or(part, |(_, text)| text));
         texts.collect::<String>()
     };
-    let sentence = text
-        .lines()
-        .next()
-        .expect("an answer")
-        .split_once(": ")
-        .expect("a metric")
-        .1;
-    let shown = plain(between(&page, "<h1>", "</p>")[0]);
-    assert!(
-        sentence.split("; ").all(|part| shown.contains(part)),
-        "{sentence}\n{shown}"
-    );
-    let p99 = text
-        .lines()
-        .find(|line| line.contains(" latency_ms_p99"))
-        .expect("a row");
-    let p99 = p99.split_whitespace().nth(1).expect("a mean");
-    assert!(page.contains(&format!("<td>{p99} ms<small>± ")), "{p99}");
+    let title = plain(between(&page, "<h1>", "</h1>")[0]);
+    assert!(text.contains(&format!("  {title}.\n")), "{title}\n{text}");
+    let best = between(&page, "<tbody>", "</tr>")[0];
+    let p99 = between(best, "<td>", "</td>")[0];
+    let p99 = plain(&p99.replace(" ms", " "));
+    assert!(p99.contains('±') && text.contains(&p99), "{p99}\n{text}");
     assert!(
         page.contains("<code>lbsim run small.toml --set nodes.count.a=2 --html report.html</code>")
     );
@@ -139,8 +123,8 @@ fn a_sweep_report_has_chart_data_for_each_metric() {
 fn an_unwritable_report_path_is_rejected_before_simulating() {
     let sandbox = Sandbox::with_scenario(SMALL);
     for (html, reason) in [
-        (".", "it is a folder"),
-        ("small.toml", "holds something else"),
+        (".", "it is a directory"),
+        ("small.toml", "would overwrite"),
         ("small.toml/page.html", "small.toml/page.html"),
     ] {
         for command in [
@@ -152,7 +136,7 @@ fn an_unwritable_report_path_is_rejected_before_simulating() {
         }
     }
     // The request log must not overwrite the scenario either.
-    sandbox.assert_rejects("run small.toml --log small.toml", "holds something else");
+    sandbox.assert_rejects("run small.toml --log small.toml", "would overwrite");
     assert_eq!(sandbox.read("small.toml"), SMALL);
     assert_eq!(fs::read_dir(sandbox.path("")).expect("a folder").count(), 1);
 }

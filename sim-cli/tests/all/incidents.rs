@@ -79,12 +79,12 @@ fn nginx_that_ejects_all_servers_gets_max_fails_0_with_a_connect_timeout() {
 fn a_fleet_with_enough_capacity_can_crash_in_waves() {
     let servers = "count = 6, concurrency = 8, service_time.exponential.mean = '400ms', crash = { above = 60, restart = '60s' }";
     let sandbox = fleet("kubernetes = {}", servers, 100);
-    assert_contains(
-        &sandbox.stdout(&format!("run a.toml {QUICK}")),
-        &["crashes in waves"],
-    );
-    let text = sandbox.stdout(&format!("run a.toml {QUICK} --set policy=nginx_least_conn"));
-    assert_contains(&text, &["answers 100 %"]);
+    insta::assert_snapshot!("waves", sandbox.stdout(&format!("run a.toml {QUICK}")));
+    let text = sandbox.stdout(&format!(
+        "run a.toml {QUICK} --set policy=nginx_least_conn --json"
+    ));
+    let summary: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!(summary["metrics"]["error_rate"]["mean"], 0.0);
 }
 
 /// With only two connections, most servers stay idle.
@@ -116,28 +116,12 @@ fn diagnoses_name_connection_limits_and_request_kinds() {
             ))
             .1
     };
-    assert_contains(
-        &run("max_connections=20"),
-        &["all 20 connections of a load balancer are in use while servers have room; others wait"],
-    );
+    insta::assert_snapshot!("connection_limit", run("max_connections=20"));
     let wave = "servers.0.handshake=400ms --set workload.connections.per_node=3000 --set workload.timeout=2s \
                 --set faults=[{at=\"9s\",reconnect.clients=3000}]";
-    assert_contains(
-        &run(wave),
-        &[
-            "servers are busy with new connections",
-            "3000 clients back within 1 s",
-        ],
-    );
+    insta::assert_snapshot!("handshakes", run(wave));
     let export = "requests=[{name=\"export\",share=0.01,service_time.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";
-    assert_contains(
-        &run(export),
-        &[
-            "export: 1 % of the load",
-            "\n default.latency_ms_p99 ",
-            "export.latency_ms_p50 > 5000",
-        ],
-    );
+    insta::assert_snapshot!("request_kinds", run(&format!("{export} --verbose")));
 }
 
 /// Reported for vLLM with eight engines: 117 and 108 requests waited at two of them, while others

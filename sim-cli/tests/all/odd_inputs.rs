@@ -60,10 +60,7 @@ fn traces_are_checked_before_a_run() {
     let sandbox = Sandbox::with_files(&[]);
     sandbox.write("t.csv", "t_us\n500000\n1500000\n500000\n");
     for (trace, expected) in [
-        (
-            "file = \"t.csv\"",
-            Ok("2 requests/s, 0.0 % of the capacity, 3 per run"),
-        ),
+        ("file = \"t.csv\"", Ok("1.5 req/s")),
         (
             "file = \"none.csv\"",
             Err("cannot read none.csv: No such file"),
@@ -103,7 +100,7 @@ fn a_run_ends_before_the_memory_is_full() {
         .current_dir(sandbox.path(""));
     let (code, _, stderr) = run(&mut command);
     assert!(
-        code == 2 && stderr.contains("at server 200; write a limit: servers.1.backlog"),
+        code == 3 && stderr.contains("200;") && stderr.contains("`servers.1.backlog`"),
         "{stderr}"
     );
 }

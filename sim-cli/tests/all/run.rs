@@ -42,23 +42,30 @@ fn the_summary_matches_its_snapshot() {
 #[test]
 fn latencies_are_marked_if_there_is_no_steady_state() {
     let sandbox = Sandbox::with_scenario(SMALL);
-    for (load, is_marked) in [("130%", true), ("60%", false)] {
+    for (name, load) in [("unsteady", "130%"), ("steady", "60%")] {
         let text = sandbox.stdout(&format!(
             "run small.toml --set workload.arrivals.poisson.rate={load} --set nodes.count={{a=1,b=1}} \
-             --set servers.0.count={{a=5,b=5}} --set expect={{}}"
+             --set servers.0.count={{a=5,b=5}} --set expect={{}} --metric latency_ms_p99"
         ));
-        let rows = text
-            .lines()
-            .filter(|line| line.trim_start().starts_with("latency_ms"));
-        let rows: Vec<&str> = rows.filter(|line| !line.contains(": ")).collect();
-        assert!(
-            rows.iter().any(|row| row.contains("latency_ms_mean in b")),
-            "{text}"
-        );
-        assert!(
-            rows.iter().all(|row| row.contains('(') == is_marked),
-            "{load}: {text}"
-        );
+        insta::assert_snapshot!(name, text);
+    }
+}
+
+/// Covers a missing file, an invalid key and an invalid argument.
+#[test]
+fn errors_are_json_with_the_json_flag() {
+    let sandbox = Sandbox::with_scenario(SMALL);
+    for command in ["run", "compare", "sweep", "check", "drill"] {
+        for arguments in [
+            "none.toml",
+            "small.toml --set nodes.count=0",
+            "--no-such-flag",
+        ] {
+            let (code, stdout, _) = sandbox.lbsim(&format!("{command} {arguments} --json"));
+            let object: Value = serde_json::from_str(&stdout).expect("one JSON object");
+            assert_eq!((code, &object["schema_version"]), (2, &1.into()));
+            assert!(object["errors"][0]["text"].is_string(), "{object}");
+        }
     }
 }
 
@@ -71,6 +78,7 @@ fn json_is_one_object() {
         (&object["name"], &object["seed"]),
         (&"small".into(), &9.into())
     );
+    assert_eq!(object["schema_version"], 1);
     assert_eq!(object["replications"], 3);
     let p99 = &object["metrics"]["latency_ms_p99"];
     assert_eq!(
@@ -162,10 +170,7 @@ fn the_exit_code_identifies_the_kind_of_failure() {
         (1, 2),
         "one line for each policy"
     );
-    assert!(
-        stdout.starts_with("FAIL  lowest_latency: success_rate < 0.5"),
-        "{stdout}"
-    );
+    insta::assert_snapshot!("failed_expectations", stdout);
 }
 
 /// Policy names may contain characters that file names cannot.

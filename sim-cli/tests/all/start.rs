@@ -48,7 +48,9 @@ fn a_file_takes_precedence_over_a_sample() {
         sandbox.path("herd"),
     )
     .expect("a copy");
-    assert!(sandbox.lbsim("check herd").1.contains("scenario   lying"));
+    let summary: serde_json::Value =
+        serde_json::from_str(&sandbox.stdout("check herd --json")).expect("JSON");
+    assert_eq!(summary["name"], "lying");
     sandbox.assert_rejects("sweep herd --out out", "this is a scenario");
 }
 

@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 )]
 use std::time::Instant;
 
-use crate::sandbox::{SWEEP, Sandbox, assert_contains, files};
+use crate::sandbox::{SWEEP, Sandbox, files};
 
 /// Compares a single-threaded sweep with parallel and sharded ones, in shared and separate
 /// directories.
 #[test]
-fn jobs_and_shards_change_nothing() {
+fn threads_and_shards_change_nothing() {
     let sandbox = Sandbox::new(SWEEP);
-    sandbox.sweep("whole --jobs 1");
+    sandbox.sweep("whole --threads 1");
     let whole = sandbox.results("whole");
     assert_eq!((whole.len(), sandbox.journal("whole").len()), (3, 18));
-    sandbox.sweep("two --jobs 2");
-    assert!(sandbox.results("two") == whole, "--jobs 2");
+    sandbox.sweep("two --threads 2");
+    assert!(sandbox.results("two") == whole, "--threads 2");
     for shard in ["2/20", "0/3", "2/3"] {
         sandbox.shard(shard, "shared");
         assert!(sandbox.results("shared").is_empty());
@@ -38,7 +38,7 @@ fn jobs_and_shards_change_nothing() {
         sandbox.stdout("compare a b c"),
         sandbox.stdout("compare whole")
     );
-    sandbox.assert_rejects("compare a b", "`a` lacks runs");
+    sandbox.assert_rejects("compare a b", "`a` is missing runs");
 }
 
 /// The automatic warmup and the number of replications for a precision target must not depend on
@@ -47,7 +47,7 @@ fn jobs_and_shards_change_nothing() {
 fn targets_and_warm_ups_depend_on_results_alone() {
     let head = "replications = 3\nreplications_max = 20\ntarget = { latency_ms_mean = \"5%\" }\nset.warmup = \"auto\"\n";
     let sandbox = Sandbox::new(&SWEEP.replace("replications = 3\n", head));
-    sandbox.sweep("whole --jobs 1");
+    sandbox.sweep("whole --threads 1");
     let whole = sandbox.results("whole");
     let table = sandbox.read("whole/runs.csv");
     let count = |point: u32| {
@@ -73,7 +73,7 @@ fn targets_and_warm_ups_depend_on_results_alone() {
         .expect("a run");
     let kept = [&lines[..lost], &lines[lost + 1..], &[String::new()]].concat();
     std::fs::write(path, kept.join("\n")).expect("written");
-    sandbox.sweep("whole --jobs 2");
+    sandbox.sweep("whole --threads 2");
     assert!(sandbox.results("whole") == whole);
     assert_eq!(sandbox.journal("whole").len(), lines.len());
 }
@@ -81,17 +81,8 @@ fn targets_and_warm_ups_depend_on_results_alone() {
 #[test]
 fn the_summary_shows_results_and_their_location() {
     let sandbox = Sandbox::new(SWEEP);
-    let folder = "files are in out/small-sweep";
-    let stdout = sandbox.stdout("sweep sweep.toml");
-    assert_contains(
-        &stdout,
-        &[
-            "6 points, 18 runs",
-            "two_choices",
-            "heartbeat.interval",
-            folder,
-        ],
-    );
+    insta::assert_snapshot!("summary", sandbox.stdout("sweep sweep.toml"));
+    insta::assert_snapshot!("verbose", sandbox.stdout("sweep sweep.toml --verbose"));
     let stdout = sandbox.stdout("sweep sweep.toml --json");
     assert_eq!(stdout.matches('\n').count(), 1);
     let object: serde_json::Value = serde_json::from_str(&stdout).expect("one object");
@@ -99,6 +90,7 @@ fn the_summary_shows_results_and_their_location() {
         (&object["runs"], &object["failed"]),
         (&18.into(), &0.into())
     );
+    assert_eq!(object["schema_version"], 1);
     let point = &object["points"][5];
     assert_eq!(point["axes"]["heartbeat.interval"], "20ms");
     assert!(
@@ -115,19 +107,11 @@ fn the_sweep_file_selects_the_metrics() {
     let names = format!("metrics = [\"{}\"]\n", requested.replace(' ', "\", \""));
     let sandbox =
         Sandbox::new(&SWEEP.replace("replications = 3\n", &format!("replications = 3\n{names}")));
-    let text = sandbox.stdout("sweep sweep.toml --out out");
-    let comparison = sandbox.stdout("compare out");
-    let positions = requested.split(' ').map(|name| text.find(name));
-    assert!(
-        positions.clone().all(|position| position.is_some()) && positions.is_sorted(),
-        "{text}"
-    );
-    assert!(text.contains("no room here, but in points.csv: "), "{text}");
-    let first = comparison.lines().next().expect("a line");
-    assert!(
-        first.starts_with("view_error_mean: ") && text.contains(first),
-        "{first}\n{text}"
-    );
+    let text = sandbox.stdout("sweep sweep.toml --out out --verbose");
+    insta::assert_snapshot!("selected_metrics", text);
+    let comparison = sandbox.stdout("compare out --json");
+    let comparison: serde_json::Value = serde_json::from_str(&comparison).expect("one object");
+    assert_eq!(comparison["metrics"][0]["metric"], "view_error_mean");
 }
 
 /// Recomputes the means in `points.csv` and the differences in `paired.csv` from `runs.csv`.

@@ -83,19 +83,19 @@ fn folders_with_other_content_are_left_alone() {
     for (arguments, reason) in [
         (
             "sweep other.toml --out out",
-            "`out` holds the results of another sweep",
+            "`out` contains the results of another sweep",
         ),
         (
             "run base.toml --out out",
-            "`out` holds the results of another sweep",
+            "`out` contains the results of another sweep",
         ),
         (
             "sweep sweep.toml --out run",
-            "`run` holds the results of a scenario",
+            "`run` contains the results of a scenario",
         ),
         (
             "sweep sweep.toml --out mine",
-            "`mine` holds files that lbsim has not written",
+            "`mine` contains files that lbsim did not write",
         ),
     ] {
         let before = files(&sandbox.path("out"));
@@ -178,9 +178,7 @@ fn a_failed_run_is_a_row_with_its_error() {
             (3, journal),
             "{stderr}"
         );
-        assert_contains(&stdout, &["7 of 14 runs failed", " 7 runs failed"]);
-        let point = "failed: policy = lowest_latency, workload.arrivals = { trace";
-        assert_contains(&stderr, &[point, "failed: 2 more"]);
+        insta::assert_snapshot!(format!("failed_runs_{journal}"), stderr + &stdout);
     }
     let table = sandbox.read("out/runs.csv");
     for (status, count) in [(",ok,,", 7), (",failed,cannot read the trace: t.csv:4", 7)] {
@@ -209,13 +207,7 @@ fn a_full_disk_is_reported_and_the_sweep_can_be_resumed() {
         .current_dir(sandbox.path("."));
     let (code, _, stderr) = run(&mut limited);
     assert_eq!(code, 75, "{stderr}");
-    assert_contains(
-        &stderr,
-        &[
-            "cannot write `out/journal",
-            "every run that was finished is kept",
-        ],
-    );
+    assert_contains(&stderr, &["cannot write `out/journal", "resume"]);
     let is_kept = |line: &String| sandbox.journal("out").contains(line);
     assert!(
         before.iter().all(is_kept),
@@ -270,13 +262,13 @@ fn a_read_only_folder_is_reported_and_can_be_read() {
 fn a_repeatedly_killed_sweep_gives_identical_results() {
     const KILLS: u32 = 20;
     let sandbox = Sandbox::with_long_sweep(5, "15s");
-    sandbox.sweep("whole --jobs 2");
+    sandbox.sweep("whole --threads 2");
     let whole = sandbox.results("whole");
     let mut rng = Pcg64Mcg::seed_from_u64(20);
     let mut killed = 0;
     let mut kept = BTreeSet::new();
     for round in 0..KILLS {
-        let mut command = sandbox.command("sweep sweep.toml --out out --jobs 2 --quiet");
+        let mut command = sandbox.command("sweep sweep.toml --out out --threads 2 --quiet");
         let mut child = command.stderr(Stdio::null()).spawn().expect("started");
         let wanted = sandbox.journal("out").len() + rng.random_range(0..3);
         while sandbox.journal("out").len() < wanted && child.try_wait().expect("a child").is_none()
@@ -315,7 +307,7 @@ fn a_repeatedly_killed_sweep_gives_identical_results() {
 fn an_interrupted_sweep_says_how_to_resume() {
     let sandbox = Sandbox::with_long_sweep(5, "30s");
     for (signal, code) in [("-INT", 130), ("-TERM", 75)] {
-        let mut command = sandbox.command("sweep sweep.toml --out out --jobs 2");
+        let mut command = sandbox.command("sweep sweep.toml --out out --threads 2");
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let journals = || files(&sandbox.path("out/journal")).len();
         let journals_before = journals();
@@ -334,7 +326,7 @@ fn an_interrupted_sweep_says_how_to_resume() {
             (Some(code), 0),
             "{stderr}"
         );
-        assert!(stderr.contains("the same command goes on"), "{stderr}");
+        assert!(stderr.contains("resume"), "{stderr}");
     }
     let remaining = files(&sandbox.path("out"));
     assert_eq!(

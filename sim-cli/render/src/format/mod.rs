@@ -9,9 +9,6 @@ pub mod style;
 pub mod table;
 mod wrap;
 
-use std::ops::Range;
-
-use comfy_table::{CellAlignment, Row, Table, presets};
 use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
 pub(crate) use wrap::break_line;
@@ -36,18 +33,4 @@ pub fn join_with_and(texts: &[String]) -> String {
         }
         _ => join_truncated(texts),
     }
-}
-
-/// Builds a table without borders. The columns in the range `numbers` are right-aligned.
-pub fn table(rows: impl Iterator<Item: Into<Row>>, numbers: Range<usize>) -> Table {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING).add_rows(rows);
-    for column in table
-        .column_iter_mut()
-        .take(numbers.end)
-        .skip(numbers.start)
-    {
-        column.set_cell_alignment(CellAlignment::Right);
-    }
-    table
 }

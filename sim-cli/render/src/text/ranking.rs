@@ -99,7 +99,8 @@ pub fn legend<'p>(points: impl Iterator<Item = &'p Point>, shown: &[&Metric]) ->
         has_interval |= cells.any(|cell| cell.half_width.is_some());
         is_unsteady |= point.verdict().is_some_and(|verdict| !verdict.is_steady());
     }
-    let interval = "± is the 95% confidence interval of the mean over the replications.";
+    let interval =
+        "± is the 95% confidence interval of the mean over the replications (independent runs).";
     let unsteady = "Values in parentheses have no steady state: queues kept growing, or servers \
                     were overloaded.";
     let lines = [

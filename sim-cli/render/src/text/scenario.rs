@@ -3,7 +3,8 @@
 use std::iter::once;
 
 use sim_core::config::{
-    Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup, StickyBy,
+    Arrivals, Avoid, EjectionCap, HealthConfig, PolicyConfig, RequestKind, Scenario, ServerGroup,
+    StickyBy,
 };
 use sim_core::metrics::memory;
 use sim_core::model::distribution::ServiceDistribution;
@@ -12,6 +13,7 @@ use sim_core::util::time::Nanos;
 
 use super::tiers;
 use crate::format::facts::Facts;
+use crate::format::join_truncated;
 use crate::format::number::{
     self, count, duration, format_rounded_duration, group_digits, percentage, pluralize,
 };
@@ -50,6 +52,24 @@ pub fn common_setup(scenarios: &[&Scenario]) -> String {
     let duration_ns = common(scenarios, |scenario| scenario.duration_ns);
     parts.extend(duration_ns.map(|ns| format!("{} per run", duration(ns))));
     parts.join(", ")
+}
+
+/// Describes the speed of each server group of a sweep. Returns `None` unless all its scenarios have
+/// the same groups and their service times are known.
+pub(super) fn common_groups(scenarios: &[&Scenario]) -> Option<String> {
+    let groups = common(scenarios, |scenario| {
+        let groups = scenario.servers.iter();
+        let groups = groups.map(|group| (group.count, group.service_time.mean_ns() / group.speed));
+        let is_known = scenario.workload.tokens.is_none()
+            && !matches!(scenario.workload.arrivals, Arrivals::Trace(_));
+        is_known.then(|| groups.collect::<Vec<_>>())
+    })??;
+    let describe = |(count, mean_ns): &(u32, f64)| {
+        let servers = pluralize((*count).into(), "server");
+        format!("{} on {servers}", format_rounded_duration(*mean_ns))
+    };
+    let groups: Vec<String> = groups.iter().map(describe).collect();
+    Some(format!("mean service time {}", join_truncated(&groups)))
 }
 
 /// Describes the faults of a sweep. Returns no lines unless all its scenarios have the same.

@@ -163,6 +163,7 @@ fn setup(results: &Results, axes: &Axes<'_>) -> Facts {
     Facts::new()
         .row("Sweep", size)
         .row("Scenario", scenario::common_setup(&scenarios))
+        .rows("Servers", scenario::common_groups(&scenarios))
         .rows("Faults", scenario::common_faults(&scenarios))
         .rows("Varied", varied)
         .row("Policies", describe_policies(results))
