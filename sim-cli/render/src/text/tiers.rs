@@ -102,11 +102,6 @@ pub fn explanation(point: &Point) -> Option<Explanation> {
     }
 }
 
-/// Returns the cause and the remedy of the [`explanation`] as one paragraph.
-pub fn explain(point: &Point) -> Option<String> {
-    explanation(point).as_ref().map(Explanation::to_string)
-}
-
 /// Explains where a multi-tier system fails and what helps.
 pub(super) fn explain_tier(diagnosis: &TierDiagnosis) -> Explanation {
     let Explanation { cause, remedy } = explain_problem(&diagnosis.problem);

@@ -49,7 +49,7 @@ impl Display for Section {
 pub(super) fn failure_causes(report: &DrillReport) -> Option<Section> {
     let mut facts = Facts::new();
     for result in report.failing_worst_first() {
-        let cause = cause(result);
+        let cause = cause(result).to_string();
         let earlier = facts.iter().find(|(_, text)| *text == cause);
         let text = earlier.map_or_else(|| cause.clone(), |(id, _)| format!("Same as {id}."));
         facts.push(&result.test.id, text);
@@ -116,7 +116,7 @@ pub(super) fn other_changes(report: &DrillReport) -> Option<Section> {
     let facts = Facts::new()
         .rows("Rejected", rejected)
         .rows("Not tried", report.hazards.iter().copied().map(hazard));
-    Section::new("Changes that help less, do harm or are unsafe", facts)
+    Section::new("Changes that are not recommended", facts)
 }
 
 /// Lists the runs from which the headroom and the minimum server count follow.

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use lbsim_analysis::drill::{
     AffinityLoss, Curve, DrillReport, Headroom, MAX_UTILIZATION, Measurement, MinServers, Sizing,
-    SizingUnavailable, Stress, TRAFFIC_MARGIN, TestResult,
+    SizingUnavailable, Stress, TRAFFIC_MARGIN, TestResult, WorstTestRemedy,
 };
 use sim_core::config::FRONT;
 use sim_core::metrics::Point;
@@ -14,7 +14,8 @@ use super::format::{
 };
 use crate::format::facts::Facts;
 use crate::format::number::{millis, percentage, pluralize, rate};
-use crate::text::{diagnosis, tiers};
+use crate::text::diagnosis::{self, Explanation};
+use crate::text::tiers;
 
 /// Says what was simulated, and against which SLO.
 pub fn setup(report: &DrillReport) -> Facts {
@@ -33,10 +34,15 @@ pub(super) fn worst_problem(report: &DrillReport) -> Facts {
         facts = facts.row("Baseline", problem).row("Cause", cause);
     } else if let Some(worst) = report.worst_failing() {
         let impact = capitalize(&user_impact(report, &worst.current));
+        let mut explanation = cause(worst);
+        if report.worst_test_remedy() == Some(WorstTestRemedy::Best) {
+            // General advice would compete with the recommended change.
+            explanation.remedy = None;
+        }
         facts = facts
             .row("Worst", id_and_description(&worst.test))
             .row("Impact", format!("{impact}."))
-            .row("Cause", cause(worst));
+            .row("Cause", explanation);
     }
     let loses_affinity = |result: &&_| AffinityLoss::find(result, report.baseline()).is_some();
     match report.tests.iter().filter(loses_affinity).count() {
@@ -117,12 +123,11 @@ pub(super) fn baseline_problem(report: &DrillReport) -> Option<String> {
     ))
 }
 
-/// Explains why a test fails with the current configuration.
-pub(super) fn cause(result: &TestResult) -> String {
-    tiers::explain(&result.current.point).map_or_else(
-        || "Some requests take longer than the SLO allows.".to_owned(),
-        |cause| capitalize(&cause),
-    )
+/// Explains why a test fails with the current configuration, and what generally helps.
+pub(super) fn cause(result: &TestResult) -> Explanation {
+    tiers::explanation(&result.current.point).unwrap_or_else(|| {
+        Explanation::without_remedy("Some requests take longer than the SLO allows.")
+    })
 }
 
 /// Describes a result as users experience it, without a capital letter or a period: `30% of all
