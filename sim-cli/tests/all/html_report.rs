@@ -39,7 +39,7 @@ fn a_report_matches_the_terminal_output() {
     let title = plain(between(&page, "<h1>", "</h1>")[0]);
     assert!(text.contains(&format!("  {title}.\n")), "{title}\n{text}");
     let best = between(&page, "<tbody>", "</tr>")[0];
-    let p99 = between(best, "<td>", "</td>")[0];
+    let p99 = between(best, "<td>", "</td>")[1];
     let p99 = plain(&p99.replace(" ms", " "));
     assert!(p99.contains('±') && text.contains(&p99), "{p99}\n{text}");
     assert!(

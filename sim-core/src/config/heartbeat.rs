@@ -14,7 +14,7 @@ settings! {
     pub struct HeartbeatConfig {
         /// False if the file says `heartbeat = "off"`.
         is_on: bool = true, no_keys;
-        /// Mean time between heartbeats from one server. A shorter interval gives fresher views and
+        /// How often each server reports its load. A shorter interval gives fresher views and
         /// more messages.
         "interval" => interval_ns: Nanos = 100 * MILLISECOND, INTERVAL;
         /// Time without a heartbeat after which a load balancer marks a server as failed.

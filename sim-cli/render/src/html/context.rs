@@ -9,9 +9,9 @@ use crate::format::facts::Facts;
 
 /// The metrics that every report shows, in addition to the ranking metric.
 const BASIC_METRICS: [MetricId; 3] = [
+    MetricId::ErrorRate,
     MetricId::LatencyMsP99,
     MetricId::LatencyMsP50,
-    MetricId::ErrorRate,
 ];
 
 /// The metrics that a report also shows if the fleet has zones.

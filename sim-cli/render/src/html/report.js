@@ -275,7 +275,7 @@
     });
     const text =
       'The curves are latency distributions on one logarithmic scale, with a notch at the median. ' +
-      'Heights use a square-root scale to keep the tail visible. Each red square stands for 1% of requests failing. ';
+      'Heights use a square-root scale to keep the tail visible. Each colored square is one percentage point of errors. ';
     // The previous element is the note below the table.
     section.previousElementSibling.prepend(text);
     section.remove();
@@ -342,7 +342,7 @@
     append(
       section,
       html`<h2>Latency and errors over time</h2>
-    <p>Each tile shows the p99 latency of ${formatNumber(+tile_s.toFixed(2))} s.${warmup}</p>
+    <p>Each tile covers ${formatNumber(+tile_s.toFixed(2))} s, and its color shows the p99 latency.${warmup}</p>
     <div class="scroll"><svg role="img" aria-label="Latency of each policy over time"></svg></div>
     <ul class="levels">${levels.map(
       (text, level) => html`

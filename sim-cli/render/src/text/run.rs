@@ -9,7 +9,7 @@ use lbsim_analysis::comparison::{
     LATE_RATIO_LIMIT, POLICY_KEY, RankingMetric, compare, rank_all_settings,
 };
 use lbsim_analysis::diagnosis::{Diagnosis, TierDiagnosis};
-use lbsim_analysis::limits::limits_hit;
+use lbsim_analysis::limits::{LimitEvent, limits_hit};
 use lbsim_analysis::run::{self, BadPeriod, GoalResult, Problem, Scaling, ScalingOutcome, Warning};
 use lbsim_import::trace::SkippedLines;
 use sim_core::config::{Arrivals, TraceConfig};
@@ -116,7 +116,7 @@ pub fn headline(results: &Results, ranked_on: RankingMetric) -> String {
 
 /// Lists the problems with their causes, the limits that were hit, and the warnings.
 ///
-/// Unless `is_verbose` is set, a limit is listed only if a key of the scenario controls it.
+/// Unless `is_verbose` is set, a limit is listed only if a key other than a fault controls it.
 pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> Facts {
     let points = &results.points;
     let per_policy = |describe: fn(&Point) -> Option<String>| {
@@ -124,7 +124,11 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
         points.iter().filter_map(line)
     };
     let mut hits = limits_hit(results);
-    hits.retain(|hit| is_verbose || !hit.settings.is_empty());
+    hits.retain(|hit| {
+        use LimitEvent::{ConnectionRefused, Lost, ServerError};
+        let is_caused_by_fault = matches!(hit.event, ConnectionRefused | Lost | ServerError);
+        is_verbose || !(is_caused_by_fault || hit.settings.is_empty())
+    });
     describe_problems(points)
         .rows("Idle", per_policy(describe_idle_servers))
         .rows("Sessions", per_policy(describe_sticky_sessions))

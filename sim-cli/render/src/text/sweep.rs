@@ -86,7 +86,8 @@ pub fn screen(results: &Results, out: &Path, html: Option<&Path>, is_verbose: bo
         .row("Wrote", written_files(results, out, html))
         .rows("Next", comparison.is_some().then_some(next));
     let (setup, footnotes) = (setup(results, &axes), format::footnotes(&footnotes));
-    format!("{setup}\n{body}{footnotes}\n{facts}")
+    let policies = describe_policies(results);
+    format!("{setup}{policies}\n{body}{footnotes}\n{facts}")
 }
 
 /// The keys that have more than one value, including the policy.
@@ -135,7 +136,7 @@ impl<'r> Axes<'r> {
     }
 }
 
-/// Describes what was simulated, what was varied, and the policies.
+/// Describes what was simulated and what was varied.
 fn setup(results: &Results, axes: &Axes<'_>) -> Facts {
     let points = &results.points;
     let counts = || points.iter().map(|point| point.runs.len());
@@ -153,9 +154,6 @@ fn setup(results: &Results, axes: &Axes<'_>) -> Facts {
         let values = pluralize(values.len() as u64, "value");
         match key_meaning(key).filter(|_| *key != POLICY_KEY) {
             Some(meaning) => format!("{key} ({values}): {meaning}"),
-            None if *key == POLICY_KEY => {
-                format!("{key} ({values}): How a load balancer chooses a server.")
-            }
             None => format!("{key} ({values})"),
         }
     });
@@ -166,7 +164,6 @@ fn setup(results: &Results, axes: &Axes<'_>) -> Facts {
         .rows("Servers", scenario::common_groups(&scenarios))
         .rows("Faults", scenario::common_faults(&scenarios))
         .rows("Varied", varied)
-        .row("Policies", describe_policies(results))
 }
 
 /// Returns the first sentence of the documentation of a scenario key.
@@ -184,17 +181,24 @@ fn first_sentence(text: &str) -> &str {
     text.split_inclusive(". ").next().unwrap_or(text).trim_end()
 }
 
-/// Lists the policies with what they do, or only their names if they are many.
+/// Formats a table of the policies and what they do, after an empty line. Returns an empty string if
+/// there are too many.
 fn describe_policies(results: &Results) -> String {
     let points = results.points.iter();
-    let policies = unique(points.map(|point| (&point.policy, point.config().description())));
+    let policies = unique(points.map(|point| [&*point.policy, point.config().description()]));
     if policies.len() > MAX_DESCRIBED_POLICIES {
-        let names: Vec<String> = policies.iter().map(|(name, _)| (*name).clone()).collect();
-        return join_truncated(&names);
+        return String::new();
     }
-    let lines = policies.iter();
-    let lines = lines.map(|(name, description)| format!("{name}: {}", first_sentence(description)));
-    lines.collect::<Vec<_>>().join("\n")
+    // The description of a real proxy is its name and version.
+    let has_proxy = (results.points.iter()).any(|point| point.config().system().is_some());
+    let header = if has_proxy {
+        "DESCRIPTION"
+    } else {
+        "HOW A LOAD BALANCER CHOOSES A SERVER"
+    };
+    let rows = policies.into_iter();
+    let rows = rows.map(|[name, description]| [name, first_sentence(description)]);
+    format!("\n{}", Table::new(["POLICY", header]).rows(rows))
 }
 
 /// Formats the ranking metric with one row per setting and one column per alternative, and returns
