@@ -29,16 +29,19 @@ const EXTERNAL: &[&str] = &[
     "access-1f8fc21a.requests.csv",
     // Examples of a user's files.
     ".mcp.json",
+    "app.jsonl",
     "cache.toml",
     "classes.toml",
     "config.json",
     "fleet.toml",
     "llm.toml",
     "manifests.yaml",
+    "my-fleet.toml",
     "my-sweep.toml",
     "old.toml",
     "queries.sh",
     "report.html",
+    "requests.csv",
     "scenario.toml",
     "shop.toml",
     "tiers.toml",
@@ -51,8 +54,9 @@ const EXTERNAL: &[&str] = &[
     "log-format.md",
 ];
 
-/// The changelog names files that earlier versions had, so only its links are checked.
-const HISTORY: &str = "CHANGELOG.md";
+/// Documents of which only the links are checked. The changelog names files that earlier versions
+/// had, and the policy reference cites the source files of other projects.
+const LINKS_ONLY: [&str; 2] = ["CHANGELOG.md", "docs/reference/policies.md"];
 
 /// Returns the targets of the links and images in a document, without URLs and fragments.
 fn link_targets(text: &str) -> impl Iterator<Item = &str> {
@@ -110,7 +114,7 @@ fn every_file_that_the_docs_name_exists() {
         let text = fs::read_to_string(&file).unwrap();
         let broken = link_targets(&text).filter(|target| !file.with_file_name(target).exists());
         problems.extend(broken.map(|target| format!("{document} links to {target}")));
-        if document != HISTORY {
+        if !LINKS_ONLY.contains(&document) {
             let missing = missing_paths(&text, &paths).into_iter();
             problems.extend(missing.map(|path| format!("{document} names {path}")));
         }
