@@ -30,16 +30,19 @@ fn every_command_knows_the_policy() {
         ("list keys --json", &["\"key\":\"policy.memory.samples\""]),
         ("list schema", &["\"samples\":"]),
         (
-            "check base.toml --set policy=memory",
-            &["\npolicies   memory\n"],
+            "check base.toml --set policy=memory --json",
+            &["\"policies\":[\"memory\"]"],
         ),
         (
-            "run base.toml --set policy=[\"random\",\"memory\"]",
-            &["latency_ms_p99: memory is best"],
+            "compare base.toml --set policy=[\"random\",\"memory\"] --json",
+            &["\"leaders\":[\"memory\"]"],
         ),
         // The same policy with different parameters gets separate runs.
-        ("sweep sweep.toml --out out", &["9 runs", "memory-2"]),
-        ("compare out", &["\n    memory-2 "]),
+        (
+            "sweep sweep.toml --out out --json",
+            &["\"runs\":9", "\"memory-2\""],
+        ),
+        ("compare out --json", &["\"name\":\"memory-2\""]),
     ] {
         let (code, stdout, stderr) = output(&program(), &sandbox.path(""), arguments);
         assert_eq!((code, stderr.as_str()), (0, ""), "{arguments}");
@@ -69,7 +72,7 @@ fn results_of_another_build_are_not_reused() {
         runs.push(sandbox.journal("out").len());
     }
     assert!(runs[0] == runs[1] && runs[2] == 2 * runs[0], "{runs:?}");
-    sandbox.assert_rejects("compare out", "was written by another build");
+    sandbox.assert_rejects("compare out", "incompatible build");
 }
 
 #[test]
