@@ -499,7 +499,7 @@ impl<'c> PlanBuilder<'c> {
         let path = self.files.path.with_file_name(name);
         let digest = file_digest(&path).map_err(|error| {
             let key = "workload.arrivals.trace.file";
-            vec![ConfigError::new(key, read_error_message(&path, &error)).found(name)]
+            vec![ConfigError::new(key, read_error_message(&path, &error)).value_text(name)]
         })?;
         self.inputs.traces.insert(name.clone(), digest.clone());
         Ok(Some(digest))

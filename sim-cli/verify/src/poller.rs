@@ -154,11 +154,11 @@ impl<R: Copy> Poller<R> {
             tv_sec: 0,
             tv_nsec: 0,
         };
-        let once = Itimerspec {
+        let one_shot = Itimerspec {
             it_interval,
             it_value,
         };
-        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once)?;
+        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &one_shot)?;
         let mut events: Vec<Event> = Vec::with_capacity(MAX_EVENTS);
         match epoll::wait(&self.epoll, spare_capacity(&mut events), None) {
             Ok(_) | Err(Errno::INTR) => {}
@@ -196,7 +196,7 @@ impl<R> Socket<R> {
         let end = self
             .unread
             .windows(4)
-            .position(|four| four == b"\r\n\r\n")?;
+            .position(|bytes| bytes == b"\r\n\r\n")?;
         let head: Vec<u8> = self.unread.drain(..end + 4).collect();
         Some(String::from_utf8_lossy(&head).into_owned())
     }

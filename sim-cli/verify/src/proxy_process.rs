@@ -37,7 +37,7 @@ struct ProxyProcess<'a> {
     child: Child,
     /// The lines that it prints, each with its time.
     log: Receiver<(Instant, String)>,
-    copied: RewrittenConfig,
+    config: RewrittenConfig,
 }
 
 impl ProxyProcess<'_> {
@@ -74,7 +74,7 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
     let failed = |error: io::Error| format!("cannot emulate the servers: {error}");
     let (mut testbeds, mut running, mut balancers) = (Vec::new(), Vec::new(), Vec::new());
     let mut result = ExperimentResult::default();
-    for (number, trial) in trials.iter().enumerate() {
+    for (trial_index, trial) in trials.iter().enumerate() {
         let numbers = balancers.len()..balancers.len() + trial.setup.nodes as usize;
         let addresses = numbers
             .map(free_proxy_address)
@@ -83,16 +83,16 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
         let testbed =
             Testbed::new(&trial.setup, &trial.requests, addresses.clone()).map_err(failed)?;
         for balancer in &addresses {
-            let places = RewriteTarget {
+            let target = RewriteTarget {
                 balancer: *balancer,
                 servers: &testbed.servers,
                 lines: &trial.lines,
             };
             for program in *programs {
-                let copied = (program.system.rewrite)(program.file, &places)?;
-                result.omitted.clone_from(&copied.omitted);
+                let config = (program.system.rewrite)(program.file, &target)?;
+                result.omitted.clone_from(&config.omitted);
                 let folder = temp_dir.path().join(running.len().to_string());
-                running.push(start(program, &folder, copied, number)?);
+                running.push(start(program, &folder, config, trial_index)?);
             }
         }
         balancers.extend(addresses);
@@ -108,7 +108,7 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
             .into_iter()
             .map(|testbed| scope.spawn(|| testbed.run(&is_ready, &is_over)));
         let testbeds: Vec<_> = testbeds.collect();
-        let (ready, now) = (
+        let (ready, ready_at) = (
             wait_until_ready(balancers, &mut running, stop),
             Instant::now(),
         );
@@ -116,17 +116,17 @@ pub fn run(experiment: &Experiment<'_>) -> Result<ExperimentResult, String> {
             && !stop.load(Relaxed)
             && !testbeds.iter().all(ScopedJoinHandle::is_finished)
         {
-            is_ready.store(now.elapsed() >= SETTLE_TIME, Relaxed);
-            on_progress((now.elapsed().as_secs_f64() / duration_s).min(1.0));
+            is_ready.store(ready_at.elapsed() >= SETTLE_TIME, Relaxed);
+            on_progress((ready_at.elapsed().as_secs_f64() / duration_s).min(1.0));
             sleep(POLL_INTERVAL);
         }
         is_over.store(true, Relaxed);
         ready?;
-        for (number, testbed) in testbeds.into_iter().enumerate() {
+        for (trial_index, testbed) in testbeds.into_iter().enumerate() {
             let (mut run, begin) = testbed.join().expect("no panic").map_err(failed)?;
             let log = running
                 .iter_mut()
-                .filter(|process| process.trial == number)
+                .filter(|process| process.trial == trial_index)
                 .flat_map(ProxyProcess::end);
             run.log = log
                 .map(|(at, line)| ((at - begin).as_nanos() as Nanos, line))
@@ -165,13 +165,17 @@ fn command(line: &str, system: &ProxyKind, program: Option<&Path>) -> Command {
             .find(|path| path.is_file())
     };
     // The proxy runs in another directory, so a relative path would not resolve.
-    let given = program.map(|path| {
+    let explicit_path = program.map(|path| {
         std::path::absolute(path)
             .ok()
             .filter(|absolute| absolute.is_file())
             .unwrap_or_else(|| path.into())
     });
-    let mut command = Command::new(given.or_else(installed).unwrap_or_else(|| name.into()));
+    let mut command = Command::new(
+        explicit_path
+            .or_else(installed)
+            .unwrap_or_else(|| name.into()),
+    );
     command.args(words.map(|word| word.replace("FILE", system.file)));
     command.stdin(Stdio::null());
     command
@@ -206,12 +210,12 @@ pub fn version(system: &ProxyKind, program: Option<&Path>) -> Result<String, Str
 fn start<'a>(
     &Proxy { system, path, .. }: &Proxy<'a>,
     folder: &Path,
-    copied: RewrittenConfig,
+    config: RewrittenConfig,
     trial: usize,
 ) -> Result<ProxyProcess<'a>, String> {
     let failed = |error| format!("cannot write a copy of the configuration: {error}");
     fs::create_dir(folder).map_err(failed)?;
-    fs::write(folder.join(system.file), &copied.text).map_err(failed)?;
+    fs::write(folder.join(system.file), &config.text).map_err(failed)?;
     let (reader, writer) = io::pipe().map_err(failed)?;
     let mut run = command(system.run, system, path);
     run.current_dir(folder)
@@ -231,7 +235,7 @@ fn start<'a>(
         trial,
         child,
         log,
-        copied,
+        config,
     })
 }
 
@@ -291,7 +295,7 @@ fn wait_until_ready(
 /// mapped back to the user's file.
 fn describe_startup_failure(running: &mut ProxyProcess<'_>) -> String {
     let log: Vec<String> = running.end().into_iter().map(|(_, line)| line).collect();
-    let ProxyProcess { system, copied, .. } = running;
+    let ProxyProcess { system, config, .. } = running;
     let name = format!("{}:", system.file);
     let line = |text: &str| {
         let (before, rest) = text.split_once(&name)?;
@@ -299,7 +303,7 @@ fn describe_startup_failure(running: &mut ProxyProcess<'_>) -> String {
             .find(|c: char| !c.is_ascii_digit())
             .unwrap_or(rest.len());
         let number = rest[..digits].parse::<usize>().ok()?;
-        let source_line = copied
+        let source_line = config
             .lines
             .get(number.checked_sub(1)?)
             .filter(|line| **line > 0)?;

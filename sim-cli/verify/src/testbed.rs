@@ -72,7 +72,7 @@ pub struct Testbed<'a> {
     backends: Vec<MockBackend<'a>>,
     /// For each server, the sockets that keep it unreachable. Empty while it is reachable.
     black_holes: Vec<Vec<OwnedFd>>,
-    due: BinaryHeap<Reverse<(Nanos, Timer)>>,
+    timers: BinaryHeap<Reverse<(Nanos, Timer)>>,
     /// The idle client connections to each proxy.
     idle: Vec<Vec<Token>>,
     /// The connection of each request that is in flight.
@@ -160,7 +160,7 @@ impl<'a> Testbed<'a> {
             sockets: Poller::new()?,
             backends: backends.collect(),
             black_holes: Vec::new(),
-            due: BinaryHeap::new(),
+            timers: BinaryHeap::new(),
             in_flight: vec![None; requests.len()],
             last_check: None,
             run: TrialResult::default(),
@@ -209,14 +209,14 @@ impl<'a> Testbed<'a> {
     /// Fires the timers that are due, then handles socket events. Waits no longer than until
     /// `next_ns`.
     fn step(&mut self, now: impl Fn() -> Nanos, next_ns: Nanos) -> io::Result<()> {
-        while let Some(Reverse((due_ns, due))) = self.due.peek().copied()
+        while let Some(Reverse((due_ns, timer))) = self.timers.peek().copied()
             && due_ns <= now()
         {
-            self.due.pop();
-            self.fire(due, due_ns)?;
+            self.timers.pop();
+            self.fire(timer, due_ns)?;
         }
         let next_ns = self
-            .due
+            .timers
             .peek()
             .map_or(next_ns, |Reverse((due_ns, _))| next_ns.min(*due_ns));
         for token in self
@@ -240,10 +240,10 @@ impl<'a> Testbed<'a> {
         let window = self.setup.window();
         let plan = self.setup.plan.servers.iter().enumerate();
         let quantum_ns = self.setup.ticks.quantum_ns;
-        self.due.extend(
+        self.timers.extend(
             plan.map(|(i, planned)| Reverse((planned.quantum * quantum_ns, Timer::Change(i)))),
         );
-        let (mut next, mut counted) = (0, 0);
+        let (mut next, mut measured_end) = (0, 0);
         while !stop.load(Relaxed) {
             while let Some(request) = self
                 .requests
@@ -252,12 +252,12 @@ impl<'a> Testbed<'a> {
             {
                 if window.contains(&request.at_ns) {
                     self.run.send_lags_ns.push(now() - request.at_ns);
-                    counted = next + 1;
+                    measured_end = next + 1;
                 }
                 self.send(next)?;
                 next += 1;
             }
-            let has_ended = || self.in_flight[..counted].iter().all(Option::is_none);
+            let has_ended = || self.in_flight[..measured_end].iter().all(Option::is_none);
             if now() >= self.setup.limit_ns || now() >= window.end && has_ended() {
                 break;
             }
@@ -289,7 +289,7 @@ impl<'a> Testbed<'a> {
         } = self.requests[number];
         let node = node as usize % self.balancers.len();
         if let Some(timeout_ns) = self.setup.workload.attempts.timeout_ns {
-            self.due
+            self.timers
                 .push(Reverse((at_ns + timeout_ns, Timer::ClientTimeout(number))));
         }
         let role = Role::Client {
@@ -328,8 +328,8 @@ impl<'a> Testbed<'a> {
         }
     }
 
-    fn fire(&mut self, due: Timer, at_ns: Nanos) -> io::Result<()> {
-        match due {
+    fn fire(&mut self, timer: Timer, at_ns: Nanos) -> io::Result<()> {
+        match timer {
             Timer::Respond {
                 id,
                 generation,
@@ -360,13 +360,13 @@ impl<'a> Testbed<'a> {
 
     /// Starts queued jobs on server `id` while it has free slots.
     fn start_queued(&mut self, id: usize, at_ns: Nanos) {
-        while let Some((token, takes_ns)) = self.backends[id].start_next() {
-            let due = Timer::Respond {
+        while let Some((token, service_ns)) = self.backends[id].start_next() {
+            let timer = Timer::Respond {
                 id,
                 generation: self.backends[id].generation,
                 token,
             };
-            self.due.push(Reverse((at_ns + takes_ns, due)));
+            self.timers.push(Reverse((at_ns + service_ns, timer)));
         }
     }
 

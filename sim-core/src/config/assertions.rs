@@ -51,19 +51,19 @@ fn parse_bound(text: &str) -> Option<(&'static str, f64)> {
     bound.is_finite().then_some((comparison, bound))
 }
 
-/// Records that `name`, which is part of the key of `item`, is not one of `known`.
-fn refuse_name(
+/// Records that `name`, which is part of the key of `item`, is not one of `valid_names`.
+fn reject_name(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
     name: &str,
-    known: &[&str],
+    valid_names: &[&str],
     problem: String,
     allowed: String,
 ) {
-    let place = reader.key_location(&item.path);
-    let error = reader.reject_at(&item.path, place.as_ref(), problem);
+    let location = reader.key_location(&item.path);
+    let error = reader.reject_at(&item.path, location.as_ref(), problem);
     error.allowed = Some(allowed);
-    error.fix = did_you_mean(name, known);
+    error.fix = did_you_mean(name, valid_names);
 }
 
 /// Splits `name` into an optional policy and a metric. Returns `None` if either is unknown.
@@ -80,7 +80,7 @@ fn split_metric_name<'n>(
     if let Some(metrics) = reader.metrics.filter(|metrics| !metrics.contains(&metric)) {
         let problem = format!("unknown metric `{metric}`");
         let allowed = "a metric from `lbsim list metrics`".into();
-        refuse_name(reader, item, metric, metrics, problem, allowed);
+        reject_name(reader, item, metric, metrics, problem, allowed);
         return None;
     }
     // Dependencies are read later, so only their names are available here.
@@ -107,7 +107,7 @@ fn split_metric_name<'n>(
     if !reader.is_overridden("policy") {
         let problem =
             format!("`{prefix}` is not a policy, dependency or request class of this scenario");
-        refuse_name(reader, item, prefix, &names, problem, names.join(", "));
+        reject_name(reader, item, prefix, &names, problem, names.join(", "));
     }
     None
 }

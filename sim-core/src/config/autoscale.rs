@@ -164,13 +164,13 @@ impl ScaledGroup {
     /// Returns the run parameters of every autoscaled group in `scenario`.
     pub(super) fn from_scenario(scenario: &Scenario) -> Vec<Self> {
         let scaled = scenario.servers.iter().filter_map(|group| {
-            let rules = group.autoscale?;
+            let config = group.autoscale?;
             let ranges = scenario
                 .groups_by_id()
                 .filter(|(_, other)| std::ptr::eq(*other, group));
             Some(Self {
-                config: rules,
-                min: rules.min.unwrap_or(group.count),
+                config,
+                min: config.min.unwrap_or(group.count),
                 count: group.count,
                 ids: ranges.flat_map(|(ids, _)| ids).collect(),
                 slots: if group.behavior.tokens.is_some() {

@@ -89,7 +89,7 @@ impl DependencyTable {
         root: &TomlNode,
         Entry {
             key,
-            key_location: key_place,
+            key_location,
             node,
         }: &Entry,
         caller: usize,
@@ -100,11 +100,11 @@ impl DependencyTable {
         let mut tree = TomlNode::built_in(text);
         let name = TomlNode {
             value: Value::Text(key.clone()),
-            location: key_place.clone(),
+            location: key_location.clone(),
         };
         let name = Entry {
             key: "name".to_owned(),
-            key_location: key_place.clone(),
+            key_location: key_location.clone(),
             node: name,
         };
         merge_into(
@@ -132,17 +132,17 @@ impl DependencyTable {
 
     /// Adds the settings that are derived from other fleets: the engine's time steps, the arrival
     /// rate and the default load balancers.
-    fn complete(&mut self, front: &Scenario, calling: &Scenario) {
+    fn complete(&mut self, front: &Scenario, caller: &Scenario) {
         let engine = Serialized::Table(KeyVisitor::serialize(|keys| {
             front.engine.clone().keys(keys)
         }));
-        let rate = calling.calls_per_s(&self.name);
+        let rate = caller.calls_per_s(&self.name);
         let derived = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");
         merge_into(&mut self.tree, &TomlNode::built_in(&derived), &|_| true);
         if !self.tree.has("nodes.count") {
             // By default each calling server has its own load balancer, in the same zone.
             let zones = if self.has_zones {
-                calling.server_zones()
+                caller.server_zones()
             } else {
                 Vec::new()
             };
@@ -152,7 +152,7 @@ impl DependencyTable {
             }
             let pair = |(name, count)| format!("{} = {count}", toml_tree::format_key(name));
             let count = match &by_zone.into_iter().map(pair).collect::<Vec<_>>()[..] {
-                [] => calling.server_count().to_string(),
+                [] => caller.server_count().to_string(),
                 by_zone => format!("{{ {} }}", by_zone.join(", ")),
             };
             merge_into(
@@ -203,13 +203,11 @@ fn remove_forbidden_keys(
     };
     entries.retain(
         |Entry {
-             key,
-             key_location: key_place,
-             ..
+             key, key_location, ..
          }| {
             let is_forbidden = keys.contains(&&**key);
             if is_forbidden {
-                let error = reader.reject_at(&join(path, key), Some(key_place), problem);
+                let error = reader.reject_at(&join(path, key), Some(key_location), problem);
                 error.fix = Some(fix.clone());
             }
             !is_forbidden
@@ -220,14 +218,14 @@ fn remove_forbidden_keys(
 /// Returns the entries of the `[dependency]` table without the keys that a dependency may not set.
 /// Returns `None` if a value is not a table.
 fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>> {
-    let Some(fleet) = root.get("dependency") else {
+    let Some(node) = root.get("dependency") else {
         return Some(Vec::new());
     };
-    let Value::Table(mut entries) = fleet.value.clone() else {
+    let Value::Table(mut entries) = node.value.clone() else {
         reader.reject_type(
             &Item {
                 path: "dependency".into(),
-                node: fleet,
+                node,
             },
             "a table",
         );
@@ -277,7 +275,7 @@ struct Rejection {
 fn check_call(
     name: &str,
     caller: usize,
-    known: &[DependencyTable],
+    discovered: &[DependencyTable],
     all: &[Entry],
 ) -> Option<Rejection> {
     let names: Vec<&str> = all.iter().map(|entry| &*entry.key).collect();
@@ -291,9 +289,10 @@ fn check_call(
             fix,
         });
     }
-    let other = known.iter().position(|table| table.name == name)?;
-    let mut callers =
-        std::iter::successors(Some(caller), |at| Some(known[at.checked_sub(1)?].caller));
+    let other = discovered.iter().position(|table| table.name == name)?;
+    let mut callers = std::iter::successors(Some(caller), |at| {
+        Some(discovered[at.checked_sub(1)?].caller)
+    });
     if callers.any(|at| at == other + 1) {
         let fix = "remove one of the calls that form the cycle".to_owned();
         return Some(Rejection {
@@ -301,12 +300,12 @@ fn check_call(
             fix,
         });
     }
-    let other_caller = known[other].caller;
+    let other_caller = discovered[other].caller;
     (other_caller != caller).then(|| {
         let by = other_caller
             .checked_sub(1)
             .map_or("the front tier".to_owned(), |index| {
-                format!("`{}`", known[index].name)
+                format!("`{}`", discovered[index].name)
             });
         let fix = format!("split `{name}` into two dependencies, one for each caller");
         Rejection {
@@ -367,15 +366,15 @@ pub(crate) fn discover(
     discovered
 }
 
-/// Returns the dependencies that the fleet `caller` calls and that are not yet `known`.
+/// Returns the dependencies that the fleet `caller` calls and that are not yet in `discovered`.
 fn new_dependencies<'e>(
     root: &mut TomlNode,
-    known: &mut [DependencyTable],
+    discovered: &mut [DependencyTable],
     entries: &'e [Entry],
     caller: usize,
     reader: &mut SettingsReader<'_>,
 ) -> Vec<&'e Entry> {
-    let table = caller.checked_sub(1).map(|index| &mut known[index]);
+    let table = caller.checked_sub(1).map(|index| &mut discovered[index]);
     let path = table.as_ref().map_or(String::new(), |table| table.path());
     let groups = groups(table.map_or(root, |table| &mut table.tree)).to_vec();
     let mut new: Vec<&Entry> = Vec::new();
@@ -386,10 +385,10 @@ fn new_dependencies<'e>(
         let Value::Text(name) = &node.value else {
             continue;
         };
-        if let Some(Rejection { problem, fix }) = check_call(name, caller, known, entries) {
+        if let Some(Rejection { problem, fix }) = check_call(name, caller, discovered, entries) {
             let path = join(&path, &format!("servers.{index}.calls.to"));
             reader.reject(&Item { path, node }, problem).fix = Some(fix);
-        } else if !known.iter().any(|table| table.name == *name)
+        } else if !discovered.iter().any(|table| table.name == *name)
             && !new.iter().any(|entry| entry.key == *name)
         {
             new.extend(entries.iter().find(|entry| entry.key == *name));
@@ -408,11 +407,11 @@ pub(crate) fn read(
 ) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     for mut table in tables {
-        let calling = table
+        let caller = table
             .caller
             .checked_sub(1)
             .map(|index| &front.dependencies[index].scenario);
-        table.complete(front, calling.unwrap_or(front));
+        table.complete(front, caller.unwrap_or(front));
         let mut reader = reader.fork();
         let mut scenario = Scenario::read(&mut reader, &table.tree, source.custom);
         let mut fleet_errors = proxy_profiles::errors(&mut scenario, &table.tree, &mut reader);
@@ -524,29 +523,32 @@ impl Scenario {
         }
     }
 
-    /// Returns the index in [`Self::dependencies`] of the dependency called `fleet`.
-    pub fn dependency_index(&self, fleet: &str) -> Option<usize> {
+    /// Returns the index in [`Self::dependencies`] of the dependency with this name.
+    pub fn dependency_index(&self, name: &str) -> Option<usize> {
         self.dependencies
             .iter()
-            .position(|dependency| dependency.name == fleet)
+            .position(|dependency| dependency.name == name)
     }
 
     /// Returns, for each fleet and each of its server groups, the fleet that the group calls.
     /// Fleets are numbered as in [`Dependency::caller`], and 0 means that the group calls none.
     pub(crate) fn callees_by_group(&self) -> Vec<Vec<usize>> {
-        let fleets =
-            std::iter::once(self).chain(self.dependencies.iter().map(|fleet| &fleet.scenario));
-        let number = |(_, group): (_, &ServerGroup)| {
+        let fleets = std::iter::once(self).chain(
+            self.dependencies
+                .iter()
+                .map(|dependency| &dependency.scenario),
+        );
+        let callee = |(_, group): (_, &ServerGroup)| {
             Some(self.dependency_index(&group.behavior.calls.as_ref()?.to)? + 1)
         };
-        let called = |fleet: &Self| {
+        let callees = |fleet: &Self| {
             fleet
                 .groups_by_id()
-                .map(number)
+                .map(callee)
                 .map(Option::unwrap_or_default)
                 .collect()
         };
-        fleets.map(called).collect()
+        fleets.map(callees).collect()
     }
 
     /// Returns the delay from a dependency's load balancer back to the calling server. The two are

@@ -86,7 +86,7 @@ pub(super) fn capacity_per_s<'a>(groups: impl Iterator<Item = (&'a ServerGroup, 
     // Convert each dependency's capacity from calls to requests of this fleet.
     let served = calls
         .values()
-        .map(|(called, capacity)| capacity / (called / total));
+        .map(|(call_rate, capacity)| capacity / (call_rate / total));
     served.fold(total, f64::min)
 }
 
@@ -112,8 +112,8 @@ impl Scenario {
         }
     }
 
-    /// Returns the expected rate of calls from this fleet to the dependency called `fleet`.
-    pub(super) fn calls_per_s(&self, fleet: &str) -> f64 {
+    /// Returns the expected rate of calls from this fleet to the named dependency.
+    pub(super) fn calls_per_s(&self, dependency: &str) -> f64 {
         // Assume that every server gets the same traffic, as it does under most policies.
         let share = |group: &ServerGroup| f64::from(group.count);
         let calls = self.servers.iter().filter_map(|group| {
@@ -121,7 +121,7 @@ impl Scenario {
                 .behavior
                 .calls
                 .as_ref()
-                .filter(|calls| calls.to == fleet)?;
+                .filter(|calls| calls.to == dependency)?;
             Some(calls.each * share(group))
         });
         let each = calls.sum::<f64>() / self.servers.iter().map(share).sum::<f64>();

@@ -557,8 +557,8 @@ impl Span<'_> {
             .filter_map(move |at_ns| {
                 let up_ns = (at_ns + down_ns).min(end_ns);
                 // Skip a final cycle that ends within the quantum in which it starts.
-                let lasts = self.ticks.quantum_from(up_ns) > self.ticks.quantum_from(at_ns);
-                lasts.then_some(Self {
+                let spans_quanta = self.ticks.quantum_from(up_ns) > self.ticks.quantum_from(at_ns);
+                spans_quanta.then_some(Self {
                     at_ns,
                     end_ns: Some(up_ns),
                     ..self

@@ -53,7 +53,7 @@ pub(super) fn explain_misplaced(errors: &mut Vec<ConfigError>) {
         };
         if KEYS
             .iter()
-            .any(|known| known.path == key && !known.shape.is_table())
+            .any(|doc| doc.path == key && !doc.shape.is_table())
         {
             misplaced.push(key.to_owned());
             error.allowed = None;

@@ -212,7 +212,7 @@ impl Scenario {
             .behavior
             .cache
             .as_ref()
-            .map_or(f64::INFINITY, |memory| memory.size as f64);
+            .map_or(f64::INFINITY, |cache| cache.size as f64);
         let in_service = (size / (unshared + output / 2.0)).clamp(1.0, group.concurrency.into());
         let context = in_service * (shared + history + unique + output / 2.0) / 1e3;
         let step_ns = tokens.step_ns + tokens.context_ns * context;
@@ -314,8 +314,8 @@ impl Scenario {
             checker.check(is_valid, &key, &[], message);
             let message = ErrorMessage::new("is too small for one prompt and its output")
                 .allowed(format!("at least {max_tokens} tokens"));
-            let memory = group.behavior.cache.as_ref();
-            let is_valid = memory.is_none_or(|memory| memory.size >= max_tokens);
+            let cache = group.behavior.cache.as_ref();
+            let is_valid = cache.is_none_or(|cache| cache.size >= max_tokens);
             checker.check(
                 is_valid,
                 &format!("servers.{index}.cache.size"),
@@ -326,7 +326,7 @@ impl Scenario {
                 "has no effect on LLM servers, where a cache miss costs prefill time",
             )
             .help("remove this key");
-            let is_valid = memory.is_none_or(|memory| memory.miss_penalty.is_none());
+            let is_valid = cache.is_none_or(|cache| cache.miss_penalty.is_none());
             checker.check(
                 is_valid,
                 &format!("servers.{index}.cache.miss_penalty"),
@@ -339,13 +339,9 @@ impl Scenario {
             );
             let key = format!("servers.{index}.cache");
             checker.check(group.behavior.cache.is_some(), &key, &[], message);
-            let ServerBehavior {
-                cache: memory,
-                tokens,
-                ..
-            } = group.behavior.clone();
+            let ServerBehavior { cache, tokens, .. } = group.behavior.clone();
             let supported = ServerBehavior {
-                cache: memory,
+                cache,
                 tokens,
                 ..ServerBehavior::default()
             };

@@ -244,12 +244,12 @@ impl Scenario {
 
     /// Returns the maximum number of requests that can wait at all servers together.
     pub(crate) fn total_backlog(&self) -> f64 {
-        let room = |group: &ServerGroup| {
+        let group_backlog = |group: &ServerGroup| {
             group.backlog.map_or(f64::INFINITY, |backlog| {
                 f64::from(group.count) * f64::from(backlog)
             })
         };
-        self.servers.iter().map(room).sum()
+        self.servers.iter().map(group_backlog).sum()
     }
 
     /// Estimates the simulated length of a run in which `rate` requests per second go to the given

@@ -90,10 +90,10 @@ impl Scenario {
             health,
             attempts,
             zones,
-            has_heartbeats: has_reports,
+            has_heartbeats,
         } = system.clone();
         let heartbeat = HeartbeatConfig {
-            is_on: has_reports,
+            is_on: has_heartbeats,
             ..self.heartbeat.clone()
         };
         let workload = WorkloadConfig {
@@ -142,13 +142,13 @@ impl Scenario {
     /// Replaces each policy with the one of the same name in `other`, and copies the proxy settings
     /// of `other`.
     pub fn replace_policies_from(&mut self, other: Self) {
-        for given in other.policies {
+        for replacement in other.policies {
             if let Some(policy) = self
                 .policies
                 .iter_mut()
-                .find(|policy| policy.name() == given.name())
+                .find(|policy| policy.name() == replacement.name())
             {
-                *policy = given;
+                *policy = replacement;
             }
         }
         self.systems.extend(other.systems);
@@ -260,10 +260,13 @@ pub(crate) fn merge_into(base: &mut TomlNode, overlay: &TomlNode, include: &dyn 
         return base.clone_from(overlay);
     };
     for entry in new.iter().filter(|entry| include(&entry.key)) {
-        match entries.iter_mut().find(|known| known.key == entry.key) {
-            Some(known) => {
-                merge_into(&mut known.node, &entry.node, &|_| true);
-                known.key_location = entry.key_location.clone();
+        match entries
+            .iter_mut()
+            .find(|existing| existing.key == entry.key)
+        {
+            Some(existing) => {
+                merge_into(&mut existing.node, &entry.node, &|_| true);
+                existing.key_location = entry.key_location.clone();
             }
             None => entries.push(entry.clone()),
         }

@@ -36,9 +36,9 @@ pub fn spawn_fleet(
     options: Options,
     driver: Driver,
 ) -> Result<World, RunError> {
-    setup.fleet.column_layout = heartbeats::server_layout(&setup);
+    setup.context.column_layout = heartbeats::server_layout(&setup);
     if let Some(trace) = &options.trace {
-        setup.fleet.parts.recorded = trace.prompts();
+        setup.context.parts.recorded = trace.prompts();
     }
     let mut world = World::new();
     // The clock comes first, because the event loop changes the tick length in `setup`.

@@ -69,12 +69,12 @@ pub fn estimate(scenario: &Scenario) -> MemoryEstimate {
     scenario
         .dependencies
         .iter()
-        .map(|fleet| estimate(&fleet.scenario))
-        .fold(front, |all, fleet| MemoryEstimate {
-            views_bytes: all.views_bytes + fleet.views_bytes,
-            queues_bytes: all.queues_bytes + fleet.queues_bytes,
-            result_bytes: all.result_bytes + fleet.result_bytes,
-            total_bytes: all.total_bytes + fleet.total_bytes,
+        .map(|dependency| estimate(&dependency.scenario))
+        .fold(front, |sum, dependency| MemoryEstimate {
+            views_bytes: sum.views_bytes + dependency.views_bytes,
+            queues_bytes: sum.queues_bytes + dependency.queues_bytes,
+            result_bytes: sum.result_bytes + dependency.result_bytes,
+            total_bytes: sum.total_bytes + dependency.total_bytes,
         })
 }
 
@@ -116,11 +116,11 @@ fn estimate_tier(scenario: &Scenario) -> MemoryEstimate {
             PolicyConfig::RingHash(ring) => RING_POINT_BYTES * f64::from(ring.size(servers)),
             _ => 0.0,
         });
-    let has_events = scenario
+    let uses_event_model = scenario
         .policies
         .iter()
         .any(|policy| scenario.needs_event_model(policy));
-    let server = SERVER_BYTES + if has_events { EVENTS_BYTES } else { 0.0 };
+    let server = SERVER_BYTES + if uses_event_model { EVENTS_BYTES } else { 0.0 };
     let rest = tables.fold(ENGINE_BYTES, f64::max) + nodes * NODE_BYTES + servers * server;
     MemoryEstimate {
         views_bytes: views as u64,
@@ -234,13 +234,13 @@ fn waiting(scenario: &Scenario, rate: f64) -> f64 {
 
 /// Returns the largest number of servers that all load balancers together can be connected to.
 fn reachable_servers(scenario: &Scenario) -> f64 {
-    let kept = scenario
+    let connections_per_node = scenario
         .workload
         .attempts
         .connections
         .map(|connections| connections.per_node);
-    let known = scenario.subset.map(SubsetConfig::size);
-    let per_node = kept.into_iter().chain(known).min();
+    let subset_size = scenario.subset.map(SubsetConfig::size);
+    let per_node = connections_per_node.into_iter().chain(subset_size).min();
     per_node.map_or(f64::INFINITY, |per_node| {
         f64::from(per_node) * f64::from(scenario.nodes.count)
     })
@@ -276,7 +276,7 @@ pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError>
             "the results need {} of memory per run",
             format_bytes(run.result_bytes)
         );
-        let error = ConfigError::new(key, problem).found(replications);
+        let error = ConfigError::new(key, problem).value_text(replications);
         let replications = (runs / policies).max(1);
         return Some(
             error
@@ -333,7 +333,7 @@ pub fn check_fits(scenario: &Scenario, memory_bytes: u64) -> Option<ConfigError>
     );
     Some(
         ConfigError::new(key, problem)
-            .found(value)
+            .value_text(value)
             .allowed(allowed)
             .fix(fix),
     )

@@ -108,8 +108,8 @@ impl RunMetrics {
             (metric.get)(scenario, result).filter(|value| value.is_finite())
         };
         let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
-        let behind = result.dependencies.iter().enumerate();
-        let behind = behind
+        let dependencies = result.dependencies.iter().enumerate();
+        let dependencies = dependencies
             .map(|(index, result)| Self::from_result(&scenario.dependency_scenario(index), result));
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
             let KindResult {
@@ -148,7 +148,7 @@ impl RunMetrics {
         Self {
             metrics,
             growth: QueueGrowth::from_result(scenario, result),
-            scoped: behind.chain(kinds).collect(),
+            scoped: dependencies.chain(kinds).collect(),
         }
     }
 
@@ -171,18 +171,12 @@ impl RunMetrics {
     }
 
     /// Returns the value at a resolved position, or `None` if it is unknown.
-    pub fn value_at(
-        &self,
-        MetricIndex {
-            scope: fleet,
-            metric,
-        }: MetricIndex,
-    ) -> Option<f64> {
-        self.scope(fleet).value(metric)
+    pub fn value_at(&self, MetricIndex { scope, metric }: MetricIndex) -> Option<f64> {
+        self.scope(scope).value(metric)
     }
 
-    fn scope(&self, fleet: Option<usize>) -> &Self {
-        fleet.map_or(self, |index| &self.scoped[index])
+    fn scope(&self, scope: Option<usize>) -> &Self {
+        scope.map_or(self, |index| &self.scoped[index])
     }
 
     /// Returns whether `value` is only a lower bound of the metric, because some requests were
@@ -308,28 +302,24 @@ impl Point {
 
     /// Returns the known values of a metric, each with the number of its replication.
     pub fn values_by_replication<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Vec<(u32, f64)> {
-        let Some(place) = MetricIndex::resolve(&self.scenario, metric.into()) else {
+        let Some(index) = MetricIndex::resolve(&self.scenario, metric.into()) else {
             return Vec::new();
         };
         let value =
-            |run: &Run| Some((run.replication, run.outcome.as_ref().ok()?.value_at(place)?));
+            |run: &Run| Some((run.replication, run.outcome.as_ref().ok()?.value_at(index)?));
         self.runs.iter().filter_map(value).collect()
     }
 
     /// Returns the mean of a metric with its 95% confidence interval, or `None` if no run has a
     /// value.
     pub fn estimate<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Interval> {
-        let MetricIndex {
-            scope: fleet,
-            metric,
-        } = MetricIndex::resolve(&self.scenario, metric.into())?;
-        let figures = || self.run_metrics().map(|figures| figures.scope(fleet));
-        let is_lower_bound = figures().any(|figures| {
-            figures
-                .value(metric)
-                .is_some_and(|value| figures.is_lower_bound(metric, value))
+        let MetricIndex { scope, metric } = MetricIndex::resolve(&self.scenario, metric.into())?;
+        let runs = || self.run_metrics().map(|run| run.scope(scope));
+        let is_lower_bound = runs().any(|run| {
+            run.value(metric)
+                .is_some_and(|value| run.is_lower_bound(metric, value))
         });
-        let interval = mean(figures().map(|figures| figures.value(metric)))?;
+        let interval = mean(runs().map(|run| run.value(metric)))?;
         Some(Interval {
             is_lower_bound,
             ..interval
@@ -358,8 +348,8 @@ impl Point {
 
     /// Returns the verdict over all replications, or `None` if every run failed.
     pub fn verdict(&self) -> Option<Verdict> {
-        let figures: Vec<&RunMetrics> = self.run_metrics().collect();
-        (!figures.is_empty()).then(|| classify(&figures))
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        (!runs.is_empty()).then(|| classify(&runs))
     }
 
     /// Returns the name of the verdict as CSV files have it, or an empty string if every run
@@ -417,10 +407,13 @@ impl Results {
             .points
             .first()
             .map_or(&[][..], |point| &point.scenario.dependencies);
-        let results = |(index, fleet): (usize, &Dependency)| {
-            let points = all.iter().map(|behind| behind[index].clone()).collect();
+        let results = |(index, dependency): (usize, &Dependency)| {
+            let points = all
+                .iter()
+                .map(|by_dependency| by_dependency[index].clone())
+                .collect();
             (
-                fleet.name.clone(),
+                dependency.name.clone(),
                 Self {
                     points,
                     ..self.clone()

@@ -197,11 +197,11 @@ mod tests {
     use crate::metrics::stability::*;
 
     fn classify(scenario: &Scenario, results: &[RunResult]) -> Verdict {
-        let figures: Vec<RunMetrics> = results
+        let runs: Vec<RunMetrics> = results
             .iter()
             .map(|result| RunMetrics::from_result(scenario, result))
             .collect();
-        super::classify(&figures.iter().collect::<Vec<_>>())
+        super::classify(&runs.iter().collect::<Vec<_>>())
     }
 
     /// Judges a run with 100 arrivals in each of 100 intervals and 133 attempts per server. The

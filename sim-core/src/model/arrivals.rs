@@ -649,9 +649,11 @@ mod tests {
                 period_ns: 7 * SECOND,
             },
         ] {
-            let fleet = |t| integrated(&arrivals, t);
-            assert_poisson(&merged(&arrivals, 3, MINUTE), MINUTE, fleet);
-            assert_poisson(&times(&arrivals, 3, 1, MINUTE), MINUTE, |t| fleet(t) / 3.0);
+            let expected_total = |t| integrated(&arrivals, t);
+            assert_poisson(&merged(&arrivals, 3, MINUTE), MINUTE, expected_total);
+            assert_poisson(&times(&arrivals, 3, 1, MINUTE), MINUTE, |t| {
+                expected_total(t) / 3.0
+            });
         }
     }
 
@@ -715,9 +717,9 @@ mod tests {
         for rate in [1u64, 3, 1_000, 7_777, 3_000_000] {
             let arrivals = Arrivals::Constant { rate: rate as f64 };
             let nodes = 7;
-            let mut fleet: Vec<_> = (0..nodes).map(|n| process(&arrivals, nodes, n)).collect();
+            let mut processes: Vec<_> = (0..nodes).map(|n| process(&arrivals, nodes, n)).collect();
             for j in 0..1_000_000u32 {
-                let at = fleet[(j % nodes) as usize].next_ns();
+                let at = processes[(j % nodes) as usize].next_ns();
                 let exact = (2 * (u64::from(j) + 1) * SECOND + rate) / (2 * rate);
                 assert_eq!(at, exact, "rate {rate}, arrival {j}");
             }

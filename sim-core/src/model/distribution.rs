@@ -161,7 +161,9 @@ impl ServiceDistribution {
                 }
             }
             Self::Lognormal { moments } => Service::Lognormal(LognormalSampler::new(moments)),
-            Self::Quantiles(stated) => Service::Lognormal(LognormalSampler::new(stated.moments())),
+            Self::Quantiles(percentiles) => {
+                Service::Lognormal(LognormalSampler::new(percentiles.moments()))
+            }
             Self::BoundedPareto {
                 low_ns,
                 high_ns,

@@ -73,8 +73,8 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '
             .into_iter()
             .any(|key| section.get(reader, key).is_some())
     {
-        let given = ["mean", "cv"].map(|key| section.get(reader, key));
-        for extra in given.iter().flatten() {
+        let conflicting = ["mean", "cv"].map(|key| section.get(reader, key));
+        for extra in conflicting.iter().flatten() {
             reader
                 .reject(
                     extra,
@@ -132,7 +132,7 @@ settings! {
 
 impl Percentiles {
     /// Returns the z-score and the value in nanoseconds of each percentile that is given.
-    fn given(&self) -> Vec<(f64, f64)> {
+    fn points(&self) -> Vec<(f64, f64)> {
         let all = [
             (0.0, self.p50_ns),
             (1.281_551_565_544_600_4, self.p90_ns),
@@ -148,7 +148,7 @@ impl Percentiles {
     /// Returns the moments of the fitted distribution. They are NaN unless exactly two values are
     /// given and a log-normal distribution has both.
     pub(super) fn moments(&self) -> Moments {
-        let (mean_ns, sigma) = match (self.mean_ns, &self.given()[..]) {
+        let (mean_ns, sigma) = match (self.mean_ns, &self.points()[..]) {
             // Solve `ln(p / mean) = sigma z - sigma^2 / 2`, taking the root with the shorter tail.
             (Some(mean_ns), [(normal, ns)]) => {
                 let above = libm::log(ns / mean_ns);
@@ -175,18 +175,18 @@ impl Percentiles {
     }
 
     fn check(&self, checker: &mut Checker) {
-        let given = self.given();
+        let points = self.points();
         let message =
             ErrorMessage::new("needs exactly two values to define a log-normal distribution")
                 .allowed("exactly two of mean, p50, p90, p95, p99, p999")
                 .help("to give more percentiles, use service_time.empirical");
-        let count = given.len() + usize::from(self.mean_ns.is_some());
+        let count = points.len() + usize::from(self.mean_ns.is_some());
         checker.check(count == 2, "", &[], message);
         let message = ErrorMessage::new("no log-normal distribution matches both values").allowed(
             "values that increase with the percentile, with a p99 \
              of at most 15 times the mean",
         );
-        let is_rising = given.is_sorted_by(|low, high| low.1 < high.1);
+        let is_rising = points.is_sorted_by(|low, high| low.1 < high.1);
         checker.check(is_rising && self.moments().cv <= 1000.0, "", &[], message);
     }
 }
@@ -311,12 +311,12 @@ mod tests {
 
     #[test]
     fn two_percentiles_become_mean_and_cv() {
-        let given = Percentiles {
+        let percentiles = Percentiles {
             p50_ns: Some(42e6),
             p99_ns: Some(300e6),
             ..Default::default()
         };
-        let Moments { mean_ns, cv } = given.moments();
+        let Moments { mean_ns, cv } = percentiles.moments();
         let sigma = libm::log1p(cv * cv).sqrt();
         let median_ns = mean_ns * libm::exp(-0.5 * sigma * sigma);
         assert!((median_ns / 42e6 - 1.0).abs() < 1e-12, "{median_ns}");
@@ -326,7 +326,7 @@ mod tests {
         // The mean and either percentile must give the same distribution.
         let stated = Percentiles {
             mean_ns: Some(mean_ns),
-            ..given
+            ..percentiles
         };
         for stated in [
             Percentiles {

@@ -284,9 +284,9 @@ mod tests {
             for (observed, share) in [(hottest, 1.0 / all), (first, sum(1e6) / all)] {
                 let expected = f64::from(DRAWS) * share;
                 let spread = (expected * (1.0 - share)).sqrt();
-                let off = (f64::from(observed) - expected).abs();
+                let deviation = (f64::from(observed) - expected).abs();
                 assert!(
-                    off < 5.0 * spread + 1.0,
+                    deviation < 5.0 * spread + 1.0,
                     "{exponent}: {observed} for {expected}"
                 );
             }

@@ -43,7 +43,7 @@ impl Part {
     fn is_fresh(&self, limits: &CacheLimits, at_ns: Nanos) -> bool {
         limits
             .ttl_ns
-            .is_none_or(|keep_ns| at_ns < self.fetched_ns.saturating_add(keep_ns))
+            .is_none_or(|ttl_ns| at_ns < self.fetched_ns.saturating_add(ttl_ns))
     }
 }
 
@@ -134,9 +134,9 @@ impl PartCache {
 
     /// Removes all parts, including pinned ones, and reports this as a single eviction.
     pub(crate) fn reset(&mut self) {
-        let forgotten = self.evicted.take().map(|_| vec![ALL_PARTS]);
+        let evicted = self.evicted.take().map(|_| vec![ALL_PARTS]);
         *self = Self {
-            evicted: forgotten,
+            evicted,
             ..Self::default()
         };
     }

@@ -46,11 +46,11 @@ settings! {
 
 impl Parameters for CacheAwareConfig {
     fn requirements(&self) -> Requirements {
-        let memory = self.uses_events.then_some(CacheEventScope::All);
+        let cache_events = self.uses_events.then_some(CacheEventScope::All);
         Requirements {
             keys: true,
             prompts: true,
-            cache_events: memory,
+            cache_events,
             ..Requirements::default()
         }
     }
@@ -87,7 +87,7 @@ struct CacheAware {
 #[derive(Debug)]
 struct PrefixOwners {
     parts: KeyParts,
-    known: LruMap<Ownership>,
+    by_part: LruMap<Ownership>,
     /// Total size of the known parts, in tokens.
     used: u64,
     /// A counter per server. Incrementing it invalidates everything that the server owns.
@@ -107,7 +107,7 @@ impl PrefixOwners {
         let generations = vec![0; context.servers as usize];
         Self {
             parts: context.parts.clone(),
-            known: LruMap::default(),
+            by_part: LruMap::default(),
             used: 0,
             generations,
         }
@@ -119,13 +119,13 @@ impl PrefixOwners {
 
     /// Returns the length of the longest known prefix of `prompt`, and the owner of its last part.
     fn find(&self, prompt: u64) -> Option<(u64, u32)> {
-        let known = |(name, _)| {
-            self.known
+        let ownership_of = |(name, _)| {
+            self.by_part
                 .get(name)
                 .filter(|ownership| self.is_valid(ownership))
         };
-        let known = self.parts.iter(prompt).map_while(known);
-        known.fold(None, |before, ownership| {
+        let prefix = self.parts.iter(prompt).map_while(ownership_of);
+        prefix.fold(None, |before, ownership| {
             let matched = before.map_or(0, |(matched, _)| matched);
             Some((matched + u64::from(ownership.size), ownership.server))
         })
@@ -140,7 +140,7 @@ impl PrefixOwners {
         };
         for (name, size) in self.parts.iter(self.parts.after_prefill(prompt)).rev() {
             let mut added = 0;
-            let ownership = self.known.touch(name, || {
+            let ownership = self.by_part.touch(name, || {
                 added = u64::from(size);
                 new(size)
             });
@@ -150,8 +150,12 @@ impl PrefixOwners {
             self.used += added;
         }
         while self.used > MAX_TREE_TOKENS * self.generations.len() as u64 {
-            let oldest = self.known.iter_oldest_first().next().map(|(name, _)| name);
-            let Some(ownership) = oldest.and_then(|name| self.known.remove(name)) else {
+            let oldest = self
+                .by_part
+                .iter_oldest_first()
+                .next()
+                .map(|(name, _)| name);
+            let Some(ownership) = oldest.and_then(|name| self.by_part.remove(name)) else {
                 break;
             };
             self.used -= u64::from(ownership.size);

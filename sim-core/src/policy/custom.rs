@@ -35,7 +35,7 @@ impl CustomPolicy {
     /// the name of a built-in policy, preset or system.
     pub fn new(
         name: &'static str,
-        about: &'static str,
+        description: &'static str,
         parameters: impl Parameters + Clone + 'static,
     ) -> Self {
         let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
@@ -49,7 +49,7 @@ impl CustomPolicy {
         );
         Self {
             name,
-            description: about,
+            description,
             parameters: Box::new(parameters),
         }
     }

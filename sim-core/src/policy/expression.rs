@@ -235,8 +235,8 @@ impl Expression {
         // same text many times, so cache it to leak only once.
         static COMPILED: Mutex<BTreeMap<&str, Expression>> = Mutex::new(BTreeMap::new());
         let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = compiled.get(text) {
-            return Ok(*known);
+        if let Some(cached) = compiled.get(text) {
+            return Ok(*cached);
         }
         let code = || vec![Instruction::default(); text.len() + 1];
         nanoexpr::compile::<Real, 12>(text, &mut code())?;
@@ -249,7 +249,7 @@ impl Expression {
         let used = RefCell::new(Vec::new());
         let variable = |name: &str| {
             used.borrow_mut()
-                .push(*VARIABLES.iter().find(|known| **known == name)?);
+                .push(*VARIABLES.iter().find(|variable| **variable == name)?);
             Some(Real(1.0))
         };
         nanoexpr::evaluate_with(&branchless, &(Variables(variable), MathFunctions))?;
@@ -282,7 +282,12 @@ impl Expression {
             location.span = start + span.start..start + span.end;
         }
         let word = text.get(span.start..span.end).unwrap_or_default();
-        let names = |known: &[&str]| (known.join(", "), nearest(word, known).map(str::to_owned));
+        let names = |valid_names: &[&str]| {
+            (
+                valid_names.join(", "),
+                nearest(word, valid_names).map(str::to_owned),
+            )
+        };
         let (allowed, suggestion) = match kind {
             ErrorKind::UnknownVariable => names(&VARIABLES),
             ErrorKind::UnknownFunction => names(&FUNCTIONS),

@@ -100,7 +100,7 @@ mod tests {
             let (view, mut s) = (view(6, 1), stream(1, 0, Purpose::Policy, 0));
             let (idle, config) = (LruMap::default(), JoinIdleQueueConfig::default());
             let mut policy = JoinIdleQueue { idle, next_numbers: vec![0; 6], config };
-            let mut plain: Vec<u32> = Vec::new();
+            let mut expected_idle: Vec<u32> = Vec::new();
             let mut newest = [0; 6];
             for (step, (action, server, early)) in (1_u32..).zip(steps) {
                 let number = step * 2 + early * 3;
@@ -114,15 +114,15 @@ mod tests {
                     newest[server as usize] = u32::max(number, newest[server as usize]);
                 }
                 if is_newer && action > 0 {
-                    plain.retain(|&idle| idle != server);
-                } else if is_newer && !plain.contains(&server) {
-                    plain.push(server);
+                    expected_idle.retain(|&idle| idle != server);
+                } else if is_newer && !expected_idle.contains(&server) {
+                    expected_idle.push(server);
                 }
-                if let Some(&first) = plain.first() {
+                if let Some(&first) = expected_idle.first() {
                     let selected = policy.choose(&candidates(&view, 0, None), &mut s);
                     prop_assert_eq!(selected, Some(ServerId(first)));
                 }
-                prop_assert_eq!(policy.idle.iter_oldest_first().count(), plain.len());
+                prop_assert_eq!(policy.idle.iter_oldest_first().count(), expected_idle.len());
             }
         }
     }

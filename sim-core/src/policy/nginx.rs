@@ -182,10 +182,10 @@ impl Peers {
     pub(crate) fn new(context: &PolicyContext, config: NginxConfig) -> Self {
         let mut classes: Vec<f64> = Vec::new();
         let peer = |&weight: &f64| {
-            let known = classes
+            let existing = classes
                 .iter()
                 .position(|class| class.total_cmp(&weight).is_eq());
-            let class = known.unwrap_or_else(|| {
+            let class = existing.unwrap_or_else(|| {
                 classes.push(weight);
                 classes.len() - 1
             });

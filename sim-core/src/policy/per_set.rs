@@ -89,7 +89,7 @@ impl PerSetPolicy {
         stream: &mut SimRng,
     ) -> Self {
         // Sets without servers get a policy too, so that set numbers can be used as indices.
-        let (count, home) = match &sets.rule {
+        let (count, local_zone) = match &sets.rule {
             SetRule::Zones(_, zones) => {
                 (zones.names.len(), zones.node_zones[node.0 as usize].into())
             }
@@ -110,7 +110,7 @@ impl PerSetPolicy {
         };
         Self {
             sets: sets.clone(),
-            local_zone: home,
+            local_zone,
             load_band: LoadBand::default(),
             policies: (0..count).map(build).collect(),
             shares: vec![SetShare::default(); count],
@@ -146,9 +146,9 @@ impl PerSetPolicy {
                 self.subsets[set].members.push(server);
             }
         }
-        let is_there = |server: &u32| candidates.is_in_service(*server);
+        let is_in_service = |server: &u32| candidates.is_in_service(*server);
         let count = |subset: &ServerSubset| {
-            let all = || subset.members.iter().copied().filter(is_there);
+            let all = || subset.members.iter().copied().filter(is_in_service);
             let healthy = all()
                 .filter(|&server| candidates.is_available(server))
                 .count() as u32;
@@ -163,7 +163,12 @@ impl PerSetPolicy {
         for (set, before) in before.iter().enumerate() {
             if self.shares[set].panics != before.panics {
                 // Entering or leaving panic mode changes which servers are eligible.
-                for server in self.subsets[set].members.iter().copied().filter(is_there) {
+                for server in self.subsets[set]
+                    .members
+                    .iter()
+                    .copied()
+                    .filter(is_in_service)
+                {
                     let state = candidates.state(server);
                     self.policies[set].on_heartbeat(ServerId(server), state);
                 }
@@ -183,9 +188,9 @@ impl PerSetPolicy {
         let (rule, zones) = match &self.sets.rule {
             SetRule::Priorities {
                 overprovisioning,
-                panic_threshold: panic,
+                panic_threshold,
             } => {
-                return split_by_priority(states, *overprovisioning, *panic);
+                return split_by_priority(states, *overprovisioning, *panic_threshold);
             }
             SetRule::Zones(rule, zones) => (rule, zones),
             SetRule::PrefillDecode => return vec![SetShare::default(); states.len()],
@@ -237,13 +242,13 @@ impl PerSetPolicy {
             current_set: set,
             ..
         } = self;
-        let elsewhere = changes.iter().sum::<u64>() - changes[*set];
+        let other_set_changes = changes.iter().sum::<u64>() - changes[*set];
         let panics = shares[*set].panics;
         let scope = SetScope {
             set_by_server: &sets.set_by_server,
             set: *set as u8,
             panics,
-            other_set_changes: elsewhere,
+            other_set_changes,
         };
         let within = candidates.within_set(scope, &subsets[*set]);
         (within.server_count() > 0).then_some((&mut policies[*set], within))

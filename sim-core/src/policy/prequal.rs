@@ -62,8 +62,8 @@ settings! {
 impl PrequalConfig {
     /// Returns how often a probe response may be used, which can be infinite.
     fn uses(&self, servers: u32) -> f64 {
-        let stay = 1.0 - f64::from(self.pool) / f64::from(servers);
-        let surplus = stay * self.probes - self.removals;
+        let share_outside_pool = 1.0 - f64::from(self.pool) / f64::from(servers);
+        let surplus = share_outside_pool * self.probes - self.removals;
         if surplus > 0.0 {
             ((1.0 + self.delta) / surplus).max(1.0)
         } else {
@@ -210,12 +210,12 @@ impl Policy for Prequal {
         }
         self.remove_expired(at_ns);
         self.recent_rifs.add(signal.load);
-        let known = self
+        let previous = self
             .pool
             .iter()
             .position(|response| response.server == signal.server);
         let is_full = self.pool.len() == self.config.pool as usize;
-        if let Some(index) = known.or(is_full.then_some(0)) {
+        if let Some(index) = previous.or(is_full.then_some(0)) {
             self.pool.remove(index);
         }
         let mut uses_left = self.uses as u32;

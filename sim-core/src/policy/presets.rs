@@ -184,15 +184,15 @@ impl PresetSetting {
 
 impl Preset {
     fn new((name, mut settings): (&'static str, Vec<PresetSetting>)) -> Self {
-        let [system, policy, beside, alone] =
+        let [system, policy, note, standalone] =
             ["system", "policy", "beside", "alone"].map(|key| take(&mut settings, key));
         Self {
             name,
             system,
             policy,
             settings,
-            note: beside,
-            is_standalone: alone == "true",
+            note,
+            is_standalone: standalone == "true",
         }
     }
 
@@ -299,10 +299,10 @@ impl PolicyConfig {
     pub fn system(&self) -> Option<(&'static System, &SystemVariant)> {
         match self {
             Self::Preset(PresetPolicy {
-                base_name: of,
+                base_name,
                 variant: Some(variant),
                 ..
-            }) => Some((System::for_policy(of)?, variant)),
+            }) => Some((System::for_policy(base_name)?, variant)),
             _ => None,
         }
     }

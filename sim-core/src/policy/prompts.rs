@@ -25,7 +25,7 @@ pub(crate) const CACHE_SOURCES: Words<bool> = Words(&[("own", false), ("events",
 struct ServerPrompts {
     limits: CacheLimits,
     /// The presumed contents of the server's prefix cache.
-    memory: PartCache,
+    cache: PartCache,
     /// Total size of the in-flight prompts.
     tokens: u64,
     /// The part of `tokens` that cannot be shared between requests.
@@ -42,10 +42,10 @@ impl PromptTracker {
     pub(crate) fn new(context: &PolicyContext, uses_events: bool) -> Self {
         let sent = |&size: &u64| {
             let limits = CacheLimits { size, ttl_ns: None };
-            let [memory, shared] = Default::default();
+            let [cache, shared] = Default::default();
             ServerPrompts {
                 limits,
-                memory,
+                cache,
                 tokens: 0,
                 unshared_tokens: 0,
                 shared,
@@ -62,8 +62,8 @@ impl PromptTracker {
 
     /// Returns how many tokens of `prompt` the server has probably cached.
     pub(crate) fn cached_tokens(&self, server: u32, prompt: u64) -> u64 {
-        let ServerPrompts { limits, memory, .. } = &self.servers[server as usize];
-        memory.cached_prefix(limits, &self.parts, prompt, 0)
+        let ServerPrompts { limits, cache, .. } = &self.servers[server as usize];
+        cache.cached_prefix(limits, &self.parts, prompt, 0)
     }
 
     /// Returns the fraction of `prompt` that the server has probably cached.
@@ -125,7 +125,7 @@ impl PromptTracker {
         let sent = &mut servers[server.0 as usize];
         if begins {
             if !*uses_events {
-                sent.memory
+                sent.cache
                     .insert(&sent.limits, parts, parts.after_prefill(prompt), 0);
             }
             sent.pending_prefills.push((prompt, uncached));
@@ -155,10 +155,10 @@ impl PromptTracker {
         match signal.kind {
             SignalKind::FirstToken => sent.finish_prefill(signal.cache_entry),
             SignalKind::CacheInsert => {
-                sent.memory
+                sent.cache
                     .insert(&sent.limits, &self.parts, signal.cache_entry, 0)
             }
-            SignalKind::CacheEvict => sent.memory.remove(signal.cache_entry),
+            SignalKind::CacheEvict => sent.cache.remove(signal.cache_entry),
             _ => {}
         }
     }
@@ -192,13 +192,13 @@ mod tests {
     fn a_shared_prefix_is_prefilled_and_stored_once() {
         let setup = RunParams::new(&base_scenario_with(PROMPTS), 0, 0);
         let [first, second] = [1, 2];
-        let signal = |kind, memory| SignalMessage {
+        let signal = |kind, cache_entry| SignalMessage {
             kind,
-            cache_entry: memory,
+            cache_entry,
             ..SignalMessage::default()
         };
         for uses_events in [false, true] {
-            let mut prompts = PromptTracker::new(&setup.fleet, uses_events);
+            let mut prompts = PromptTracker::new(&setup.context, uses_events);
             let state = |prompts: &PromptTracker| {
                 [0, 1].map(|server| {
                     (
@@ -218,9 +218,9 @@ mod tests {
             prompts.record(ServerId(0), first, false);
             assert_eq!(state(&prompts), [(200, 1200), (1200, 1200)]);
             // The server restarts with an empty cache.
-            let mut memory = PartCache::new(true);
-            memory.reset();
-            for name in memory.evicted.into_iter().flatten() {
+            let mut cache = PartCache::new(true);
+            cache.reset();
+            for name in cache.evicted.into_iter().flatten() {
                 prompts.on_load_signal(&signal(SignalKind::CacheEvict, name));
             }
             assert_eq!(state(&prompts), [(1200, 1200); 2]);

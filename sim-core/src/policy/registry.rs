@@ -229,16 +229,14 @@ impl PolicyConfig {
         match self {
             Self::Custom(policy) => policy.description,
             Self::Preset(PresetPolicy {
-                base_name: of,
-                policy,
-                ..
-            }) => Preset::named(of)
+                base_name, policy, ..
+            }) => Preset::named(base_name)
                 .map(|preset| preset.system)
-                .or_else(|| System::for_policy(of).map(|system| system.title))
+                .or_else(|| System::for_policy(base_name).map(|system| system.title))
                 .unwrap_or_else(|| policy.description()),
             policy => {
                 let listed = POLICIES.iter().find(|(name, _)| *name == policy.name());
-                listed.map_or("", |(_, about)| about)
+                listed.map_or("", |(_, description)| description)
             }
         }
     }
@@ -255,12 +253,12 @@ impl PolicyConfig {
     /// Returns this policy under another name.
     #[must_use]
     pub(crate) fn renamed(self, name: &'static str) -> Self {
-        let of = self.name();
+        let base_name = self.name();
         Self::Preset(match self {
             Self::Preset(preset) => PresetPolicy { name, ..preset },
             policy => PresetPolicy {
                 name,
-                base_name: of,
+                base_name,
                 policy: Box::new(policy),
                 variant: None,
             },

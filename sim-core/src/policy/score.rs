@@ -104,20 +104,19 @@ impl Parameters for ScoreConfig {
             ..
         } = self.weights;
         let needs_prompts = matching + tokens + prefill + context + self.only_above > 0.0;
-        let notes = (queue + running + memory > 0.0).then_some(SignalTrigger::Heartbeats);
+        let push_signals = (queue + running + memory > 0.0).then_some(SignalTrigger::Heartbeats);
         let listeners = if self.uses_events {
             CacheEventScope::All
         } else {
             CacheEventScope::Sender
         };
-        let memory = (self.uses_events || prefill > 0.0).then_some(listeners);
-        let (keys, poll_ns) = (needs_prompts, notes.map(|_| self.poll_ns));
+        let cache_events = (self.uses_events || prefill > 0.0).then_some(listeners);
         Requirements {
-            keys,
-            prompts: keys,
-            push_signals: notes,
-            poll_interval_ns: poll_ns,
-            cache_events: memory,
+            keys: needs_prompts,
+            prompts: needs_prompts,
+            push_signals,
+            poll_interval_ns: push_signals.map(|_| self.poll_ns),
+            cache_events,
             ..Requirements::default()
         }
     }

@@ -119,10 +119,10 @@ fn read_name(
 }
 
 /// Replaces the list of all policies in `error`, which is too long to read, with suggestions.
-fn explain_unknown_policy(error: &mut ConfigError, name: &str, known: &[&str]) {
+fn explain_unknown_policy(error: &mut ConfigError, name: &str, valid_names: &[&str]) {
     error.problem = format!("unknown policy `{name}`");
     error.allowed = Some(ALLOWED_NAMES.to_owned());
-    error.fix = did_you_mean_any(name, known);
+    error.fix = did_you_mean_any(name, valid_names);
 }
 
 /// Reads `[policy]` in table form, with one sub-table of settings per policy.
@@ -141,12 +141,12 @@ fn read_tables(
         .iter()
         .filter(|entry| entry.node.get(OF).is_some() || is_expression(entry, custom));
     section.allow(renamed.map(|entry| intern(&entry.key)));
-    let known: Vec<_> = names(custom).collect();
+    let valid_names: Vec<_> = names(custom).collect();
     let first_error = reader.errors.len();
     section.close(reader);
     for error in &mut reader.errors[first_error..] {
         let name = error.key.rsplit('.').next().unwrap_or_default().to_owned();
-        explain_unknown_policy(error, &name, &known);
+        explain_unknown_policy(error, &name, &valid_names);
     }
     let mut policies = Vec::new();
     for entry in entries {
@@ -159,9 +159,11 @@ fn read_tables(
             continue;
         }
         let mut section = Section::open(reader, &inner);
-        let of = section.read(reader, OF, |reader, item| read_name(reader, item, &known));
-        let of = of.or_else(|| is_expression(entry, custom).then_some("expression"));
-        let name = of.unwrap_or(&entry.key);
+        let base_name = section.read(reader, OF, |reader, item| {
+            read_name(reader, item, &valid_names)
+        });
+        let base_name = base_name.or_else(|| is_expression(entry, custom).then_some("expression"));
+        let name = base_name.unwrap_or(&entry.key);
         if let Some(mut policy) = resolve(name, custom) {
             let variant =
                 System::for_policy(name).map(|system| read_variant(system, reader, &mut section));
@@ -176,7 +178,7 @@ fn read_tables(
                 policy = presets::resolve(name, variant, entry.node.entries())
                     .expect("the name was resolved above");
             }
-            let is_renamed = entry.key != policy.name() && of.is_some();
+            let is_renamed = entry.key != policy.name() && base_name.is_some();
             policies.push(if is_renamed {
                 policy.renamed(intern(&entry.key))
             } else {
@@ -233,15 +235,15 @@ impl PolicyConfig {
         let mut pairs = KeyVisitor::serialize(|keys| self.clone().keys(keys));
         let Self::Preset(PresetPolicy {
             name,
-            base_name: of,
+            base_name,
             variant,
             ..
         }) = self
         else {
             return pairs;
         };
-        if name != of {
-            pairs.insert(0, (OF.to_owned(), Serialized::text(of)));
+        if name != base_name {
+            pairs.insert(0, (OF.to_owned(), Serialized::text(base_name)));
         }
         if let Some(variant) = variant {
             pairs.push(("version".to_owned(), Serialized::text(&variant.version)));

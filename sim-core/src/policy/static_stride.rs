@@ -92,15 +92,15 @@ struct Strides {
 impl Strides {
     /// Creates the scheduler. A weight of 0 is unknown and is replaced by the mean of the others.
     fn new(weights: &[f64], counter: u32) -> Self {
-        let known: Vec<f64> = weights
+        let known_weights: Vec<f64> = weights
             .iter()
             .copied()
             .filter(|&weight| weight > 0.0)
             .collect();
         let mut scaled = Vec::new();
-        if known.len() > 1 {
-            let scale = MAX_WEIGHT as f64 / known.iter().copied().fold(0.0, f64::max);
-            let mean = known.iter().sum::<f64>() / known.len() as f64;
+        if known_weights.len() > 1 {
+            let scale = MAX_WEIGHT as f64 / known_weights.iter().copied().fold(0.0, f64::max);
+            let mean = known_weights.iter().sum::<f64>() / known_weights.len() as f64;
             let to_scaled =
                 |weight: f64| (scale * if weight > 0.0 { weight } else { mean }).round() as u16;
             scaled.extend(weights.iter().copied().map(to_scaled));
@@ -162,8 +162,8 @@ mod tests {
         ) {
             // With this as the largest weight, scaling leaves all weights unchanged.
             weights[0] = 65_535;
-            let given: Vec<f64> = weights.iter().map(|&weight| weight as f64).collect();
-            let mut strides = Strides::new(&given, from);
+            let float_weights: Vec<f64> = weights.iter().map(|&weight| weight as f64).collect();
+            let mut strides = Strides::new(&float_weights, from);
             prop_assume!(!strides.weights.is_empty());
             let n = weights.len() as u64;
             let is_selected = |&step: &u64| {

@@ -22,18 +22,18 @@ use crate::util::rng::{Purpose, stream};
 use crate::util::time_grid::TimeGrid;
 
 /// Returns the context of a scenario with `servers` identical servers.
-pub(crate) fn fleet(servers: u32, capacity: u16) -> PolicyContext {
+pub(crate) fn policy_context(servers: u32, capacity: u16) -> PolicyContext {
     let text = format!(
         "name = \"x\"\nduration = \"1s\"\n[[servers]]\ncount = {servers}\nconcurrency = {capacity}\n\
          service_time.constant.mean = \"1ms\"\n[workload]\narrivals.poisson.rate = \"1/s\"\n"
     );
     let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("valid");
-    RunParams::new(&scenario, 0, 0).fleet
+    RunParams::new(&scenario, 0, 0).context
 }
 
 /// Returns a view in which all servers are known and idle.
 pub(crate) fn view(servers: u32, capacity: u16) -> View {
-    View::new(&fleet(servers, capacity), true)
+    View::new(&policy_context(servers, capacity), true)
 }
 
 /// Returns candidates for which no heartbeat has timed out.
@@ -322,7 +322,7 @@ fn sorted_policies_agree_with_a_linear_scan() {
         }
     };
     for seed in 0..20 {
-        let mut context = fleet(SERVERS, 3);
+        let mut context = policy_context(SERVERS, 3);
         let weight = |server: u32| f64::from([1_u8, 1, 3, 2, 7][(server as usize * seed) % 5]);
         context.weights = (0..SERVERS).map(weight).collect();
         let errors = [

@@ -53,13 +53,13 @@ settings! {
 impl WeightsConfig {
     /// Returns the load signals that these settings require.
     pub(super) fn requirements(&self) -> Requirements {
-        let notes =
+        let push_signals =
             (self.are_reported && self.with_heartbeats).then_some(SignalTrigger::Heartbeats);
-        let feedback = self.are_reported && !self.with_heartbeats;
+        let response_signals = self.are_reported && !self.with_heartbeats;
         Requirements {
             counters: self.are_reported,
-            push_signals: notes,
-            response_signals: feedback,
+            push_signals,
+            response_signals,
             ..Requirements::default()
         }
     }
@@ -192,9 +192,12 @@ impl Weights {
     pub(crate) fn fill_with_median(&mut self) {
         let Self { members, by_id, .. } = self;
         let all = members.iter().map(|server| by_id[server as usize]);
-        let mut known: Vec<f64> = all.filter(|&weight| weight > 0.0).collect();
-        known.sort_by(f64::total_cmp);
-        let median = known.get(known.len() / 2).copied().unwrap_or(1.0);
+        let mut usable_weights: Vec<f64> = all.filter(|&weight| weight > 0.0).collect();
+        usable_weights.sort_by(f64::total_cmp);
+        let median = usable_weights
+            .get(usable_weights.len() / 2)
+            .copied()
+            .unwrap_or(1.0);
         for server in members.iter() {
             let weight = &mut by_id[server as usize];
             *weight = if *weight > 0.0 { *weight } else { median };
@@ -267,11 +270,11 @@ mod tests {
 
     #[test]
     fn servers_without_weight_get_the_median() {
-        for (known, expected) in [
+        for (initial, expected) in [
             ([0.0; 5], [1.0; 5]),
             ([0.0, 8.0, 2.0, 3.0, 0.0], [3.0, 8.0, 2.0, 3.0, 3.0]),
         ] {
-            let mut weights = weights(known.to_vec());
+            let mut weights = weights(initial.to_vec());
             assert!(weights.members.refresh(&candidates(&view(5, 1), 0, None)));
             weights.fill_with_median();
             assert_eq!(weights.by_id, expected);

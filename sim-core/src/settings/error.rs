@@ -84,7 +84,7 @@ pub struct ConfigError {
     /// top-level key.
     pub span: Option<Range<usize>>,
     /// The offending value, as written.
-    pub found: Option<String>,
+    pub value_text: Option<String>,
     /// What is wrong.
     pub problem: String,
     /// Description of the allowed values.
@@ -116,8 +116,8 @@ impl ConfigError {
 
     /// Sets the offending value.
     #[must_use]
-    pub fn found(mut self, value: impl fmt::Display) -> Self {
-        self.found = Some(value.to_string());
+    pub fn value_text(mut self, value: impl fmt::Display) -> Self {
+        self.value_text = Some(value.to_string());
         self
     }
 

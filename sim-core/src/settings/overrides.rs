@@ -22,10 +22,10 @@ pub fn shorthand_key(key: &str) -> Option<&'static str> {
 /// Expands a shorthand such as `calls = "db"` to the table `calls = { to = "db" }`.
 pub(crate) fn expand_shorthand(Entry { key, node, .. }: &mut Entry) {
     if let (Value::Text(_), Some(long)) = (&node.value, shorthand_key(key)) {
-        let (key, key_place) = (long.to_owned(), node.location.clone());
+        let (key, key_location) = (long.to_owned(), node.location.clone());
         node.value = Value::Table(vec![Entry {
             key,
-            key_location: key_place,
+            key_location,
             node: node.clone(),
         }]);
     }
@@ -44,18 +44,18 @@ pub(crate) fn apply(
     key: &str,
     value: &str,
 ) -> Option<ConfigError> {
-    let text = SourceLayer::Override(index);
-    let key_place = &Location {
-        layer: text,
+    let layer = SourceLayer::Override(index);
+    let key_location = &Location {
+        layer,
         span: 0..key.len(),
     };
     let (origin, start) = (Origin::Override(format_override(key, value)), key.len() + 1);
-    match parse_override(value, text, start) {
+    match parse_override(value, layer, start) {
         Ok(node) => set(
             root,
             Overlay {
                 key,
-                key_location: key_place,
+                key_location,
                 value: &node,
             },
             origin,
@@ -118,20 +118,17 @@ fn policy_tables(names: &TomlNode) -> Option<Vec<Entry>> {
         Value::Text(_) => std::slice::from_ref(names),
         _ => return None,
     };
-    let table = |TomlNode {
-                     location: place,
-                     value,
-                 }: &TomlNode| {
+    let table = |TomlNode { location, value }: &TomlNode| {
         let Value::Text(name) = value else {
             return None;
         };
         let node = TomlNode {
-            location: place.clone(),
+            location: location.clone(),
             value: Value::Table(Vec::new()),
         };
         Some(Entry {
             key: name.clone(),
-            key_location: place.clone(),
+            key_location: location.clone(),
             node,
         })
     };
@@ -146,8 +143,8 @@ fn override_policies(old: &TomlNode, new: TomlNode) -> TomlNode {
     };
     let mut keeps_parameters = false;
     for entry in &mut tables {
-        if let Some(known) = existing.iter().find(|known| known.key == entry.key) {
-            (keeps_parameters, entry.node) = (true, known.node.clone());
+        if let Some(old_entry) = existing.iter().find(|old_entry| old_entry.key == entry.key) {
+            (keeps_parameters, entry.node) = (true, old_entry.node.clone());
         }
     }
     if keeps_parameters {
@@ -172,10 +169,10 @@ pub(crate) fn set(
 ) -> Option<ConfigError> {
     let Overlay {
         key,
-        key_location: key_place,
+        key_location,
         value,
     } = overlay;
-    let span = Some(key_place.span.clone());
+    let span = Some(key_location.span.clone());
     let error = |problem: &str| ConfigError {
         origin,
         span,
@@ -186,7 +183,7 @@ pub(crate) fn set(
         return Some(error("is not a valid key").allowed(allowed));
     };
     let table = || TomlNode {
-        location: key_place.clone(),
+        location: key_location.clone(),
         value: Value::Table(Vec::new()),
     };
     let mut target = root;
@@ -224,10 +221,10 @@ pub(crate) fn set(
             Value::Table(entries) => {
                 let index = entries.iter().position(|entry| entry.key == *segment);
                 let index = index.unwrap_or_else(|| {
-                    let key_place = key_place.clone();
+                    let key_location = key_location.clone();
                     entries.push(Entry {
                         key: segment.clone(),
-                        key_location: key_place,
+                        key_location,
                         node: table(),
                     });
                     entries.len() - 1

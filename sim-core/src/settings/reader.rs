@@ -90,11 +90,11 @@ impl<'a> SettingsReader<'a> {
         let Self {
             read_file: read,
             texts,
-            balancer_keys: of_balancers,
+            balancer_keys,
             ..
         } = *self;
         Self {
-            balancer_keys: of_balancers,
+            balancer_keys,
             call_costs: self.call_costs.clone(),
             ..Self::new(read, texts)
         }
@@ -150,10 +150,10 @@ impl<'a> SettingsReader<'a> {
         let location =
             paths.find_map(|path| Some((path == error.key, &self.locations.get(path)?.1)));
         if let Some((is_exact, location)) = location {
-            let value_text = error.found.take();
+            let value_text = error.value_text.take();
             self.set_location(&mut error, location);
             if !is_exact {
-                error.found = value_text;
+                error.value_text = value_text;
             }
         }
         error
@@ -191,7 +191,7 @@ impl<'a> SettingsReader<'a> {
         let source = text.get(location.span.clone()).unwrap_or_default();
         let line = source.lines().next().unwrap_or_default();
         let short: String = line.chars().take(MAX_QUOTED_CHARS).collect();
-        error.found = Some(if short.len() < source.len() {
+        error.value_text = Some(if short.len() < source.len() {
             format!("{short} ...")
         } else {
             short
@@ -206,7 +206,7 @@ pub struct Section<'t> {
     pub(super) path: String,
     pub(super) location: Option<Location>,
     entries: &'t [Entry],
-    known: Vec<&'static str>,
+    known_keys: Vec<&'static str>,
     /// Whether the file has a plain word in place of the table.
     is_word: bool,
 }
@@ -253,8 +253,8 @@ impl<'t> Section<'t> {
 
     /// Marks `key` as known and returns its value, if the table has one.
     pub fn get(&mut self, reader: &mut SettingsReader<'_>, key: &'static str) -> Option<Item<'t>> {
-        if !self.known.contains(&key) {
-            self.known.push(key);
+        if !self.known_keys.contains(&key) {
+            self.known_keys.push(key);
         }
         let entry = self.entries.iter().find(|entry| entry.key == key)?;
         Some(enter(reader, join(&self.path, key), entry))
@@ -297,7 +297,7 @@ impl<'t> Section<'t> {
         // A value that should be a table already has an error, so its keys get none.
         if !reader.invalid.contains(&self.path) {
             let error = reader.reject_at(&path, self.location.as_ref(), "is missing");
-            error.found = None;
+            error.value_text = None;
             if !example.is_empty() && !self.is_word && !self.path.is_empty() {
                 error.quick_fixes = vec![QuickFix::AddLine(format!("{key} = {example}"))];
             }
@@ -317,8 +317,8 @@ impl<'t> Section<'t> {
 
     /// Marks `keys` as known without reading them.
     pub(crate) fn allow(&mut self, keys: impl Iterator<Item = &'static str>) {
-        self.known.extend(
-            keys.filter(|key| !self.known.contains(key))
+        self.known_keys.extend(
+            keys.filter(|key| !self.known_keys.contains(key))
                 .collect::<Vec<_>>(),
         );
     }
@@ -327,7 +327,7 @@ impl<'t> Section<'t> {
     pub(super) fn unknown(&self) -> impl Iterator<Item = &'t Entry> {
         self.entries
             .iter()
-            .filter(|entry| !self.known.contains(&&*entry.key))
+            .filter(|entry| !self.known_keys.contains(&&*entry.key))
     }
 
     /// Finishes the table and records an error for each unknown key.
@@ -336,9 +336,9 @@ impl<'t> Section<'t> {
             let path = join(&self.path, &entry.key);
             let error = reader.reject_at(&path, Some(&entry.key_location), "unknown key");
             error.kind = ErrorKind::UnknownKey;
-            error.allowed = Some(self.known.join(", "));
-            error.fix = did_you_mean(&entry.key, &self.known);
-            if let Some(suggestion) = nearest(&entry.key, &self.known) {
+            error.allowed = Some(self.known_keys.join(", "));
+            error.fix = did_you_mean(&entry.key, &self.known_keys);
+            if let Some(suggestion) = nearest(&entry.key, &self.known_keys) {
                 error.quick_fixes = vec![QuickFix::Replace(suggestion.to_owned())];
                 // Do not also report the intended key as missing.
                 reader.invalid.push(join(&self.path, suggestion));

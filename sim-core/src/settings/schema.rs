@@ -494,7 +494,9 @@ impl KeyVisitor<'_, '_, '_> {
                 // came from.
                 let has_derived_default = !default_text.is_empty() && !declaration.is_required();
                 for error in &mut checker.errors[before..] {
-                    error.found.get_or_insert_with(|| typed.write().to_string());
+                    error
+                        .value_text
+                        .get_or_insert_with(|| typed.write().to_string());
                     if has_derived_default && error.key.ends_with(key) && typed.is_default() {
                         error.problem =
                             format!("{} (the default is {default_text})", error.problem);

@@ -7,19 +7,19 @@ const MAX_SUGGESTIONS: usize = 3;
 /// Minimum length in bytes for a word to match as a substring of a known word.
 const MIN_SUBSTRING_BYTES: usize = 4;
 
-/// Returns the entry of `known` that `word` most likely means.
+/// Returns the entry of `names` that `word` most likely means.
 ///
 /// That is the entry with the smallest edit distance, if the distance is 1 or at most a third of
 /// the longer word. Otherwise it is the shortest entry that contains `word`. Ties go to the first
 /// entry.
-pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
+pub fn nearest<'k>(word: &str, names: &[&'k str]) -> Option<&'k str> {
     let word: String = word
         .chars()
         .take(64)
         .collect::<String>()
         .to_lowercase()
         .replace('-', "_");
-    let near = known
+    let near = names
         .iter()
         .map(|candidate| (strsim::osa_distance(&word, candidate), *candidate))
         .filter(|(distance, candidate)| {
@@ -28,30 +28,30 @@ pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
         })
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate);
-    let contains_word = |known: &&&str| word.len() >= MIN_SUBSTRING_BYTES && known.contains(&word);
+    let contains_word = |name: &&&str| word.len() >= MIN_SUBSTRING_BYTES && name.contains(&word);
     near.or_else(|| {
-        known
+        names
             .iter()
             .filter(contains_word)
-            .min_by_key(|known| known.len())
+            .min_by_key(|name| name.len())
             .copied()
     })
 }
 
-/// Formats a "did you mean" hint for the [`nearest`] entry of `known`, if there is one.
-pub fn did_you_mean(word: &str, known: &[&str]) -> Option<String> {
-    nearest(word, known).map(|suggestion| format!("did you mean `{suggestion}`?"))
+/// Formats a "did you mean" hint for the [`nearest`] entry of `names`, if there is one.
+pub fn did_you_mean(word: &str, names: &[&str]) -> Option<String> {
+    nearest(word, names).map(|suggestion| format!("did you mean `{suggestion}`?"))
 }
 
-/// Formats a "did you mean" hint with up to [`MAX_SUGGESTIONS`] entries of `known`: the [`nearest`]
-/// one, then those that contain `word`. Use it if `known` is too long to print.
-pub(crate) fn did_you_mean_any(word: &str, known: &[&str]) -> Option<String> {
+/// Formats a "did you mean" hint with up to [`MAX_SUGGESTIONS`] entries of `names`: the [`nearest`]
+/// one, then those that contain `word`. Use it if `names` is too long to print.
+pub(crate) fn did_you_mean_any(word: &str, names: &[&str]) -> Option<String> {
     let word = word.to_lowercase().replace('-', "_");
-    let containing = known
+    let containing = names
         .iter()
         .copied()
-        .filter(|known| !word.is_empty() && known.contains(&word));
-    let suggestions = unique(nearest(&word, known).into_iter().chain(containing));
+        .filter(|name| !word.is_empty() && name.contains(&word));
+    let suggestions = unique(nearest(&word, names).into_iter().chain(containing));
     let quoted = suggestions.iter().take(MAX_SUGGESTIONS);
     let quoted: Vec<String> = quoted.map(|name| format!("`{name}`")).collect();
     Some(match quoted.split_last()? {
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn suggests_several_names_that_contain_the_word() {
-        let known = ["random", "finagle_p2c", "traefik_p2c"];
-        let hint = |word| did_you_mean_any(word, &known);
+        let names = ["random", "finagle_p2c", "traefik_p2c"];
+        let hint = |word| did_you_mean_any(word, &names);
         let both = "did you mean `finagle_p2c` or `traefik_p2c`?";
         assert_eq!(hint("P2C").as_deref(), Some(both));
         assert_eq!(hint("randon").as_deref(), Some("did you mean `random`?"));
@@ -76,14 +76,14 @@ mod tests {
 
     #[test]
     fn suggests_for_typos_but_not_for_unrelated_words() {
-        let known = ["capacity", "count", "backlog", "service"];
-        assert_eq!(nearest("capacty", &known), Some("capacity"));
-        assert_eq!(nearest("Backlog", &known), Some("backlog"));
-        assert_eq!(nearest("cuont", &known), Some("count"));
-        assert_eq!(nearest("weather", &known), None);
-        assert_eq!(nearest("", &known), None);
-        let known = ["haproxy_leastconn", "nginx_least_conn", "peak_ewma"];
-        assert_eq!(nearest("leastconn", &known), Some("haproxy_leastconn"));
-        assert_eq!(nearest("pea", &known), None);
+        let names = ["capacity", "count", "backlog", "service"];
+        assert_eq!(nearest("capacty", &names), Some("capacity"));
+        assert_eq!(nearest("Backlog", &names), Some("backlog"));
+        assert_eq!(nearest("cuont", &names), Some("count"));
+        assert_eq!(nearest("weather", &names), None);
+        assert_eq!(nearest("", &names), None);
+        let names = ["haproxy_leastconn", "nginx_least_conn", "peak_ewma"];
+        assert_eq!(nearest("leastconn", &names), Some("haproxy_leastconn"));
+        assert_eq!(nearest("pea", &names), None);
     }
 }

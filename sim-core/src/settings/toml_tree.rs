@@ -187,9 +187,9 @@ pub fn parse_file(text: &str, layer: SourceLayer) -> Result<TomlNode, Vec<Config
         errors.dedup();
         return Err(errors);
     }
-    let place = Location { layer, span: 0..0 };
+    let location = Location { layer, span: 0..0 };
     Ok(TomlNode {
-        location: place,
+        location,
         value: Value::Table(entries(table.get_ref(), layer, 0, MAX_DEPTH)),
     })
 }
@@ -272,7 +272,7 @@ fn entries(table: &DeTable<'_>, layer: SourceLayer, offset: usize, depth: usize)
 }
 
 fn node(value: &Spanned<DeValue<'_>>, layer: SourceLayer, offset: usize, depth: usize) -> TomlNode {
-    let place = locate(value, layer, offset);
+    let location = locate(value, layer, offset);
     let child_depth = depth.saturating_sub(1);
     let value = match value.get_ref() {
         DeValue::String(string) => Value::Text(sanitize(string)),
@@ -290,10 +290,7 @@ fn node(value: &Spanned<DeValue<'_>>, layer: SourceLayer, offset: usize, depth: 
         ),
         DeValue::Table(table) => Value::Table(entries(table, layer, offset, child_depth)),
     };
-    TomlNode {
-        location: place,
-        value,
-    }
+    TomlNode { location, value }
 }
 
 fn locate<T>(spanned: &Spanned<T>, layer: SourceLayer, offset: usize) -> Location {

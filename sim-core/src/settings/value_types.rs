@@ -92,7 +92,7 @@ impl<T: Copy + PartialEq> ValueType<T> for Words<T> {
         let word = values::word(reader, item, self.0.iter().map(|(word, _)| *word))?;
         self.0
             .iter()
-            .find(|(known, _)| *known == word)
+            .find(|(name, _)| *name == word)
             .map(|(_, value)| *value)
     }
 

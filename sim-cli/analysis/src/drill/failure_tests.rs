@@ -173,7 +173,7 @@ fn locate_error(builder: &ScenarioBuilder<'_>, index: usize, error: ConfigError)
             key,
             origin: Origin::File,
             span: Some(node.location.span.clone()),
-            found: None,
+            value_text: None,
             ..error
         },
         None => ConfigError { key, ..error },

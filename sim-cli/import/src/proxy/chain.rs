@@ -131,17 +131,17 @@ impl Configuration {
 
     /// Combines up to two configurations, given in any order. Returns that of the back tier, with
     /// the other one attached to its upstreams as their front tier.
-    pub fn join_tiers(mut all: Vec<Self>) -> Result<Option<Self>, String> {
-        let [first, second] = &all[..] else {
+    pub fn join_tiers(mut configurations: Vec<Self>) -> Result<Option<Self>, String> {
+        let [first, second] = &configurations[..] else {
             let problem = "more than two proxy configurations were given\n  help: import one, or two if one proxy forwards to the other";
-            return if all.len() > 2 {
+            return if configurations.len() > 2 {
                 Err(problem.to_owned())
             } else {
-                Ok(all.pop())
+                Ok(configurations.pop())
             };
         };
         let first_in_front = first.upstream_forwarding_to(second).map(|front| (front, 1));
-        let Some((front, behind)) =
+        let Some((front, back_index)) =
             first_in_front.or_else(|| Some((second.upstream_forwarding_to(first)?, 0)))
         else {
             return Err(format!(
@@ -149,13 +149,13 @@ impl Configuration {
                 first.name, second.name
             ));
         };
-        let (front, front_name) = (front.clone(), all[1 - behind].name.clone());
-        let mut behind = all.swap_remove(behind);
-        behind.front_name = Some(front_name);
-        for upstream in &mut behind.upstreams {
+        let (front, front_name) = (front.clone(), configurations[1 - back_index].name.clone());
+        let mut back = configurations.swap_remove(back_index);
+        back.front_name = Some(front_name);
+        for upstream in &mut back.upstreams {
             upstream.put_behind(front.clone());
         }
-        Ok(Some(behind))
+        Ok(Some(back))
     }
 }
 
@@ -183,11 +183,12 @@ impl Upstream {
             return Ok(None);
         };
         let mut imported = front.to_scenario()?;
-        let keeps = front.system != "nginx" || front.arguments_of("keepalive").is_some();
+        let reuses_connections =
+            front.system != "nginx" || front.arguments_of("keepalive").is_some();
         if let (Some(kept_s), Some(closed_s)) = (
             front.idle_s(&UPSTREAM_IDLE_TIMEOUTS),
             self.idle_s(&CLIENT_IDLE_TIMEOUTS),
-        ) && keeps
+        ) && reuses_connections
             && closed_s <= kept_s
         {
             let warning = Diagnostic::from(format!(
@@ -298,8 +299,8 @@ impl ImportedScenario {
         notes.append(&mut self.notes);
         warnings.append(&mut self.warnings);
         assumptions.append(&mut self.assumptions);
-        let behind = Table::from_iter([(name, self.settings.into())]);
-        settings.insert("dependency".to_owned(), behind.into());
+        let dependencies = Table::from_iter([(name, self.settings.into())]);
+        settings.insert("dependency".to_owned(), dependencies.into());
         Self {
             settings,
             notes,

@@ -162,7 +162,7 @@ pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Opti
         .collect();
     // A name such as `log*` also matches the first letters of a secret that is alone on its line.
     let has_arguments = words.iter().skip(1).any(|word| !word.is_empty());
-    let known = |word: &str| -> Option<String> {
+    let recognize = |word: &str| -> Option<String> {
         let mut matching = names
             .iter()
             .filter(|name| strip_directive(word, name) == Some(""));
@@ -183,9 +183,9 @@ pub fn known_name(system: &str, is_behind_ingress: bool, words: &[&str]) -> Opti
     };
     match *words {
         [group, name, ..] if system == "haproxy" && GROUPS.contains(&group) => {
-            Some(known(name).map_or_else(|| group.to_owned(), |name| format!("{group} {name}")))
+            Some(recognize(name).map_or_else(|| group.to_owned(), |name| format!("{group} {name}")))
         }
-        [name, ..] => known(name),
+        [name, ..] => recognize(name),
         [] => None,
     }
 }
@@ -345,7 +345,7 @@ impl DirectiveTable {
                     continue;
                 }
                 if form == "FAILURES" {
-                    for condition in failure_rows(arguments).filter(|it| !it.reason.is_empty()) {
+                    for condition in failure_rows(arguments).filter(|row| !row.reason.is_empty()) {
                         let text = format!("`{}`: {}", row.directive, condition.reason);
                         condition.warn(*line, text, report);
                     }

@@ -18,9 +18,11 @@ const CLUSTER_KEYS: [&str; 4] = [
 
 /// Returns the upstreams of an Envoy configuration, or `None` if `text` is not one.
 pub fn parse(text: &str) -> Option<Result<Vec<Upstream>, Diagnostic>> {
-    let plain = |text: &str| text.replace('_', "").to_ascii_lowercase();
-    let words = plain(text);
-    let is_envoy = CLUSTER_KEYS.iter().any(|key| words.contains(&plain(key)));
+    let normalize = |text: &str| text.replace('_', "").to_ascii_lowercase();
+    let words = normalize(text);
+    let is_envoy = CLUSTER_KEYS
+        .iter()
+        .any(|key| words.contains(&normalize(key)));
     is_envoy.then(|| yaml::read(text, upstreams))
 }
 

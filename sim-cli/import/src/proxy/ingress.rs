@@ -26,11 +26,11 @@ fn rules(
     let annotated_class = annotated_class.map(|(_, class)| class.text()).next();
     let class = annotated_class.unwrap_or_else(|| object.text_at("spec.ingress_class_name"));
     let has_prefix = |prefix: &str| annotations().any(|(key, _)| key.starts_with(prefix));
-    let mut known = CONTROLLERS
+    let mut controllers = CONTROLLERS
         .into_iter()
         .filter(|_| object.text_at("kind") == "Ingress");
     let (word, prefix, system) =
-        known.find(|(word, prefix, _)| class.contains(word) || has_prefix(prefix))?;
+        controllers.find(|(word, prefix, _)| class.contains(word) || has_prefix(prefix))?;
     // The controller's ConfigMap holds defaults for all its Ingresses.
     let is_config_map = |other: &&Node<'_>| {
         let name = other.text_at("metadata.name");

@@ -40,7 +40,7 @@ const INTERCHANGEABLE: [(&str, &str, &[&str]); 5] = [
     ),
 ];
 
-/// Returns every reason to keep a setting of `fleet`.
+/// Returns every reason to keep a setting of `upstream`.
 pub fn reliances(upstream: &Upstream) -> Vec<Reliance> {
     let rules = [
         selection_order,
@@ -71,7 +71,7 @@ fn selection_order(upstream: &Upstream) -> Option<Reliance> {
     let (line, algorithm) = last(&upstream.directives, name)?;
     algorithms
         .iter()
-        .all(|known| strip_directive(algorithm, known).is_none())
+        .all(|listed| strip_directive(algorithm, listed).is_none())
         .then_some(Reliance {
             line,
             settings: &[KeptSetting::Policy],

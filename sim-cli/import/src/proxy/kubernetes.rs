@@ -477,7 +477,7 @@ fn read_hooks(directives: &mut Vec<Directive>, line: usize) {
     let sends_request = |directive: &Directive| {
         ["http", "grpc", "curl", "wget"]
             .iter()
-            .any(|way| directive.text.contains(way))
+            .any(|keyword| directive.text.contains(keyword))
     };
     let is_port = |directive: &&Directive| {
         strip_directive(&directive.text, &format!("{LIVENESS}.tcp_socket")).is_some()

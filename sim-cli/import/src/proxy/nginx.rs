@@ -184,23 +184,23 @@ fn build_upstream(file: &[Block], upstream: &Block) -> Upstream {
         .inner
         .iter()
         .partition(|statement| statement.words[0] == "server");
-    let mut all = pass_contexts(file, &name);
+    let mut contexts = pass_contexts(file, &name);
     // Simulate `location /`, which is assumed to get the most requests.
-    all.sort_by_key(|(is_root, _)| !is_root);
-    let mut all = all.into_iter().map(|(_, around)| around);
-    let around = all.next().unwrap_or_default();
+    contexts.sort_by_key(|(is_root, _)| !is_root);
+    let mut contexts = contexts.into_iter().map(|(_, context)| context);
+    let context = contexts.next().unwrap_or_default();
     let is_http = is_http(file, &name);
     let is_other = |other: &&Block| {
-        !around
+        !context
             .iter()
             .any(|statement| statement.words == other.words)
     };
-    let unapplied = all
+    let unapplied = contexts
         .flatten()
         .filter(is_other)
         .flat_map(directives)
         .collect();
-    let effective: BTreeMap<&str, &Block> = around
+    let effective: BTreeMap<&str, &Block> = context
         .into_iter()
         .chain(rules)
         .map(|statement| (&*statement.words[0], statement))

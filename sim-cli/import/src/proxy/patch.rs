@@ -336,11 +336,11 @@ impl ConfigFile {
         let is_sibling = |at: &usize| {
             let mut depth = 0;
             let between = (pass.min(*at)..pass.max(*at)).flat_map(|at| self.code(at).chars());
-            let stays = between.into_iter().all(|c| {
+            let stays_in_block = between.into_iter().all(|c| {
                 depth += i32::from(c == '{') - i32::from(c == '}');
                 depth >= 0
             });
-            stays && depth == 0
+            stays_in_block && depth == 0
         };
         match self.find(&[text.split(' ').next()?]).filter(is_sibling) {
             Some(at) => Some(self.replace(self.statement(at)?, text)),

@@ -344,8 +344,10 @@ fn add_policy(system: &System, balancer: &mut Table, settings: &mut Table) -> St
         .remove("policy")
         .and_then(|name| name.as_str().map(str::to_owned));
     let standard = defaults(system, Defaults::Standard, None);
-    let lacks = |table: &&str| standard.contains_key(*table) && !balancer.contains_key(*table);
-    let is_plain = ["health_checks", "outlier_detection"].iter().any(lacks);
+    let is_missing = |table: &&str| standard.contains_key(*table) && !balancer.contains_key(*table);
+    let is_plain = ["health_checks", "outlier_detection"]
+        .iter()
+        .any(is_missing);
     let parameters = named
         .as_deref()
         .unwrap_or(system.settings(&system.default_variant()).0);

@@ -48,7 +48,7 @@ pub(crate) fn source_of<'a>(
 fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     let ConfigError {
         span,
-        found,
+        value_text,
         allowed,
         fix,
         ..
@@ -62,8 +62,8 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
         group = group.element(Snippet::source(text).path(&*path).annotation(annotation));
     } else {
         group = group.element(annotate_snippets::Origin::path(&*path));
-        if let Some(found) = found {
-            group = group.element(Level::NOTE.message(format!("it is {found}")));
+        if let Some(value_text) = value_text {
+            group = group.element(Level::NOTE.message(format!("it is {value_text}")));
         }
     }
     if let Some(allowed) = allowed {

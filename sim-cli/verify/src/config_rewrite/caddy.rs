@@ -14,13 +14,13 @@ const HASHES: &str = "ip_hash client_ip_hash query header cookie";
 /// Returns a Caddyfile for the emulated servers.
 pub fn rewrite(
     file: SourceConfig<'_>,
-    places: &RewriteTarget<'_>,
+    target: &RewriteTarget<'_>,
 ) -> Result<RewrittenConfig, String> {
-    let mut copied = RewrittenConfig::default();
-    let servers: Vec<String> = places.servers.iter().map(ToString::to_string).collect();
-    let (host, port) = (places.balancer.ip(), places.balancer.port());
-    copied.add(0, "{\nadmin off\nauto_https off\npersist_config off\n}");
-    copied.add(
+    let mut rewritten = RewrittenConfig::default();
+    let servers: Vec<String> = target.servers.iter().map(ToString::to_string).collect();
+    let (host, port) = (target.balancer.ip(), target.balancer.port());
+    rewritten.add(0, "{\nadmin off\nauto_https off\npersist_config off\n}");
+    rewritten.add(
         0,
         &format!(
             "http://:{port} {{\nbind {host}\nreverse_proxy {} {{",
@@ -45,10 +45,10 @@ pub fn rewrite(
                 kept.push((*line, "lb_policy uri_hash".to_owned()));
             }
             name if list_contains(KEPT, name) => kept.push((*line, text.clone())),
-            name => copied.leave_out(name),
+            name => rewritten.leave_out(name),
         }
     }
-    copied.replace(kept, &places.added("reverse_proxy"), "");
-    copied.add(0, "}\n}");
-    Ok(copied)
+    rewritten.replace(kept, &target.added("reverse_proxy"), "");
+    rewritten.add(0, "}\n}");
+    Ok(rewritten)
 }

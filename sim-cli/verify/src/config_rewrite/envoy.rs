@@ -45,13 +45,13 @@ const HEAD: &str = r#"static_resources:
 /// Returns an Envoy bootstrap file for the emulated servers.
 pub fn rewrite(
     file: SourceConfig<'_>,
-    places: &RewriteTarget<'_>,
+    target: &RewriteTarget<'_>,
 ) -> Result<RewrittenConfig, String> {
-    let mut copied = RewrittenConfig::default();
-    let head = HEAD.replace("HOST", &places.balancer.ip().to_string());
-    copied.add(
+    let mut rewritten = RewrittenConfig::default();
+    let head = HEAD.replace("HOST", &target.balancer.ip().to_string());
+    rewritten.add(
         0,
-        &head.replace("PORT", &places.balancer.port().to_string()),
+        &head.replace("PORT", &target.balancer.port().to_string()),
     );
     read(file.text, |documents| {
         let with = |key: &str| -> Vec<Node<'_>> {
@@ -68,10 +68,10 @@ pub fn rewrite(
         let cluster = with("name")
             .into_iter()
             .find(|node| node.line() == file.upstream.line);
-        let kept = entries(&mut copied, route, ROUTE_KEYS, &DROPPED_KEYS);
-        copied.replace(kept, &places.added("route"), "                  ");
-        copied.add(0, "  clusters:\n  - name: fleet\n    type: STATIC");
-        let mut kept = entries(&mut copied, cluster, CLUSTER_KEYS, &DROPPED_KEYS);
+        let kept = entries(&mut rewritten, route, ROUTE_KEYS, &DROPPED_KEYS);
+        rewritten.replace(kept, &target.added("route"), "                  ");
+        rewritten.add(0, "  clusters:\n  - name: fleet\n    type: STATIC");
+        let mut kept = entries(&mut rewritten, cluster, CLUSTER_KEYS, &DROPPED_KEYS);
         let checks = cluster
             .into_iter()
             .flat_map(|cluster| cluster.items("health_checks"))
@@ -83,21 +83,21 @@ pub fn rewrite(
         {
             *text = format!("health_checks: [{checks}]");
         }
-        copied.replace(kept, &places.added("cluster"), "    ");
+        rewritten.replace(kept, &target.added("cluster"), "    ");
         Ok::<_, String>(())
     })??;
-    copied
+    rewritten
         .omitted
         .retain(|name| !["name", "type", "load_assignment", "cluster"].contains(&&**name));
-    copied.add(
+    rewritten.add(
         0,
         "    load_assignment:\n      cluster_name: fleet\n      endpoints:",
     );
     let mut previous_priority = "";
-    for (server_address, server) in places.emulated(&file.upstream.servers) {
+    for (server_address, server) in target.emulated(&file.upstream.servers) {
         let priority = server_setting(server, "priority").unwrap_or("0");
         if std::mem::replace(&mut previous_priority, priority) != priority {
-            copied.add(
+            rewritten.add(
                 0,
                 &format!("      - priority: {priority}\n        lb_endpoints:"),
             );
@@ -105,14 +105,14 @@ pub fn rewrite(
         let (host, port) = (server_address.ip(), server_address.port());
         let address = format!("{{socket_address: {{address: {host}, port_value: {port}}}}}");
         let weight = server_setting(server, "load_balancing_weight").unwrap_or("1");
-        copied.add(
+        rewritten.add(
             0,
             &format!(
                 "        - {{endpoint: {{address: {address}}}, load_balancing_weight: {weight}}}"
             ),
         );
     }
-    Ok(copied)
+    Ok(rewritten)
 }
 
 /// Formats a health check with `no_traffic_interval` set to its `interval`. Otherwise Envoy would

@@ -30,10 +30,10 @@ const DROPPED_SERVER_OPTIONS: &str = "verify verifyhost ca-file crl-file crt sni
 /// Returns an HAProxy configuration for the emulated servers.
 pub fn rewrite(
     file: SourceConfig<'_>,
-    places: &RewriteTarget<'_>,
+    target: &RewriteTarget<'_>,
 ) -> Result<RewrittenConfig, String> {
-    let mut copied = RewrittenConfig::default();
-    copied.add(0, &format!("listen fleet\n  bind {}", places.balancer));
+    let mut rewritten = RewrittenConfig::default();
+    rewritten.add(0, &format!("listen fleet\n  bind {}", target.balancer));
     let raw: Vec<&str> = file.text.lines().collect();
     // Skip the `global` section, which configures the process and not the backend.
     let directives = file
@@ -55,24 +55,24 @@ pub fn rewrite(
                 ));
             }
             "default-server" => {
-                let text = format!("  default-server {}", options(&words[1..], &mut copied));
-                copied.add(line, &text);
+                let text = format!("  default-server {}", options(&words[1..], &mut rewritten));
+                rewritten.add(line, &text);
             }
             "balance" if list_contains(HASHES, second.split('(').next().unwrap_or_default()) => {
-                copied.add(line, "  balance uri");
+                rewritten.add(line, "  balance uri");
             }
             "option" if list_contains(DROPPED_OPTIONS, second) => {
-                copied.leave_out(&format!("option {second}"))
+                rewritten.leave_out(&format!("option {second}"))
             }
             "http-check" if second == "connect" || text.contains("string") => {
-                copied.leave_out(&format!("http-check {second}"));
+                rewritten.leave_out(&format!("http-check {second}"));
             }
-            first if list_contains(KEPT, first) => copied.add(line, &format!("  {text}")),
-            first => copied.leave_out(first),
+            first if list_contains(KEPT, first) => rewritten.add(line, &format!("  {text}")),
+            first => rewritten.leave_out(first),
         }
     }
     let servers = file.upstream.servers.iter().flat_map(|server| {
-        let options = options(&server_words(server), &mut copied);
+        let options = options(&server_words(server), &mut rewritten);
         let is_off = server
             .directives
             .iter()
@@ -94,13 +94,13 @@ pub fn rewrite(
     }
     // Added lines come after the copied ones to override them, and before the servers so that
     // `default-server` applies.
-    for line in [places.added("backend"), places.added("servers")].concat() {
-        copied.add(0, &format!("  {line}"));
+    for line in [target.added("backend"), target.added("servers")].concat() {
+        rewritten.add(0, &format!("  {line}"));
     }
-    for (i, (address, (line, options))) in places.emulated(&servers).enumerate() {
-        copied.add(*line, &format!("  server s{i} {address} {options}"));
+    for (i, (address, (line, options))) in target.emulated(&servers).enumerate() {
+        rewritten.add(*line, &format!("  server s{i} {address} {options}"));
     }
-    Ok(copied)
+    Ok(rewritten)
 }
 
 /// Returns the option words of a server's line, or those of `default-server` if the line has none.
@@ -117,7 +117,7 @@ fn server_words(server: &ServerEntry) -> Vec<&str> {
 
 /// Returns the server options in `words` that apply to emulated servers, and records the others as
 /// omitted.
-fn options(words: &[&str], copied: &mut RewrittenConfig) -> String {
+fn options(words: &[&str], rewritten: &mut RewrittenConfig) -> String {
     let (mut kept, mut words) = (Vec::new(), words.iter().copied());
     while let Some(word) = words.next() {
         if list_contains(KEPT_SERVER_FLAGS, word) {
@@ -125,7 +125,7 @@ fn options(words: &[&str], copied: &mut RewrittenConfig) -> String {
         } else if list_contains(KEPT_SERVER_OPTIONS, word) {
             kept.extend([word].into_iter().chain(words.next()));
         } else {
-            copied.leave_out(word);
+            rewritten.leave_out(word);
             if list_contains(DROPPED_SERVER_OPTIONS, word) {
                 words.next();
             }

@@ -142,10 +142,10 @@ impl RewrittenConfig {
         }
     }
 
-    /// Records that the directive `what` was omitted.
-    fn leave_out(&mut self, what: &str) {
-        if self.omitted.iter().all(|known| known != what) {
-            self.omitted.push(what.to_owned());
+    /// Records that `directive` was omitted.
+    fn leave_out(&mut self, directive: &str) {
+        if self.omitted.iter().all(|omitted| omitted != directive) {
+            self.omitted.push(directive.to_owned());
         }
     }
 }
@@ -160,11 +160,11 @@ impl RewriteTarget<'_> {
             .map(move |(i, address)| (address, &configured[i * configured.len() / count]))
     }
 
-    /// Returns the directives to add to the section or block `place`.
-    fn added(&self, place: &str) -> Vec<&str> {
+    /// Returns the directives to add to `section`, which is a section or a block.
+    fn added(&self, section: &str) -> Vec<&str> {
         self.lines
             .iter()
-            .filter(|line| line.section == place)
+            .filter(|line| line.section == section)
             .map(|line| &*line.text)
             .collect()
     }
@@ -186,13 +186,13 @@ fn server_setting<'s>(server: &'s ServerEntry, key: &str) -> Option<&'s str> {
 
 /// Returns whether the space-separated `list` contains `word`.
 fn list_contains(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|known| known == word)
+    list.split_whitespace().any(|listed| listed == word)
 }
 
 /// Formats the entries of `table` whose keys are in the space-separated list `kept`, and records
 /// the others as omitted. Nested keys in `without` are dropped.
 fn entries(
-    copied: &mut RewrittenConfig,
+    rewritten: &mut RewrittenConfig,
     table: Option<Node<'_>>,
     kept: &str,
     without: &[&str],
@@ -203,7 +203,7 @@ fn entries(
             .any(|name| strip_directive(key, name).is_some())
     });
     for (key, _) in others {
-        copied.leave_out(key);
+        rewritten.leave_out(key);
     }
     let text = |(key, value): (&str, Node<'_>)| format!("{key}: {}", value.to_flow_style(without));
     kept.into_iter()

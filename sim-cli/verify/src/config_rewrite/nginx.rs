@@ -19,10 +19,10 @@ const SERVER_PARAMETERS: &str = "weight max_fails fail_timeout max_conns slow_st
 /// Returns an NGINX configuration for the emulated servers.
 pub fn rewrite(
     file: SourceConfig<'_>,
-    places: &RewriteTarget<'_>,
+    target: &RewriteTarget<'_>,
 ) -> Result<RewrittenConfig, String> {
     let (mut method, mut upstream, mut location) = (Vec::new(), Vec::new(), Vec::new());
-    let mut copied = RewrittenConfig::default();
+    let mut rewritten = RewrittenConfig::default();
     for Directive { line, text } in &file.upstream.directives {
         let statement = (*line, format!("{text};"));
         match name_of(text) {
@@ -31,7 +31,7 @@ pub fn rewrite(
             name if list_contains(UPSTREAM_DIRECTIVES, name) => upstream.push(statement),
             name if list_contains(LOCATION_DIRECTIVES, name) => location.push(statement),
             "proxy_pass" => {}
-            name => copied.leave_out(name),
+            name => rewritten.leave_out(name),
         }
     }
     // NGINX reuses upstream connections only if the `Connection` header is cleared.
@@ -42,11 +42,11 @@ pub fn rewrite(
     {
         location.push((0, "proxy_set_header Connection '';".to_owned()));
     }
-    let new_method = places.added("upstream");
+    let new_method = target.added("upstream");
     if !new_method.is_empty() {
         method.clear();
     }
-    let options = places.added("server");
+    let options = target.added("server");
     let mut servers = Vec::new();
     for statement in file
         .upstream
@@ -60,7 +60,7 @@ pub fn rewrite(
                 .into_iter()
                 .partition(|word| list_contains(SERVER_PARAMETERS, name_of(word)));
             for word in others {
-                copied.leave_out(name_of(word));
+                rewritten.leave_out(name_of(word));
             }
             kept.retain(|old| options.iter().all(|new| name_of(new) != name_of(old)));
             servers.push((statement.line, [kept, options.clone()].concat().join(" ")));
@@ -69,17 +69,17 @@ pub fn rewrite(
     if servers.is_empty() {
         return Err("the upstream has no active servers".to_owned());
     }
-    copied.add(0, HEAD);
-    copied.replace(method, &new_method, "");
-    for (address, (line, options)) in places.emulated(&servers) {
-        copied.add(*line, &format!("server {address} {options};"));
+    rewritten.add(0, HEAD);
+    rewritten.replace(method, &new_method, "");
+    for (address, (line, options)) in target.emulated(&servers) {
+        rewritten.add(*line, &format!("server {address} {options};"));
     }
-    copied.replace(upstream, &[], "");
-    let head = format!("}}\nserver {{\nlisten {};\nlocation / {{", places.balancer);
-    copied.add(0, &(head + "\nproxy_pass http://fleet;"));
-    copied.replace(location, &places.added("location"), "");
-    copied.add(0, "}\n}\n}");
-    Ok(copied)
+    rewritten.replace(upstream, &[], "");
+    let head = format!("}}\nserver {{\nlisten {};\nlocation / {{", target.balancer);
+    rewritten.add(0, &(head + "\nproxy_pass http://fleet;"));
+    rewritten.replace(location, &target.added("location"), "");
+    rewritten.add(0, "}\n}\n}");
+    Ok(rewritten)
 }
 
 /// The start of the configuration. NGINX runs as one process and writes only to its own directory.

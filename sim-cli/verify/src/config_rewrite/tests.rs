@@ -45,15 +45,15 @@ const SAMPLES: [(&str, &str, &str, &str); 5] = [
 ];
 
 /// Returns the upstream of a sample and the directives to add.
-fn sample((text, place, lines): (&str, &str, &str)) -> (Upstream, Vec<AddedDirective>) {
-    let fleets = read(text).expect("a proxy").expect("no error");
+fn sample((text, section, lines): (&str, &str, &str)) -> (Upstream, Vec<AddedDirective>) {
+    let upstreams = read(text).expect("a proxy").expect("no error");
     let line = |text: &str| AddedDirective {
-        section: place.to_owned(),
+        section: section.to_owned(),
         text: text.to_owned(),
     };
     (
-        select_upstream(&fleets, Some("app"))
-            .expect("a fleet")
+        select_upstream(&upstreams, Some("app"))
+            .expect("an upstream")
             .clone(),
         lines.lines().map(line).collect(),
     )
@@ -61,27 +61,27 @@ fn sample((text, place, lines): (&str, &str, &str)) -> (Upstream, Vec<AddedDirec
 
 #[test]
 fn rewritten_configurations_match_their_snapshots() {
-    for (name, text, place, line) in SAMPLES {
-        let (fleet, lines) = sample((text, place, line));
-        let places = RewriteTarget {
+    for (name, text, section, line) in SAMPLES {
+        let (upstream, lines) = sample((text, section, line));
+        let target = RewriteTarget {
             balancer: "127.77.255.1:7000".parse().expect("an address"),
             servers: &[1, 2, 3].map(|i| SocketAddrV4::new([127, 77, 0, i].into(), 8000)),
             lines: &lines,
         };
-        let copied = (system(name).expect(name).rewrite)(
+        let rewritten = (system(name).expect(name).rewrite)(
             SourceConfig {
                 text,
-                upstream: &fleet,
+                upstream: &upstream,
             },
-            &places,
+            &target,
         );
-        let copied = copied.expect("no error");
-        let lines = copied.text.lines().zip(&copied.lines);
+        let rewritten = rewritten.expect("no error");
+        let lines = rewritten.text.lines().zip(&rewritten.lines);
         let lines = lines.map(|(text, line)| format!("{line:3} {text}\n"));
         let shown = format!(
             "{}left out: {}",
             lines.collect::<String>(),
-            copied.omitted.join(", ")
+            rewritten.omitted.join(", ")
         );
         insta::assert_snapshot!(name, shown);
     }
@@ -103,34 +103,34 @@ fn proxies_behave_as_simulated() {
         faults = [{ at = '500ms', fail_fast = { servers = '0..1', checks = 'pass' } }]
         servers = [{ count = 10, concurrency = 9, service_time.constant.mean = '20ms' }]";
     let scenario = Scenario::parse(scenario, &[], &|_| Err(String::new())).expect("a scenario");
-    let prove = |(name, text, place, line)| {
-        let (fleet, lines) = sample((text, place, line));
+    let check_proxy = |(name, text, section, line)| {
+        let (upstream, lines) = sample((text, section, line));
         let trials = [Vec::new(), lines].map(|lines| Trial::new(&scenario, 0, &[], lines));
-        let proof = Experiment {
+        let experiment = Experiment {
             programs: &[Proxy {
                 system: system(name).expect(name),
                 path: None,
                 file: SourceConfig {
                     text,
-                    upstream: &fleet,
+                    upstream: &upstream,
                 },
             }],
             trials: trials.into(),
             stop: &AtomicBool::new(false),
             on_progress: &|_| {},
         };
-        let proved = run(&proof).expect(name);
-        let [current, with_retries] = [0, 1].map(|run: usize| proved.runs[run].error_rate());
+        let result = run(&experiment).expect(name);
+        let [current, with_retries] = [0, 1].map(|run: usize| result.runs[run].error_rate());
         let is_right = (0.03..0.3).contains(&current) && with_retries < 0.01;
         assert!(
             is_right,
             "{name}: {current} fail, and {with_retries} with `{line}`"
         );
     };
-    let prove = &prove;
+    let check_proxy = &check_proxy;
     thread::scope(|scope| {
         for sample in SAMPLES {
-            scope.spawn(move || prove(sample));
+            scope.spawn(move || check_proxy(sample));
         }
     });
 }

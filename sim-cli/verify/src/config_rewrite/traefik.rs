@@ -22,14 +22,14 @@ providers: {file: {filename: dynamic.yaml, watch: false}}";
 /// Returns a Traefik configuration for the emulated servers.
 pub fn rewrite(
     file: SourceConfig<'_>,
-    places: &RewriteTarget<'_>,
+    target: &RewriteTarget<'_>,
 ) -> Result<RewrittenConfig, String> {
-    let mut copied = RewrittenConfig::default();
-    copied.add(
+    let mut rewritten = RewrittenConfig::default();
+    rewritten.add(
         0,
         &format!(
             "{HEAD}\nentryPoints: {{web: {{address: '{}'}}}}",
-            places.balancer
+            target.balancer
         ),
     );
     read(file.text, |documents| {
@@ -53,7 +53,7 @@ pub fn rewrite(
             .find(|middleware| middleware.get("retry").is_some());
         let transport = service.map_or("", |service| service.text_at("serversTransport"));
         let transport = get(format!("http.serversTransports.{transport}"));
-        copied.add(
+        rewritten.add(
             0,
             "http:\n  routers:\n    all:\n      rule: PathPrefix(`/`)\n      service: fleet",
         );
@@ -72,28 +72,28 @@ pub fn rewrite(
             ),
         ];
         let mut has_transport = false;
-        for (place, table, kept, head) in parts {
-            let added = places.added(place);
+        for (section, table, kept_keys, head) in parts {
+            let added = target.added(section);
             if table.is_some() || !added.is_empty() {
-                has_transport = place == "transport";
-                copied.add(0, head);
-                let copied_entries = entries(&mut copied, table, kept, &DROPPED_KEYS);
-                copied.replace(copied_entries, &added, "      ");
+                has_transport = section == "transport";
+                rewritten.add(0, head);
+                let copied_entries = entries(&mut rewritten, table, kept_keys, &DROPPED_KEYS);
+                rewritten.replace(copied_entries, &added, "      ");
             }
         }
-        copied.add(0, "  services:\n    fleet:\n      loadBalancer:");
+        rewritten.add(0, "  services:\n    fleet:\n      loadBalancer:");
         if has_transport {
-            copied.add(0, "        serversTransport: own");
+            rewritten.add(0, "        serversTransport: own");
         }
-        let copied_entries = entries(&mut copied, service, SERVICE_KEYS, &DROPPED_KEYS);
-        copied.replace(copied_entries, &places.added("service"), "        ");
+        let copied_entries = entries(&mut rewritten, service, SERVICE_KEYS, &DROPPED_KEYS);
+        rewritten.replace(copied_entries, &target.added("service"), "        ");
     })?;
-    copied.omitted.retain(|name| name != "servers");
-    copied.add(0, "        servers:");
-    for (address, server) in places.emulated(&file.upstream.servers) {
+    rewritten.omitted.retain(|name| name != "servers");
+    rewritten.add(0, "        servers:");
+    for (address, server) in target.emulated(&file.upstream.servers) {
         let weight = server_setting(server, "weight")
             .map_or_else(String::new, |weight| format!(", weight: {weight}"));
-        copied.add(0, &format!("        - {{url: 'http://{address}'{weight}}}"));
+        rewritten.add(0, &format!("        - {{url: 'http://{address}'{weight}}}"));
     }
-    Ok(copied)
+    Ok(rewritten)
 }

@@ -39,10 +39,10 @@ impl Scenario {
         let faults = faults.map(|(index, fault)| fault.describe(self, index));
         let random = self.chaos.iter().map(|chaos| {
             let kinds: Vec<_> = chaos.kinds.iter().map(SettingsEnum::word).collect();
-            let (kinds, lasts) = (kinds.join(", "), format_duration(chaos.for_ns));
+            let (kinds, duration) = (kinds.join(", "), format_duration(chaos.for_ns));
             format!(
                 "random faults at {}/s ({kinds}); each affects one \
-                 target for {lasts} on average",
+                 target for {duration} on average",
                 chaos.rate
             )
         });
@@ -63,7 +63,7 @@ impl Fault {
 
     /// Describes the fault as [`Self::describe`] does, but without its start time.
     pub fn describe_effect(&self, scenario: &Scenario, index: usize) -> String {
-        let lasts = match self.for_ns {
+        let for_duration = match self.for_ns {
             Some(ns) => format!(" for {}", format_duration(ns)),
             None if self.kind.no_duration_hint().is_none() => {
                 " until the end of the run".to_owned()
@@ -80,7 +80,7 @@ impl Fault {
                 describe_side(a, scenario, index),
                 describe_side(b, scenario, index + OTHER_SIDE),
             );
-            return format!("messages {from} {a} {to} {b} are lost{lasts}");
+            return format!("messages {from} {a} {to} {b} are lost{for_duration}");
         }
         if let FaultKind::Reconnect { clients, within_ns } = self.kind {
             let (clients, within) = (
@@ -104,7 +104,7 @@ impl Fault {
         let notice = is_graceful.then(|| describe_notice(scenario));
         let details = [vec![ids], self.parameters(), notice.into_iter().collect()].concat();
         let details = details.join("; ");
-        format!("{count} {action}{lasts} ({details})")
+        format!("{count} {action}{for_duration} ({details})")
     }
 
     /// Returns the label and the IDs of the fault's targets. The label is `"nodes"`,

@@ -376,12 +376,12 @@ fn read_named_group(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<
         reader.invalid.truncate(invalid);
         return group;
     }
-    let known: Vec<_> = reader.named_groups.keys().map(String::as_str).collect();
-    let allowed = match &known[..] {
+    let group_names: Vec<_> = reader.named_groups.keys().map(String::as_str).collect();
+    let allowed = match &group_names[..] {
         [] => "the name of a [[servers]] group (no group has a name yet)".into(),
-        known => known.join(", "),
+        group_names => group_names.join(", "),
     };
-    let fix = did_you_mean(&name, &known)
+    let fix = did_you_mean(&name, &group_names)
         .unwrap_or_else(|| format!("add name = \"{name}\" to a [[servers]] group"));
     let error = reader.reject(item, "unknown server group");
     (error.allowed, error.fix) = (Some(allowed), Some(fix));

@@ -186,7 +186,7 @@ impl ValueType<Targets> for Selector {
 impl Selector {
     /// Checks that `name` is a group or zone that contains this kind of target.
     fn check_name(self, name: &str, checker: &mut Checker) {
-        let (known, noun, allowed_without_names, fallback_help) = match self {
+        let (valid_names, noun, allowed_without_names, fallback_help) = match self {
             Self::Servers => (
                 &checker.server_selectors,
                 "group",
@@ -201,16 +201,16 @@ impl Selector {
                 "set nodes.count per zone, for example { a = 2, b = 2 }".to_owned(),
             ),
         };
-        let known: Vec<&str> = known.iter().map(String::as_str).collect();
-        let allowed = if known.is_empty() {
+        let valid_names: Vec<&str> = valid_names.iter().map(String::as_str).collect();
+        let allowed = if valid_names.is_empty() {
             allowed_without_names.to_owned()
         } else {
-            known.join(", ")
+            valid_names.join(", ")
         };
         let message = ErrorMessage::new(format!("unknown {noun}"))
             .allowed(allowed)
-            .help(did_you_mean(name, &known).unwrap_or(fallback_help));
-        let is_known = known.contains(&name);
+            .help(did_you_mean(name, &valid_names).unwrap_or(fallback_help));
+        let is_known = valid_names.contains(&name);
         checker.check(is_known, "", &["servers", "nodes.count"], message);
     }
 }

@@ -73,11 +73,11 @@ fn check_timing(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
         &["duration"],
         message,
     );
-    let Some(instead) = fault.kind.no_duration_hint() else {
+    let Some(hint) = fault.kind.no_duration_hint() else {
         return;
     };
     let message = ErrorMessage::new(format!("`{}` faults have no duration", fault.kind.name()))
-        .help(format!("remove `for`; {instead}"));
+        .help(format!("remove `for`; {hint}"));
     checker.check(fault.for_ns.is_none(), "for", &[], message);
 }
 
@@ -127,8 +127,8 @@ fn check_effect(scenario: &Scenario, fault: &Fault, checker: &mut Checker) {
             let message = ErrorMessage::new("has no effect, because both factors are 1")
                 .help("set a factor other than 1, for example load = 0.1");
             let is_false = |factor: &f64| (factor - 1.0).abs() > 0.0;
-            let lies = is_false(load) || is_false(latency);
-            checker.check(lies, "", &["load", "latency"], message);
+            let has_effect = is_false(load) || is_false(latency);
+            checker.check(has_effect, "", &["load", "latency"], message);
         }
         FaultKind::Reconnect { clients, .. } => {
             let message = ErrorMessage::new("cannot add requests to a trace")

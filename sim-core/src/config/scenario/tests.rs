@@ -106,13 +106,16 @@ fn cases_parse_or_give_one_error_for_their_key() {
             key,
             origin,
             span,
-            found,
+            value_text,
             allowed,
             fix,
             ..
         } in &errors
         {
-            assert!(found.is_some() || fix.is_some(), "{row:?}: {errors:#?}");
+            assert!(
+                value_text.is_some() || fix.is_some(),
+                "{row:?}: {errors:#?}"
+            );
             let origin_of_key = changes.iter().find(|change| change.0 == key);
             let origin_of_key =
                 origin_of_key.map(|(key, value)| Origin::Override(format!("{key}={value}")));

@@ -38,7 +38,7 @@ use work::KindParams;
 #[derive(Clone, Debug, Resource)]
 pub struct RunParams {
     /// What load balancers know about the fleet. `RunParams` dereferences to it.
-    pub(crate) fleet: PolicyContext,
+    pub(crate) context: PolicyContext,
     /// The scenario's random seed.
     pub(crate) seed: u64,
     /// Index of this replication.
@@ -204,7 +204,7 @@ impl Deref for RunParams {
     type Target = PolicyContext;
 
     fn deref(&self) -> &PolicyContext {
-        &self.fleet
+        &self.context
     }
 }
 
@@ -257,7 +257,7 @@ impl RunParams {
         let limit_ns = ticks.round_up(window.end + scenario.drain_ns);
         let health = &scenario.health;
         // "Never" is half of the maximum, so that adding it to a time cannot overflow.
-        let silence_ns = if scenario.heartbeat.is_on && !scenario.reports.oracle {
+        let heartbeat_timeout_ns = if scenario.heartbeat.is_on && !scenario.reports.oracle {
             scenario.heartbeat.failure_timeout_ns
         } else {
             Nanos::MAX / 2
@@ -267,12 +267,12 @@ impl RunParams {
                 .groups_by_id()
                 .flat_map(|(ids, group)| ids.map(move |_| group))
         };
-        let memories = by_server().map(|group| group.behavior.cache.as_ref());
+        let caches = by_server().map(|group| group.behavior.cache.as_ref());
         let mut layout = stream(scenario.seed, replication, Purpose::Layout, 0);
         let plan = FaultSchedule::new(scenario, &ticks, replication, limit_ns);
         let zones = zones::zones(scenario, &plan.nodes);
         let network = &scenario.network;
-        let fleet = PolicyContext {
+        let context = PolicyContext {
             servers: scenario.server_count(),
             planned_servers: scenario.planned_count(),
             initial_servers: scenario.configured_count(),
@@ -286,8 +286,8 @@ impl RunParams {
                 .flat_map(|group| (0..group.count).map(|_| group.max_in_system))
                 .collect(),
             weights: by_server().map(|group| group.weight).collect(),
-            cache_sizes: memories
-                .map(|memory| memory.map_or(u64::MAX, |cache| cache.size))
+            cache_sizes: caches
+                .map(|cache| cache.map_or(u64::MAX, |cache| cache.size))
                 .collect(),
             parts: scenario.key_parts(),
             prefill_ns_per_token: groups
@@ -306,7 +306,7 @@ impl RunParams {
             ticks,
             has_heartbeats: scenario.heartbeat.is_on,
             latency_decay_ns: scenario.heartbeat.latency_decay_ns,
-            heartbeat_timeout_ns: silence_ns,
+            heartbeat_timeout_ns,
             round_trip_ns: network.round_trip_ns(),
             knows_initial_servers: health.discovery.starts_configured,
             trust: scenario.reports.trust,
@@ -315,7 +315,7 @@ impl RunParams {
             hash_table: SharedTable::default(),
         };
         Self {
-            fleet,
+            context,
             seed: scenario.seed,
             replication,
             window_start_ns: window.start,
@@ -375,12 +375,12 @@ impl RunParams {
     /// Turns these parameters into those of a dependency whose clients are the servers of `caller`.
     #[must_use]
     pub(crate) fn called_by(self, caller: &Self) -> Self {
-        let hang_up = caller.workload.attempts.can_cancel()
+        let can_cancel = caller.workload.attempts.can_cancel()
             || !caller.plan.servers.is_empty()
             || caller.can_crash_from_overload();
         let callers = Some(Callers {
             count: caller.servers,
-            can_cancel: hang_up,
+            can_cancel,
         });
         Self {
             callers,
@@ -392,7 +392,7 @@ impl RunParams {
     /// Returns whether the last measured request schedules the control step that ends the run. This
     /// avoids polling for the end, because an LLM response takes thousands of quanta.
     pub(crate) const fn ends_with_last_request(&self) -> bool {
-        self.fleet.parts.counts_tokens() && self.callers.is_none()
+        self.context.parts.counts_tokens() && self.callers.is_none()
     }
 
     /// Returns whether overload can crash a server or make it fail its liveness probe.
@@ -401,14 +401,14 @@ impl RunParams {
             .groups
             .iter()
             .filter_map(|group| group.behavior.as_ref());
-        behaviors.any(|conduct| conduct.crash.is_some() || conduct.liveness.is_some())
+        behaviors.any(|behavior| behavior.crash.is_some() || behavior.liveness.is_some())
     }
 
     /// Returns whether clients can use any load balancer. Otherwise each client is a calling server
     /// with a load balancer of its own.
     pub(crate) fn callers_share_nodes(&self) -> bool {
         self.callers
-            .is_none_or(|callers| self.fleet.nodes < callers.count)
+            .is_none_or(|callers| self.context.nodes < callers.count)
     }
 
     /// Derives the key of a call from its demand bits. Returns 0 if requests have no keys.

@@ -102,12 +102,12 @@ impl BehaviorParams {
                 |CacheConfig {
                      size,
                      miss_penalty,
-                     ttl_ns: keep_ns,
+                     ttl_ns,
                  }| {
                     CacheParams {
                         limits: CacheLimits {
                             size: *size,
-                            ttl_ns: *keep_ns,
+                            ttl_ns: *ttl_ns,
                         },
                         miss: miss_penalty.as_ref().map(ServiceDistribution::sampler),
                     }

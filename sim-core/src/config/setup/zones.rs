@@ -34,13 +34,13 @@ pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Opt
     if names.is_empty() {
         return None;
     }
-    let of_nodes = numbers(scenario.node_zones());
+    let node_zones = numbers(scenario.node_zones());
     let mut is_up: Vec<bool> = (0..scenario.nodes.count)
         .map(|node| !joins_later(changes, node))
         .collect();
     let count = |is_up: &[bool]| {
         let mut counts = vec![0; names.len()];
-        for (&zone, _) in of_nodes.iter().zip(is_up).filter(|(_, is_up)| **is_up) {
+        for (&zone, _) in node_zones.iter().zip(is_up).filter(|(_, is_up)| **is_up) {
             counts[usize::from(zone)] += 1;
         }
         counts
@@ -53,21 +53,21 @@ pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Opt
     }
     Some(Zones {
         server_zones: numbers(scenario.server_zones()).into(),
-        node_zones: of_nodes.into(),
+        node_zones: node_zones.into(),
         nodes_up_history: up.into(),
         names: names.into_iter().map(str::to_owned).collect(),
     })
 }
 
-/// Assigns each server of the calling fleet `front` to one of a dependency's `nodes` load
-/// balancers, in round-robin order. A load balancer in the server's own zone is preferred.
+/// Assigns each server of the fleet `caller` to one of a dependency's `nodes` load balancers, in
+/// round-robin order. A load balancer in the server's own zone is preferred.
 pub(crate) fn nodes_of_callers(
     nodes: u32,
     zones: Option<&Zones>,
-    front: &PolicyContext,
+    caller: &PolicyContext,
 ) -> Vec<u32> {
-    let (Some(zones), Some(front_zones)) = (zones, &front.zones) else {
-        return (0..front.servers).map(|server| server % nodes).collect();
+    let (Some(zones), Some(caller_zones)) = (zones, &caller.zones) else {
+        return (0..caller.servers).map(|server| server % nodes).collect();
     };
     let in_zone = |name: &String| {
         let is_in_zone =
@@ -79,7 +79,7 @@ pub(crate) fn nodes_of_callers(
             near
         }
     };
-    let by_zone = front_zones
+    let by_zone = caller_zones
         .names
         .iter()
         .map(|name| in_zone(name).into_iter().cycle());
@@ -89,7 +89,7 @@ pub(crate) fn nodes_of_callers(
             .next()
             .expect("there is a load balancer")
     };
-    front_zones.server_zones.iter().map(next).collect()
+    caller_zones.server_zones.iter().map(next).collect()
 }
 
 /// Partitions the servers by prefill or decode role, by zone or by priority. Returns `None` if load

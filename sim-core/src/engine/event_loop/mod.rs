@@ -95,7 +95,7 @@ impl EventLoop {
             ARRIVALS_PER_SLOT_FAST_PATH
         };
         let slot_ns = (arrivals * 1e9 / scenario.arrivals_per_s()) as Nanos;
-        setup.fleet.ticks = TimeGrid::new(slot_ns.clamp(1, MAX_TICK_NS), setup.ticks.quantum_ns);
+        setup.context.ticks = TimeGrid::new(slot_ns.clamp(1, MAX_TICK_NS), setup.ticks.quantum_ns);
         let min_delay_ns = scenario.engine.tick_ns;
         Self {
             next_ns: 0,

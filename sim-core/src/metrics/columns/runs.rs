@@ -329,8 +329,8 @@ metrics! {
         mean_ms(membership(s, r)?.known_sum_ns, r.membership.changes_known);
     /// Longest time from a node's joining or leaving until all live nodes knew of it.
     "members_known_ms_max" => MembersKnownMsMax: "ms", less = {
-        let known = membership(s, r)?;
-        (known.changes_known > 0).then(|| milliseconds(known.known_max_ns))
+        let stats = membership(s, r)?;
+        (stats.changes_known > 0).then(|| milliseconds(stats.known_max_ns))
     };
     /// Joins and leaves that had not reached all live nodes before the same node's next change or
     /// the end of the run.

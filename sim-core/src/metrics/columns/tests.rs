@@ -157,14 +157,14 @@ fn shares_of_the_window_are_a_mean_over_servers() {
 
 #[test]
 fn members_known_are_a_mean_over_the_nodes_that_are_up() {
-    let known = |_: &mut Scenario, result: &mut RunResult| {
+    let set_members = |_: &mut Scenario, result: &mut RunResult| {
         (result.series[3].nodes_up, result.series[3].members_known) = (4, 14);
     };
     let expected = [
         ("series[3].members_known", 3.5),
         ("series[0].members_known", UNKNOWN),
     ];
-    check(known, &expected);
+    check(set_members, &expected);
 }
 
 #[test]

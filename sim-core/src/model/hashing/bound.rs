@@ -125,11 +125,11 @@ impl LoadBound {
         let total = self.usable_weight;
         match self.overflow {
             Overflow::Next => {
-                let upto = |weight: f64| (weight * slots / total) as u64;
+                let slots_up_to = |weight: f64| (weight * slots / total) as u64;
                 let has_room = |server: u32| {
                     let (index, in_flight) = (server as usize, u64::from(in_flight(server)));
                     let before = self.weight_before[index];
-                    let slots = (upto(before + weights[index]) - upto(before)).max(1);
+                    let slots = (slots_up_to(before + weights[index]) - slots_up_to(before)).max(1);
                     self.usable[index] && in_flight < slots
                 };
                 sequence.find(|&server| has_room(server)).unwrap_or(first)

@@ -85,10 +85,10 @@ impl HashTable for Maglev {
     fn sequence(&self, hash: u64) -> impl Iterator<Item = u32> + '_ {
         let size = self.entries.len() as u64;
         let at = move |hash: u64| self.entries[(hash % size) as usize];
-        let again = (1..MAX_REHASHES).map(move |number| at(mix(hash ^ number)));
+        let rehashed = (1..MAX_REHASHES).map(move |number| at(mix(hash ^ number)));
         std::iter::once(hash)
             .map(at)
-            .chain(again)
+            .chain(rehashed)
             .chain(self.entries.iter().copied())
     }
 }

@@ -175,16 +175,21 @@ impl ServerEstimate {
     }
 
     /// Records the response time of a successful request.
-    pub(crate) fn add_response_time(&mut self, took_ns: f32, at_ns: Nanos, fleet: &FleetEstimate) {
-        (self.last_response_ns, self.responded_at_ns) = (took_ns, at_ns);
+    pub(crate) fn add_response_time(
+        &mut self,
+        latency_ns: f32,
+        at_ns: Nanos,
+        fleet: &FleetEstimate,
+    ) {
+        (self.last_response_ns, self.responded_at_ns) = (latency_ns, at_ns);
         if self.measured_ns == 0.0 {
             self.measured_ns = if fleet.knows_service() {
                 fleet.service_ns
             } else {
-                took_ns
+                latency_ns
             };
         }
-        self.measured_ns += RESPONSE_WEIGHT * (took_ns - self.measured_ns);
+        self.measured_ns += RESPONSE_WEIGHT * (latency_ns - self.measured_ns);
     }
 
     /// Returns by how many service times the last response was late (negative if early), discounted

@@ -266,8 +266,8 @@ impl Policy for Adaptive {
 
     fn on_response(&mut self, server: ServerId, _: &ServerState, response: &AttemptResult) {
         let estimate = &mut self.servers[server.index()];
-        let took_ns = estimate.response_time_ns(response.at_ns, self.round_trip_ns);
-        let is_quick = took_ns <= QUICK_RESPONSE * self.fleet.service_ns;
+        let latency_ns = estimate.response_time_ns(response.at_ns, self.round_trip_ns);
+        let is_quick = latency_ns <= QUICK_RESPONSE * self.fleet.service_ns;
         // An attempt that is abandoned early carries no information, because a hedge may just have
         // been faster. One that is abandoned late is a failure, and the only sign that a server
         // hangs.
@@ -281,7 +281,7 @@ impl Policy for Adaptive {
             return;
         }
         if self.config.response_times {
-            estimate.add_response_time(took_ns, response.at_ns, &self.fleet);
+            estimate.add_response_time(latency_ns, response.at_ns, &self.fleet);
         }
         if is_quick && self.config.reuse_responders {
             if self.responders.len() == RESPONDERS_KEPT {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::messages::Heartbeat;
-use crate::policy::tests::{candidates, fleet};
+use crate::policy::tests::{candidates, policy_context};
 use crate::policy::view::View;
 use crate::policy::view::blocklist::BlockReasons;
 use crate::util::rng::{Purpose, stream};
@@ -24,13 +24,13 @@ impl Node {
     /// Creates a node that has compared all servers after each reported `load` and a latency of 10
     /// ms.
     fn new(config: AdaptiveConfig, load: u16) -> Self {
-        let fleet = fleet(SERVERS, SLOTS);
+        let context = policy_context(SERVERS, SLOTS);
         let policy = Adaptive {
             quantum_ns: MILLISECOND,
             round_trip_ns: 0.0,
-            ..Adaptive::new(config, &fleet)
+            ..Adaptive::new(config, &context)
         };
-        let (view, stream) = (View::new(&fleet, true), stream(1, 0, Purpose::Policy, 0));
+        let (view, stream) = (View::new(&context, true), stream(1, 0, Purpose::Policy, 0));
         let mut node = Self {
             policy,
             view,
@@ -126,9 +126,9 @@ impl Node {
         self.policy.on_response(ServerId(server), &state, &response);
     }
 
-    fn request(&mut self, server: u32, took_ns: Nanos, status: Status) {
+    fn request(&mut self, server: u32, latency_ns: Nanos, status: Status) {
         self.send(server);
-        self.now_ns += took_ns;
+        self.now_ns += latency_ns;
         self.respond(server, Some(status));
     }
 }

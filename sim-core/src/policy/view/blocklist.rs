@@ -111,11 +111,13 @@ impl View {
     /// Returns when the server's newest heartbeat was sent, in quanta by its clock, or 0 before the
     /// first. Unlike [`ServerState::sent_quantum`], this is also valid for a blocked server.
     pub(crate) fn sent_quantum(&self, server: ServerId) -> u32 {
-        let BlockEntry {
-            sent_quantum: stamp,
-            ..
-        } = self.block_entry(server, self.states[server].sent_quantum);
-        if self.versions[server] == 0 { 0 } else { stamp }
+        let BlockEntry { sent_quantum, .. } =
+            self.block_entry(server, self.states[server].sent_quantum);
+        if self.versions[server] == 0 {
+            0
+        } else {
+            sent_quantum
+        }
     }
 
     /// Returns the true send time and the reasons of a server whose state has this `sent_quantum`.
@@ -238,21 +240,21 @@ impl View {
     }
 
     /// Stores a server's reasons, and blocks or unblocks it accordingly.
-    fn set_reasons(&mut self, server: ServerId, stamp: u32, reasons: BlockReasons) {
+    fn set_reasons(&mut self, server: ServerId, sent_quantum: u32, reasons: BlockReasons) {
         if reasons.is_empty() || reasons == BlockReasons::UNKNOWN {
             self.blocklist.table.remove(&server.0);
         } else {
             self.blocklist.table.insert(
                 server.0,
                 BlockEntry {
-                    sent_quantum: stamp,
+                    sent_quantum,
                     reasons,
                 },
             );
         }
         self.changes += 1;
         let in_effect = !reasons.without(self.blocklist.waived).is_empty();
-        self.states[server].sent_quantum = if in_effect { BLOCKED } else { stamp };
+        self.states[server].sent_quantum = if in_effect { BLOCKED } else { sent_quantum };
         if !in_effect
             && let Some(recent) = self.recently_seen.get_mut()
             && let Err(index) = recent.binary_search(&server.0)
@@ -274,13 +276,13 @@ mod tests {
         /// The reference model stores the version, send time and reasons of every server directly.
         #[test]
         fn blocking_agrees_with_a_reference_model(
-            known in 0..=SERVERS,
+            known_count in 0..=SERVERS,
             actions in proptest::collection::vec((0..12, 0..SERVERS, 1_u32..30), 1..60),
         ) {
             let id = |server| ServerId(server as u32);
             let mut view = tests::view(SERVERS as u32, 1);
-            (known..SERVERS).for_each(|server| view.forget(id(server)));
-            let start = |server| if server < known { BlockReasons::NONE } else { BlockReasons::UNKNOWN };
+            (known_count..SERVERS).for_each(|server| view.forget(id(server)));
+            let start = |server| if server < known_count { BlockReasons::NONE } else { BlockReasons::UNKNOWN };
             let mut model: Vec<_> = (0..SERVERS).map(|server| (0, 0, start(server))).collect();
             let mut waived = BlockReasons::NONE;
             let is_usable = |model: &[(u32, u32, BlockReasons)], waived| -> Vec<bool> {
@@ -326,11 +328,11 @@ mod tests {
                     let expected = (0..SERVERS).filter(|&s| usable[s] && !before[s]).map(id);
                     prop_assert_eq!(unblocked, expected.collect::<Vec<_>>(), "{} {}", action, s);
                 }
-                for (server, &(version, stamp, reasons)) in model.iter().enumerate() {
-                    let expected = if usable[server] { stamp.max(KNOWN_AT_START) } else { BLOCKED };
+                for (server, &(version, sent_quantum, reasons)) in model.iter().enumerate() {
+                    let expected = if usable[server] { sent_quantum.max(KNOWN_AT_START) } else { BLOCKED };
                     let actual = view.states[id(server)].sent_quantum;
                     prop_assert_eq!(actual, expected, "{} {}", action, server);
-                    prop_assert_eq!(view.sent_quantum(id(server)), stamp, "{} {}", action, server);
+                    prop_assert_eq!(view.sent_quantum(id(server)), sent_quantum, "{} {}", action, server);
                     prop_assert_eq!(view.versions[id(server)], version);
                     prop_assert_eq!(view.reasons(id(server)), reasons, "{} {}", action, server);
                 }

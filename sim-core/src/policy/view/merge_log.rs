@@ -74,13 +74,13 @@ impl View {
     /// Returns what the view currently knows about `server`, in the form of a log record.
     pub(crate) fn current_record(&self, server: ServerId) -> MergeRecord {
         let BlockEntry {
-            sent_quantum: stamp,
+            sent_quantum,
             reasons,
         } = self.block_entry(server, self.states[server].sent_quantum);
         MergeRecord {
             server,
             reasons,
-            sent_quantum: stamp,
+            sent_quantum,
             version: self.versions[server],
         }
     }
@@ -126,7 +126,7 @@ impl View {
     ) -> bool {
         let server = ServerId(heartbeat.server);
         let BlockEntry {
-            sent_quantum: stamp,
+            sent_quantum,
             reasons,
         } = self.block_entry(server, before.sent_quantum);
         let mut heartbeat = *heartbeat;
@@ -141,7 +141,7 @@ impl View {
         self.merge_log.records.push(MergeRecord {
             server,
             reasons,
-            sent_quantum: stamp,
+            sent_quantum,
             version,
         });
         let mut state = ServerState::new(&heartbeat, before.local_in_flight, self.corrects_load);

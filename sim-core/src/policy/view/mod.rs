@@ -172,13 +172,16 @@ impl View {
     /// idle, unless the scenario's `discovery` settings require a heartbeat first.
     pub fn new(context: &PolicyContext, corrects_load: bool) -> Self {
         let mut view = Self::empty(context, corrects_load);
-        let known = if context.knows_initial_servers {
+        let known_count = if context.knows_initial_servers {
             context.initial_servers
         } else {
             0
         };
-        view.blocklist.unknown -= known;
-        for (server, &capacity) in (0..known).map(ServerId).zip(&*context.assumed_capacities) {
+        view.blocklist.unknown -= known_count;
+        for (server, &capacity) in (0..known_count)
+            .map(ServerId)
+            .zip(&*context.assumed_capacities)
+        {
             let sent_quantum = KNOWN_AT_START;
             view.states[server] = ServerState {
                 sent_quantum,

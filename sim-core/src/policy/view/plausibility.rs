@@ -124,10 +124,10 @@ impl PlausibilityChecker {
             .then_some((f64::from(record.measured_ns) * decay) as f32)
     }
 
-    /// Records a response that arrived at `at_ns`, `took_ns` after its request was sent.
-    pub(crate) fn record_response(&mut self, server: u32, at_ns: Nanos, took_ns: Nanos) {
+    /// Records a response that arrived at `at_ns`, `latency_ns` after its request was sent.
+    pub(crate) fn record_response(&mut self, server: u32, at_ns: Nanos, latency_ns: Nanos) {
         let record = &mut self.servers[server as usize];
-        let at_server_ns = (took_ns as f32 - self.context.round_trip_ns as f32).max(1.0);
+        let at_server_ns = (latency_ns as f32 - self.context.round_trip_ns as f32).max(1.0);
         record.measured_ns = if record.responses == 0 {
             at_server_ns
         } else {
@@ -221,12 +221,12 @@ fn content_hash(heartbeat: &Heartbeat) -> u32 {
         load,
         active,
         capacity,
-        lifecycle: stage,
+        lifecycle,
         latency_ns,
         sent_quantum,
         ..
     } = *heartbeat;
     let counts = u64::from(load) | u64::from(active) << 16 | u64::from(capacity) << 32;
     let rest = u64::from(latency_ns.to_bits()) | u64::from(sent_quantum) << 32;
-    (mix(mix(counts | (stage as u64) << 48) ^ rest) >> 32) as u32
+    (mix(mix(counts | (lifecycle as u64) << 48) ^ rest) >> 32) as u32
 }

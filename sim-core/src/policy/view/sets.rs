@@ -230,7 +230,7 @@ impl ZoneRule {
     fn weights(&self, state: &ZoneState<'_>) -> Option<Vec<f64>> {
         let ZoneState {
             servers,
-            local_zone: home,
+            local_zone,
             ..
         } = *state;
         let all = servers
@@ -239,20 +239,20 @@ impl ZoneRule {
                 healthy: all.healthy + zone.healthy,
                 total: all.total + zone.total,
             });
-        let local = servers[home];
+        let local = servers[local_zone];
         let others = SetHealth {
             healthy: all.healthy - local.healthy,
             total: all.total - local.total,
         };
         // The last load balancer of a zone no longer counts as running while it drains. Unless the
         // zone still has servers, the rules below have no plan for it.
-        let is_planned = local.healthy > 0 || state.nodes[home] > 0;
+        let is_planned = local.healthy > 0 || state.nodes[local_zone] > 0;
         // The `outside` weight is divided among the other zones by their healthy servers.
         let split_weights = |inside: f64, outside: f64| {
             let each = outside / f64::from(others.healthy.max(1));
             let weight = |zone: &SetHealth| f64::from(zone.healthy) * each;
             let mut weights: Vec<f64> = servers.iter().map(weight).collect();
-            weights[home] = inside;
+            weights[local_zone] = inside;
             weights
         };
         match self {
@@ -277,7 +277,9 @@ impl ZoneRule {
                 state.remote_servers.min(others.healthy).into(),
             )),
             Self::Shares(shares) => {
-                let (_, to) = shares.iter().find(|(from, _)| *from == state.names[home])?;
+                let (_, to) = shares
+                    .iter()
+                    .find(|(from, _)| *from == state.names[local_zone])?;
                 let zones = state.names.iter().zip(servers);
                 Some(
                     zones
@@ -452,15 +454,15 @@ mod tests {
         type Row = (String, [u32; 3], [u32; 3], [u32; 3], usize, [u32; 3]);
         let names = ["a", "b", "c"].map(str::to_owned);
         let rows: Vec<Row> = toml("zones");
-        for (rule, nodes, healthy, all, home, expected) in rows {
+        for (rule, nodes, healthy, all, local_zone, expected) in rows {
             let rule = ZoneRule::named(&rule).expect("a rule");
-            let (servers, nodes_all) = (&zones(healthy, all)[..], 3);
+            let (servers, total_nodes) = (&zones(healthy, all)[..], 3);
             let state = ZoneState {
                 names: &names,
                 servers,
                 nodes: &nodes,
-                total_nodes: nodes_all,
-                local_zone: home,
+                total_nodes,
+                local_zone,
                 remote_servers: 4,
             };
             let percents = rule
@@ -470,7 +472,7 @@ mod tests {
             assert_eq!(
                 percents.collect::<Vec<_>>(),
                 expected,
-                "{rule:?} {nodes:?} {healthy:?} {home}"
+                "{rule:?} {nodes:?} {healthy:?} {local_zone}"
             );
         }
     }

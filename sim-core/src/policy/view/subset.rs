@@ -74,12 +74,12 @@ impl ServerSubset {
         let position = match self.slice {
             None => uniform_below(stream, members as u32) as usize,
             Some(RingSlice {
-                segment: piece,
-                offset: from,
+                segment,
+                offset,
                 length,
             }) => {
                 let point = (u128::from(stream.next_u64()) * u128::from(length)) >> 64;
-                ((from + point as u64) / piece) as usize % members
+                ((offset + point as u64) / segment) as usize % members
             }
         };
         self.members[position]
