@@ -44,14 +44,7 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
                  initialDelaySeconds scaleUp.pods scaleUp.every stabilizationWindowSeconds scaleDown maxReplicas minReplicas \
                  proxy-read-timeout limit-rpm";
     assert_contains(&messages, &words.split(' ').collect::<Vec<_>>());
-    assert_contains(
-        &messages,
-        &[
-            "NGINX: Deployment web has 8 servers",
-            "target = \"60%\"",
-            "simulated: `container:sql-proxy` (line 82)\n",
-        ],
-    );
+    insta::assert_snapshot!("autoscaler_import", messages);
     sandbox.write("a.toml", &scenario);
     let drill = run_drill(&sandbox);
     let recommendations = drill["recommendations"].to_string();

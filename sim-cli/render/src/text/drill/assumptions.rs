@@ -5,7 +5,7 @@ use lbsim_analysis::drill::{
 };
 
 use super::Detail;
-use super::format::{list_ids, test_ids};
+use super::format::{capitalize, list_ids, test_ids};
 use crate::format::facts::Facts;
 use crate::format::number::{format_rounded_duration, pluralize, rate};
 
@@ -108,11 +108,17 @@ pub fn load_warning<'a>(assumptions: impl IntoIterator<Item = &'a Assumption>) -
     let mut lines = Vec::new();
     for assumption in assumptions {
         if let Assumption::Load { hint, .. } = assumption {
-            lines.extend([describe(assumption).statement, format!("  {hint}")]);
+            lines.extend([
+                describe(assumption).statement,
+                capitalize(hint.trim_end_matches('.')) + if hint.ends_with('?') { "" } else { "." },
+            ]);
         }
     }
     if !lines.is_empty() {
-        lines.push("All results depend on this. Pass real values with --set KEY=VALUE.".to_owned());
+        lines.push(
+            "All results depend on this. If you know the real value, use --set KEY=VALUE."
+                .to_owned(),
+        );
     }
     Facts::new().rows("Warning", lines)
 }
@@ -147,7 +153,7 @@ pub(super) fn list(report: &DrillReport, detail: Detail) -> Facts {
 /// Says which tests would fail and which would pass with the `alternative` to an assumption.
 fn describe_flips(report: &DrillReport, alternative: &str, flipped: &[TestId]) -> String {
     if flipped.is_empty() {
-        return format!("With {alternative}, the same tests pass.");
+        return format!("With {alternative}, the outcome is the same.");
     }
     let (would_pass, would_fail): (Vec<TestId>, Vec<TestId>) =
         flipped.iter().partition(|id| report.tests[**id].fails());

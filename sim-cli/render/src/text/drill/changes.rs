@@ -59,7 +59,9 @@ pub fn effects(report: &DrillReport, index: usize) -> Facts {
         }
         _ => list_ids(unfixed.iter().map(|result| &*result.test.id)),
     };
-    let improvements = differences(&recommendation.improved, Direction::Better);
+    let improvements = differences(&recommendation.improved, Direction::Better)
+        .into_iter()
+        .map(|text| text + ", but the test still fails");
     Facts::new()
         .row("Fixes", fixed_count(report, recommendation))
         .rows("Improves", improvements)

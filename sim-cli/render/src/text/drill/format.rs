@@ -79,7 +79,7 @@ pub fn slo_with_source(slo: &Slo) -> String {
     let bounds = slo_bounds(slo);
     let latency = match slo.source {
         SloSource::Configured => return bounds,
-        SloSource::FirstTokenGoal => "uses the scenario's latency goal",
+        SloSource::FirstTokenGoal => "uses your latency goal",
         SloSource::Baseline => "allows twice the normal p99",
     };
     format!("{bounds}\nThis default {latency}. Set your own SLO under [slo] in the scenario.")

@@ -82,7 +82,7 @@ impl DrillText<'_> {
         let is_brief = self.detail == Detail::Brief;
         if report.best().is_none() {
             let hazards = report.hazards.iter().copied().map(changes::hazard);
-            return Facts::new().rows("Not tried", hazards.filter(|_| is_brief));
+            return Facts::new().rows("Note", hazards.filter(|_| is_brief));
         }
         let partial = self.is_partial.then_some(
             "The change was simulated only in the selected tests. Run the drill without --test \
@@ -208,14 +208,10 @@ fn describe_failing_required<'a>(ids: impl Iterator<Item = &'a str>) -> String {
     if ids.is_empty() {
         return String::new();
     }
-    format!(
-        "{}: {} in drill.required: {}",
-        style::fail("FAIL"),
-        count_tests(
-            ids.len(),
-            "violates the SLO and is",
-            "violate the SLO and are"
-        ),
-        list_ids(ids)
-    )
+    let failing = count_tests(
+        ids.len(),
+        "from `drill.required` fails",
+        "from `drill.required` fail",
+    );
+    format!("{}: {failing}: {}", style::fail("FAIL"), list_ids(ids))
 }

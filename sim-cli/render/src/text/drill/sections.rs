@@ -59,15 +59,18 @@ pub(super) fn failure_causes(report: &DrillReport) -> Option<Section> {
 
 /// Lists for how long each test violates the SLO, counted from the start of its fault.
 pub(super) fn violation_times(report: &DrillReport) -> Option<Section> {
+    // The time series do not show every violation, such as a late first token.
+    let describe = |measurement: &Measurement| match measurement.violation_ns {
+        0 if measurement.fails() => "unknown".to_owned(),
+        violation_ns => whole_seconds(violation_ns),
+    };
     let mut facts = Facts::new();
     for (_, result) in report.worst_first() {
-        let current_ns = result.current.violation_ns;
-        let changed_ns = result
-            .with_best_change()
-            .map(|changed| changed.violation_ns);
-        if current_ns.max(changed_ns.unwrap_or(0)) > 0 {
-            let changed = changed_ns.map(|ns| format!(" ({} with the change)", whole_seconds(ns)));
-            let times = whole_seconds(current_ns) + &changed.unwrap_or_default();
+        let changed = result.with_best_change();
+        if result.current.violation_ns > 0 || changed.is_some_and(|run| run.violation_ns > 0) {
+            let changed =
+                changed.map(|changed| format!(" ({} with the change)", describe(changed)));
+            let times = describe(&result.current) + &changed.unwrap_or_default();
             facts.push(&result.test.id, times);
         }
     }
@@ -115,7 +118,7 @@ pub(super) fn other_changes(report: &DrillReport) -> Option<Section> {
     let rejected = report.rejected_changes().map(|change| &change.name);
     let facts = Facts::new()
         .rows("Rejected", rejected)
-        .rows("Not tried", report.hazards.iter().copied().map(hazard));
+        .rows("Unsafe", report.hazards.iter().copied().map(hazard));
     Section::new("Changes that are not recommended", facts)
 }
 

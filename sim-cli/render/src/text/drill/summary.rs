@@ -276,7 +276,7 @@ fn min_servers_clause(min_servers: &MinServers) -> String {
     let count = required.count;
     if count == current {
         return format!(
-            "keep all {current} servers. Fewer would leave too little margin for failures and growth"
+            "do not go below {current} servers. Fewer would leave too little margin for failures and growth"
         );
     }
     if count > current {

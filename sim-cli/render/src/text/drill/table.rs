@@ -185,7 +185,7 @@ pub fn legend(slo: &Slo, results: &[&Measurement]) -> Vec<&'static str> {
     let sentences = [
         (
             any(&is_first_token_latency),
-            "P99 is the p99 of the time to first token.",
+            "The p99 is that of the time to first token (TTFT).",
         ),
         (
             any(&|result| result.status == SloStatus::TransientViolation),
