@@ -25,7 +25,7 @@ use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::number;
 use lbsim_render::html::{self, DrillPage};
-use lbsim_render::json::drill::{DrillErrorJson, DrillJson, NamespaceJson, RegressionJson};
+use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
 use lbsim_render::json::versioned_line;
 use lbsim_render::text::drill::cli::{
     DeploymentReport, NamespaceText, SkippedDeployment, VerifyHint,
@@ -139,12 +139,7 @@ struct Outcome {
 
 /// Runs `lbsim drill`. Exits with 1 if a required test fails, or if `--against` finds a regression.
 pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
-    let outcome = run(args).inspect_err(|error| {
-        if args.json {
-            // The error is reported on standard error even if this write fails.
-            let _ = terminal::write(&versioned_line(&DrillErrorJson::new(error)));
-        }
-    })?;
+    let outcome = run(args)?;
     terminal::write(&outcome.output).map_err(|error| CliError::new(EXIT_TEMPORARY, &error))?;
     Ok(test_exit_code(!outcome.has_failed))
 }

@@ -100,8 +100,11 @@ fn only_the_selected_tests_and_the_baseline_run() {
     assert_eq!((code, &drill["failed_required"]), (1, &json!(["two-5xx"])));
 
     let (code, error) = run_json(&sandbox, "drill shop.toml --test server-5x");
-    assert_eq!((code, &error["exit_code"]), (2, &json!(2)));
-    assert_snapshot!("unknown_test", error["error"].as_str().expect("a message"));
+    assert_eq!(code, 2);
+    assert_snapshot!(
+        "unknown_test",
+        error["errors"][0]["text"].as_str().expect("a message")
+    );
 }
 
 /// The comparison fails if a test newly violates the SLO, however slightly, or if a required test

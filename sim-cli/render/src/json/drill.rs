@@ -15,7 +15,6 @@ use serde::Serialize;
 use sim_core::metrics::MetricId;
 use sim_core::util::time::seconds;
 
-use crate::error::CliError;
 use crate::format::style::plain;
 use crate::text::drill::cli::NamespaceText;
 use crate::text::drill::format::{is_first_token_latency, test_ids};
@@ -140,26 +139,6 @@ impl<'a> NamespaceJson<'a> {
         Self {
             deployments: deployments.collect(),
             skipped: skipped.collect(),
-        }
-    }
-}
-
-/// The output of `lbsim drill --json` if the drill cannot run. The message also goes to standard
-/// error.
-#[derive(JsonSchema, Serialize)]
-pub struct DrillErrorJson {
-    /// The error message, which may have several lines.
-    error: String,
-    /// The exit code of the command.
-    exit_code: u8,
-}
-
-impl DrillErrorJson {
-    /// Converts the error that ended a drill.
-    pub fn new(error: &CliError) -> Self {
-        Self {
-            error: plain(&error.to_string()),
-            exit_code: error.code,
         }
     }
 }
