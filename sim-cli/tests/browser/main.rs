@@ -597,7 +597,7 @@ fn reports_draw_their_charts() {
         "servers.0.count",
         "heartbeat.interval",
     ];
-    let caption = ["utilization [share] over servers.0.count"];
+    let caption = ["utilization (share) by servers.0.count"];
     open(
         "sweep sweep.toml --out out",
         lines,

@@ -201,7 +201,7 @@ class AnimationData {
     const end = JSON.parse((await reader.line()) || '{"error": "the stream ended early"}');
     if (end.error) throw new Error(end.error);
     this.results = this.sides.map(
-      ({ name }, index) => end.sides[index] ?? end.sides[0].fleets[name],
+      ({ name }, index) => end.sides[index] ?? end.sides[0].dependencies[name],
     );
   }
 
