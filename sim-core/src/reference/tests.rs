@@ -154,7 +154,7 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         let (backlog, speed) = (pick(&["0", "2", "'unbounded'"]), pick(&["1", "0.5"]));
         format!(
             "{{ name = '{name}', count = {count}, concurrency = {capacity}, backlog = {backlog}, \
-             speed = {speed}, weight = {speed}, service.{} }}",
+             speed = {speed}, weight = {speed}, service_time.{} }}",
             pick(SERVICES)
         )
     };
