@@ -465,7 +465,7 @@ pub(crate) struct Rate {
 pub(crate) const REQUEST_RATE: Rate = Rate {
     counts: "requests",
     unit: "requests/time or %",
-    range_text: "above 0, to 1e9/s a node",
+    range_text: "above 0, to 1e9/s per node",
     range: above(0.0),
     accepts_percent: true,
 };

@@ -18,11 +18,11 @@ columns! {
     group: "id" = group(s, i)?.0;
     /// Number of the server's zone, from 0 in file order; unknown without zones.
     zone: "id" = s.zone_of_server(i as u32);
-    /// Number of the server's service slots.
+    /// Number of requests that the server can serve concurrently.
     concurrency: "requests" = group(s, i)?.1.concurrency;
     /// Speed of the server.
     speed: "ratio" = group(s, i)?.1.speed;
-    /// Busy slot-time divided by the slot-time that the server offered in the window.
+    /// Busy worker time divided by the server's available worker time in the window.
     utilization: "share" = utilization(server);
     /// Share of the window in which an antagonist slowed the server.
     slowed_share: "share" = ratio(server.slowed_ns, window_ns(s));

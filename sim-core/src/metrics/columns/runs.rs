@@ -82,7 +82,7 @@ metrics! {
     /// Tokens in `ok` responses, divided by the length of the measurement window.
     "output_tokens_per_s" => OutputTokensPerS: "tokens/s", more =
         s.workload.tokens.map(|_| r.output_tokens as f64 / seconds(window_ns(s)));
-    /// Mean wait for a free slot: `balancer_wait_ms_mean` plus the mean wait at the server. The
+    /// Mean time spent in queues: `balancer_wait_ms_mean` plus the mean wait at the server. The
     /// latter covers the attempts that arrived there in the window and were served before the end
     /// of the run.
     "wait_ms_mean" => WaitMsMean: "ms", less = {
@@ -98,11 +98,11 @@ metrics! {
     /// Check of Little's law: the sampled number of requests at the servers, divided by the product
     /// of the attempt rate and the mean time at the server. It is near 1 in a steady state.
     "little_ratio" => LittleRatio: "ratio" = little_ratio(s, r);
-    /// Arrivals times the mean service time, divided by the slot-time that the servers offered in
+    /// Arrivals times the mean service time, divided by the worker time that was available in
     /// the window. At 1 or more, the servers cannot keep up.
     "offered_load" => OfferedLoad: "ratio" = offered_load(r);
-    /// Busy slot-time divided by the slot-time that the servers offered in the window. A server
-    /// offers its slots while it is up and accepts requests.
+    /// Busy worker time divided by the available worker time in the window. A server has
+    /// `concurrency` workers, which are available while it is up and accepts requests.
     "utilization" => Utilization: "share" =
         ratio(servers(r, |server| server.busy_ns), servers(r, |server| server.slot_ns));
     /// Mean number of servers that accepted requests, sampled in the window.
@@ -130,7 +130,7 @@ metrics! {
     "load_max_over_mean" => LoadMaxOverMean: "ratio", less =
         ratio(r.spread.max_over_mean_sum_ppm as f64 / 1e6, r.spread.loaded);
     /// Share of the window's samples in which requests waited at one server while another had a
-    /// free slot.
+    /// free worker.
     "queue_beside_idle_share" => QueueBesideIdleShare: "share", less = ratio(r.spread.queued_while_idle, r.spread.samples);
     /// Share of all picks that went to the most picked server of a heartbeat interval, averaged
     /// over the intervals.
@@ -231,7 +231,7 @@ metrics! {
     };
     /// Attempts of the whole run that found their server down.
     "dispatched_dead_total" => DispatchedDeadTotal: "attempts", less = servers(r, |server| server.arrived_dead);
-    /// Attempts of the whole run that found slots and backlog full.
+    /// Attempts of the whole run that found all workers busy and the backlog full.
     "dispatched_full_total" => DispatchedFullTotal: "attempts", less = servers(r, |server| server.full);
     /// Attempts of the whole run for which their server returned an error.
     "dispatched_failed_total" => DispatchedFailedTotal: "attempts", less = servers(r, |server| server.failed);
@@ -297,14 +297,14 @@ metrics! {
     /// Times that a node entered panic mode and ignored server health, because too few servers were
     /// left.
     "panics_total" => PanicsTotal: "panics" = nodes(r, |node| node.detection.panics);
-    /// Reports that were rejected because they stated no service slots. Flawed reports are counted
+    /// Reports that were rejected because they stated a concurrency of 0. Flawed reports are counted
     /// only if `[trust]` is set.
     "reports_zero_concurrency_total" => ReportsZeroConcurrencyTotal: "reports" = nodes(r, |node| node.detection.flaws[0]);
     /// Reports with an impossible latency. The node keeps the previous latency.
     "reports_bad_latency_total" => ReportsBadLatencyTotal: "reports" = nodes(r, |node| node.detection.flaws[1]);
-    /// Reports with more requests in service than slots.
+    /// Reports with more requests in service than the server's concurrency.
     "reports_too_active_total" => ReportsTooActiveTotal: "reports" = nodes(r, |node| node.detection.flaws[2]);
-    /// Reports with more load than slots and backlog together. The node clamps the load.
+    /// Reports with more load than concurrency and backlog together. The node clamps the load.
     "reports_too_loaded_total" => ReportsTooLoadedTotal: "reports" = nodes(r, |node| node.detection.flaws[3]);
     /// Reports older than the one that the node held.
     "reports_late_total" => ReportsLateTotal: "reports" = nodes(r, |node| node.detection.flaws[4]);

@@ -31,7 +31,7 @@ pub const RUN_KEYS: [KeyColumn; 10] = [
     ),
     key(
         "verdict",
-        "`stable`; `failing` (more than 1 request in 1000 failed); `refusing` (requests are refused or rejected though slots \
+        "`stable`; `failing` (more than 1 request in 1000 failed); `refusing` (requests are refused or rejected though workers \
          are free); or no steady state: `backlogged` (work piles up), `overloaded`. From all replications together.",
     ),
     key(
