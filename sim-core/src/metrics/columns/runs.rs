@@ -297,7 +297,7 @@ metrics! {
     /// Times that a node entered panic mode and ignored server health, because too few servers were
     /// left.
     "panics_total" => PanicsTotal: "panics" = nodes(r, |node| node.detection.panics);
-    /// Reports that were rejected because they stated a concurrency of 0. Flawed reports are counted
+    /// Reports that were rejected for stating a concurrency of 0. Flawed reports are counted
     /// only if `[trust]` is set.
     "reports_zero_concurrency_total" => ReportsZeroConcurrencyTotal: "reports" = nodes(r, |node| node.detection.flaws[0]);
     /// Reports with an impossible latency. The node keeps the previous latency.
