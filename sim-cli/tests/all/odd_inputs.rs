@@ -213,5 +213,5 @@ fn untrusted_files_cannot_inject_escape_codes_or_swap_the_policy() {
         output.contains("]0;a") && !output.contains(['\u{1b}', '\u{7}']),
         "{output}"
     );
-    sandbox.assert_rejects("drill set.toml", "changes the policy");
+    sandbox.assert_rejects("drill set.toml", "drill.tests.0.set: ");
 }

@@ -499,7 +499,7 @@ mod tests {
     ];
     /// Arguments to try: a short time, a full percentage, a prime, a large number and a failure
     /// test.
-    const VALUES: [&str; 5] = ["1", "100", "101", "5000", "[{ name = 'a' }]"];
+    const VALUES: [&str; 5] = ["1", "100", "101", "5000", "[{ id = 'a' }]"];
     /// Policies to try, because some parameters are valid for only one.
     const POLICIES: [&str; 7] = [
         "",

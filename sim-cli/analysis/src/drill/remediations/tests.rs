@@ -391,11 +391,7 @@ fn connection_limits_and_handshakes_add_a_change_and_a_test() {
     };
     for (policy, ending, expected) in [
         ("istio", " }]\nmax_connections = 50", "maxConnections"),
-        (
-            "kubernetes",
-            ", handshake = '9ms' }]",
-            "all clients connect again",
-        ),
+        ("kubernetes", ", handshake = '9ms' }]", "reconnect-storm"),
     ] {
         assert!(names(policy, ending).contains(expected), "{expected}");
         assert!(!names(policy, " }]").contains(expected), "{expected}");
