@@ -103,7 +103,7 @@ impl ScenarioInput {
     /// Formats errors in the scenario as a failure that quotes the affected lines.
     pub fn error(&self, errors: &[ConfigError]) -> CliError {
         let file = (&*self.file, &*self.text);
-        errors::to_cli_error(file, file, errors)
+        CliError::invalid_scenario(file, file, errors)
     }
 
     /// Records an animation of `scenario`, which was parsed from this file, and compresses it with

@@ -30,7 +30,7 @@ pub fn store_error(error: StoreError) -> CliError {
 /// Plans a sweep file, and formats its errors for the terminal.
 pub fn plan_sweep(file: &Path, text: &str, overrides: &Overrides) -> Result<Plan, CliError> {
     parse_sweep(file, text, overrides).map_err(|invalid| {
-        errors::to_cli_error(
+        CliError::invalid_scenario(
             (&invalid.base_path, &invalid.base),
             (file, text),
             &invalid.errors,

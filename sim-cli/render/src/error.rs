@@ -10,6 +10,8 @@ use lbsim_analysis::drill::DrillError;
 use serde_json::Value;
 use sim_core::config::ConfigError;
 
+use crate::format::errors::{Source, render_all};
+
 use crate::format::{style, wrap, wrap_after};
 use crate::json;
 
@@ -61,6 +63,16 @@ pub struct CliError {
 }
 
 impl CliError {
+    /// Creates the error for an invalid `sweep` file and its `base` scenario. For a single
+    /// scenario, pass the same file twice.
+    pub fn invalid_scenario(base: Source, sweep: Source, errors: &[ConfigError]) -> Self {
+        Self {
+            code: EXIT_BAD_INPUT,
+            text: render_all(base, sweep, errors),
+            json: crate::json::errors::document(base, sweep, errors),
+        }
+    }
+
     /// Creates an error with the message `error: {error}`, wrapped to the width of a terminal.
     ///
     /// Further lines of `error` keep their indentation. By convention they start with `  note: ` or

@@ -4,7 +4,8 @@
 //! - [`text`] writes for the terminal, [`json`] writes the documents of `--json`, and [`html`]
 //!   writes the reports of `--html`.
 //! - [`mod@format`] has the number formats and tables that they share.
-//! - [`reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.
+//! - [`records`] has the results of `lbsim verify` and `lbsim selftest`.
+//! - [`mod@reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.
 //! - [`wizard`] has the questions of `lbsim new`, and generates scenario files from the answers.
 //!
 //! Nothing here prints or needs a terminal, so the crate also runs in a browser.
@@ -19,6 +20,7 @@ pub mod error;
 pub mod format;
 pub mod html;
 pub mod json;
+pub mod records;
 pub mod reference;
 pub mod text;
 pub mod wizard;

@@ -19,7 +19,7 @@ use lbsim_analysis::drill::{
 use lbsim_analysis::scenario::{Overrides, display_name, parse_override};
 use lbsim_import::proxy::{self, select_upstream};
 use lbsim_render::error::CliError;
-use lbsim_render::json::verify::{
+use lbsim_render::records::verify::{
     Comparison, ConfigCopy, FleetSize, Metrics, ScaledDown, SkippedTest, Spread, Tolerance,
     Verification, VerifiedTest,
 };

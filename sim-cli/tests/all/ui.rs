@@ -567,7 +567,7 @@ fn a_half_closed_connection_gets_its_response() {
     let mut text = String::new();
     stream.read_to_string(&mut text).expect("a response");
     assert!(
-        text.contains("HTTP/1.1 200 OK") && text.contains("\"policies\""),
+        text.contains("HTTP/1.1 200 OK") && text.contains("\"rows\""),
         "{text}"
     );
 }

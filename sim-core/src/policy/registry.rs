@@ -193,7 +193,7 @@ registry! {
     lowest_latency::LowestLatencyConfig as LowestLatency, "The available server below its capacity with the lowest reported mean latency.";
     random::RandomConfig as Random, "A uniformly random eligible server.";
     round_robin::RoundRobinConfig as RoundRobin, "Each eligible server in turn.";
-    two_choices::TwoChoicesConfig as TwoChoices, "The least loaded of a few servers drawn at random.";
+    two_choices::TwoChoicesConfig as TwoChoices, "The less loaded of two random servers (or of more, if configured).";
     weighted_random::WeightedRandomConfig as WeightedRandom, "An eligible server drawn in proportion to its weight.";
     smooth_weighted_round_robin::SmoothWeightedRoundRobinConfig as SmoothWeightedRoundRobin, ["NGINX's default"] "evenly interleaved weighted round robin; failures lower a weight.";
     edf_weighted_round_robin::EdfWeightedRoundRobinConfig as EdfWeightedRoundRobin, ["Envoy's round robin"] "weighted round robin, scheduled by earliest deadline first.";

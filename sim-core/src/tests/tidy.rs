@@ -23,7 +23,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     ),
     (
         "sim-cli/render/src/",
-        &[&["format"], &["wizard"], &["text"], &["json"], &["html"]],
+        &[&["format", "records"], &["wizard"], &["text"], &["reference"], &["json"], &["html"]],
     ),
     ("sim-cli/src/", &[&["terminal"], &["server"], &["commands"]]),
 ];

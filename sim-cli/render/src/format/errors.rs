@@ -9,7 +9,6 @@ use sim_core::config::{ConfigError, Origin};
 
 use super::wrap::break_line;
 use super::{MAX_WIDTH, number};
-use crate::error::{CliError, EXIT_BAD_INPUT};
 
 /// What precedes a note or a help text, in a file with up to 9,999 lines.
 const NOTE_PREFIX: &str = "     = note: ";
@@ -17,19 +16,15 @@ const NOTE_PREFIX: &str = "     = note: ";
 /// The path of a file as the user would write it, and its content.
 pub type Source<'a> = (&'a Path, &'a str);
 
-/// Formats the errors in a `sweep` file and its `base` scenario. For a single scenario, pass the
-/// same file twice.
-pub fn to_cli_error(base: Source, sweep: Source, errors: &[ConfigError]) -> CliError {
+/// Formats the errors in a `sweep` file and its `base` scenario, and counts them. For a single
+/// scenario, pass the same file twice.
+pub fn render_all(base: Source, sweep: Source, errors: &[ConfigError]) -> String {
     let texts: String = errors
         .iter()
         .map(|error| render(base, sweep, error) + "\n\n")
         .collect();
     let count = number::pluralize(errors.len() as u64, "error");
-    CliError {
-        code: EXIT_BAD_INPUT,
-        text: format!("{texts}{}: {count}\n", sweep.0.display()),
-        json: crate::json::errors::document(base, sweep, errors),
-    }
+    format!("{texts}{}: {count}\n", sweep.0.display())
 }
 
 /// Returns the file or `--set` argument that contains an error.

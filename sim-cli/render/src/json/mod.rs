@@ -8,8 +8,6 @@ pub mod import;
 pub mod point;
 pub mod run;
 pub mod scenario_schema;
-pub mod selftest;
-pub mod verify;
 
 use serde::Serialize;
 use serde_json::Value;

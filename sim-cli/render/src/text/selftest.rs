@@ -7,7 +7,7 @@ use crate::format::facts::Facts;
 use crate::format::number::{count, percentage};
 use crate::format::style;
 use crate::format::table::Table;
-use crate::json::selftest::Selftest;
+use crate::records::selftest::Selftest;
 
 /// Lists the checks, or only the failed ones, and then the overall result. The result comes last
 /// because the list is longer than a screen.

@@ -333,7 +333,7 @@ fn written_files(results: &Results, out: &Path, html: Option<&Path>) -> Table {
     let has_baseline = results.points.iter().any(|point| point.baseline.is_some());
     let paired = (
         out.join("paired.csv"),
-        "differences from the sweep's baseline",
+        "differences from the `baseline` in the sweep file",
     );
     let files = once((
         out.join("points.csv"),

@@ -6,7 +6,7 @@ use crate::format::facts::Facts;
 use crate::format::number::{millis, percentage, rate};
 use crate::format::table::Table;
 use crate::format::{style, wrap};
-use crate::json::verify::{
+use crate::records::verify::{
     Comparison, ConfigCopy, FleetSize, ScaledDown, Spread, Verification, VerifiedTest,
 };
 
@@ -199,7 +199,7 @@ fn limits(verification: &Verification) -> Facts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json::verify::{Metrics, SkippedTest, Tolerance};
+    use crate::records::verify::{Metrics, SkippedTest, Tolerance};
 
     fn comparison(real: [f64; 3], simulated: f64, agrees: bool) -> Comparison {
         Comparison {

@@ -1,7 +1,7 @@
 //! The generated part of each reference page.
 
 use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
-use lbsim_render::json::verify::Verification;
+use lbsim_render::records::verify::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
 use sim_core::config::PLACEHOLDERS;
 use sim_core::metrics::columns::tables::{

@@ -131,9 +131,9 @@ pub fn risk(risk: &Risk) -> String {
         } => {
             let measured = measured_load
                 .as_ref()
-                .map(|load| format!("\nWe measured {load}."));
+                .map(|load| format!("\nIn an earlier test, the load rose {load}."));
             format!(
-                "{guard}\nThe simulation treats every request as retryable, so your error rates may be higher.\n\
+                "{guard}\nThe simulation retries all requests, so expect more errors than it shows.\n\
                  During an outage, retries can raise the load on the servers up to {attempts}x.{}",
                 measured.unwrap_or_default()
             )

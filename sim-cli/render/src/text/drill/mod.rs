@@ -91,7 +91,7 @@ impl DrillText<'_> {
         let alternative = changes::alternative_hint(report).filter(|_| is_brief);
         changes::effects(report, 0)
             .rows("Caution", partial)
-            .rows("Apply", steps::reload_instructions(report, self.file))
+            .rows("Then run", steps::reload_instructions(report, self.file))
             .rows("Alternative", alternative)
     }
 

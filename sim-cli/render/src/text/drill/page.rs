@@ -38,7 +38,7 @@ pub fn test_facts(report: &DrillReport, result: &TestResult, has_all_tests: bool
 /// says which changes were ruled out.
 pub fn change_facts(report: &DrillReport, file: Option<&ConfigFile>) -> Facts {
     let facts = match report.best() {
-        Some(_) => effects(report, 0).rows("Apply", reload_instructions(report, file)),
+        Some(_) => effects(report, 0).rows("Then run", reload_instructions(report, file)),
         None if report.failing_count() == 0 => return Facts::new().row("Reason", "No test fails."),
         None => Facts::new().row("Reason", why_no_change(report)),
     };

@@ -195,7 +195,7 @@ fn describe_headroom(headroom: &Headroom) -> String {
     };
     let amount = limit(current);
     let mut text = match (stress, current.max_passing > 0.0) {
-        (Stress::ServerLoss, true) => format!("The fleet can lose {amount} and still meet the SLO"),
+        (Stress::ServerLoss, true) => format!("The SLO holds after a sudden crash of {amount}"),
         (Stress::ServerLoss, false) => "The fleet cannot afford to lose a server".to_owned(),
         (Stress::SustainedTraffic, true) => {
             format!("Without faults, the fleet can take {amount} more traffic")
@@ -276,7 +276,7 @@ fn min_servers_clause(min_servers: &MinServers) -> String {
     let count = required.count;
     if count == current {
         return format!(
-            "do not go below {current} servers. Fewer would leave too little margin for failures and growth"
+            "keep all {current} servers. With fewer, a test would fail or nearly fail {growth}"
         );
     }
     if count > current {
