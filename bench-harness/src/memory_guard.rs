@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn the_message_names_the_cause() {
         for (policy, load, expected) in [
-            ("random", 3.0, "at the servers; lower workload.arrivals"),
+            ("random", 3.0, "at the servers; lower `workload.arrivals`"),
             ("ring_hash", 0.5, "at server "),
             ("random", 0.1, "simulate fewer servers"),
         ] {

@@ -15,7 +15,6 @@ use lbsim_analysis::scenario::{
 };
 use lbsim_import::trace::Traces;
 use lbsim_render::error::CliError;
-use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Scenario, TraceConfig};
 use sim_core::metrics::Inputs;
 use sim_core::model::arrivals::TraceSource;

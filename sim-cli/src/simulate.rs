@@ -11,7 +11,6 @@ use bench_harness::sweep::plan::{Plan, PlanErrors};
 use lbsim_analysis::custom_policies;
 use lbsim_analysis::scenario::{Overrides, display_name, has_any_key, is_sweep};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
-use lbsim_render::format::errors;
 use sim_core::config::{ConfigError, Origin, Scenario};
 use sim_core::metrics::{Inputs, Results};
 

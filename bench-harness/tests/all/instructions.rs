@@ -55,9 +55,9 @@ fn an_increase_in_instructions_fails_the_check() {
         "{recorded}"
     );
     for (before, code, expected_text) in [
-        ("500.0", 0, "+0.00 %"),
-        ("480.0", 0, "+4.17 %"),
-        ("470.0", 1, "+6.38 % (at most +5 %): TOO MANY"),
+        ("500.0", 0, "+0.00%"),
+        ("480.0", 0, "+4.17%"),
+        ("470.0", 1, "+6.38% (limit +5%): TOO MANY"),
         ("NaN", 1, "TOO MANY"),
         ("550.0", 0, "record it again"),
     ] {

@@ -150,7 +150,7 @@ fn scale_reports_cells_that_do_not_fit_in_memory() {
     assert_eq!(code, 0);
     assert!(stdout.contains("Measured 1 of 2 cells"), "{stdout}");
     assert!(
-        stdout.contains("Not measured: 1000000 servers, 1 node, random"),
+        stdout.contains("Not measured: 1,000,000 servers, 1 node, random"),
         "{stdout}"
     );
     let rows = read_rows(out.path());

@@ -107,7 +107,7 @@ fn find(path: PathBuf) -> Result<PathBuf, String> {
 fn parse_multiplier(text: &str) -> Result<f64, String> {
     let factor = text.trim().trim_end_matches('x').parse().ok();
     let factor = factor.filter(|factor| (1e-3..=1e3).contains(factor));
-    factor.ok_or_else(|| "expected multiples of the current traffic, such as 1.5x,2x".to_owned())
+    factor.ok_or_else(|| "expected factors such as 1.5x,2x".to_owned())
 }
 
 /// Rejects a comparison of server counts or traffic levels if the utilization of the servers is

@@ -12,8 +12,8 @@ use bench_harness::validate::record::{TargetResult, read, write};
 use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_render::error::{CliError, test_exit_code};
-use lbsim_render::records::selftest::Selftest;
 use lbsim_render::json::versioned_line;
+use lbsim_render::records::selftest::Selftest;
 use lbsim_render::text;
 use rayon::prelude::*;
 

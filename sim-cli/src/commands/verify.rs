@@ -19,11 +19,11 @@ use lbsim_analysis::drill::{
 use lbsim_analysis::scenario::{Overrides, display_name, parse_override};
 use lbsim_import::proxy::{self, select_upstream};
 use lbsim_render::error::CliError;
+use lbsim_render::json::versioned_line;
 use lbsim_render::records::verify::{
     Comparison, ConfigCopy, FleetSize, Metrics, ScaledDown, SkippedTest, Spread, Tolerance,
     Verification, VerifiedTest,
 };
-use lbsim_render::json::versioned_line;
 use lbsim_render::text;
 use lbsim_verify::{
     AddedDirective, Experiment, Proxy, ProxyKind, SourceConfig, Trial, TrialResult,

@@ -118,7 +118,7 @@ fn lists_can_be_filtered_and_piped() {
         ("keys", "heartbeat.interval"),
         ("sweep-keys", "axes"),
         ("policies", "two_choices"),
-        ("presets", "envoy_least_request"),
+        ("policies", "envoy_least_request"),
         ("faults", "crash"),
         ("metrics", "latency_ms_p9999"),
     ] {

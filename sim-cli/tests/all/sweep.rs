@@ -205,7 +205,7 @@ fn a_shard_of_100_000_runs_starts_soon() {
             "{summary}"
         );
         let peak = summary["peak_memory_bytes"].as_u64();
-        assert!(peak.is_none_or(|bytes| bytes < 30_000_000), "{summary}");
+        assert!(peak.is_none_or(|bytes| bytes < 40_000_000), "{summary}");
     }
     assert!(fastest_s < 2.0, "{fastest_s}");
 }

@@ -181,13 +181,16 @@ fn a_failed_run_is_a_row_with_its_error() {
         insta::assert_snapshot!(format!("failed_runs_{journal}"), stderr + &stdout);
     }
     let table = sandbox.read("out/runs.csv");
-    for (status, count) in [(",ok,,", 7), (",failed,cannot read the trace: t.csv:4", 7)] {
+    for (status, count) in [
+        (",ok,,", 7),
+        (",failed,\"cannot read the trace: t.csv:4", 7),
+    ] {
         assert_eq!(table.matches(status).count(), count, "{table}");
     }
     // A modified trace counts as a different input.
     sandbox.write("t.csv", "t_us\n10\n20\n");
     sandbox.sweep("out");
-    assert!(!sandbox.read("out/runs.csv").contains(",failed,cannot"));
+    assert!(!sandbox.read("out/runs.csv").contains("cannot read"));
 }
 
 /// A full disk must not lose finished runs. The test simulates one with a file size limit of 512

@@ -23,7 +23,14 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     ),
     (
         "sim-cli/render/src/",
-        &[&["format", "records"], &["wizard"], &["text"], &["reference"], &["json"], &["html"]],
+        &[
+            &["format", "records"],
+            &["wizard"],
+            &["text"],
+            &["reference"],
+            &["json"],
+            &["html"],
+        ],
     ),
     ("sim-cli/src/", &[&["terminal"], &["server"], &["commands"]]),
 ];

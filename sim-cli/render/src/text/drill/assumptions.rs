@@ -74,7 +74,10 @@ pub fn describe(assumption: &Assumption) -> AssumptionText<'_> {
         ),
         Assumption::BalancerCount { count, alternative } => (
             "Balancers",
-            format!("You run {}.", pluralize((*count).into(), "load balancer")),
+            format!(
+                "The fleet has {}.",
+                pluralize((*count).into(), "load balancer")
+            ),
             Some("nodes.count"),
             Some(pluralize((*alternative).into(), "load balancer")),
         ),
