@@ -39,7 +39,7 @@ fn a_kubernetes_import_reveals_a_slow_autoscaler() {
         ("fleet.yaml", &manifests),
         ("answers.json", &format!("[{samples}]")),
     ]);
-    let (_, scenario, messages) = sandbox.lbsim("import fleet.yaml answers.json");
+    let (_, scenario, messages) = sandbox.lbsim("import fleet.yaml answers.json --verbose");
     let words = "preStop terminationGracePeriodSeconds livenessProbe.timeoutSeconds readinessProbe.periodSeconds \
                  initialDelaySeconds scaleUp.pods scaleUp.every stabilizationWindowSeconds scaleDown maxReplicas minReplicas \
                  proxy-read-timeout limit-rpm";

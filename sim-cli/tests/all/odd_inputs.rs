@@ -150,8 +150,8 @@ fn import_memory_is_proportional_to_file_size() {
         &format!("{cluster}\n? {}\n: {{{keys}}}\n", "k".repeat(100_000)),
     );
     for (file, expected) in [
-        ("deep.json", "2000 requests"),
-        ("long.json", "1990 requests"),
+        ("deep.json", "2,000 requests"),
+        ("long.json", "1,990 requests"),
         ("key.yaml", "1 server"),
     ] {
         let (code, output) = run_import(&sandbox, file);
@@ -176,7 +176,7 @@ fn utf16_and_latin1_files_are_read() {
         b"# f\xfcr zwei\nupstream u { server a; server b; }",
     );
     for file in ["wide.conf", "old.conf"] {
-        assert_contains(&run_import(&sandbox, file).1, &["has 2 servers"]);
+        assert_contains(&run_import(&sandbox, file).1, &["2 servers"]);
     }
     let line = |second: u8| {
         let start = format!("10.0.0.1 - - [25/Dec/2026:10:00:{second:02} +0000] \"GET /caf");

@@ -251,12 +251,12 @@ fn unusable_files_are_rejected() {
         (
             "when,work\n",
             csv(),
-            "shop.csv: no field `at`; there are `when`, `work`",
+            "shop.csv: no field `at`; the fields are `when`, `work`",
         ),
         (
             "at,work,user\n5,1,a\n",
             window,
-            "shop.csv: no request in the window from 0 s to 1 s",
+            "shop.csv: no requests in the window from 0 s to 1 s",
         ),
     ] {
         assert_eq!(

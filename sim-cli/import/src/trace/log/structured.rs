@@ -208,7 +208,7 @@ pub fn field(name: &str, columns: &[Column], unit_ns: Nanos) -> Result<Field, St
     let (number, inner) = whole.or_else(inner).ok_or_else(|| {
         let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
         format!(
-            "no field `{name}`; the fields are {:.500}",
+            "no field `{name}`; the fields are `{:.500}`",
             names.join("`, `")
         )
     })?;
