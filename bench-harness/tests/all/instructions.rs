@@ -71,7 +71,7 @@ fn an_increase_in_instructions_fails_the_check() {
         .replace(",rustc ", ",other ")
         .replacen("500.0", "440.0", 1);
     assert!(
-        check(&other, "").1.contains("+13.64 % (at most +15 %)\n"),
+        check(&other, "").1.contains("+13.64% (limit +15%)\n"),
         "another compiler"
     );
 }
