@@ -124,10 +124,13 @@ pub fn queries(exporter: &str) -> Result<String, String> {
     // The only required call comes first and creates the file. The optional ones append to it.
     for KubernetesResources { kinds, optional } in kubernetes_resources() {
         let get = format!("kubectl get {kinds} -o yaml");
-        script += &if *optional {
-            format!("{{ echo ---; {get}; }} >> {OBJECTS_FILE} 2> /dev/null\n")
+        let _ = if *optional {
+            writeln!(
+                script,
+                "{{ echo ---; {get}; }} >> {OBJECTS_FILE} 2> /dev/null"
+            )
         } else {
-            format!("{get} > {OBJECTS_FILE}\n")
+            writeln!(script, "{get} > {OBJECTS_FILE}")
         };
     }
     let _ = writeln!(script, "lbsim drill {}", files.join(" "));

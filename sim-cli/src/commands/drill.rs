@@ -178,7 +178,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
     let context = &fleet.context;
     context.with_timed_target(&args.set, |target| {
         context.validate_required_tests(target)?;
-        args.validate_tests(&Vec::from_iter(test_ids(target)))?;
+        args.validate_tests(&test_ids(target).collect::<Vec<_>>())?;
         let target = &target.with_only(&args.tests);
         let on_progress = |event: Progress<'_>| context.show_progress("", &event);
         // The minimum server count is only valid for all tests together.

@@ -35,7 +35,7 @@ fn the_recommendation_for_leastconn_is_guarded_and_fails_no_passing_test() {
     let (risk, screen) = (risk.expect("a risk"), screen.expect("a report"));
     insta::assert_snapshot!("retry_risk", risk);
     // The first screen has the whole warning.
-    assert_contains(screen, &Vec::from_iter(risk.lines()));
+    assert_contains(screen, &risk.lines().collect::<Vec<_>>());
     for test in drill["tests"].as_array().expect("tests") {
         let fails = |result: &Value| result["status"] == "fail";
         assert!(

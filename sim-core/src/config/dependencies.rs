@@ -134,7 +134,7 @@ impl DependencyTable {
     /// rate and the default load balancers.
     fn complete(&mut self, front: &Scenario, caller: &Scenario) {
         let engine = Serialized::Table(KeyVisitor::serialize(|keys| {
-            front.engine.clone().keys(keys)
+            front.engine.clone().keys(keys);
         }));
         let rate = caller.calls_per_s(&self.name);
         let derived = format!("engine = {engine}\nworkload.arrivals.poisson.rate = '{rate:?}/s'");

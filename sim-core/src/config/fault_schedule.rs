@@ -341,7 +341,7 @@ impl FaultSchedule {
                     );
                 }
                 FaultKind::Drain { .. } => {
-                    span.add_changes(&mut servers, ServerChange::Drain, ServerChange::Resume)
+                    span.add_changes(&mut servers, ServerChange::Drain, ServerChange::Resume);
                 }
                 &FaultKind::HeartbeatLoss { share, .. } => {
                     span.add_changes(&mut reports, Loss(share), Loss(0.0));
@@ -404,7 +404,7 @@ impl FaultSchedule {
                     }
                 }
                 FaultKind::Add { .. } => {
-                    span.apply_at(&mut servers, fault.at_ns, ServerChange::Join)
+                    span.apply_at(&mut servers, fault.at_ns, ServerChange::Join);
                 }
                 FaultKind::NodeCrash { .. } => {
                     span.add_changes(&mut nodes, NodeChange::Crash, NodeChange::Recover);

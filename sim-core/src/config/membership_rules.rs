@@ -51,7 +51,7 @@ impl MembershipTiming {
 
     /// Returns the number of confirmations that reduce a suspicion to its minimum timeout, or 0 if
     /// the cluster is too small to provide them.
-    pub(crate) fn confirmations(&self, members: u32) -> u32 {
+    pub(crate) fn confirmations(members: u32) -> u32 {
         let wanted = SUSPICION_MULT.saturating_sub(2);
         if members.saturating_sub(2) < wanted {
             0
@@ -66,7 +66,7 @@ impl MembershipTiming {
         let scale = libm::log10(f64::from(members.max(1))).max(1.0);
         let shortest = f64::from(SUSPICION_MULT) * scale * self.probe_interval as f64;
         let longest = shortest * f64::from(SUSPICION_MAX_MULT);
-        let wanted = self.confirmations(members);
+        let wanted = Self::confirmations(members);
         if wanted == 0 {
             return libm::ceil(shortest) as u64;
         }
@@ -76,14 +76,14 @@ impl MembershipTiming {
     }
 
     /// Returns how many times a load balancer sends each membership update.
-    pub(crate) fn retransmits(&self, members: u64) -> u32 {
+    pub(crate) fn retransmits(members: u64) -> u32 {
         let digits = libm::ceil(libm::log10((members + 1) as f64)) as u32;
         RETRANSMIT_MULT * digits
     }
 
     /// Returns the multiplier for the sync interval. It grows above 32 members, because each sync
     /// sends the whole member list.
-    pub(crate) fn sync_scale(&self, members: u64) -> u64 {
+    pub(crate) fn sync_scale(members: u64) -> u64 {
         if members <= 32 {
             return 1;
         }

@@ -248,7 +248,7 @@ fn read(
 /// Returns the base settings of every real proxy: the scenario's time steps and no heartbeats.
 fn base_settings(scenario: &Scenario) -> TomlNode {
     let engine = Serialized::Table(KeyVisitor::serialize(|keys| {
-        scenario.engine.clone().keys(keys)
+        scenario.engine.clone().keys(keys);
     }));
     TomlNode::built_in(&format!("heartbeat = \"off\"\nengine = {engine}\n"))
 }

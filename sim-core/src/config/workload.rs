@@ -250,10 +250,11 @@ impl HedgeAfter {
             (None, Err(reason)) => format!("is neither a duration nor a percentile ({reason})"),
             _ => "is out of range".into(),
         };
-        reader.reject(item, problem).allowed = Some(format!(
+        reader.reject(item, problem).allowed = Some(
             "a duration above 0 such as \"50ms\", or a percentile \
              between p0 and p100 such as \"p95\""
-        ));
+                .to_owned(),
+        );
         None
     }
 

@@ -185,8 +185,8 @@ impl TraceConfig {
         let is_window = self
             .window_ns
             .is_none_or(|(from_ns, to_ns)| from_ns < to_ns);
-        let message = ErrorMessage::new("is empty: the end must be after the start")
-            .allowed(format!("{WINDOW_FORM}"));
+        let message =
+            ErrorMessage::new("is empty: the end must be after the start").allowed(WINDOW_FORM);
         checker.check(is_window, "window", &[], message);
         if let TraceFormat::Csv(CsvColumns { prompt, output, .. }) = &self.format {
             let message = ErrorMessage::new("LLM servers need both prompt and output lengths")

@@ -125,7 +125,7 @@ impl ClusterView {
         context: &mut PeerContext<'_>,
     ) {
         self.drive(context, |membership, cx| {
-            membership.handle(from, message, cx)
+            membership.handle(from, message, cx);
         });
     }
 
@@ -204,7 +204,7 @@ impl ClusterView {
                     counters.members.false_deaths += u64::from(statuses.is_up(node));
                 }
                 MembershipEvent::Joined(node) if std::mem::take(is_new) => {
-                    *first_contact = Some(node)
+                    *first_contact = Some(node);
                 }
                 MembershipEvent::Joined(_) => {}
             }

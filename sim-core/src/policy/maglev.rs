@@ -60,7 +60,7 @@ impl Parameters for MaglevConfig {
     }
 
     fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
-        let build = || Maglev::new(&context.weights, self.table_size, &context.hasher);
+        let build = || Maglev::new(&context.weights, self.table_size, context.hasher);
         boxed(HashPolicy::new(
             context,
             context.hash_table.get_or_build(build),

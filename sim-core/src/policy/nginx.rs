@@ -144,6 +144,7 @@ fn set_sorted<K: Ord + Copy, V>(list: &mut Vec<(K, V)>, key: K, value: Option<V>
 
 /// NGINX's state for all servers. As a [`Policy`], it is smooth weighted round robin.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_field_names, reason = "`peers` is NGINX's term")]
 pub(crate) struct Peers {
     peers: Vec<Peer>,
     config: NginxConfig,

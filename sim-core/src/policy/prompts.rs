@@ -156,7 +156,7 @@ impl PromptTracker {
             SignalKind::FirstToken => sent.finish_prefill(signal.cache_entry),
             SignalKind::CacheInsert => {
                 sent.cache
-                    .insert(&sent.limits, &self.parts, signal.cache_entry, 0)
+                    .insert(&sent.limits, &self.parts, signal.cache_entry, 0);
             }
             SignalKind::CacheEvict => sent.cache.remove(signal.cache_entry),
             _ => {}

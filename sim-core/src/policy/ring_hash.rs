@@ -56,7 +56,7 @@ impl Parameters for RingHashConfig {
                 &context.weights,
                 min_size,
                 self.maximum_ring_size,
-                &context.hasher,
+                context.hasher,
             )
         };
         boxed(HashPolicy::new(

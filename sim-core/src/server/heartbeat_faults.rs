@@ -91,7 +91,7 @@ impl HeartbeatFaults {
             HeartbeatChange::Delay(by_ns) => faults.delay_ns = by_ns,
             HeartbeatChange::Lie(lie) => faults.lie = lie,
             HeartbeatChange::Inconsistent(kind) => {
-                (faults.inconsistent, self.version) = (kind, None)
+                (faults.inconsistent, self.version) = (kind, None);
             }
         }
     }

@@ -180,7 +180,7 @@ impl KeyVisitor<'_, '_, '_> {
                     // An unknown key may be a misspelled variant name, and is reported separately.
                     [] if section.unknown().next().is_some() => {}
                     [] => {
-                        self.reject_table("is empty, but needs one of the allowed keys", &allowed)
+                        self.reject_table("is empty, but needs one of the allowed keys", &allowed);
                     }
                     _ => self.reject_table("has several keys that exclude each other", &allowed),
                 }

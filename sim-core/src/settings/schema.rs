@@ -158,6 +158,7 @@ macro_rules! declaration {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq)]
         #[allow(unreachable_pub, reason = "some tables are private to a module")]
+        #[allow(clippy::struct_field_names, reason = "fields end with their unit")]
         pub struct $name {
             $(
                 $(#[doc = $doc])*
@@ -479,7 +480,7 @@ impl KeyVisitor<'_, '_, '_> {
                     (_, Serialized::Omitted) => {}
                     // Two fields may share a key.
                     (Some((_, Serialized::Table(existing))), Serialized::Table(more)) => {
-                        existing.extend(more)
+                        existing.extend(more);
                     }
                     (Some((_, existing)), written) => *existing = written,
                     (None, written) => pairs.push((key.to_owned(), written)),
@@ -552,7 +553,7 @@ impl KeyVisitor<'_, '_, '_> {
                 ));
             }
             Self::Check(checker) => {
-                checker.within(key, |checker| visit(&mut KeyVisitor::Check(checker)))
+                checker.within(key, |checker| visit(&mut KeyVisitor::Check(checker)));
             }
             Self::List(keys, path) => visit(&mut KeyVisitor::List(keys, &join(path, key))),
         }

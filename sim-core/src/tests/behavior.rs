@@ -80,7 +80,7 @@ fn check(mut case: Table) -> Vec<String> {
             }
             (Err(error), Some(part)) if error.contains(part) => {}
             (outcome, _) => {
-                failures.push(format!("{:?} {variant_text}", outcome.map(|_| "accepted")))
+                failures.push(format!("{:?} {variant_text}", outcome.map(|_| "accepted")));
             }
         }
     }

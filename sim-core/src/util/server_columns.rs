@@ -56,7 +56,6 @@ impl<T: Clone> ByServer<T> {
     }
 }
 
-#[expect(clippy::len_without_is_empty, reason = "a fleet has servers")]
 impl<T> ByServer<T> {
     /// Returns the number of servers.
     #[inline]

@@ -215,7 +215,6 @@ pub fn explain(diagnosis: &Diagnosis) -> Explanation {
 const HERDING: &str = "Between heartbeats, all load balancers choose the same servers (herding).";
 const CACHE_REMEDY: &str = "Try a policy that routes by prompt or by key, or sticky sessions.";
 
-#[expect(clippy::too_many_lines, reason = "one arm per cause")]
 fn explain_cause(cause: Cause) -> Explanation {
     match cause {
         Cause::Overload => Explanation::new(

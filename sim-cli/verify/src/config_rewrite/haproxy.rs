@@ -62,7 +62,7 @@ pub fn rewrite(
                 rewritten.add(line, "  balance uri");
             }
             "option" if list_contains(DROPPED_OPTIONS, second) => {
-                rewritten.leave_out(&format!("option {second}"))
+                rewritten.leave_out(&format!("option {second}"));
             }
             "http-check" if second == "connect" || text.contains("string") => {
                 rewritten.leave_out(&format!("http-check {second}"));

@@ -39,7 +39,7 @@ struct FillState {
 
 impl Maglev {
     /// Builds a table for servers with these positive weights. `size` must be prime.
-    pub(crate) fn new(weights: &[f64], size: u32, hasher: &Hasher) -> Self {
+    pub(crate) fn new(weights: &[f64], size: u32, hasher: Hasher) -> Self {
         let size = u64::from(size);
         let heaviest = weights.iter().copied().fold(0.0, f64::max);
         let mut states: Vec<FillState> = (0..)
@@ -120,9 +120,9 @@ mod tests {
     #[test]
     fn weights_one_and_two_split_the_table_as_published() {
         for salt in 0..5 {
-            let table = Maglev::new(&[1.0, 2.0], 65_537, &Hasher::new(salt));
+            let table = Maglev::new(&[1.0, 2.0], 65_537, Hasher::new(salt));
             assert_eq!(counts(&table, 2), [21_846, 43_691]);
-            let small = Maglev::new(&[1.0, 2.0], 17, &Hasher::new(salt));
+            let small = Maglev::new(&[1.0, 2.0], 17, Hasher::new(salt));
             assert_eq!(counts(&small, 2), [6, 11]);
         }
     }
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn equal_weights_differ_by_at_most_one_entry() {
         for (servers, size) in [(1, 2), (3, 3), (7, 65_537), (1_000, 65_537), (5, 251)] {
-            let table = Maglev::new(&vec![1.0; servers], size, &Hasher::new(9));
+            let table = Maglev::new(&vec![1.0; servers], size, Hasher::new(9));
             let counts = counts(&table, servers);
             let (min, max) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
             assert!(max - min <= 1, "{servers} in {size}: {min} to {max}");

@@ -55,13 +55,13 @@ impl Hasher {
 
     /// Returns the hash of a request key.
     #[inline]
-    pub const fn key(&self, key: u64) -> u64 {
+    pub const fn key(self, key: u64) -> u64 {
         mix(mix(key) ^ self.0)
     }
 
     /// Returns the hash with index `number` of a server.
     #[inline]
-    pub(crate) const fn server(&self, server: u32, number: u64) -> u64 {
+    pub(crate) const fn server(self, server: u32, number: u64) -> u64 {
         // This differs from `key`, so that no key always hashes exactly onto a server's point.
         mix(mix(((server as u64) << 32) ^ !self.0) ^ number)
     }
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn only_the_keys_of_a_lost_server_move() {
         let hasher = Hasher::new(5);
-        only_its_keys_move(&Maglev::new(&[1.0; 10], 65_537, &hasher), hasher);
-        only_its_keys_move(&Ring::new(&[1.0; 10], 200_000, 8_388_608, &hasher), hasher);
+        only_its_keys_move(&Maglev::new(&[1.0; 10], 65_537, hasher), hasher);
+        only_its_keys_move(&Ring::new(&[1.0; 10], 200_000, 8_388_608, hasher), hasher);
     }
 }

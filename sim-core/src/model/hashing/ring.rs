@@ -21,7 +21,7 @@ pub(crate) struct Ring {
 
 impl Ring {
     /// Builds a ring of `minimum` to `maximum` points for servers with these positive weights.
-    pub(crate) fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: &Hasher) -> Self {
+    pub(crate) fn new(weights: &[f64], minimum: u32, maximum: u32, hasher: Hasher) -> Self {
         let total: f64 = weights.iter().sum();
         let lightest = weights.iter().copied().fold(f64::INFINITY, f64::min) / total;
         let scale = ((lightest * f64::from(minimum)).ceil() / lightest).min(f64::from(maximum));
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn a_key_goes_to_the_next_point_of_a_usable_server() {
         let hasher = Hasher::new(3);
-        let ring = Ring::new(&[1.0, 2.0, 1.5, 0.5, 1.0], 64, 1_000, &hasher);
+        let ring = Ring::new(&[1.0, 2.0, 1.5, 0.5, 1.0], 64, 1_000, hasher);
         let points: Vec<_> = ring
             .points
             .iter()
@@ -109,13 +109,13 @@ mod tests {
             (&[1.0, 1.0, 1.0], 1, 8_388_608, &[1, 1, 1]),
             (&[1.0, 1.0, 2.0], 1_024, 8, &[2, 2, 4]),
         ] {
-            let ring = Ring::new(weights, minimum, maximum, &hasher);
+            let ring = Ring::new(weights, minimum, maximum, hasher);
             let counts: Vec<_> = (0..weights.len() as u32)
                 .map(|server| points(&ring, server))
                 .collect();
             assert_eq!(counts, expected, "{weights:?} {minimum} {maximum}");
         }
-        let many = Ring::new(&vec![1.0; 3_000], 1_024, 8_388_608, &hasher);
+        let many = Ring::new(&vec![1.0; 3_000], 1_024, 8_388_608, hasher);
         assert_eq!(many.points.len(), 3_000, "one point each");
     }
 }

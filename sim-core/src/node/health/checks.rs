@@ -401,7 +401,7 @@ impl HealthChecker {
                     self.continue_round(setup, quantum, target, &is_down);
                 }
                 CheckTimerKind::ContinueRound => {
-                    self.continue_round(setup, quantum, target, &is_down)
+                    self.continue_round(setup, quantum, target, &is_down);
                 }
                 CheckTimerKind::Timeout | CheckTimerKind::ConnectionReset => {}
                 CheckTimerKind::Send => {

@@ -396,7 +396,8 @@ impl Membership {
     /// Exchanges full lists with a random live member and with a random missing one, if due.
     fn exchange_lists(&mut self, cx: &mut MembershipContext<'_>) {
         let MembershipContext { rules, quantum, .. } = *cx;
-        let sync_interval = rules.sync_interval * rules.sync_scale(self.others.len() as u64 + 1);
+        let sync_interval =
+            rules.sync_interval * MembershipTiming::sync_scale(self.others.len() as u64 + 1);
         if advance_timer(&mut self.next_sync, quantum, sync_interval)
             && let Some(to) = pick(&self.others, cx.stream)
         {
@@ -440,7 +441,7 @@ impl Membership {
             let accused =
                 state.filter(|state| matches!(state, MemberState::Suspect | MemberState::Dead));
             claims.extend(accused.map(|state| self.claim(to, state)));
-            let limit = cx.rules.retransmits(self.others.len() as u64 + 1);
+            let limit = MembershipTiming::retransmits(self.others.len() as u64 + 1);
             self.broadcasts
                 .take(MAX_UPDATES_PER_MESSAGE, limit, &mut claims);
         }

@@ -135,8 +135,11 @@ fn suspicion_timeouts_match_memberlist() {
     // A cluster of three is too small for confirmations, so the timeout is at its minimum.
     let rules = rules(3, true);
     assert_eq!(rules.suspicion_timeout(3, 0), 400);
-    assert_eq!([9, 10, 100].map(|n| rules.retransmits(n)), [4, 8, 12]);
-    assert_eq!([32, 33, 64, 65].map(|n| rules.sync_scale(n)), [1, 2, 2, 3]);
+    assert_eq!([9, 10, 100].map(MembershipTiming::retransmits), [4, 8, 12]);
+    assert_eq!(
+        [32, 33, 64, 65].map(MembershipTiming::sync_scale),
+        [1, 2, 2, 3]
+    );
 }
 
 /// The partition lasts so long that the nodes have stopped gossiping to dead members.

@@ -109,7 +109,7 @@ impl RegressionText<'_> {
             let count = members.count();
             (count > 0).then(|| format!("{count} {name}"))
         });
-        let mut lines = vec![Vec::from_iter(counts).join(", ")];
+        let mut lines = vec![counts.collect::<Vec<_>>().join(", ")];
         let fails_twice = |test: &&TestComparison| test.old_fails() && test.new_fails();
         let failing_count = tests.iter().filter(fails_twice).count();
         if failing_count > 0 {
