@@ -170,7 +170,7 @@ impl SweepFile {
             };
             let examples: BTreeSet<String> = points.iter().map(describe).collect();
             let examples: Vec<String> = examples.into_iter().take(MAX_EXAMPLES).collect();
-            let message = ErrorMessage::new("matches no point")
+            let message = ErrorMessage::new("matches no combination of the sweep")
                 .allowed(format!("for example {}", examples.join(", or ")));
             return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
         }
@@ -297,8 +297,8 @@ impl<'f> ErrorList<'f> {
             let condition_errors = conditions.flat_map(|c| self.check_condition(&rule.path, c));
             let condition_errors: Vec<ConfigError> = condition_errors.collect();
             if condition_errors.is_empty() && !used {
-                let message = ErrorMessage::new("matches no point")
-                    .help("no point has this combination of values; remove the rule");
+                let message = ErrorMessage::new("matches no combination of the sweep")
+                    .help("these values never occur together; remove the rule");
                 errors.push(sweep_error(&rule.path, Some(&rule.location), message));
             }
             errors.extend(condition_errors);
@@ -321,7 +321,7 @@ impl<'f> ErrorList<'f> {
                 (None, Some(rule)) => ("exclude", Some(rule)),
                 (None, None) => ("axes", None),
             };
-            let message = ErrorMessage::new("[[include]] and [[exclude]] leave no points")
+            let message = ErrorMessage::new("[[include]] and [[exclude]] leave no combinations")
                 .help("remove an [[exclude]] rule, or add an [[include]] rule");
             errors.push(sweep_error(key, rule.map(|rule| &rule.location), message));
         }
@@ -416,7 +416,7 @@ impl<'f> ErrorList<'f> {
             let error = sweep_error(
                 &path,
                 Some(&node.location),
-                ErrorMessage::new("no point has this value"),
+                ErrorMessage::new("the axis does not have this value"),
             );
             let allowed = format!("a value of the axis: {}", known.join(", "));
             ConfigError {

@@ -119,8 +119,8 @@ fn check_utilization_is_known(by: &str, scenario: &Scenario) -> Result<(), CliEr
     }
     let hints = assumptions.iter().map(|assumption| {
         format!(
-            "\n  note: assumed {assumption}\n  help: {}",
-            assumption.hint
+            "\n  note: assumed {assumption}\n  help: {}\n  help: give the real value with --set {}=VALUE",
+            assumption.hint, assumption.key
         )
     });
     let hints = hints.collect::<String>();

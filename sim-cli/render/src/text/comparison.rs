@@ -383,6 +383,8 @@ fn conclude_curve(comparison: &Comparison<'_>, curve: &CapacityCurve<'_>) -> Con
             "A value passes if {}.",
             criterion(comparison, curve)
         ));
+    } else if steps[0].point.scenario.is_fault_free() {
+        caveats.push("A value passes only if its status is stable.".to_owned());
     }
     if passing == steps.len() {
         let direction = if is_load { "higher" } else { "lower" };
@@ -444,7 +446,11 @@ fn conclude_wins(comparison: &Comparison<'_>) -> Conclusion {
         count if count == total => format!("all {total}"),
         count => format!("{count} of {total}"),
     };
-    let verb = if top.len() == 1 { "has" } else { "have" };
+    let verb = match top {
+        [_] => "has",
+        _ if top[0].settings == total => "have",
+        _ => "each have",
+    };
     let mut conclusion = Conclusion::new(format!(
         "{} {verb} the best {metric} for {share} {scope}.",
         names(top)
@@ -456,7 +462,27 @@ fn conclude_wins(comparison: &Comparison<'_>) -> Conclusion {
         let caveat = format!("Also best or tied for best: {}.", join_truncated(&rest));
         conclusion.caveats.push(caveat);
     }
+    conclusion.caveats.extend(explain_costly(comparison));
     conclusion
+}
+
+/// Names the alternatives that lose because of their errors, although they beat the winner on the
+/// ranking metric in some setting. Returns `None` if there are none.
+fn explain_costly(comparison: &Comparison<'_>) -> Option<String> {
+    let is_costly = |other: &&Alternative<'_>| {
+        let sign = comparison.ranked_on.better.sign();
+        let mut violations = other.violations.iter();
+        other.standing == Standing::Costly
+            && (other.difference).is_some_and(|difference| difference.interval.mean * sign < 0.0)
+            && violations.any(|violation| matches!(violation.guardrail, Guardrail::SuccessRate))
+    };
+    let alternatives = (comparison.settings.iter()).flat_map(|setting| &setting.alternatives);
+    let names = unique(alternatives.filter(is_costly).map(|other| &other.name));
+    let metric = metrics::label(comparison.ranked_on.metric);
+    (!names.is_empty()).then(|| {
+        let names = subject(comparison, names.iter());
+        format!("Errors count too: with {names}, a better {metric} comes with more errors.")
+    })
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub(super) fn describe(hit: &LimitHit, results: &Results) -> String {
         ""
     };
     let count = number::count(hit.max_count);
-    let events = describe_events(hit.event);
+    let events = describe_events(hit.event, (hit.max_count - 1.0).abs() < f64::EPSILON);
     let settings: Vec<String> = hit
         .settings
         .iter()
@@ -27,18 +27,27 @@ pub(super) fn describe(hit: &LimitHit, results: &Results) -> String {
     }
 }
 
-/// Returns the words that follow the number of events.
-const fn describe_events(event: LimitEvent) -> &'static str {
+/// Returns the words that follow the number of events. `is_one` selects the singular.
+fn describe_events(event: LimitEvent, is_one: bool) -> String {
+    let [requests, retries, times, were] = if is_one {
+        ["request", "retry", "time", "was"]
+    } else {
+        ["requests", "retries", "times", "were"]
+    };
     match event {
-        LimitEvent::ServerFull => "requests per run were rejected by full servers",
-        LimitEvent::Rejected => "requests per run were rejected by load balancers",
-        LimitEvent::TimedOut => "requests per run timed out",
-        LimitEvent::ConnectionRefused => "requests per run went to servers that were down",
-        LimitEvent::Lost => "requests per run were lost in crashes",
-        LimitEvent::ServerError => "requests per run got an error response",
-        LimitEvent::Unfinished => "requests per run were still in flight at the end",
-        LimitEvent::RetryDenied => "retries per run were denied",
-        LimitEvent::HedgeDenied => "hedged requests per run were denied",
-        LimitEvent::Panic => "times per run, a load balancer ignored server health (panic mode)",
+        LimitEvent::ServerFull => format!("{requests} per run {were} rejected by full servers"),
+        LimitEvent::Rejected => format!("{requests} per run {were} rejected by load balancers"),
+        LimitEvent::TimedOut => format!("{requests} per run timed out"),
+        LimitEvent::ConnectionRefused => {
+            format!("{requests} per run went to servers that were down")
+        }
+        LimitEvent::Lost => format!("{requests} per run {were} lost in crashes"),
+        LimitEvent::ServerError => format!("{requests} per run got an error response"),
+        LimitEvent::Unfinished => format!("{requests} per run {were} still in flight at the end"),
+        LimitEvent::RetryDenied => format!("{retries} per run {were} denied"),
+        LimitEvent::HedgeDenied => format!("hedged {requests} per run {were} denied"),
+        LimitEvent::Panic => {
+            format!("{times} per run, a load balancer ignored server health (panic mode)")
+        }
     }
 }

@@ -14,6 +14,7 @@ use lbsim_analysis::run::{self, BadPeriod, GoalResult, Problem, Scaling, Scaling
 use lbsim_import::trace::SkippedLines;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::metrics::columns::{self, ZoneMetrics};
+use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{METRICS, Metric, MetricId, Point, Results};
 use sim_core::model::result::RunResult;
 use sim_core::util::format::unique;
@@ -222,7 +223,11 @@ fn describe_symptom(point: &Point, problem: &Problem) -> String {
         ..
     } = problem
     else {
-        return format!("{policy}: {}.", diagnosis::status(point));
+        return if point.verdict() == Some(Verdict::Stable) {
+            format!("{policy}: stable, but performs worse than it could.")
+        } else {
+            format!("{policy}: {}.", diagnosis::status(point))
+        };
     };
     let BadPeriod {
         time_ns,
@@ -244,7 +249,7 @@ fn describe_symptom(point: &Point, problem: &Problem) -> String {
 fn describe_idle_servers(point: &Point) -> Option<String> {
     let servers = pluralize(run::idle_llm_servers(point)?.round() as u64, "server");
     Some(format!(
-        "no requests reach {servers}, because prompts with the same prefix go to the same server."
+        "leaves {servers} idle, because prompts with the same prefix go to the same server."
     ))
 }
 

@@ -260,9 +260,9 @@ fn describe_heartbeats(scenario: &Scenario) -> String {
         return "off".to_owned();
     }
     format!(
-        "every {} ({:.2}x the mean service time), failure timeout {}",
+        "every {} ({}x the mean service time), failure timeout {}",
         duration(heartbeat.interval_ns),
-        heartbeat.interval_ns as f64 / scenario.mean_service_ns(),
+        number::plain(heartbeat.interval_ns as f64 / scenario.mean_service_ns()),
         duration(heartbeat.failure_timeout_ns),
     )
 }

@@ -317,11 +317,16 @@ fn omitted_rows(total: usize) -> Option<String> {
     })
 }
 
-/// Returns the metrics that the sweep file names, or else the defaults followed by those for the
-/// features that the scenario uses.
+/// Returns the metrics that the sweep file names and the one that the result is ranked on. If the
+/// file names none, returns the defaults followed by those for the features that the scenario uses.
 fn listed_metrics(results: &Results) -> Vec<&'static Metric> {
     if !results.metrics.is_empty() {
-        return results.metrics.clone();
+        let mut named = results.metrics.clone();
+        let ranked_on = RankingMetric::for_results(results, &named).metric;
+        if named.iter().all(|metric| metric.name != ranked_on.name) {
+            named.push(ranked_on);
+        }
+        return named;
     }
     let defaults = DEFAULT_METRICS.into_iter().map(MetricId::metric);
     let features = metrics::for_features(&results.points[0].scenario);

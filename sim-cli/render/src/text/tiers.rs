@@ -10,7 +10,7 @@ use sim_core::settings::toml_tree::format_key as quote_key;
 use super::diagnosis::{self, Explanation};
 use crate::format::number::{self, count, group_digits, percentage, pluralize};
 use crate::format::table::Table;
-use crate::format::{join_truncated, metrics};
+use crate::format::{join_truncated, join_with_and, metrics};
 
 /// The metrics in the table of tiers.
 const TABLE_METRICS: [MetricId; 3] = [
@@ -140,8 +140,8 @@ fn explain_problem(problem: &TierProblem) -> Explanation {
                 1 => "Set a retry budget.",
                 _ => "Retry in only one tier, or set a retry budget.",
             };
-            let names = join_truncated(&names);
-            let cause = format!("Retries in {names} raise its load to {amplification:.1}x.");
+            let names = join_with_and(&names);
+            let cause = format!("Retries in {names} multiply its load by {amplification:.1}.");
             Explanation::new(cause, remedy)
         }
         TierProblem::TimeoutInversion {

@@ -9,6 +9,7 @@ use lbsim_render::error::CliError;
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::number::percentage;
 use lbsim_render::text::comparison::{self, parse_ranking_metric};
+use lbsim_render::text::drill::format::capitalize;
 use lbsim_render::text::drill::summary::sizing_clause;
 use sim_core::metrics::{MetricId, Point, Results};
 
@@ -62,7 +63,7 @@ pub fn sizing_note(
             break;
         }
         if let Some(clause) = sizing_clause(&sizing) {
-            return Ok(clause);
+            return Ok(format!("{}.", capitalize(&clause)));
         }
     }
     Ok(String::new())
