@@ -58,7 +58,7 @@ pub struct CliError {
     pub code: u8,
     /// The complete message, including its final newline.
     pub text: String,
-    /// The same error as the document that `--json` prints.
+    /// The error as the document that `--json` prints.
     pub json: Value,
 }
 

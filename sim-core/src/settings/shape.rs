@@ -39,7 +39,7 @@ pub enum Shape {
     Map(&'static Shape),
     /// A value with either of two shapes.
     Either(&'static Shape, &'static Shape),
-    /// The same values as the key at this dotted path. The empty path stands for the whole file.
+    /// Any value that the key at this dotted path accepts. The empty path is the whole file.
     Like(&'static str),
     /// A table that has the keys of the table at this dotted path in addition to its own.
     Extends(&'static str),

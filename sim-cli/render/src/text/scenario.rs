@@ -54,8 +54,8 @@ pub fn common_setup(scenarios: &[&Scenario]) -> String {
     parts.join(", ")
 }
 
-/// Describes the speed of each server group of a sweep. Returns `None` unless all its scenarios have
-/// the same groups and their service times are known.
+/// Describes the speed of each server group of a sweep. Returns `None` unless all its scenarios
+/// have the same groups and their service times are known.
 pub(super) fn common_groups(scenarios: &[&Scenario]) -> Option<String> {
     let groups = common(scenarios, |scenario| {
         let groups = scenario.servers.iter();

@@ -181,8 +181,8 @@ fn first_sentence(text: &str) -> &str {
     text.split_inclusive(". ").next().unwrap_or(text).trim_end()
 }
 
-/// Formats a table of the policies and what they do, after an empty line. Returns an empty string if
-/// there are too many.
+/// Formats a table of the policies and what they do, after an empty line. Returns an empty string
+/// if there are too many.
 fn describe_policies(results: &Results) -> String {
     let points = results.points.iter();
     let policies = unique(points.map(|point| [&*point.policy, point.config().description()]));
