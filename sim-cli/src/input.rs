@@ -75,6 +75,12 @@ impl ScenarioInput {
         };
         let parsed = parse(&self.text, overrides, &|name| files.read(name), &|_| None);
         let scenario = parsed.map_err(|errors| {
+            if self.is_proxy_config() {
+                let problem = "this is a proxy configuration, not a scenario";
+                let fix = "convert the file to a scenario with `lbsim import FILE`, or run failure \
+                           tests on it with `lbsim drill FILE`";
+                return vec![ConfigError::new("", problem).fix(fix)];
+            }
             if !is_sweep(&self.text) {
                 return errors;
             }
@@ -83,6 +89,14 @@ impl ScenarioInput {
         });
         let scenario = with_trace_statistics(scenario?, &self.file, &self.traces)?;
         Ok((scenario, files.texts.into_inner()))
+    }
+
+    /// Returns whether the file is a proxy configuration instead of TOML. A `.toml` file never is,
+    /// so that its syntax errors are reported.
+    fn is_proxy_config(&self) -> bool {
+        self.file.extension().is_none_or(|suffix| suffix != "toml")
+            && self.text.parse::<toml::Table>().is_err()
+            && lbsim_import::proxy::read(&self.text).is_some()
     }
 
     /// Parses the scenario with overrides applied, and plans its runs.

@@ -53,7 +53,7 @@ impl ConcurrencyHint {
     pub fn parse_concurrency(text: &str) -> Result<Self, String> {
         match text.trim().parse() {
             Ok(number @ 1..=65_535) => Ok(Self::Slots(number)),
-            _ => Err("expected a whole number from 1 to 65535, such as 12".to_owned()),
+            _ => Err("expected a whole number from 1 to 65535".to_owned()),
         }
     }
 
@@ -63,7 +63,10 @@ impl ConcurrencyHint {
             Ok(RawRate::Percent(percent)) if percent <= 100.0 => {
                 Ok(Self::Utilization(percent / 100.0))
             }
-            _ => Err("expected a percentage up to 100%, such as 45%".to_owned()),
+            _ if text.trim().parse::<f64>().is_ok() => {
+                Err("the % is missing, as in 45%".to_owned())
+            }
+            _ => Err("expected a percentage up to 100%".to_owned()),
         }
     }
 }

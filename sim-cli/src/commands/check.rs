@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use bench_harness::execute::Job;
 use bench_harness::runs::Runs;
+use bench_harness::simulate::RunCache;
 use bench_harness::sweep::plan::Plan;
 use lbsim_analysis::scenario::is_sweep;
 use lbsim_render::error::CliError;
@@ -15,6 +16,7 @@ use sim_core::config::{PolicyConfig, Scenario};
 use sim_core::metrics::memory;
 use sim_core::util::time::seconds;
 
+use super::drill::DrillContext;
 use crate::input::ScenarioArgs;
 use crate::simulate::plan_sweep;
 use crate::terminal::print;
@@ -87,6 +89,15 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, CliError> {
     let (scenario, _) = input
         .parse(overrides)
         .map_err(|errors| input.error(&errors))?;
+    if !scenario.drill.tests.is_empty() || !scenario.drill.required.is_empty() {
+        let context = DrillContext {
+            given: input,
+            threads: None,
+            is_quiet: true,
+            earlier: RunCache::default(),
+        };
+        context.validate(overrides)?;
+    }
     if args.json {
         return print(&scenario_json(&scenario));
     }

@@ -66,8 +66,8 @@ pub struct DrillArgs {
     /// Override a scenario key, such as nodes.count=16 or policy=random
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
     set: Vec<(String, String)>,
-    /// Run only this test and the baseline; can be repeated. Skips the capacity estimates. See
-    /// `lbsim list tests`
+    /// Run only this test, the baseline and the tests in drill.required; can be repeated. Skips the
+    /// capacity estimates. See `lbsim list tests`
     #[arg(long = "test", value_name = "ID")]
     tests: Vec<String>,
     /// Compare with an older scenario, or with an older version of the last configuration file.
@@ -511,8 +511,9 @@ impl Import {
         let fleet_name = imported.settings.get("name").and_then(toml::Value::as_str);
         // With several configurations, the directives of one change can belong in different files.
         let only_config = config_texts.pop().filter(|_| config_texts.is_empty());
-        let config_file = only_config
-            .and_then(|(name, text)| ConfigFile::new(name, &text, fleet_name.unwrap_or_default()));
+        let config_file = only_config.and_then(|(name, text)| {
+            ConfigFile::new(name_for_patch(name), &text, fleet_name.unwrap_or_default())
+        });
         let given = ScenarioInput {
             file: trace_dir.path().join(IMPORTED_NAME),
             text: imported.to_toml(),
@@ -532,6 +533,19 @@ impl Import {
             settings: &self.imported.settings,
         })
     }
+}
+
+/// Makes an absolute path relative if the file is below the current directory, because `patch`
+/// rejects absolute paths.
+fn name_for_patch(name: String) -> String {
+    let relative = |path: &Path| {
+        let current = Path::new(".").canonicalize().ok()?;
+        let parent = path.parent()?.canonicalize().ok()?;
+        let relative = parent.strip_prefix(current).ok()?.join(path.file_name()?);
+        Some(relative.display().to_string())
+    };
+    let absolute = Some(Path::new(&name)).filter(|path| path.is_absolute());
+    absolute.and_then(relative).unwrap_or(name)
 }
 
 /// A scenario, and the means to simulate the scenarios that a drill derives from it.
@@ -612,8 +626,32 @@ impl DrillContext {
         }
     }
 
+    /// Checks the custom and required tests as a drill does, without simulating anything.
+    pub fn validate(&self, overrides: &Overrides) -> Result<(), CliError> {
+        self.with_target(overrides, |target| self.validate_required_tests(target))
+    }
+
     fn validate_required_tests(&self, target: &DrillTarget<'_>) -> Result<(), CliError> {
         let validated = target.validate_required_tests();
         validated.map_err(|errors| self.given.error(&errors))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_paths_below_the_current_directory_become_relative() {
+        let current = std::env::current_dir().expect("a current directory");
+        let name = |path: &Path| path.display().to_string();
+        let relative = Path::new("src").join("haproxy.cfg");
+        assert_eq!(
+            name_for_patch(name(&current.join(&relative))),
+            name(&relative)
+        );
+        for unchanged in [relative, current.with_file_name("haproxy.cfg")] {
+            assert_eq!(name_for_patch(name(&unchanged)), name(&unchanged));
+        }
     }
 }

@@ -81,13 +81,12 @@ fn a_drill_finds_the_failing_tests_and_recommends_a_fix() {
 }
 
 #[test]
-fn only_the_selected_tests_and_the_baseline_run() {
+fn only_the_selected_tests_the_required_tests_and_the_baseline_run() {
     let sandbox = Sandbox::with_files(&[("shop.toml", SHOP)]);
     let (code, drill) = run_json(
         &sandbox,
-        "drill shop.toml --test server-5xx --test server-hang",
+        "drill shop.toml --test server-5xx --test server-hang --set drill.required=[]",
     );
-    // The required test fails, but it was not selected.
     assert_eq!(code, 0);
     let mut ids = test_ids(&drill, |_| true);
     ids.sort_unstable();
@@ -96,7 +95,8 @@ fn only_the_selected_tests_and_the_baseline_run() {
     assert_eq!(drill["min_servers"], Value::Null);
     assert_snapshot!("selected", screen(&drill));
 
-    let (code, drill) = run_json(&sandbox, "drill shop.toml --test two-5xx");
+    // The required test runs although it was not selected.
+    let (code, drill) = run_json(&sandbox, "drill shop.toml --test baseline");
     assert_eq!((code, &drill["failed_required"]), (1, &json!(["two-5xx"])));
 
     let (code, error) = run_json(&sandbox, "drill shop.toml --test server-5x");

@@ -51,6 +51,30 @@ fn parse_bound(text: &str) -> Option<(&'static str, f64)> {
     bound.is_finite().then_some((comparison, bound))
 }
 
+/// Returns whether `metric`, which may have a prefix, is a fraction of all requests.
+fn is_request_fraction(metric: &str) -> bool {
+    matches!(
+        metric.rsplit('.').next(),
+        Some("error_rate" | "success_rate")
+    )
+}
+
+/// Records that the bound of `item`, which limits a fraction, is not between 0 and 1.
+fn reject_fraction(
+    reader: &mut SettingsReader<'_>,
+    item: &Item<'_>,
+    comparison: &str,
+    bound: f64,
+    has_percent_sign: bool,
+) {
+    let error = reader.reject(item, "must be between 0% and 100%");
+    error.fix = Some(if !has_percent_sign && (0.0..=100.0).contains(&bound) {
+        format!("a number without % is a fraction; for {bound}%, write \"{comparison} {bound}%\"")
+    } else {
+        "write a percentage in this range, such as 5%".to_owned()
+    });
+}
+
 /// Records that `name`, which is part of the key of `item`, is not one of `valid_names`.
 fn reject_name(
     reader: &mut SettingsReader<'_>,
@@ -206,6 +230,10 @@ impl ValueType<Vec<Expectation>> for Bounds<'_> {
                 continue;
             };
             if let Some((comparison, bound)) = parse_bound(&written) {
+                if is_request_fraction(metric) && !(0.0..=1.0).contains(&bound) {
+                    reject_fraction(reader, &item, comparison, bound, written.contains('%'));
+                    continue;
+                }
                 let (policy, metric) = (policy.map(str::to_owned), metric.to_owned());
                 expectations.push(Expectation {
                     policy,

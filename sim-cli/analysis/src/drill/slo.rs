@@ -160,6 +160,13 @@ impl Slo {
         !measurement.fails() && measurement.error_rate > self.interval_limits.error_rate
     }
 
+    /// Returns whether a bound applies to the error rate or the success rate.
+    pub fn limits_error_rate(&self) -> bool {
+        self.bounds
+            .iter()
+            .any(|bound| error_budget(bound).is_some())
+    }
+
     /// Returns a p99 latency as a multiple of its bound, or 0 if the latency is unknown.
     pub(super) fn p99_ratio(&self, p99_ms: Option<f64>) -> f64 {
         p99_ms.map_or(0.0, |ms| ms / self.max_p99_ms)

@@ -56,12 +56,14 @@ impl<'a> DrillTarget<'a> {
         self.suite.iter().map(|selected| &selected.test)
     }
 
-    /// Returns a target that has only the baseline and the tests with these IDs. If `ids` is empty,
-    /// it has all tests.
+    /// Returns a target that has only the baseline, the required tests and the tests with these
+    /// IDs. If `ids` is empty, it has all tests.
     #[must_use]
     pub fn with_only(&self, ids: &[String]) -> Self {
         let mut suite = self.suite.clone();
-        let is_selected = |selected: &SelectedTest| ids.contains(&selected.test.id);
+        let is_selected = |selected: &SelectedTest| {
+            ids.contains(&selected.test.id) || self.requires(&selected.test)
+        };
         suite
             .failure_tests
             .retain(|selected| ids.is_empty() || is_selected(selected));

@@ -17,7 +17,7 @@ use sim_core::util::time::seconds;
 
 use crate::format::style::plain;
 use crate::text::drill::cli::NamespaceText;
-use crate::text::drill::format::{is_first_token_latency, test_ids};
+use crate::text::drill::format::{is_first_token_latency, slo_warning, test_ids};
 use crate::text::drill::regression::RegressionText;
 use crate::text::drill::{DrillText, assumptions, changes, steps};
 
@@ -28,6 +28,8 @@ pub struct DrillJson<'a> {
     text: String,
     /// The limits that each test is checked against.
     slo: Vec<BoundJson<'a>>,
+    /// A warning if the SLO does not limit the error rate, or else `null`.
+    slo_warning: Option<&'static str>,
     /// All tests including the baseline, worst first.
     tests: Vec<TestJson<'a>>,
     /// The IDs of the tests in `drill.required` that fail. The exit code is 1 if there are any.
@@ -58,6 +60,7 @@ impl<'a> DrillJson<'a> {
         Self {
             text: plain(&text.to_string()),
             slo: BoundJson::list(&report.slo),
+            slo_warning: slo_warning(&report.slo),
             tests: report
                 .worst_first()
                 .map(|(_, result)| TestJson::new(result))
@@ -90,6 +93,8 @@ pub struct RegressionJson<'a> {
     passed: bool,
     /// The limits that both versions are checked against.
     slo: Vec<BoundJson<'a>>,
+    /// A warning if the SLO does not limit the error rate, or else `null`.
+    slo_warning: Option<&'static str>,
     /// The tests of the new version, followed by those that only the old version has.
     tests: Vec<TestComparisonJson<'a>>,
     /// The changed configuration lines that lbsim does not simulate.
@@ -108,6 +113,7 @@ impl<'a> RegressionJson<'a> {
             text: plain(&text.to_string()),
             passed: !report.is_blocked(),
             slo: BoundJson::list(&report.slo),
+            slo_warning: slo_warning(&report.slo),
             tests: report.tests.iter().map(TestComparisonJson::new).collect(),
             unsimulated_lines: lines.iter().map(ChangedLineJson::new).collect(),
             assumptions: text.assumptions.iter().map(AssumptionJson::new).collect(),

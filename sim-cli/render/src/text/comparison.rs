@@ -403,24 +403,47 @@ fn conclude_curve(comparison: &Comparison<'_>, curve: &CapacityCurve<'_>) -> Con
 fn conclude_curves(comparison: &Comparison<'_>) -> Option<Conclusion> {
     let curves = comparison.settings.iter().map(Setting::capacity_curve);
     let curves: Vec<_> = curves.collect::<Option<_>>()?;
-    let limit = |(setting, curve): (&Setting<'_>, &CapacityCurve<'_>)| {
-        let hardest = curve.steps[..curve.passing].last();
-        let hardest = hardest.map_or("none", |step| &step.name);
-        format!("{hardest} ({})", setting_label(setting))
+    let limits: Vec<Option<&str>> = curves
+        .iter()
+        .map(|curve| curve.steps[..curve.passing].last().map(|step| &*step.name))
+        .collect();
+    let hardest = match curves[0].axis {
+        CapacityAxis::Load => "highest tested load",
+        CapacityAxis::Servers => "smallest tested fleet",
     };
-    let limits: Vec<String> = comparison.settings.iter().zip(&curves).map(limit).collect();
-    let extreme = match curves[0].axis {
-        CapacityAxis::Load => "highest",
-        CapacityAxis::Servers => "lowest",
+    let scope = match &comparison.settings[0].keys[..] {
+        [(key, _)] if key == POLICY_KEY => "policy",
+        _ => "setting",
     };
-    let (key, limits) = (&comparison.by, join_truncated(&limits));
-    Some(Conclusion {
-        result: format!("The {extreme} tested value of {key} that passes is {limits}."),
-        caveats: vec![format!(
-            "A value passes if {}.",
-            criterion(comparison, &curves[0])
-        )],
-    })
+    let key = &comparison.by;
+    let describe = |limit: &Option<&str>| {
+        let settings = comparison.settings.iter().zip(&limits);
+        let labels: Vec<String> = settings
+            .filter(|(_, other)| *other == limit)
+            .map(|(setting, _)| setting_label(setting))
+            .collect();
+        let labels = join_truncated(&labels);
+        match limit {
+            Some(value) => format!("With {labels}, it is {key} = {value}."),
+            None => format!("With {labels}, no tested value passes."),
+        }
+    };
+    let distinct = unique(limits.iter().copied());
+    let mut conclusion = match distinct[..] {
+        [None] => Conclusion::new(format!("No tested value of {key} passes with any {scope}.")),
+        [Some(value)] => Conclusion::new(format!(
+            "With every {scope}, the {hardest} that passes is {key} = {value}."
+        )),
+        _ => Conclusion {
+            result: format!("The {hardest} that passes depends on the {scope}."),
+            caveats: distinct.iter().map(describe).collect(),
+        },
+    };
+    let criterion = criterion(comparison, &curves[0]);
+    conclusion
+        .caveats
+        .push(format!("A value passes if {criterion}."));
+    Some(conclusion)
 }
 
 /// Says in how many settings each alternative is the best or is tied with the best.

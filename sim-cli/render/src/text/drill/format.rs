@@ -85,6 +85,14 @@ pub fn slo_with_source(slo: &Slo) -> String {
     format!("{bounds}\nThis default {latency}. Set your own SLO under [slo] in the scenario.")
 }
 
+/// Warns if the SLO has no limit on the error rate.
+pub fn slo_warning(slo: &Slo) -> Option<&'static str> {
+    (!slo.limits_error_rate()).then_some(
+        "This SLO does not limit the error rate, so a test can pass although requests fail.\n\
+         Add `error_rate = \"<= 1%\"` under [slo] in the scenario.",
+    )
+}
+
 /// Names a test by its ID and its description: `server-hang (1 server hangs)`.
 pub fn id_and_description(test: &FailureTest) -> String {
     match &*test.description {

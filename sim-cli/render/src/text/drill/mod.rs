@@ -17,11 +17,11 @@ pub mod table;
 
 use std::fmt::{self, Display};
 
-use lbsim_analysis::drill::{DrillReport, TestId, TestResult};
+use lbsim_analysis::drill::{DrillReport, SloStatus, TestId, TestResult};
 use lbsim_import::ImportedScenario;
 use lbsim_import::proxy::patch::ConfigFile;
 
-use self::format::{count_tests, list_ids};
+use self::format::{count_tests, list_ids, slo_warning};
 use self::sections::Section;
 use self::table::ResultsTable;
 use crate::format::facts::Facts;
@@ -71,6 +71,7 @@ impl DrillText<'_> {
         let required = self.failing_required.iter().map(|result| &*result.test.id);
         summary::worst_problem(self.report)
             .row("Required", describe_failing_required(required))
+            .rows("Warning", slo_warning(&self.report.slo))
             .append(assumptions::load_warning(self.report.assumed()))
             .append(sections::import_warnings(self.import, self.detail))
     }
@@ -156,8 +157,9 @@ impl DrillText<'_> {
         let shown = shown.into_iter().map(|(_, result)| result);
         let mut table = ResultsTable::for_change(report, 0, shown);
         if !hidden.is_empty() {
-            let passing = pluralize(hidden.len() as u64, "passing test");
-            table.push_note(format!("Not shown: {passing}"));
+            let statuses = hidden.iter().map(|(_, result)| result.current.status);
+            let transient = statuses.filter(|status| *status == SloStatus::TransientViolation);
+            table.push_note(describe_hidden(hidden.len(), transient.count()));
         }
         write!(f, "\n{table}")
     }
@@ -202,6 +204,18 @@ pub fn simulation_notice(test_count: usize) -> String {
     format!("Simulated {tests}. No real traffic was sent.")
 }
 
+/// Counts the passing tests that the table omits, and those of them with a transient violation.
+fn describe_hidden(count: usize, transient_count: usize) -> String {
+    let passing = pluralize(count as u64, "passing test");
+    let subject = match transient_count {
+        0 => return format!("Not shown: {passing}"),
+        1 if count == 1 => "It violates".to_owned(),
+        1 => "1 of them violates".to_owned(),
+        _ => format!("{transient_count} of them violate"),
+    };
+    format!("Not shown: {passing}. {subject} the SLO for a few seconds, but not overall.")
+}
+
 /// Names the required tests that fail. Returns an empty string if there are none.
 fn describe_failing_required<'a>(ids: impl Iterator<Item = &'a str>) -> String {
     let ids: Vec<&str> = ids.collect();
@@ -214,4 +228,19 @@ fn describe_failing_required<'a>(ids: impl Iterator<Item = &'a str>) -> String {
         "from `drill.required` fail",
     );
     format!("{}: {failing}: {}", style::fail("FAIL"), list_ids(ids))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hidden_tests_with_a_transient_violation_are_counted() {
+        assert_eq!(describe_hidden(13, 0), "Not shown: 13 passing tests");
+        assert_eq!(
+            describe_hidden(13, 2),
+            "Not shown: 13 passing tests. 2 of them violate the SLO for a few seconds, but not \
+             overall."
+        );
+    }
 }

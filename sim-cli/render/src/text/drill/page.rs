@@ -5,7 +5,7 @@ use lbsim_analysis::drill::{DrillReport, Recommendation, TestResult};
 use lbsim_import::proxy::patch::ConfigFile;
 
 use super::changes::{effects, hazard, risk, why_no_change};
-use super::format::slo_bounds;
+use super::format::{slo_bounds, slo_warning};
 use super::steps::reload_instructions;
 use super::summary;
 use crate::format::facts::Facts;
@@ -31,6 +31,7 @@ pub fn test_facts(report: &DrillReport, result: &TestResult, has_all_tests: bool
         .row("SLO", slo_bounds(&report.slo))
         .rows("Overall", has_all_tests.then(|| summary::result(report)))
         .rows("Baseline", summary::baseline_problem(report))
+        .rows("Warning", slo_warning(&report.slo))
         .rows("Warning", report.is_load_assumed().then_some(assumed))
 }
 

@@ -6,7 +6,7 @@ use lbsim_analysis::drill::{Assumption, ChangedLine, RegressionReport, TestCompa
 use lbsim_import::ImportedScenario;
 
 use super::assumptions::load_warning;
-use super::format::{count_tests, list_ids, slo_with_source};
+use super::format::{count_tests, list_ids, slo_warning, slo_with_source};
 use super::sections::{import_notes, import_warnings};
 use super::table::{ResultsTable, TestRow};
 use super::{Detail, describe_failing_required, simulation_notice};
@@ -171,6 +171,7 @@ impl Display for RegressionText<'_> {
             .rows("Result", self.verdict())
             .rows("Tests", self.counts())
             .rows("Warning", self.unsimulated_lines_warning())
+            .rows("Warning", slo_warning(&self.report.slo))
             .append(load_warning(self.assumptions))
             .append(import_warnings(self.import, self.detail));
         let notice = simulation_notice(self.report.tests.len());
