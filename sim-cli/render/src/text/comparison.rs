@@ -416,10 +416,10 @@ fn conclude_curves(comparison: &Comparison<'_>) -> Option<Conclusion> {
         _ => "setting",
     };
     let key = &comparison.by;
-    let describe = |limit: &Option<&str>| {
+    let describe = |limit: Option<&str>| {
         let settings = comparison.settings.iter().zip(&limits);
         let labels: Vec<String> = settings
-            .filter(|(_, other)| *other == limit)
+            .filter(|(_, other)| **other == limit)
             .map(|(setting, _)| setting_label(setting))
             .collect();
         let labels = join_truncated(&labels);
@@ -436,7 +436,7 @@ fn conclude_curves(comparison: &Comparison<'_>) -> Option<Conclusion> {
         )),
         _ => Conclusion {
             result: format!("The {hardest} that passes depends on the {scope}."),
-            caveats: distinct.iter().map(describe).collect(),
+            caveats: distinct.iter().map(|limit| describe(*limit)).collect(),
         },
     };
     let criterion = criterion(comparison, &curves[0]);
