@@ -26,8 +26,8 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         &[
             &["format", "records"],
             &["wizard"],
-            &["text"],
             &["reference"],
+            &["text"],
             &["json"],
             &["html"],
         ],
