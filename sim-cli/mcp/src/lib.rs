@@ -156,9 +156,21 @@ impl Server {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
-        // Show inline texts by their file names alone, without the temporary directory.
-        let prefix = format!("{}{MAIN_SEPARATOR}", folder.display());
-        let read = |file: &Path| fs::read_to_string(file).map(|text| text.replace(&prefix, ""));
+        // Show inline texts by their file names alone, without the temporary directory. A diff
+        // names that directory relative to the current one, if it is below it.
+        let relative = std::env::current_dir()
+            .ok()
+            .and_then(|current| folder.strip_prefix(current).ok());
+        let prefixes = [Some(folder), relative].into_iter().flatten();
+        let prefixes: Vec<String> = prefixes
+            .map(|path| format!("{}{MAIN_SEPARATOR}", path.display()))
+            .collect();
+        let strip = |text: String| {
+            prefixes
+                .iter()
+                .fold(text, |text, prefix| text.replace(prefix, ""))
+        };
+        let read = |file: &Path| fs::read_to_string(file).map(strip);
         let (output, errors) = (read(&output)?, read(&errors)?);
         // The exit code does not indicate an error: a drill that finds a regression exits with 1.
         if output.is_empty() {

@@ -22,13 +22,22 @@ pub const SMALL: &str = include_str!("../small.toml");
 pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
 
 /// Runs a command and returns its exit code, stdout and stderr.
+///
+/// Progress lines are removed from stderr, because they appear only if the machine is slow.
 pub fn run(command: &mut Command) -> (i32, String, String) {
     let output = command.output().expect("started");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
+    let progress = regex::Regex::new(
+        r"(?m)^(Simulating: .* done|About .* remaining\.{3}|\d+%  \d+ of \d+ runs done.*)\n",
+    );
+    let stderr = text(output.stderr);
     (
         output.status.code().expect("an exit code"),
         text(output.stdout),
-        text(output.stderr),
+        progress
+            .expect("a regular expression")
+            .replace_all(&stderr, "")
+            .into_owned(),
     )
 }
 
