@@ -262,7 +262,7 @@ fn an_opened_fleet_starts_with_its_worst_failure_test() {
 
     // Injecting a fault neither waits for the drill nor restarts it.
     page.run("window.first = drill; $('#servers').value = 5; $('#servers-faults button').click()");
-    page.wait("animation.events.length === 2");
+    page.wait("animation.events?.length === 2");
     assert_eq!(
         page.run("[drill === first, drill.progress.has_searched_for_change]"),
         json!([true, false])
@@ -319,7 +319,7 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     );
     page.run("$('#import fieldset').elements[0].value = 60; $('#import fieldset').elements[1].value = 45; $('#import .main').click()");
     page.wait(
-        "current.test?.recommendation?.patch && animation.sides.length === 2 && animation.results",
+        "current.test?.recommendation?.patch && animation.sides?.length === 2 && animation.results",
     );
     assert_eq!(
         page.run("[animation.requests_per_s, Math.round(100 * animation.load)]"),
@@ -364,7 +364,7 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
     page.call("Page.navigate", json!({ "url": "about:blank" }));
     page.call("Page.navigate", json!({ "url": link }));
     page.wait(
-        "typeof animation === 'object' && animation.events.length && animation.sides.length === 2",
+        "typeof animation === 'object' && animation.events?.length && animation.sides?.length === 2",
     );
     assert_eq!(page.run("[current.test.id, drill]"), json!([test, {}]));
     has(&page.run(added), "retries 2");
