@@ -16,7 +16,7 @@
 //!    - `u32`: the requests that wait at load balancers at the end of the frame
 //!    - for each server, `u16`: its open requests at the end of the frame, `u16`: the requests
 //!      that it received in the frame, and `u8`: its
-//!      [`Condition`](sim_core::model::result::Condition)
+//!      [`ServerCondition`](sim_core::model::result::ServerCondition)
 //! 3. One line of JSON has the results of each policy, or `{"error": TEXT}`.
 //!
 //! The error line can take the place of any record. No record starts with the bytes `{"er`, which

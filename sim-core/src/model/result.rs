@@ -2,7 +2,7 @@
 //!
 //! The *measurement window* is `[warmup, duration)`, and *measured* requests are those that arrive
 //! in it. The run continues until they have all ended or it reaches its time limit. A counter
-//! covers the whole run unless its description says otherwise. [`crate::report::columns`] derives
+//! covers the whole run unless its description says otherwise. [`crate::metrics::columns`] derives
 //! metrics from these values.
 
 use std::sync::Arc;
