@@ -188,7 +188,7 @@ impl Assumption {
 /// The result of an import: a scenario, and what the user should know about it.
 #[derive(Debug, Default)]
 pub struct ImportedScenario {
-    /// The scenario as a TOML table, without the assumptions.
+    /// The scenario as a TOML table, with assumed values but without the `[[assumptions]]` list.
     pub settings: Table,
     /// What was read from the files, one sentence each.
     pub notes: Vec<Diagnostic>,

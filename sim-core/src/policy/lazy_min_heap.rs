@@ -33,11 +33,11 @@ const MAX_ENTRIES_PER_SERVER: usize = 2;
 /// 2. Every eligible server has a live entry whose key is at most the server's current key. The
 ///    caller maintains this by calling [`Self::offer`] when a key falls or a server becomes
 ///    eligible. So if the top entry is live and current, no eligible server has a lower key.
-/// 3. There are at most [`MAX_ENTRIES_PER_SERVER`] entries per server.
+/// 3. The total number of entries is at most [`MAX_ENTRIES_PER_SERVER`] times that of servers.
 ///
-/// Ranks break ties. If the caller advances them by exponential steps, the ranks of a server are
-/// the points of a Poisson process in a virtual time. Such a process has no memory, so each of the
-/// tied servers is equally likely to be selected.
+/// Ranks break ties. If the caller advances them by random, exponentially distributed steps, the
+/// ranks of a server form a Poisson process. Such a process has no memory, so each of the tied
+/// servers is equally likely to be selected.
 #[derive(Debug)]
 pub(crate) struct LazyMinHeap {
     entries: BinaryHeap<Reverse<Entry>>,

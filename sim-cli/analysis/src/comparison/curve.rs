@@ -1,6 +1,6 @@
 //! Finds the highest load, or the smallest fleet, that still performs well.
 //!
-//! The values of such a key do not compete, because less load and more servers always win. They are
+//! Ranking loads or fleet sizes is pointless: less load and more servers always win. They are
 //! ordered from easiest to hardest instead. A value passes if it meets the scenario's latency goals
 //! (`workload.goals`). Without goals, it passes if the ranking metric stays close to that of the
 //! easiest value.

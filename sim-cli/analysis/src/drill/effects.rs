@@ -7,7 +7,8 @@ use super::change::Change;
 use super::measurement::{Measurement, TestResult};
 use super::suite::{Suite, TestId};
 
-/// A change improves a test that still fails if it leaves less than this fraction of the impact.
+/// A test that still fails counts as improved if its impact falls below this fraction of the
+/// current impact.
 pub const IMPROVEMENT_RATIO: f64 = 0.5;
 
 /// What a change does to one test.

@@ -62,7 +62,8 @@ pub enum Assumption {
     BalancerCount {
         /// The assumed number.
         count: u32,
-        /// The alternative number: three per zone if one is assumed, and otherwise one per zone.
+        /// The total to try instead: three per zone if `count` is one per zone, and otherwise one
+        /// per zone.
         alternative: u32,
     },
     /// Each zone receives the same traffic. The alternative is traffic in proportion to its
@@ -145,7 +146,8 @@ impl Assumption {
 /// Returns whether a shorter round trip could make a test fail.
 ///
 /// A server that refuses or fails requests immediately looks idle, and the shorter the round trip,
-/// the more requests it attracts. That cannot change the status if no request fails or many do.
+/// the more requests it attracts. That cannot flip a test without errors, or one that clearly
+/// fails.
 fn may_black_hole_more(current: &Measurement) -> bool {
     let fails_immediately = |fault: &Fault| match fault.kind {
         FaultKind::Crash { mode, .. } => mode == CrashMode::Exit,

@@ -335,11 +335,22 @@ fn listed_metrics(results: &Results) -> Vec<&'static Metric> {
 
 /// Lists the files of a sweep with what they contain.
 fn written_files(results: &Results, out: &Path, html: Option<&Path>) -> Table {
-    let has_baseline = results.points.iter().any(|point| point.baseline.is_some());
-    let paired = (
-        out.join("paired.csv"),
-        "differences from the `baseline` in the sweep file",
-    );
+    let baselines = results.points.iter().filter_map(|point| point.baseline);
+    let baseline_policies = unique(baselines.map(|index| &results.points[index].policy));
+    let has_baseline = !baseline_policies.is_empty();
+    // A baseline is its own baseline.
+    let compares_policies = |(index, point): (usize, &Point)| {
+        point.baseline.is_none_or(|baseline| {
+            baseline == index || results.points[baseline].policy != point.policy
+        })
+    };
+    let differences = match baseline_policies[..] {
+        [policy] if results.points.iter().enumerate().all(compares_policies) => {
+            format!("each policy's difference from {policy}")
+        }
+        _ => "differences from the `baseline` in the sweep file".to_owned(),
+    };
+    let paired = (out.join("paired.csv"), differences.as_str());
     let files = once((
         out.join("points.csv"),
         "one row per combination: means and intervals",

@@ -12,8 +12,8 @@
 //!   tries the servers in a pseudo-random order that depends on the key. If none has room, the
 //!   least overloaded one is used.
 //!
-//! Cost: O(1) if the first server has room, and otherwise O(servers tried). The first overflow
-//! after a change of the usable servers costs O(servers). Source: Mirrokni, Thorup and
+//! Cost: O(1) if the first server has room. Otherwise it is O(servers tried) with `next`, and
+//! O(servers) with `jump` or after a change of the usable servers. Source: Mirrokni, Thorup and
 //! Zadimoghaddam, "Consistent hashing with bounded loads", 2016.
 
 use std::sync::Arc;

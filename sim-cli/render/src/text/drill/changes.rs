@@ -131,7 +131,7 @@ pub fn risk(risk: &Risk) -> String {
         } => {
             let measured = measured_load
                 .as_ref()
-                .map(|load| format!("\nIn an earlier test, the load rose {load}."));
+                .map(|load| format!("\nlbsim's authors measured {load}."));
             format!(
                 "{guard}\nThe simulation retries all requests, so expect more errors than it shows.\n\
                  During an outage, retries can raise the load on the servers up to {attempts}x.{}",

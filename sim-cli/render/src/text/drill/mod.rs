@@ -213,7 +213,7 @@ fn describe_hidden(count: usize, transient_count: usize) -> String {
         1 => "1 of them violates".to_owned(),
         _ => format!("{transient_count} of them violate"),
     };
-    format!("Not shown: {passing}. {subject} the SLO for a few seconds, but not overall.")
+    format!("Not shown: {passing}. {subject} the SLO briefly, but not over the whole test.")
 }
 
 /// Names the required tests that fail. Returns an empty string if there are none.
@@ -239,8 +239,8 @@ mod tests {
         assert_eq!(describe_hidden(13, 0), "Not shown: 13 passing tests");
         assert_eq!(
             describe_hidden(13, 2),
-            "Not shown: 13 passing tests. 2 of them violate the SLO for a few seconds, but not \
-             overall."
+            "Not shown: 13 passing tests. 2 of them violate the SLO briefly, but not over the \
+             whole test."
         );
     }
 }

@@ -195,7 +195,9 @@ fn describe_headroom(headroom: &Headroom) -> String {
     };
     let amount = limit(current);
     let mut text = match (stress, current.max_passing > 0.0) {
-        (Stress::ServerLoss, true) => format!("The SLO holds after a sudden crash of {amount}"),
+        (Stress::ServerLoss, true) => {
+            format!("The largest sudden loss that stays within the SLO is {amount}")
+        }
         (Stress::ServerLoss, false) => "The fleet cannot afford to lose a server".to_owned(),
         (Stress::SustainedTraffic, true) => {
             format!("Without faults, the fleet can take {amount} more traffic")
@@ -276,7 +278,7 @@ fn min_servers_clause(min_servers: &MinServers) -> String {
     let count = required.count;
     if count == current {
         return format!(
-            "keep all {current} servers. With fewer, a test would fail or nearly fail {growth}"
+            "keep all {current} servers. With fewer, another test would fail or nearly fail {growth}"
         );
     }
     if count > current {
