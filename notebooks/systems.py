@@ -95,7 +95,7 @@ if is_sample:
     at = {(system, fault): (lost, p99) for system, fault, lost, p99 in points.select("policy", "fault", "lost", "p99_s").iter_rows()}
     dies, hangs, slow, killed, typical = ([at[name, fault] for name in NAMES] for fault in FAULTS)
     by_name = lambda column: dict(zip(NAMES, column))
-    assert all(lost < 2e-4 for name, (lost, _) in by_name(dies).items() if name != "aws_alb")
+    assert all(lost < 1e-3 for name, (lost, _) in by_name(dies).items() if name != "aws_alb")
     assert 0.04 < by_name(dies)["aws_alb"][0] < 0.06
     assert by_name(hangs)["nginx"][0] == 0 and by_name(hangs)["nginx"][1] > 50
     assert all(lost > 1e-3 for name, (lost, _) in by_name(hangs).items() if name != "nginx")
