@@ -21,7 +21,7 @@ enum Source {
 /// The name that `steps.toml` uses for each tool, its source, and its package.
 ///
 /// Envoy comes from a third party's wheel because neither Debian nor conda-forge packages it.
-const TOOLS: [(&str, Source, &str); 12] = [
+const TOOLS: [(&str, Source, &str); 13] = [
     ("rustfmt", Source::RustupComponent, "rustfmt"),
     ("clippy", Source::RustupComponent, "clippy"),
     ("wasm32-wasip1", Source::RustupTarget, "wasm32-wasip1"),
@@ -33,6 +33,7 @@ const TOOLS: [(&str, Source, &str); 12] = [
     ("haproxy", Source::Debian, "haproxy"),
     ("nginx", Source::Debian, "nginx"),
     ("npm", Source::Debian, "npm"),
+    ("patch", Source::Debian, "patch"),
     ("xz", Source::Debian, "xz-utils"),
 ];
 
