@@ -1,11 +1,9 @@
-//! An `lbsim` binary with two custom policies that together use the whole policy API.
+//! An `lbsim` binary with a custom policy that uses most of the policy API.
 //!
-//! `last_signal` learns the load of the servers from load signals. `warm_prefix` routes LLM
-//! requests to the server that has cached most of the prompt. Start with the shorter `my_policy`.
+//! `last_signal` learns the load of the servers from load signals. Start with the shorter
+//! `my_policy`.
 //!
 //! Run it with `cargo run --release --example policy_api -- run herd --policy last_signal`.
-
-use std::collections::BTreeSet;
 
 use lbsim_cli::policy::*;
 
@@ -211,136 +209,10 @@ impl Policy for LastSignal {
     }
 }
 
-settings! {
-    /// Settings of the `warm_prefix` policy.
-    pub struct WarmPrefixConfig {
-        /// Learn about caches from the events of all servers, or from the requests sent.
-        "knows" => uses_events: bool = true, Words(&[("events", true), ("own", false)]);
-        /// Among equal servers, prefer the one that the key of the request maps to. If false, the
-        /// choice is random.
-        "sticky" => is_sticky: bool = false, Flag;
-    }
-}
-
-impl Parameters for WarmPrefixConfig {
-    fn requirements(&self) -> Requirements {
-        Requirements {
-            prompts: true,
-            keys: self.is_sticky,
-            cache_events: self.uses_events.then_some(CacheEventScope::All),
-            ..Requirements::default()
-        }
-    }
-
-    fn selection_cost(&self) -> SelectionCost {
-        SelectionCost::Linear
-    }
-
-    fn build(&self, context: &PolicyContext, _: NodeId, _: &mut SimRng) -> PolicyState {
-        boxed(WarmPrefix {
-            config: self.clone(),
-            parts: context.parts.clone(),
-            prompt: Work::default(),
-            is_decode: false,
-            cached: vec![BTreeSet::new(); context.servers as usize],
-            tokens_in_flight: vec![0; context.servers as usize],
-        })
-    }
-}
-
-/// The `warm_prefix` policy at one load balancer.
-#[derive(Debug)]
-struct WarmPrefix {
-    config: WarmPrefixConfig,
-    parts: KeyParts,
-    /// The prompt of the request that is being routed.
-    prompt: Work,
-    is_decode: bool,
-    /// For each server, the IDs of the parts of prompts that it is believed to have cached.
-    cached: Vec<BTreeSet<u64>>,
-    /// For each server, the size of the prompts that this load balancer has in flight to it.
-    tokens_in_flight: Vec<u64>,
-}
-
-impl WarmPrefix {
-    /// Returns the number of tokens that `server` would have to work on with the current request.
-    fn cost(&self, server: u32) -> u64 {
-        let is_cached = |(id, _): &(u64, u32)| self.cached[server as usize].contains(id);
-        let missing = self.parts.iter(self.prompt).skip_while(is_cached);
-        let missing: u64 = missing.map(|(_, size)| u64::from(size)).sum();
-        // A server that only decodes receives the processed prompt, so its cache does not matter.
-        self.tokens_in_flight[server as usize] + if self.is_decode { 0 } else { missing }
-    }
-
-    fn add_to_cache(&mut self, server: usize, prompt: Work) {
-        self.cached[server].extend(self.parts.iter(prompt).map(|(id, _)| id));
-    }
-}
-
-impl Policy for WarmPrefix {
-    fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
-        let servers = self.cached.len() as u32;
-        let preferred = if self.config.is_sticky {
-            (candidates.key() % u64::from(servers)) as u32
-        } else {
-            uniform_below(stream, servers)
-        };
-        let distance = |server: u32| (server + servers - preferred) % servers;
-        let eligible =
-            (candidates.servers()).filter(|&server| candidates.is_eligible(server, false));
-        let best = eligible.min_by_key(|&server| (self.cost(server), distance(server)));
-        best.map(ServerId)
-    }
-
-    fn on_load_signal(&mut self, signal: &SignalMessage, _: Nanos) {
-        let server = signal.server as usize;
-        match signal.kind {
-            SignalKind::CacheInsert(prompt) => self.add_to_cache(server, prompt),
-            SignalKind::CacheEvict(part) => _ = self.cached[server].remove(&part),
-            _ => {}
-        }
-    }
-
-    fn as_prompt_policy(&mut self) -> Option<&mut dyn PromptPolicy> {
-        Some(self)
-    }
-}
-
-impl PromptPolicy for WarmPrefix {
-    fn set_prompt(&mut self, prompt: Work) {
-        self.prompt = prompt;
-    }
-
-    fn set_decode_phase(&mut self, is_decode: bool) {
-        self.is_decode = is_decode;
-    }
-
-    fn on_prompt(&mut self, server: ServerId, prompt: Work, begins: bool) {
-        let [unshared, _output] = self.parts.token_counts(prompt);
-        let tokens = self.parts.size(prompt) + unshared as u64;
-        let in_flight = &mut self.tokens_in_flight[server.index()];
-        if begins {
-            *in_flight += tokens;
-        } else {
-            *in_flight = in_flight.saturating_sub(tokens);
-        }
-        if begins && !self.config.uses_events {
-            self.add_to_cache(server.index(), prompt);
-        }
-    }
-}
-
 fn main() -> std::process::ExitCode {
-    lbsim_cli::main_with([
-        CustomPolicy::new(
-            "last_signal",
-            "The shortest expected wait, according to the last load signal of each server.",
-            LastSignalConfig::default(),
-        ),
-        CustomPolicy::new(
-            "warm_prefix",
-            "The LLM server with the fewest tokens to process, given what it has cached.",
-            WarmPrefixConfig::default(),
-        ),
-    ])
+    lbsim_cli::main_with([CustomPolicy::new(
+        "last_signal",
+        "The shortest expected wait, according to the last load signal of each server.",
+        LastSignalConfig::default(),
+    )])
 }

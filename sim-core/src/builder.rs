@@ -279,7 +279,6 @@ mod tests {
                 at_ns: number * 5 * MILLISECOND,
                 service_ns: None,
                 key: None,
-                prompt: None,
             })
         };
         let records: Vec<_> = (0..400).map(record).collect();

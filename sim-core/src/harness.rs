@@ -168,7 +168,7 @@ impl PolicyHarness {
         targets
     }
 
-    /// Returns the policy, so that a test can pass it load signals and prompts.
+    /// Returns the policy, so that a test can pass it load signals.
     pub fn policy_mut(&mut self) -> &mut dyn Policy {
         &mut *self.policy
     }

@@ -37,8 +37,6 @@ const SERVICE_TIMES_MS: &[u32] = &[5, 20, 20, 50, 50, 200];
 
 /// The requests of one run, unless the fleet needs more. About 300 measured ones are above the p99.
 const REQUESTS: f64 = 40_000.0;
-/// The requests of one run on LLM servers, where each costs many decode steps to simulate.
-const LLM_REQUESTS: f64 = 10_000.0;
 /// The shortest run, in service times. Queues need about this long to settle and to react.
 const MIN_SERVICE_TIMES: f64 = 80.0;
 /// The most requests that a fleet can serve at once. It bounds the cost of the shortest run.
@@ -117,14 +115,6 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
         resilience: pick_weighted(rng, Resilience::WEIGHTS),
     };
     match traits.kind {
-        ServerKind::Llm => {
-            // A prompt of 1,000 tokens and 100 decode steps on an idle server.
-            traits.service_ms = 1600;
-            traits.servers = traits.servers.min(50);
-            traits.queue = Queue::Unbounded;
-            traits.costs = pick(rng, &[Costs::Narrow, Costs::Lognormal]);
-            traits.mix = pick(rng, &[Mix::Equal, Mix::Generations]);
-        }
         ServerKind::Cache | ServerKind::Database => {
             // `speed` changes neither the cost of a miss nor that of a query.
             if matches!(traits.mix, Mix::Generations | Mix::FewFast) {
@@ -147,7 +137,6 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
     let is_possible = match traits.event {
         Event::FalseReports | Event::LateReports => has_reports,
         Event::NodeCrash => traits.nodes > 1,
-        Event::Pause => traits.kind != ServerKind::Llm,
         _ => true,
     };
     if !is_possible {
@@ -156,7 +145,6 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
     if traits.event == Event::Autoscale {
         traits.arrivals = Arrivals::Ramp;
     }
-    traits.cold_start &= traits.kind != ServerKind::Llm;
     traits.cold_start &= matches!(
         traits.event,
         Event::Crash | Event::Flap | Event::RollingRestart | Event::Replace | Event::Autoscale
@@ -167,7 +155,7 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
         Routing::Zones => traits.nodes > 1 && traits.event != Event::Autoscale,
         Routing::Subsets => traits.nodes >= 8 && traits.servers >= 20,
         Routing::Gossip => (2..=32).contains(&traits.nodes) && has_reports,
-        Routing::Handshakes => !matches!(traits.kind, ServerKind::Llm | ServerKind::Cache),
+        Routing::Handshakes => traits.kind != ServerKind::Cache,
         Routing::Sticky => traits.arrivals != Arrivals::ClosedLoop,
         _ => true,
     };
@@ -242,8 +230,6 @@ fn draw_servers(rng: &mut SimRng, traits: &Traits) -> (Size, Vec<Group>) {
         ServerKind::CpuLimit => (&[0.25, 0.5, 1.5], cpu_shares),
         ServerKind::Slowdown | ServerKind::Cache => (&[2.0, 4.0, 8.0, 16.0], &[1.0]),
         ServerKind::Database => (&[1.0, 4.0, 10.0], &[0.5]),
-        // Prefill limits it to about 14 requests per second.
-        ServerKind::Llm => (&[22.0], &[1.0]),
     };
     let all_sizes = units
         .iter()
@@ -342,7 +328,6 @@ impl Builder {
         ) || traits.arrivals == Arrivals::Burst
             || traits.event == Event::Autoscale
             || traits.cold_start
-            || traits.kind == ServerKind::Llm
         {
             limit = limit.min(MAX_CONSTRAINED_LOAD);
         }
@@ -350,11 +335,7 @@ impl Builder {
     }
 
     fn add_run(&mut self, seed: u32) {
-        let requests = match self.traits.kind {
-            ServerKind::Llm => LLM_REQUESTS,
-            _ => REQUESTS,
-        };
-        let service_times = (requests / self.busy()).max(MIN_SERVICE_TIMES);
+        let service_times = (REQUESTS / self.busy()).max(MIN_SERVICE_TIMES);
         let duration_ms = service_times * f64::from(self.traits.service_ms);
         self.duration_ms = (duration_ms / 100.0).ceil() * 100.0;
         add!(self.keys, "name = \"fleet-{seed}\"\nseed = {seed}");
@@ -392,13 +373,6 @@ impl Builder {
     /// Adds the distribution of service times. Its mean over all requests is the service time.
     fn add_costs(&mut self) {
         let mut mean = match self.traits.kind {
-            ServerKind::Llm => {
-                let is_narrow = self.traits.costs == Costs::Narrow;
-                let cv = if is_narrow { 0.3 } else { 1.0 };
-                let tokens = format!("{{ prompt = 1000, output = 100, cv = {cv} }}");
-                add!(self.keys, "workload.tokens = {tokens}");
-                return;
-            }
             // Cache misses or the database take the other half.
             ServerKind::Cache | ServerKind::Database => 0.5,
             _ => 1.0,
@@ -710,9 +684,6 @@ impl Builder {
             ServerKind::Database => {
                 format!("concurrency = {threads}\ncalls = {{ to = \"db\", limit = {units} }}")
             }
-            ServerKind::Llm => "concurrency = 256\ncache.size = 320_000\n\
-                 tokens = { prefill = \"16000/s\", step = \"15ms\", chunk = 8192 }"
-                .to_owned(),
         }
     }
 
@@ -749,8 +720,6 @@ impl Builder {
                 let used = match self.traits.kind {
                     ServerKind::Slowdown => self.size.units / threads.max(200.0),
                     ServerKind::Database => self.size.parallelism() / threads,
-                    // The target refers to the KV cache.
-                    ServerKind::Llm => 0.2,
                     _ => 1.0,
                 };
                 let target = (used * f64::from(self.traits.load)).max(1.0);
@@ -795,10 +764,7 @@ mod tests {
 {text}"
                 )
             });
-            let is_known = !matches!(
-                traits.kind,
-                ServerKind::Slowdown | ServerKind::Cache | ServerKind::Llm
-            );
+            let is_known = !matches!(traits.kind, ServerKind::Slowdown | ServerKind::Cache);
             if is_known && traits.arrivals == Arrivals::Poisson {
                 let load = 100.0 * scenario.arrivals_per_s() / scenario.capacity_per_s();
                 let error = load / f64::from(traits.load) - 1.0;

@@ -40,9 +40,7 @@ weighted! {
         /// Workers with a cache, whose misses take longer.
         Cache: 1,
         /// Threads that wait for a shared database, through a small connection pool.
-        Database: 1,
-        /// An LLM server with continuous batching.
-        Llm: 1,
+        Database: 2,
     }
 }
 

@@ -13,17 +13,16 @@
 //! in place of lbsim, to check or renew the recordings.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use rayon::prelude::*;
 use sim_core::UserError;
-use sim_core::config::{Model, TokenCounts};
+use sim_core::config::Model;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
-use sim_core::model::key_parts::{BLOCK_TOKENS, RecordedPrompt};
 use sim_core::model::result::Outcome;
-use sim_core::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
 
 use crate::real::{self, REAL};
 
@@ -114,15 +113,6 @@ impl Schedule {
     fn all(mut self) -> Vec<TraceRecord> {
         std::iter::from_fn(|| self.next().expect("no error")).collect()
     }
-
-    /// Returns a uniform integer below `count`, like Python's `randrange(count)`.
-    fn below(&mut self, count: u32) -> u64 {
-        let unused_bits = count.leading_zeros();
-        std::iter::repeat_with(|| self.draw() >> unused_bits)
-            .find(|&drawn| drawn < count)
-            .expect("soon")
-            .into()
-    }
 }
 
 impl TraceSource for Schedule {
@@ -136,99 +126,6 @@ impl TraceSource for Schedule {
         };
         Ok((record.at_ns < self.end_ns).then_some(record))
     }
-}
-
-/// The prompts of the recorded LLM runs: ten per second, many of them with shared prefixes.
-struct PromptTrace {
-    times_ns: std::vec::IntoIter<Nanos>,
-    prompts: Arc<[RecordedPrompt]>,
-    next: u32,
-}
-
-impl PromptTrace {
-    fn new(kind: &str, seed: u32, length_s: f64) -> Self {
-        let rng = Schedule::new(seed, 0.0, 0.0, 0);
-        let mut prompts = match kind {
-            "documents" => documents(rng, length_s, 0.0),
-            "a hot document" => documents(rng, length_s, 0.6),
-            _ => conversations(rng, length_s),
-        };
-        prompts.sort_by(|(a, _), (b, _)| a.total_cmp(b));
-        let at_ms = |(at_s, _): &(f64, _)| (at_s * 1e3) as u64;
-        let first_ms = at_ms(&prompts[0]);
-        let times_ns: Vec<Nanos> = prompts
-            .iter()
-            .map(|prompt| (at_ms(prompt) - first_ms) * MILLISECOND)
-            .collect();
-        let prompts = prompts.into_iter().map(|(_, prompt)| prompt).collect();
-        Self {
-            times_ns: times_ns.into_iter(),
-            prompts,
-            next: 0,
-        }
-    }
-}
-
-impl TraceSource for PromptTrace {
-    fn next(&mut self) -> Result<Option<TraceRecord>, UserError> {
-        let prompt = Some(self.next);
-        self.next += 1;
-        let record = |at_ns| TraceRecord {
-            at_ns,
-            prompt,
-            ..TraceRecord::default()
-        };
-        Ok(self.times_ns.next().map(record))
-    }
-
-    fn prompts(&self) -> Arc<[RecordedPrompt]> {
-        Arc::clone(&self.prompts)
-    }
-}
-
-/// Generates questions about one of 150 documents, each with its arrival time in seconds. In the
-/// second half of the run, the fraction `hot` of them is about the first document.
-fn documents(mut rng: Schedule, length_s: f64, hot: f64) -> Vec<(f64, RecordedPrompt)> {
-    let (mut prompts, mut at_s, mut new_blocks) = (Vec::new(), rng.exponential(0.1), 1_000_000..);
-    while at_s < length_s {
-        let is_hot = at_s > length_s / 2.0 && rng.random() < hot;
-        let document = if is_hot { 0 } else { 12 * rng.below(150) };
-        let blocks = (document..document + 12)
-            .chain(new_blocks.by_ref().take(3))
-            .collect();
-        prompts.push((
-            at_s,
-            RecordedPrompt {
-                tokens: [7344, 400],
-                blocks,
-            },
-        ));
-        at_s += rng.exponential(0.1);
-    }
-    prompts
-}
-
-/// Generates conversations of six questions that are 20 s apart on average. Each prompt comes with
-/// its arrival time in seconds.
-fn conversations(mut rng: Schedule, length_s: f64) -> Vec<(f64, RecordedPrompt)> {
-    let (mut prompts, mut new_blocks) = (Vec::new(), 1_000_000..);
-    let mut begin_s = rng.exponential(0.6) - 120.0;
-    while begin_s < length_s {
-        let (system, mut at_s) = (2 * rng.below(10), begin_s);
-        let mut history = vec![system, system + 1];
-        for _ in 0..6 {
-            history.extend(new_blocks.next());
-            if (0.0..length_s).contains(&at_s) {
-                let tokens = [history.len() as u32 * BLOCK_TOKENS, 300];
-                let blocks = history.clone().into();
-                prompts.push((at_s, RecordedPrompt { tokens, blocks }));
-            }
-            history.extend(new_blocks.next());
-            at_s += rng.exponential(20.0);
-        }
-        begin_s += rng.exponential(0.6);
-    }
-    prompts
 }
 
 /// Parses the scenario of a calibration file, as [`parse_scenario`] does.
@@ -509,55 +406,5 @@ fn proxy_chains_match_real_proxies() {
             }
         }
     }
-    assert!(mismatches.is_empty(), "{mismatches:#?}");
-}
-
-/// The tolerances are about the difference between two real runs of a cell. The number of requests
-/// that hang varies with the timing of the next health check.
-#[test]
-fn prompt_routing_matches_real_routers() {
-    let file: toml::Table = include_str!("../../../data/calibration/prompts.toml")
-        .parse()
-        .expect("TOML");
-    let cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
-    let mismatches = cells.par_iter().flat_map_iter(|(name, cell)| {
-        let mut scenario = scenario(&file, &[&cell["lbsim"]]);
-        let prompts = cell["prompts"].as_array().expect("a list");
-        let [kind, seed, length_s] = &prompts[..] else {
-            panic!("{name}: three values")
-        };
-        let number = |value: &toml::Value| value.as_integer().expect("a whole number") as u32;
-        let prompts = PromptTrace::new(
-            kind.as_str().expect("a kind"),
-            number(seed),
-            number(length_s).into(),
-        );
-        scenario.workload.tokens = Some(TokenCounts::from_prompts(&prompts.prompts));
-        let options = Options {
-            trace: Some(Box::new(prompts)),
-            ..Options::default()
-        };
-        let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
-        let mismatches = |(metric_name, real): (&String, &toml::Value)| {
-            let real = real.as_float().unwrap_or_else(|| number(real).into());
-            let slack = match metric_name.as_str() {
-                "cache_hit_ratio" => 0.02,
-                "idle_servers" => 0.0,
-                "latency_ms_mean" => 0.05 * real,
-                _ => 10.0 + 0.1 * real,
-            };
-            let measured = (metric(metric_name).expect("a metric").get)(&scenario, &result);
-            let measured = measured.unwrap_or(f64::NAN);
-            let is_close = (measured - real).abs() <= slack;
-            (!is_close).then(|| format!("{name}: {metric_name} is {measured:.3}, really {real}"))
-        };
-        cell["real"]
-            .as_table()
-            .expect("metrics")
-            .iter()
-            .filter_map(mismatches)
-            .collect::<Vec<_>>()
-    });
-    let mismatches: Vec<String> = mismatches.collect();
     assert!(mismatches.is_empty(), "{mismatches:#?}");
 }

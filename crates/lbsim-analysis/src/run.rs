@@ -10,9 +10,8 @@ use sim_core::config::{Arrivals, Fault, FaultKind, Model};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
 use sim_core::metrics::worst_period::find_worst_period;
-use sim_core::util::time::{Nanos, seconds};
+use sim_core::util::time::Nanos;
 
-use crate::comparison::LATE_RATIO_LIMIT;
 use crate::dependencies::has_faults;
 use crate::diagnosis::{Diagnosis, ScalingLimit, TierDiagnosis};
 
@@ -31,8 +30,6 @@ const MAX_HEALTHY_ERROR_RATE: f64 = 0.1;
 /// A trace has ended early if no request arrives in this final share of the run. A shorter pause
 /// may be chance.
 const MIN_TRAILING_SILENCE: f64 = 0.05;
-/// Requests per session that the warm-up should last, so that servers have cached the chats.
-const WARMUP_REQUESTS_PER_SESSION: f64 = 3.0;
 
 /// Accepted values of `little_ratio`, whose ideal is 1. The range leaves room for chance and for
 /// effects at both ends of the measurement window.
@@ -183,35 +180,6 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
         && point.mean(MetricId::OverloadCrashesTotal).unwrap_or(0.0) == 0.0;
     let ejections = point.mean(MetricId::EjectionsTotal)?;
     (are_healthy && ejections > 0.0).then_some(ejections)
-}
-
-/// How a policy does against the latency goals in `workload.goals`.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct GoalResult {
-    /// Fraction of the requests whose response met the goals.
-    pub on_time_share: f64,
-    /// Whether that share is high enough.
-    pub is_met: bool,
-}
-
-impl GoalResult {
-    /// Returns the result for a point, or `None` if it has no goals or no metrics.
-    pub fn for_point(point: &Point) -> Option<Self> {
-        let late_share = point.late_share()?;
-        Some(Self {
-            on_time_share: 1.0 - late_share,
-            is_met: late_share < LATE_RATIO_LIMIT,
-        })
-    }
-}
-
-/// Returns the mean number of LLM servers that get no requests because the policy routes by key.
-/// Returns `None` if that is less than one, or for other workloads and policies.
-pub fn idle_llm_servers(point: &Point) -> Option<f64> {
-    let applies = point.scenario.workload.tokens.is_some() && point.config().requirements().keys;
-    point
-        .mean(MetricId::IdleServers)
-        .filter(|idle| applies && *idle >= 1.0)
 }
 
 /// Returns how often a sticky session moved to another server, on average. Returns `None` without
@@ -456,18 +424,6 @@ pub fn early_trace_end_ns(point: &Point) -> Option<Nanos> {
     let end_ns = (last_bin + 1) * scenario.engine.sample_interval_ns;
     let silence = 1.0 - end_ns as f64 / scenario.duration_ns as f64;
     (silence >= MIN_TRAILING_SILENCE).then_some(end_ns)
-}
-
-/// Returns the warm-up that chat sessions need, if the scenario's is shorter. Chats already have a
-/// history when a run starts, but no server has it cached yet.
-pub fn required_chat_warmup_s(scenario: &Model) -> Option<f64> {
-    scenario
-        .workload
-        .sessions
-        .filter(|sessions| sessions.history)?;
-    let requests = WARMUP_REQUESTS_PER_SESSION * scenario.session_count();
-    let warmup_s = (requests / scenario.arrivals_per_s()).ceil();
-    (seconds(scenario.warmup_ns) < warmup_s).then_some(warmup_s)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use lbsim_runner::error::ConfigResult;
 use lbsim_runner::files::{self, read_error_message};
 use lbsim_runner::memory::AvailableMemory;
 use lbsim_study::{Document, ExtraCheck, Study};
-use sim_core::config::{Arrivals, ConfigError, CustomPolicy, TokenCounts};
+use sim_core::config::{Arrivals, ConfigError, CustomPolicy};
 use sim_core::settings::nearest;
 use sim_core::{RunError, UserError};
 
@@ -114,8 +114,8 @@ pub fn resolve(
     Study::resolve(document, read, custom, &fits)
 }
 
-/// Fills in the arrival rate and the mean prompt lengths from the scenario's trace, so that the
-/// load and the memory use are known before the run.
+/// Fills in the arrival rate from the scenario's trace, so that the load and the memory use are
+/// known before the run.
 ///
 /// The trace is looked up next to `file`. The memory check is repeated with the new values.
 pub fn with_trace_statistics(
@@ -131,10 +131,6 @@ pub fn with_trace_statistics(
             vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
         };
         trace.rate = trace.rate.or(rate.map_err(unreadable)?);
-        if trace.has_token_counts() {
-            let prompts = traces.open(&path, trace).map_err(unreadable)?.prompts();
-            scenario.workload.tokens = Some(TokenCounts::from_prompts(&prompts));
-        }
         scenario.update_dependency_load();
     }
     let error = AvailableMemory::now().and_then(|memory| scenario.check_fits(memory.total_bytes));

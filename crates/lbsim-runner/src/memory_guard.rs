@@ -98,7 +98,6 @@ fn cause(scenario: &Model, queues: QueueLengths) -> String {
 mod tests {
     use sim_core::config::{Arrivals, PolicyConfig};
     use sim_core::engine::simulation::Options;
-    use sim_core::model::key_parts::KeysConfig;
     use sim_core::model::key_popularity::Popularity;
 
     use super::*;
@@ -114,10 +113,7 @@ mod tests {
         ] {
             let mut scenario = fixtures::scenario(10, 1, "random", 20_000);
             scenario.policies = PolicyConfig::named(policy).into_iter().collect();
-            scenario.workload.keys = Some(KeysConfig {
-                popularity: Popularity::Uniform { count: 1 },
-                ..KeysConfig::default()
-            });
+            scenario.workload.keys = Some(Popularity::Uniform { count: 1 });
             scenario.workload.arrivals = Arrivals::Poisson {
                 rate: load * scenario.capacity_per_s(),
             };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use lbsim_study::Study;
 use serde::{Deserialize, Serialize};
-use sim_core::config::{CustomPolicy, DEFAULT_KIND, Dependency, PolicyConfig};
+use sim_core::config::{CustomPolicy, Dependency, PolicyConfig};
 use sim_core::metrics::edges::EdgeMetric;
 use sim_core::metrics::results::{KIND_METRICS, MetricIndex, RunMetrics};
 use sim_core::metrics::stability::{Verdict, classify};
@@ -19,7 +19,6 @@ use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::statistics::{
     CONFIDENCE, Interval, PairedDifference, mean_interval, pair_by_replication, paired_difference,
 };
-use sim_core::util::time::seconds;
 
 /// The results of a scenario or a sweep.
 #[derive(Clone, Debug, Default)]
@@ -221,19 +220,6 @@ impl Point {
     /// Returns whether the runs reached a steady state. Returns `false` if every run failed.
     pub fn is_steady(&self) -> bool {
         self.verdict().is_some_and(Verdict::is_steady)
-    }
-
-    /// Returns the share of requests that failed or missed one of `workload.goals`, or `None` if
-    /// there are no goals. With several request kinds, only the default kind counts.
-    pub fn late_share(&self) -> Option<f64> {
-        self.scenario.workload.goals?;
-        let window = self.scenario.window();
-        let mean = |id: MetricId| {
-            self.mean(id.in_scope(DEFAULT_KIND))
-                .or_else(|| self.mean(id))
-        };
-        let on_time = mean(MetricId::GoodputPerS)? * seconds(window.end - window.start);
-        Some((1.0 - on_time / mean(MetricId::Arrived)?).max(0.0))
     }
 
     /// Merges the latency histograms of all runs that have kept their full results.

@@ -47,7 +47,7 @@ PROGRAM = next(file.locate().resolve() for file in files("lbsim") if file.name i
 _POLL_INTERVAL = 0.01
 _MAX_COLUMNS = 7
 # Default columns of a run, most important first. Columns without values are skipped.
-_RUN_COLUMNS = "policy verdict error_rate ttft_ms_p99 latency_ms_mean latency_ms_p50 latency_ms_p99 utilization".split()
+_RUN_COLUMNS = "policy verdict error_rate latency_ms_mean latency_ms_p50 latency_ms_p99 utilization".split()
 
 
 class Error(RuntimeError):
@@ -81,7 +81,7 @@ def drill(*files, settings={}, policy=None, against=None, decisions=None, column
     result          `pass` or `fail` for a test that has to meet the SLO, and otherwise what becomes
                     of the fault, such as `masked`, `ends` or `lasts`
     error_rate      the fraction of requests that failed, from 0 to 1
-    latency_ms_p99  99th percentile latency in milliseconds (`ttft_ms_p99` for LLM servers)
+    latency_ms_p99  99th percentile latency in milliseconds
 
     The suffix `_with_change` marks the results with the patch. With `against`, the
     suffixes are `_old` and `_new`, and `blocks` is true if the test makes `lbsim drill --against`
@@ -112,8 +112,7 @@ def drill(*files, settings={}, policy=None, against=None, decisions=None, column
         sides = lambda test: [("_old", test["old"]), ("_new", test["new"])]
         rows = [{**_test_row(test, sides(test)), "trend": test["trend"], "blocks": test["blocks"], "backend": test["backend"]} for test in changed]
         suffixes, first_columns = ["_old", "_new"], ["backend"] * (len(result["backends"]) > 1) + ["test", "blocks", "result_new"]
-    is_llm = any(row.get("ttft_ms_p99" + suffixes[0]) for row in rows)
-    metrics = ["result"] * bool(report) + ["error_rate", "ttft_ms_p99" if is_llm else "latency_ms_p99"]
+    metrics = ["result"] * bool(report) + ["error_rate", "latency_ms_p99"]
     default_columns = first_columns + [metric + suffix for suffix in suffixes for metric in metrics]
     text = io.StringIO()
     writer = csv.DictWriter(text, _column_names(rows) or default_columns)

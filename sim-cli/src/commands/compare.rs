@@ -47,7 +47,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "KEY=VALUES")]
     by: Vec<By>,
     /// Metric to compare, from `lbsim list metrics`. It can be repeated [default: the first one in
-    /// the sweep file, else latency_ms_p99, or ttft_ms_p99 for LLM servers]
+    /// the sweep file, else latency_ms_p99]
     #[arg(long, value_name = "NAME")]
     metric: Vec<String>,
     /// Compare the traffic with multiples of it, such as 1.5x,2x
@@ -189,7 +189,7 @@ pub fn compare(args: &CompareArgs, custom: &[CustomPolicy]) -> Result<ExitCode, 
     };
     let requested = requested_metrics(args, &results.points[0].scenario)?;
     let metrics = if requested.is_empty() {
-        vec![RankingMetric::for_results(&results, &results.metrics)]
+        vec![RankingMetric::first_of(&results.metrics)]
     } else {
         requested
     };

@@ -326,8 +326,6 @@ fn check_has_one_service_time(scenario: &Table) -> Result<(), UserError> {
     let mut kinds = kinds.into_iter().flatten();
     let (feature, key) = if get(scenario, "workload.arrivals.trace").is_some() {
         ("a trace", "scale_service_time")
-    } else if get(scenario, "workload.tokens").is_some() {
-        ("LLM servers", "tokens")
     } else if scenario.contains_key("dependency") {
         ("several tiers", "service_time")
     } else if kinds.any(|kind| kind.get("service_time").is_some()) {
@@ -486,7 +484,6 @@ mod tests {
             ("--balancers 5", "nodes.count = { a = 1, b = 1 }"),
             ("--concurrency 5", "servers = [{ concurrency = 1 }, {}]"),
             ("--service-time 5ms", "workload.arrivals.trace.file = 'a'"),
-            ("--service-time 5ms", "workload.tokens.prompt = 1"),
             ("--service-time 5ms", "requests = [{ service_time = {} }]"),
         ] {
             let error = overrides(arguments, scenario).expect_err(scenario);

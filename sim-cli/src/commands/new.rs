@@ -2,24 +2,19 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, IsTerminal, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_import::{parse_concurrency, parse_utilization};
 use lbsim_render::error::CliError;
 use lbsim_render::format::table::Table;
 use lbsim_render::format::{style, wrap};
-use lbsim_render::wizard::fleet::FORM;
-use lbsim_render::wizard::{Form, Question, gpu_estimate, llm};
+use lbsim_render::wizard::fleet::Fleet;
+use lbsim_render::wizard::{self, Inputs, OPTIONAL_KEYS, QUESTION_COUNT, Question};
 use lbsim_study::Document;
 use sim_core::UserError;
 
 use crate::terminal::{print, print_status};
-
-/// The heading of the LLM options in `--help`.
-const LLM_HEADING: &str = "LLM inference servers";
-/// The options that describe ordinary servers, and therefore conflict with `--llm`.
-const NON_LLM_OPTIONS: [&str; 4] = ["service_time", "concurrency", "utilization", "dependency"];
 
 /// The arguments of `lbsim new`.
 #[derive(clap::Args)]
@@ -58,28 +53,6 @@ pub struct NewArgs {
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
-    /// Describe LLM inference servers, such as vLLM
-    #[arg(long, conflicts_with_all = NON_LLM_OPTIONS, help_heading = LLM_HEADING)]
-    llm: bool,
-    /// The model and the GPUs of one server ("config.json on 2 h100"), or measured values
-    /// (prefill=15928/s,step=15.5ms,memory=320000)
-    #[arg(long, value_name = "MODEL", help_heading = LLM_HEADING)]
-    model: Option<String>,
-    /// Shared prompt prefixes: their number and the tokens in each ("150 x 6000"), or none
-    #[arg(long, value_name = "N x TOKENS", help_heading = LLM_HEADING)]
-    shared: Option<String>,
-    /// Unique tokens per prompt
-    #[arg(long, value_name = "TOKENS", help_heading = LLM_HEADING)]
-    prompt: Option<String>,
-    /// Tokens per response
-    #[arg(long, value_name = "TOKENS", help_heading = LLM_HEADING)]
-    output: Option<String>,
-    /// Multi-turn chats: the turns per chat and the time between them ("8 x 30s")
-    #[arg(long, value_name = "N x TIME", help_heading = LLM_HEADING)]
-    chat: Option<String>,
-    /// Target time to first token, such as 500ms
-    #[arg(long, value_name = "TIME", help_heading = LLM_HEADING)]
-    ttft: Option<String>,
 }
 
 /// Returns a value parser that checks an argument with `parse` and keeps its text.
@@ -100,28 +73,6 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         dependency,
         ..
     } = args;
-    let NewArgs {
-        model,
-        shared,
-        prompt,
-        output,
-        chat,
-        ttft,
-        ..
-    } = args;
-    if args.llm {
-        let options = [
-            policy, balancers, servers, rate, shared, prompt, output, chat, model, ttft,
-        ];
-        return write_scenario(&llm::FORM, args, options);
-    }
-    if [model, shared, prompt, output, chat, ttft]
-        .iter()
-        .any(|option| option.is_some())
-    {
-        let problem = "--model, --shared, --prompt, --output, --chat and --ttft require --llm";
-        return Err(problem.to_owned().into());
-    }
     let limits = [args.concurrency.as_deref(), args.utilization.as_deref()];
     let limits: Vec<&str> = limits.into_iter().flatten().collect();
     let concurrency = &(!limits.is_empty()).then(|| limits.join(","));
@@ -134,15 +85,14 @@ pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
         concurrency,
         dependency,
     ];
-    write_scenario(&FORM, args, options)
+    write_scenario(args, options)
 }
 
 /// Asks for the missing inputs, writes the file, and prints the next steps. `options` has the
-/// command-line value for each question of the form.
-fn write_scenario<const N: usize>(
-    form: &Form<N>,
+/// command-line value for each question.
+fn write_scenario(
     args: &NewArgs,
-    options: [&Option<String>; N],
+    options: [&Option<String>; QUESTION_COUNT],
 ) -> Result<ExitCode, CliError> {
     let (file, path) = (&args.file, args.file.display());
     if file.exists() && !args.force {
@@ -152,17 +102,18 @@ fn write_scenario<const N: usize>(
             .into());
     }
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
-    form.scenario(&name, &form.examples())?;
-    let is_asked = (0..N).any(|number| form.is_required(number) && options[number].is_none());
+    wizard::scenario(&name, &wizard::examples())?;
+    let is_asked =
+        (0..QUESTION_COUNT).any(|number| wizard::is_required(number) && options[number].is_none());
     let terminal = (is_asked && io::stdin().is_terminal()).then(|| io::stdin().lock());
     let is_assumed = |number: usize| terminal.is_none() && options[number].is_none();
-    let skipped: Vec<usize> = (0..form.optional_keys.len())
+    let skipped: Vec<usize> = (0..OPTIONAL_KEYS.len())
         .filter(|number| is_assumed(*number))
         .collect();
-    let inputs = collect_inputs(form, options, terminal)?;
-    let scenario = form.scenario(&name, &inputs)?;
-    let text = (form.generate)(&name, &inputs, Some(scenario.arrivals_per_s()))?;
-    let text = text.clone() + &assumption_tables(form, &text, &skipped);
+    let inputs = collect_inputs(options, terminal)?;
+    let scenario = wizard::scenario(&name, &inputs)?;
+    let text = Fleet::parse(&inputs)?.to_toml(&name, Some(scenario.arrivals_per_s()))?;
+    let text = text.clone() + &assumption_tables(&text, &skipped);
     let open = || {
         if args.force {
             File::create(file)
@@ -172,18 +123,23 @@ fn write_scenario<const N: usize>(
     };
     let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| format!("cannot write {path}: {error}"))?;
-    print(&form.summary(&path.to_string(), &scenario, &inputs, &skipped))
+    print(&wizard::summary(
+        &path.to_string(),
+        &scenario,
+        &inputs,
+        &skipped,
+    ))
 }
 
 /// Returns the `[[assumptions]]` tables that mark the values of skipped questions as assumptions.
-fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, skipped: &[usize]) -> String {
+fn assumption_tables(text: &str, skipped: &[usize]) -> String {
     let document = Document::parse(text, &[]).expect("it was read");
     let row = |number: &usize| {
-        let key = form.optional_keys[*number];
+        let key = OPTIONAL_KEYS[*number];
         let value = &document.get(key).expect("each question has a key").value;
         let hint = toml::Value::from(format!(
             "set this key, or pass {} to `lbsim new`",
-            form.questions()[*number].option
+            wizard::questions()[*number].option
         ));
         format!("\n[[assumptions]]\nkey = \"{key}\"\nvalue = {value}\nhint = {hint}\n")
     };
@@ -194,21 +150,6 @@ fn assumption_tables<const N: usize>(form: &Form<N>, text: &str, skipped: &[usiz
     } else {
         comment.to_owned() + &rows
     }
-}
-
-/// Returns the input unchanged, unless it names a model's `config.json`. In that case it returns
-/// the performance that is estimated from that file.
-fn resolve_input(option: &str, input: &str) -> Result<String, UserError> {
-    let (path, gpus) = input
-        .trim()
-        .rsplit_once(" on ")
-        .unwrap_or((input.trim(), ""));
-    if option != "--model" || Path::new(path).extension().is_none_or(|end| end != "json") {
-        return Ok(input.to_owned());
-    }
-    let config = lbsim_runner::files::read(path.as_ref())
-        .map_err(|error| format!("cannot read the file: {error}"))?;
-    gpu_estimate::estimate(&config, gpus)
 }
 
 /// Returns the value and the option to name if `input` is invalid. `--utilization` belongs to the
@@ -223,12 +164,11 @@ fn spelling<'a>(option: &'a str, input: &'a str) -> (&'a str, &'a str) {
 
 /// Returns the input to each question: from its option or else, if there is one, from the
 /// terminal. Without a terminal, a missing required option is an error.
-fn collect_inputs<const N: usize>(
-    form: &Form<N>,
-    options: [&Option<String>; N],
+fn collect_inputs(
+    options: [&Option<String>; QUESTION_COUNT],
     mut terminal: Option<impl BufRead>,
-) -> Result<[String; N], UserError> {
-    let (mut inputs, mut missing) = (form.examples(), Vec::new());
+) -> Result<Inputs, UserError> {
+    let (mut inputs, mut missing) = (wizard::examples(), Vec::new());
     for (
         number,
         Question {
@@ -237,10 +177,9 @@ fn collect_inputs<const N: usize>(
             text: question,
             help,
         },
-    ) in form.questions().iter().enumerate()
+    ) in wizard::questions().iter().enumerate()
     {
-        let mut accept =
-            |input: &str| form.accept(&mut inputs, number, &resolve_input(option, input)?);
+        let mut accept = |input: &str| wizard::accept(&mut inputs, number, input);
         if let Some(input) = options[number] {
             accept(input).map_err(|problem| {
                 let (value, option) = spelling(option, input);
@@ -256,7 +195,7 @@ fn collect_inputs<const N: usize>(
                     question.clone(),
                 ]
             };
-            missing.extend(form.is_required(number).then(line));
+            missing.extend(wizard::is_required(number).then(line));
             continue;
         };
         if let Some(help) = help {
@@ -310,8 +249,8 @@ mod tests {
             "2",
             "none",
         ]);
-        let accepted = collect_inputs(&FORM, options.each_ref(), none).expect("possible");
-        let scenario = FORM.scenario("web", &accepted).expect("a scenario");
+        let accepted = collect_inputs(options.each_ref(), none).expect("possible");
+        let scenario = wizard::scenario("web", &accepted).expect("a scenario");
         assert_eq!(
             (
                 scenario.server_count(),
@@ -327,7 +266,7 @@ mod tests {
         );
 
         let mut options = [None, None, Some("9".to_owned()), None, None, None, None];
-        let missing = collect_inputs(&FORM, options.each_ref(), none).expect_err("none");
+        let missing = collect_inputs(options.each_ref(), none).expect_err("none");
         assert!(
             missing.to_string().contains("--rate 4200/s")
                 && missing.to_string().contains("--concurrency 12"),
@@ -336,7 +275,7 @@ mod tests {
         let typed =
             "haproxy\n3\n100/min\n\nmany\n0\n3\npostgres\ndb cores=4,connections=9,time=5ms\n";
         let accepted =
-            collect_inputs(&FORM, options.each_ref(), Some(typed.as_bytes())).expect("possible");
+            collect_inputs(options.each_ref(), Some(typed.as_bytes())).expect("possible");
         assert_eq!(
             accepted,
             [
@@ -349,7 +288,7 @@ mod tests {
                 "db cores=4,connections=9,time=5ms"
             ]
         );
-        assert!(collect_inputs(&FORM, options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
+        assert!(collect_inputs(options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
         let invalid = ["apache", "0", "0", "4200", "60", "1.5", "postgres"]
             .into_iter()
             .enumerate();
@@ -361,7 +300,7 @@ mod tests {
         ]) {
             options = texts(["nginx", "2", "9", "10/s", "60ms", "2", "none"]);
             options[option] = Some(invalid.to_owned());
-            let problem = collect_inputs(&FORM, options.each_ref(), none).expect_err(invalid);
+            let problem = collect_inputs(options.each_ref(), none).expect_err(invalid);
             assert!(
                 problem.to_string().contains(&format!("`{invalid}`")),
                 "{problem}"

@@ -124,7 +124,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         request_log::write(log, &results.points[0].scenario, input)?;
     }
     let checks = assertions::evaluate(&results);
-    let ranking_metric = RankingMetric::for_results(&results, &requested_metrics);
+    let ranking_metric = RankingMetric::first_of(&requested_metrics);
     let variants = if is_quiet && html.is_none() {
         Facts::new()
     } else {

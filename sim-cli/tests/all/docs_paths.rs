@@ -37,9 +37,7 @@ const EXTERNAL: &[&str] = &[
     "app.jsonl",
     "cache.toml",
     "classes.toml",
-    "config.json",
     "fleet.toml",
-    "llm.toml",
     "manifests.yaml",
     "my-fleet.toml",
     "my-sweep.toml",
@@ -52,9 +50,6 @@ const EXTERNAL: &[&str] = &[
     "tiers.toml",
     "web.toml",
     // Files of other projects.
-    "AzureLLMInferenceTrace_conv.csv",
-    "BurstGPT_1.csv",
-    "conversation_trace.jsonl",
     "doc/configuration.txt",
     "log-format.md",
 ];

@@ -126,24 +126,3 @@ fn diagnoses_name_connection_limits_and_request_kinds() {
     let export = "requests=[{name=\"export\",share=0.01,service_time.constant.mean=\"5s\"}] --set expect.export.latency_ms_p50=\">5000\"";
     insta::assert_snapshot!("request_kinds", run(&format!("{export} --verbose")));
 }
-
-/// Reported for vLLM with eight engines: 117 and 108 requests waited at two of them, while others
-/// had free capacity.
-#[test]
-fn responses_that_end_together_make_requests_pile_up_at_one_engine() {
-    let text = "name = 'a'\nduration = '300s'\nwarmup = '60s'\ndrain = '0s'\nreplications = 1\npolicy = 'vllm_data_parallel'
-        workload = { arrivals.closed_loop = { clients = 512, think.constant.mean = '10ms' }, tokens = { prompt = 2000, output = 6000 } }
-        [[servers]]\ncount = 8\nconcurrency = 64\nbacklog = 'unbounded'\ncache.size = 400_000
-        tokens = { prefill = '20000/s', step = '15ms', context = '20us' }";
-    let sandbox = Sandbox::with_files(&[("a.toml", text)]);
-    sandbox.stdout("run a.toml --out out");
-    let series = std::fs::read_to_string(sandbox.path("out/server_series.csv")).expect("a file");
-    let mut rows = series.lines().map(|row| row.split(','));
-    let column = rows
-        .next()
-        .and_then(|mut names| names.position(|name| name == "waiting"));
-    let longest = rows
-        .filter_map(|mut row| row.nth(column?)?.parse::<u32>().ok())
-        .max();
-    assert!(longest > Some(100), "{longest:?}");
-}

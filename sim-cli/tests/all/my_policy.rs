@@ -171,16 +171,11 @@ fn the_policies_of_the_api_example_run_and_check_their_settings() {
     };
     let sources = ["responses", "probes", "idle", "heartbeats"];
     let policies = sources.map(|name| format!(r#"{name}={{of="last_signal",source="{name}"}}"#));
-    for arguments in [
-        format!(
-            "herd --set duration=300ms --set policy={{{}}}",
-            policies.join(",")
-        ),
-        "vllm-fleet --set duration=5s --set policy=warm_prefix".to_owned(),
-    ] {
-        let (code, _, stderr) = run(&arguments);
-        assert_eq!(code, 0, "{arguments}: {stderr}");
-    }
+    let (code, _, stderr) = run(&format!(
+        "herd --set duration=300ms --set policy={{{}}}",
+        policies.join(",")
+    ));
+    assert_eq!(code, 0, "{stderr}");
     let (code, _, stderr) = run("herd --set policy.last_signal.probes=4");
     assert_eq!(code, 2);
     assert_contains(&stderr, &["probes: is more than `choices`"]);

@@ -106,8 +106,6 @@ fn shorten(arguments: &str, sandbox: &Sandbox) -> Option<String> {
         .collect::<Vec<_>>()
         .join(" ");
     match words[..] {
-        // This form asks questions.
-        ["new", .., "--llm"] => None,
         ["new" | "list", ..] | ["import", "--queries", _] => Some(arguments.to_owned()),
         [_, input, ..] if is_missing(input) => None,
         ["check", ..] => Some(arguments.to_owned()),

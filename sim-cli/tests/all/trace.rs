@@ -16,10 +16,6 @@ use crate::sandbox::ROOT;
 const SCENARIO: &str = "name = \"trace\"\nduration = \"1s\"\n[[servers]]\ncount = 1\nconcurrency = 1\n\
                         backlog = 0\nservice_time.constant = { mean = \"1ms\" }\n";
 
-/// The servers for a trace of LLM prompts.
-const LLM_SERVERS: &str =
-    "[{ concurrency = 1, cache.size = 1000000, tokens = { prefill = \"1/s\", step = \"1s\" } }]";
-
 fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
     let key = |key: &str| format!("workload.arrivals.trace.{key}");
     let mut overrides = vec![
@@ -33,12 +29,6 @@ fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
         .split_whitespace()
         .filter_map(|setting| setting.split_once('='));
     overrides.extend(settings.map(|(name, value)| (key(name), value.to_owned())));
-    if overrides
-        .iter()
-        .any(|(key, value)| value == "\"mooncake\"" || key.ends_with(".prompt"))
-    {
-        overrides.push(("servers".to_owned(), LLM_SERVERS.to_owned()));
-    }
     let scenario = Study::parse(SCENARIO, &overrides, &|_| Err(String::new()));
     match scenario.expect("possible settings").model.workload.arrivals {
         Arrivals::Trace(config) => config,
@@ -46,12 +36,10 @@ fn config(file: &Path, format: &str, settings: &str) -> TraceConfig {
     }
 }
 
-/// Formats one request per line: the arrival in microseconds, then either the service time and the
-/// key, or the key and the prompt and output tokens.
+/// Formats one request per line: the arrival and the service time in microseconds, and the key.
 fn requests(traces: &Traces, file: &Path, config: &TraceConfig) -> Result<String, UserError> {
     let mut trace = traces.open(file, config)?;
     let us = |ns: u64| format!("{}.{:03}", ns / 1_000, ns % 1_000);
-    let prompts = trace.prompts();
     let mut text = String::new();
     while let Some(record) = trace.next()? {
         let service = record.service_ns.map_or_else(String::new, us);
@@ -59,10 +47,7 @@ fn requests(traces: &Traces, file: &Path, config: &TraceConfig) -> Result<String
             .key
             .map_or_else(String::new, |key| format!("{key:016x}"));
         let at = us(record.at_ns);
-        let _ = match record.prompt.map(|number| prompts[number as usize].tokens) {
-            Some([prompt, output]) => writeln!(text, "{at},{key},{prompt},{output}"),
-            None => writeln!(text, "{at},{service},{key},"),
-        };
+        let _ = writeln!(text, "{at},{service},{key},");
     }
     Ok(text)
 }
@@ -116,7 +101,6 @@ fn every_sample_is_read() {
         ("access_log", "azure_functions_2021.csv", true),
         ("access_log", "access.log", true),
         ("csv", "normal_form.csv", false),
-        ("mooncake", "mooncake.jsonl", false),
     ] {
         let file = Path::new(ROOT).join("data/traces").join(name);
         let settings = if format == "csv" {

@@ -45,7 +45,6 @@ pub use faults::*;
 pub use fleet::autoscale::*;
 pub use fleet::cache::*;
 pub use fleet::capacity::{Bottleneck, ServerCapacity};
-pub use fleet::llm::*;
 pub use fleet::server_behavior::*;
 pub use fleet::topology::*;
 pub use fleet::zones::{ByZone, TrafficShift, TrafficWeights};

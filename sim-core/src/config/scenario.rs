@@ -85,15 +85,11 @@ settings! {
         "network" => network: NetworkConfig = NetworkConfig::default(), Table;
         /// The load balancers.
         "nodes" => nodes: NodesConfig = NodesConfig::default(), Table;
-        /// Kinds of request that have their own service time or token counts.
+        /// Kinds of request that have their own service time.
         "requests" => requests: Vec<RequestKind> = Vec::new(), Tables;
         /// The server groups. Server IDs are assigned in group order.
         servers: Vec<ServerGroup> = Vec::new(),
             |groups, keys: &mut _| server_groups(groups, requests, keys);
-        /// Number of LLM servers, counted from the first, that only do prefill. The load balancer
-        /// then selects one of the remaining servers to decode. With 0, every server does both.
-        "prefill_servers" => prefill_servers: u32 = 0,
-            WithRangeText("0 to all servers but one", count(..).with_unit("servers"));
         /// The fleets that servers call, ordered so that each follows its callers.
         dependencies: Vec<Dependency> = Vec::new(), fleet_key;
         /// Request arrivals and client behavior.
@@ -406,7 +402,6 @@ impl Model {
         self.check_sessions(checker);
         self.check_caches(checker);
         self.check_requests(checker);
-        self.check_tokens(checker);
         self.check_cpu_times(checker);
         zones::check(self, checker);
         faults::validate::check(self, checker);
@@ -487,14 +482,12 @@ impl Model {
                 let message = ErrorMessage::new("needs request keys, but requests have none")
                     .help("add keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
                 let needs = policy.requirements();
-                let has_prompts = needs.prompts && self.workload.tokens.is_some();
-                let has_keys = !needs.keys || has_prompts || self.workload.has_keys();
+                let has_keys = !needs.keys || self.workload.has_keys();
                 checker.check(has_keys, "", &["workload"], message);
                 let message = ErrorMessage::new("needs heartbeats, but they are off")
                     .help("remove heartbeat = \"off\"");
-                let gets_reports = self.heartbeat.is_on || needs.poll_interval_ns.is_some();
                 let lacks_loads = needs.heartbeats && !self.heartbeat.piggyback;
-                let has_needed_reports = gets_reports
+                let has_needed_reports = self.heartbeat.is_on
                     || !(lacks_loads || needs.push_signals == Some(SignalTrigger::Heartbeats));
                 checker.check(has_needed_reports, "", &["heartbeat"], message);
                 policy.clone().keys(&mut KeyVisitor::Check(checker));

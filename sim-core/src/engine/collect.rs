@@ -234,11 +234,6 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
                 arrived_ns..result.end_ns,
                 Outcome::InFlight,
             );
-            if params.parts.counts_tokens() && params.window().contains(&arrived_ns) {
-                workers[0]
-                    .tokens
-                    .record_first_token(&params, work, result.end_ns - arrived_ns);
-            }
         }
         if health.is_running {
             view.count_subset_members(&mut connections);
@@ -261,7 +256,6 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
         in_transit += worker.outbox.pending().count() as u64;
         result.latency.merge(&worker.latency[MEASURED]);
         worker.kinds.add_to(result);
-        worker.tokens.add_to(result);
         worker.callers.add_to(result);
     }
     assemble(&params, recorders, &totals, in_transit)

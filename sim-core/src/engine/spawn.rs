@@ -37,9 +37,6 @@ pub fn spawn_fleet(
     driver: Driver,
 ) -> Result<World, RunError> {
     params.context.column_layout = heartbeats::server_layout(&params);
-    if let Some(trace) = &options.trace {
-        params.context.parts.recorded = trace.prompts();
-    }
     let mut world = World::new();
     let parallelism = match driver {
         Driver::EventLoop => Parallelism::SINGLE_THREAD,
@@ -109,8 +106,9 @@ fn shard(scenario: &Model, params: &RunParams, first: u32, len: u32) -> ShardBun
     let network_ns = 2 * scenario.network.server_node.mean_ns() as Nanos;
     let horizon = params.ticks.tick_of(8 * service_ns + network_ns).min(4_096);
     let mut responses = Responses::new(params.nodes, horizon);
-    let needs_service_times = params.has_advanced_clients || params.workload.tokens.is_some();
-    responses.service_times = needs_service_times.then(|| ServiceTimes::new(horizon));
+    responses.service_times = params
+        .has_advanced_clients
+        .then(|| ServiceTimes::new(horizon));
     responses.signals = params
         .has_load_signals
         .then(|| SortedInbox::new(params.nodes, horizon));

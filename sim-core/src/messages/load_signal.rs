@@ -1,5 +1,5 @@
 //! Load signals: extra messages from servers to nodes that some policies need, such as probe
-//! responses, idle notifications and cache events.
+//! responses and idle notifications.
 //!
 //! Each signal goes to one node. Its delay follows `network.server_node` and is drawn from a
 //! separate random stream, so enabling signals does not change the delay of any response. A signal
@@ -7,7 +7,6 @@
 //! signals just as they drop responses.
 
 use super::Heartbeat;
-use super::work::Work;
 use crate::util::time::Nanos;
 
 /// The size of a signal or probe that is sent as a separate packet: 20 bytes of payload and 28
@@ -38,15 +37,6 @@ pub enum SignalTrigger {
     Heartbeats,
 }
 
-/// Which nodes learn about the contents of a server's cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CacheEventScope {
-    /// Only the node that sent a request is notified, when the first token is generated.
-    Sender,
-    /// In addition, all nodes are notified of cache insertions and evictions.
-    All,
-}
-
 /// The reason for a load signal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SignalKind {
@@ -64,22 +54,13 @@ pub enum SignalKind {
     Report,
     /// Attached to a heartbeat.
     Heartbeat,
-    /// An LLM server has generated the first token for this prompt.
-    FirstToken(Work),
-    /// The server has added the data of this request to its cache.
-    CacheInsert(Work),
-    /// The server has evicted the part with this ID from its cache.
-    CacheEvict(u64),
 }
 
 impl SignalKind {
     /// Returns whether the signal needs its own packet instead of being attached to another
     /// message.
     pub(crate) const fn is_separate_packet(self) -> bool {
-        !matches!(
-            self,
-            Self::Response | Self::Report | Self::Heartbeat | Self::FirstToken(_)
-        )
+        !matches!(self, Self::Response | Self::Report | Self::Heartbeat)
     }
 }
 
@@ -121,8 +102,6 @@ pub struct SignalMessage {
     /// For a probe, the latency of requests that arrived at about the current load, or 0 if it is
     /// unknown. For a response, the service time of the attempt.
     pub latency_ns: f32,
-    /// The fraction of an LLM server's KV cache that the requests in service occupy.
-    pub memory_used: f32,
     /// The server's counters. They are zero unless the policy needs them and the signal is attached
     /// to a response or a heartbeat.
     pub counters: ServerTotals,

@@ -362,26 +362,17 @@ impl<T: Copy + Default> Mailbox<T> {
     }
 }
 
-/// The server-side timing of a successful attempt.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ServiceTime {
-    /// The part of the service time that lies in the measurement window.
-    pub(crate) service_ns: Nanos,
-    /// The time from the first token to the last one. It is 0 unless the server is an LLM server.
-    pub(crate) decode_ns: Nanos,
-}
-
 /// Service times below this limit fit into the upper half of [`Response::request`] without
 /// colliding with its reserved values.
 const INLINE_SERVICE_LIMIT_NS: Nanos = 1 << 31;
 
-/// A side table for the [`ServiceTime`]s that do not fit into their [`Response`], keyed by node and
+/// A side table for the service times that do not fit into their [`Response`], keyed by node and
 /// attempt number.
 #[derive(Debug)]
 pub(crate) struct ServiceTimes {
-    mailbox: Mailbox<((u32, u32), ServiceTime)>,
+    mailbox: Mailbox<((u32, u32), Nanos)>,
     /// The entries of the current tick, sorted on first use. Most ticks have no lookup.
-    sorted: OnceLock<Vec<((u32, u32), ServiceTime)>>,
+    sorted: OnceLock<Vec<((u32, u32), Nanos)>>,
 }
 
 impl ServiceTimes {
@@ -394,7 +385,7 @@ impl ServiceTimes {
     }
 
     /// Returns the service time of an attempt whose response arrives in the current tick.
-    fn get(&self, node: u32, attempt: u32) -> Option<ServiceTime> {
+    fn get(&self, node: u32, attempt: u32) -> Option<Nanos> {
         let Self { mailbox, sorted } = self;
         if let Some(entry) = mailbox
             .pending
@@ -604,18 +595,18 @@ impl Responses {
         ticks: &TimeGrid,
         to: &Dispatch,
         (at_ns, status): (Nanos, Status),
-        time: ServiceTime,
+        service_ns: Nanos,
     ) {
         let mut request = to.request;
         if let Some(service_times) = &mut self.service_times {
-            if time.service_ns < INLINE_SERVICE_LIMIT_NS && time.decode_ns == 0 {
-                request |= time.service_ns << 32;
+            if service_ns < INLINE_SERVICE_LIMIT_NS {
+                request |= service_ns << 32;
             } else {
                 std::hint::cold_path();
                 service_times
                     .mailbox
                     .pending
-                    .push(ticks.tick_of(at_ns), ((to.node, to.attempt), time));
+                    .push(ticks.tick_of(at_ns), ((to.node, to.attempt), service_ns));
             }
         }
         self.push(ticks, &Dispatch { request, ..*to }, at_ns, status);
@@ -638,16 +629,13 @@ impl Responses {
 
     /// Returns the service time of a response of the current tick. Returns `None` if the time is
     /// neither in the response nor in this shard's table.
-    pub(crate) fn service_time(&self, response: &Response) -> Option<ServiceTime> {
+    pub(crate) fn service_ns(&self, response: &Response) -> Option<Nanos> {
         match response.request >> 32 {
             0 => self
                 .service_times
                 .as_ref()?
                 .get(response.node, response.attempt),
-            service_ns => Some(ServiceTime {
-                service_ns,
-                decode_ns: 0,
-            }),
+            service_ns => Some(service_ns),
         }
     }
 

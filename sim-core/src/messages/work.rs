@@ -19,15 +19,6 @@ pub enum WorkFormat {
     TimedByNode,
     /// For servers with a cache: the key in the upper half, and random bits in the lower half.
     Keyed,
-    /// For LLM servers. [`KeyParts`](crate::model::key_parts::KeyParts) derives the prompt from these
-    /// fields:
-    ///
-    /// | Bits      | Meaning                                                                   |
-    /// |-----------|---------------------------------------------------------------------------|
-    /// | upper 32  | the key; the highest values instead identify request kinds, counting down |
-    /// | lower 32  | random bits, or the index of a recorded prompt if a trace has prompts     |
-    /// | lowest 11 | in a conversation, the number of earlier questions and responses          |
-    Prompt,
 }
 
 impl WorkFormat {
@@ -39,7 +30,7 @@ impl WorkFormat {
             Self::Random => work.0,
             Self::Traced | Self::TimedByNode => return work.0 as f64,
             // Half of the bits are the key, so they are not uniformly random.
-            Self::Keyed | Self::Prompt => mix(work.0),
+            Self::Keyed => mix(work.0),
         };
         sample_ns(bits)
     }
@@ -49,28 +40,20 @@ impl WorkFormat {
         matches!(self, Self::Traced | Self::TimedByNode)
     }
 
-    /// Returns whether the work includes the key of its request.
-    pub(crate) const fn has_key(self) -> bool {
-        matches!(self, Self::Keyed | Self::Prompt)
-    }
-
     /// Returns the work of a retry or hedge whose service time is independent of the
     /// `earlier_attempts`. It is a hash, so retries do not affect other requests. A traced service
-    /// time, a key and a prompt are the same on every attempt.
+    /// time and a key are the same on every attempt.
     pub(crate) const fn redraw(self, request: Work, earlier_attempts: usize) -> Work {
         let redrawn = mix(request.0 ^ earlier_attempts as u64);
         match self {
             Self::Random | Self::TimedByNode => Work(redrawn),
             Self::Keyed => Work(request.0 & !LOWER_HALF | redrawn & LOWER_HALF),
-            Self::Traced | Self::Prompt => request,
+            Self::Traced => request,
         }
     }
 }
 
 const LOWER_HALF: u64 = u32::MAX as u64;
-
-/// The bits of a prompt that count the earlier messages of its conversation.
-const MESSAGE_COUNT: u64 = (1 << 11) - 1;
 
 /// The work that a request asks of a server. The [`WorkFormat`] of the run says what it means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -115,14 +98,6 @@ impl Work {
             None
         }
     }
-}
-
-/// The fields of [`WorkFormat::Keyed`] and [`WorkFormat::Prompt`].
-impl Work {
-    /// Creates the work of a new request whose prompt has this `index` in a trace.
-    pub(crate) const fn recorded_prompt(index: u32) -> Self {
-        Self((index as u64) << 32)
-    }
 
     /// Adds the key to the work of a new request, whose upper half becomes the lower half.
     pub(crate) const fn with_key(self, key: u64) -> Self {
@@ -132,63 +107,6 @@ impl Work {
     /// Returns the key, which is less than 2^32.
     pub(crate) const fn key(self) -> u64 {
         self.0 >> 32
-    }
-
-    /// Returns the argument of [`Self::recorded_prompt`], once the key has been added.
-    pub(crate) const fn prompt_index(self) -> usize {
-        (self.0 & LOWER_HALF) as usize
-    }
-
-    /// Replaces the key with the index of a request kind.
-    pub(crate) const fn with_kind(self, kind: usize) -> Self {
-        Self(!(kind as u64) << 32 | self.0 & LOWER_HALF)
-    }
-
-    /// Returns the argument of [`Self::with_kind`], if it is less than the number of `kinds`.
-    pub(crate) const fn kind(self, kinds: usize) -> Option<usize> {
-        let kind = (!self.0 >> 32) as usize;
-        if kind < kinds { Some(kind) } else { None }
-    }
-
-    /// Returns the number of earlier questions and responses in the conversation.
-    pub(crate) const fn message_count(self) -> u64 {
-        self.0 & MESSAGE_COUNT
-    }
-
-    /// Returns the same conversation after its first `count` messages.
-    pub(crate) const fn with_message_count(self, count: u64) -> Self {
-        Self(self.0 & !MESSAGE_COUNT | count)
-    }
-
-    /// Returns the same conversation `count` messages later.
-    pub(crate) const fn after_messages(self, count: u64) -> Self {
-        Self(self.0.wrapping_add(count))
-    }
-}
-
-/// Generates the work of a conversation's successive requests, before [`Work::with_key`] moves it
-/// to the lower half.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Conversation {
-    next: Work,
-}
-
-impl Conversation {
-    /// Starts a conversation that is identified by `random` work and has already had `earlier`
-    /// requests.
-    pub(crate) const fn new(random: Work, earlier: u64) -> Self {
-        let messages = (2 * earlier) & MESSAGE_COUNT;
-        Self {
-            next: Work(random.0 & !(MESSAGE_COUNT << 32) | messages << 32),
-        }
-    }
-
-    /// Returns the work of the next request.
-    pub(crate) const fn next_work(&mut self) -> Work {
-        let question = self.next;
-        // The count overflows after 1,024 requests, which starts a new conversation.
-        self.next = Work(question.0.wrapping_add(2 << 32));
-        question
     }
 }
 
@@ -205,23 +123,7 @@ mod tests {
         assert_eq!((keyed.key(), retry.key()), (7, 7));
         assert_ne!(retry, keyed);
         assert_ne!(WorkFormat::Random.redraw(RANDOM, 1), RANDOM);
-        assert_eq!(WorkFormat::Prompt.redraw(keyed, 1), keyed);
         assert_eq!(WorkFormat::Traced.redraw(RANDOM, 1), RANDOM);
-    }
-
-    #[test]
-    fn a_prompt_keeps_its_fields_when_the_key_and_the_kind_are_added() {
-        let recorded = Work::recorded_prompt(5).with_key(7);
-        assert_eq!((recorded.prompt_index(), recorded.kind(3)), (5, None));
-        let of_kind = recorded.with_kind(2);
-        assert_eq!((of_kind.kind(3), of_kind.kind(2)), (Some(2), None));
-        assert_eq!(of_kind.prompt_index(), 5);
-
-        let mut conversation = Conversation::new(RANDOM, 3);
-        let [fourth, fifth] = [(); 2].map(|()| conversation.next_work().with_key(7));
-        assert_eq!((fourth.message_count(), fifth.message_count()), (6, 8));
-        assert_eq!(fourth.after_messages(2), fifth);
-        assert_eq!(fifth.with_message_count(6), fourth);
     }
 
     #[test]

@@ -100,8 +100,7 @@ fn is_bounded(scenario: &Model) -> bool {
     // A second attempt can be shorter than a slow first one.
     let redraws_slow_attempts =
         attempts.hedge.is_some() || attempts.retries.attempt_timeout_ns.is_some();
-    let has_plain_service =
-        scenario.dependencies.is_empty() && !scenario.has_cache() && workload.tokens.is_none();
+    let has_plain_service = scenario.dependencies.is_empty() && !scenario.has_cache();
     is_fleet_fixed && is_load_known && !redraws_slow_attempts && has_plain_service
 }
 
@@ -132,8 +131,7 @@ impl IdealFleet {
             let mut kinds = Vec::new();
             for kind in &scenario.requests {
                 let share = f64::from(kind.share_ppm) / 1e6;
-                let service_time = kind.service_time.as_ref().unwrap_or(&servers.service_time);
-                kinds.push((share, service_time.sampler()));
+                kinds.push((share, kind.service_time.sampler()));
                 default_share -= share;
             }
             kinds.push((default_share, servers.service_time.sampler()));

@@ -102,14 +102,7 @@ fn estimate_tier(scenario: &Model) -> MemoryEstimate {
         .map_or(0, |config| config.per_node);
     let connections = f64::from(connections) * CONNECTION_BYTES;
     let sessions = scenario.session_count() * SESSION_BYTES;
-    // Under some policies, each load balancer mirrors the contents of every server's cache.
-    let mirrors_caches = |policy: &PolicyConfig| policy.requirements().prompts;
-    let copies = if scenario.policies.iter().any(mirrors_caches) {
-        1.0 + nodes
-    } else {
-        1.0
-    };
-    let caches = copies * scenario.max_cached_keys() * KEY_BYTES;
+    let caches = scenario.max_cached_keys() * KEY_BYTES;
     let views = sessions + caches + nodes * (servers * view_bytes(scenario) + peers + connections);
     let queues = queues_bytes(scenario);
     let tables = scenario
@@ -232,7 +225,7 @@ fn waiting(scenario: &Model, rate: f64) -> f64 {
     let counts = (0..32)
         .map(|power| f64::from(1_u32 << power))
         .take_while(|n| *n < servers);
-    let hot = counts.filter_map(|n| Some(backlog_at(n, keys?.popularity.share_of_top(n))));
+    let hot = counts.filter_map(|n| Some(backlog_at(n, keys?.share_of_top(n))));
     let zones = scenario
         .zone_shares()
         .into_iter()

@@ -10,8 +10,8 @@ use crate::model::result::{KindResult, Outcome, RunResult};
 use crate::util::statistics::{CONFIDENCE, Interval, mean_interval};
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
-/// outcomes, latencies and time to first token.
-pub const KIND_METRICS: usize = MetricId::TtftMsP99 as usize + 1;
+/// outcomes and latencies.
+pub const KIND_METRICS: usize = MetricId::UnfinishedMsMin as usize + 1;
 /// The mean latency is a lower bound if unfinished requests contribute more than this share of it.
 const MAX_UNFINISHED_CONTRIBUTION: f64 = 0.01;
 
@@ -63,7 +63,6 @@ impl RunMetrics {
                 measured,
                 latency,
                 latency_sum_ns,
-                first_token,
             } = result.kinds.get(kind).cloned().unwrap_or_default();
             let unfinished_ns = result
                 .unfinished_ns
@@ -73,13 +72,6 @@ impl RunMetrics {
                 latency,
                 latency_sum_ns,
                 unfinished_ns,
-                first_token,
-                // Goals apply only to the default request kind, which comes last.
-                goal_misses: if kind == scenario.requests.len() {
-                    result.goal_misses
-                } else {
-                    0
-                },
                 ..RunResult::default()
             };
             let mut metrics: Vec<_> = METRICS[..KIND_METRICS]
@@ -140,7 +132,7 @@ impl RunMetrics {
                 .map_or(0.0, |(unfinished, arrived)| unfinished / arrived);
             return unfinished_share * waited_ms > MAX_UNFINISHED_CONTRIBUTION * value;
         }
-        (id.is_latency() || id.is_time_to_first_token()) && value >= waited_ms
+        id.is_latency() && value >= waited_ms
     }
 }
 

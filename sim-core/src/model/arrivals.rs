@@ -10,9 +10,7 @@
 //! request arrives before a whole nanosecond exactly if its unrounded time does.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use super::key_parts::RecordedPrompt;
 use super::trace::TraceConfig;
 use super::traffic_split::TrafficSplit;
 use crate::settings::schema::settings;
@@ -529,8 +527,6 @@ pub struct TraceRecord {
     pub service_ns: Option<Nanos>,
     /// A hash of the request's key, for policies that route by key.
     pub key: Option<u64>,
-    /// The index of the request's prompt in [`TraceSource::prompts`].
-    pub prompt: Option<u32>,
 }
 
 /// A stream of recorded requests. It is read during the run, because a trace may not fit into
@@ -542,11 +538,6 @@ pub trait TraceSource: Send + Sync {
     ///
     /// Fails if reading cannot continue.
     fn next(&mut self) -> Result<Option<TraceRecord>, UserError>;
-
-    /// Returns the LLM prompts that the records refer to. The default is empty.
-    fn prompts(&self) -> Arc<[RecordedPrompt]> {
-        Arc::default()
-    }
 }
 
 #[cfg(test)]

@@ -153,15 +153,6 @@ pub struct RunResult {
     /// The shortest latency among measured requests that were still in flight at the end.
     /// Percentiles at or above it are only lower bounds.
     pub unfinished_ns: Option<Nanos>,
-    /// Time to first token of the measured LLM requests that have a latency. A request without a
-    /// response contributes its latency.
-    pub first_token: LatencyHistogram,
-    /// Mean time between output tokens of each successful measured LLM request.
-    pub token_gap: LatencyHistogram,
-    /// Total output tokens of the successful measured LLM requests.
-    pub output_tokens: u64,
-    /// Number of successful measured LLM requests that missed a goal in `workload.goals`.
-    pub goal_misses: u64,
     /// Results for each request kind, followed by the default kind. Empty if the scenario has no
     /// request kinds.
     pub kinds: Vec<KindResult>,
@@ -292,8 +283,6 @@ pub struct KindResult {
     pub latency: LatencyHistogram,
     /// Sum of the values in `latency`.
     pub latency_sum_ns: u128,
-    /// Their times to first token, as defined for [`RunResult::first_token`].
-    pub first_token: LatencyHistogram,
 }
 
 /// How evenly requests were spread over the servers that accepted new ones, sampled in the
@@ -376,13 +365,10 @@ pub struct ServerResult {
     pub paused_ns: Nanos,
     /// Attempts received in the measurement window, admitted or not.
     pub picks: u64,
-    /// Total size of the cacheable parts of requests whose service began in the measurement window.
-    /// 0 without a cache.
+    /// Cache lookups of requests whose service began in the measurement window.
     pub cache_requested: u64,
-    /// Total size of the cache hits of requests whose service began in the measurement window.
+    /// Cache hits of requests whose service began in the measurement window.
     pub cache_hits: u64,
-    /// Number of LLM requests that were preempted because the memory was full.
-    pub put_back: u64,
     /// Number of load balancers whose subset includes the server at the end of the run. 0 without
     /// subsets.
     pub connections: u64,

@@ -52,7 +52,7 @@ fn format_keys(format: &mut TraceFormat, keys: &mut KeyVisitor<'_, '_, '_>) {
         rows! { keys;
             /// Format of the file. Write a name, or `format.NAME` with parameters.
             "format" => format = TraceFormat::Csv(CsvColumns::default()),
-                WithRangeText("csv, access_log or mooncake", OneOf);
+                WithRangeText("csv or access_log", OneOf);
         }
     }
     match (format, keys) {
@@ -95,9 +95,6 @@ settings! {
             /// Field that is used as the request key: the request path or the client address.
             "key" => key: LogKey = LogKey::Path, WithRangeText("path or client", OneOf);
         };
-        /// LLM requests in Mooncake's format: one JSON object per line, with a hash for each block
-        /// of 512 prompt tokens.
-        "mooncake" => Mooncake;
     }
 
     /// The columns of a [`TraceFormat::Csv`].
@@ -112,12 +109,8 @@ settings! {
         "service_time_unit" => service_time_unit_ns: Nanos = MICROSECOND, UNIT;
         /// CSV column with the request key.
         "key" => key: Option<String> = None, optional(NonEmptyText("a column"));
-        /// CSV column with the number of prompt tokens, for LLM servers.
-        "prompt" => prompt: Option<String> = None, optional(NonEmptyText("a column"));
-        /// CSV column with the number of output tokens, for LLM servers.
-        "output" => output: Option<String> = None, optional(NonEmptyText("a column"));
         /// Where the run starts in a CSV file. `zero`: at time 0. `first`: at the first arrival, as
-        /// with all other formats.
+        /// with an access log.
         "origin" => origin: TimeOrigin = TimeOrigin::Zero, WithRangeText("zero or first", OneOf);
     }
 }
@@ -193,12 +186,6 @@ impl TraceConfig {
         let message =
             ErrorMessage::new("is empty: the end must be after the start").allowed(WINDOW_FORM);
         checker.check(is_window, "window", &[], message);
-        if let TraceFormat::Csv(CsvColumns { prompt, output, .. }) = &self.format {
-            let message = ErrorMessage::new("LLM servers need both prompt and output lengths")
-                .help("set both `prompt` and `output` to columns of the trace");
-            let key = if prompt.is_some() { "prompt" } else { "output" };
-            checker.check(prompt.is_some() == output.is_some(), key, &[], message);
-        }
     }
 
     /// Returns whether the trace contains service times. If not, the servers' distributions are
@@ -210,16 +197,6 @@ impl TraceConfig {
                 request_time_unit_ns,
                 ..
             } => request_time_unit_ns.is_some(),
-            TraceFormat::Mooncake => false,
-        }
-    }
-
-    /// Returns whether the trace contains the token counts of prompts and responses.
-    pub const fn has_token_counts(&self) -> bool {
-        match &self.format {
-            TraceFormat::Csv(columns) => columns.prompt.is_some(),
-            TraceFormat::AccessLog { .. } => false,
-            TraceFormat::Mooncake => true,
         }
     }
 

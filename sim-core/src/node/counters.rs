@@ -6,7 +6,6 @@ use std::ops::{Deref, DerefMut, Range};
 use bevy_ecs::prelude::Component;
 
 use super::traffic::Arrival;
-use crate::config::TokenGoals;
 use crate::config::params::{Callers, RunParams};
 use crate::messages::work::Work;
 use crate::messages::{DispatchOutbox, Response, Status};
@@ -118,8 +117,6 @@ pub(crate) struct WorkerBuffers {
     pub(crate) chosen: Vec<u32>,
     /// Scratch space for the servers that the policy wants to probe.
     pub(crate) probe_targets: Vec<ServerId>,
-    /// The token metrics of LLM requests.
-    pub(crate) tokens: TokenCounters,
     /// The metrics of each request kind.
     pub(crate) kinds: KindCounters,
     /// The attempts for each calling service, if the fleet is a dependency.
@@ -141,69 +138,6 @@ pub(crate) struct WorkerBuffers {
 
 /// A call from another tier that has ended: its end time in nanoseconds, its ID and its outcome.
 pub(crate) type EndedCall = (Nanos, CallerId, Status);
-
-/// The token metrics that one task contributes to a [`RunResult`].
-#[derive(Debug, Default)]
-pub(crate) struct TokenCounters {
-    /// The time to first token, for each request kind.
-    first_token: Vec<LatencyHistogram>,
-    token_gap: LatencyHistogram,
-    output_tokens: u64,
-    goal_misses: u64,
-}
-
-impl TokenCounters {
-    /// Records a time to first token. For a request that received no token, `waited_ns` is the time
-    /// until it timed out or the run ended.
-    #[cold]
-    pub(crate) fn record_first_token(&mut self, params: &RunParams, work: Work, waited_ns: Nanos) {
-        self.first_token
-            .resize_with(params.kinds.len(), LatencyHistogram::default);
-        self.first_token[params.parts.kind(work).unwrap_or(params.kinds.len() - 1)]
-            .record(waited_ns);
-    }
-
-    /// Adds these metrics to `result`.
-    pub(crate) fn add_to(&self, result: &mut RunResult) {
-        self.first_token
-            .iter()
-            .for_each(|histogram| result.first_token.merge(histogram));
-        for (kind, histogram) in result.kinds.iter_mut().zip(&self.first_token) {
-            kind.first_token.merge(histogram);
-        }
-        result.token_gap.merge(&self.token_gap);
-        result.output_tokens += self.output_tokens;
-        result.goal_misses += self.goal_misses;
-    }
-
-    /// Records the token metrics of a response that took `latency_ns` in total, of which
-    /// `decode_ns` came after the first token.
-    pub(crate) fn record(
-        &mut self,
-        params: &RunParams,
-        work: Work,
-        latency_ns: Nanos,
-        decode_ns: Nanos,
-    ) {
-        let [_, output] = params.parts.token_counts(work);
-        let first_token_ns = latency_ns.saturating_sub(decode_ns);
-        self.record_first_token(params, work, first_token_ns);
-        let gap_ns = (output > 1.0).then(|| (decode_ns as f64 / (output - 1.0)) as Nanos);
-        if let Some(gap_ns) = gap_ns {
-            self.token_gap.record(gap_ns);
-        }
-        let TokenGoals {
-            ttft_ns: ttft_goal_ns,
-            tpot_ns: tpot_goal_ns,
-        } = params.workload.goals.unwrap_or_default();
-        let is_late = ttft_goal_ns.is_some_and(|goal_ns| first_token_ns > goal_ns)
-            || tpot_goal_ns
-                .zip(gap_ns)
-                .is_some_and(|(goal_ns, gap_ns)| gap_ns > goal_ns);
-        self.goal_misses += u64::from(is_late && params.parts.kind(work).is_none());
-        self.output_tokens += output as u64;
-    }
-}
 
 /// The metrics per request kind that one task contributes to [`RunResult::kinds`]. The list is
 /// empty until the first request is recorded.

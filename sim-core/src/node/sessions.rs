@@ -7,7 +7,6 @@ use bevy_ecs::prelude::Resource;
 
 use crate::config::params::RunParams;
 use crate::config::{SessionsConfig, StickyBy, WhenDraining, WhenFull};
-use crate::messages::work::Conversation;
 use crate::model::origin::{Origin, Session};
 use crate::node::counters::NodeCounters;
 use crate::node::traffic::Arrival;
@@ -16,7 +15,7 @@ use crate::policy::context::PolicyContext;
 use crate::policy::registry::{EdfWeightedRoundRobinConfig, PolicyConfig};
 use crate::policy::view::{Candidates, Freshness, View};
 use crate::util::ids::{NodeId, ServerId};
-use crate::util::rng::{Purpose, Rng, SimRng, mix, uniform_below};
+use crate::util::rng::{Purpose, Rng, SimRng, uniform_below};
 use crate::util::time::{Nanos, SECOND};
 use crate::util::ziggurat::unit_interval;
 
@@ -26,8 +25,6 @@ pub(crate) struct OpenSession {
     session: Session,
     /// The key of the first request, if all requests of a session share it.
     key: Option<u64>,
-    /// The LLM conversation so far, if prompts include the history.
-    conversation: Option<Conversation>,
 }
 
 impl OpenSession {
@@ -39,7 +36,6 @@ impl OpenSession {
                 generation: 0,
             },
             key: None,
-            conversation: None,
         }
     }
 
@@ -52,34 +48,15 @@ impl OpenSession {
         stream: &mut SimRng,
     ) -> Session {
         let session = self.session;
-        if config.keep_key || config.history {
+        if config.keep_key {
             request.key = *self.key.get_or_insert(request.key);
-        }
-        if config.history {
-            // Open-loop sessions are already in progress when the run starts. Their number of
-            // earlier requests is geometrically distributed, as in the steady state.
-            let predates_run = self.session.generation == 0 && config.count.is_some();
-            let continue_probability = config
-                .requests
-                .filter(|_| predates_run)
-                .map_or(0.0, |mean| 1.0 - mean.recip());
-            let earlier_requests = || {
-                libm::log(unit_interval(mix(request.work.to_bits())))
-                    / libm::log(continue_probability)
-            };
-            let start_conversation =
-                || Conversation::new(request.work, (earlier_requests() as u32).into());
-            request.work = self
-                .conversation
-                .get_or_insert_with(start_conversation)
-                .next_work();
         }
         if config
             .requests
             .is_some_and(|requests| unit_interval(stream.next_u64()) * requests < 1.0)
         {
             self.session.generation += 1;
-            (self.key, self.conversation) = (None, None);
+            self.key = None;
         }
         session
     }

@@ -199,9 +199,6 @@ impl Traffic {
         };
         if let Some(record) = self.trace.pop_front() {
             arrival.work = record.service_ns.map_or(work, Work::from_service_ns);
-            if let Some(prompt) = record.prompt {
-                arrival.work = Work::recorded_prompt(prompt);
-            }
             arrival.key = record.key.unwrap_or(random_key);
         }
         if let Some(sessions) = &mut self.sessions {

@@ -7,7 +7,6 @@ use super::view::plausibility::TrustConfig;
 use super::view::sets::{ServerSets, Zones};
 use crate::model::failure::FailureKind;
 use crate::model::hashing::{Hasher, SharedTable};
-use crate::model::key_parts::KeyParts;
 use crate::util::server_columns::ServerLayout;
 use crate::util::time::Nanos;
 use crate::util::time_grid::TimeGrid;
@@ -35,13 +34,7 @@ pub struct PolicyContext {
     pub max_loads: Arc<[u32]>,
     /// The configured weight of each server (`servers.N.weight`).
     pub weights: Arc<[f64]>,
-    /// The cache size of each server (`servers.N.cache.size`), or `u64::MAX` if it has no cache.
-    pub cache_sizes: Arc<[u64]>,
-    /// Decodes the prompts that are passed to [`super::PromptPolicy::set_prompt`].
-    pub parts: KeyParts,
-    /// Prefill time per prompt token in the first server group, or 0 if it does not serve an LLM.
-    pub prefill_ns_per_token: f64,
-    /// The division of servers into priority levels, zones or LLM phases, if it affects routing.
+    /// The division of servers into priority levels or zones, if it affects routing.
     pub sets: Option<ServerSets>,
     /// The zones of servers and load balancers, if the scenario has zones.
     pub zones: Option<Zones>,

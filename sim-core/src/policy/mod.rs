@@ -58,13 +58,11 @@ pub mod prelude {
     pub use super::registry::{CustomPolicy, Parameters, Requirements, SelectionCost};
     pub use super::settings::CapacityGate;
     pub use super::view::{Candidates, MAX_RANDOM_DRAWS, ServerState};
-    pub use super::{Policy, PolicyState, PromptPolicy, boxed};
+    pub use super::{Policy, PolicyState, boxed};
     pub use crate::messages::attempt_result::{AttemptResult, Status};
     pub use crate::messages::load_signal::{
-        CacheEventScope, ServerTotals, SignalKind, SignalMessage, SignalTrigger,
+        ServerTotals, SignalKind, SignalMessage, SignalTrigger,
     };
-    pub use crate::messages::work::Work;
-    pub use crate::model::key_parts::KeyParts;
     pub use crate::settings::checker::{Checker, SERVER_COUNT_KEYS};
     pub use crate::settings::error::ErrorMessage;
     pub use crate::settings::schema::settings;
@@ -192,32 +190,6 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
         _targets: &mut Vec<ServerId>,
     ) {
     }
-
-    /// Returns `Some(self)` if the policy also implements [`PromptPolicy`].
-    fn as_prompt_policy(&mut self) -> Option<&mut dyn PromptPolicy> {
-        None
-    }
-}
-
-/// The additional events of a [`Policy`] that routes LLM requests by their prompts.
-///
-/// To receive them, implement [`Policy::as_prompt_policy`] and set [`Requirements::prompts`].
-pub trait PromptPolicy {
-    /// Called before a selection with the prompt of the request. Decode `prompt` with
-    /// [`PolicyContext::parts`].
-    fn set_prompt(&mut self, prompt: Work);
-
-    /// Called when a request with this prompt is sent to a server (`begins` is `true`) and again
-    /// when it ends (`false`).
-    fn on_prompt(&mut self, _server: ServerId, _prompt: Work, _begins: bool) {}
-
-    /// Says whether the following selections are for the decode phase (`true`) or the prefill phase
-    /// (`false`).
-    ///
-    /// This is called only if prefill and decode run on separate servers. Each of the two sets of
-    /// servers then has a separate instance of the policy, which receives one call after it is
-    /// built.
-    fn set_decode_phase(&mut self, _is_decode: bool) {}
 }
 
 /// The policy instance of one load balancer. It dereferences to [`Policy`].

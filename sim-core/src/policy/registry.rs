@@ -29,8 +29,6 @@ pub struct Requirements {
     pub reported_load: bool,
     /// When servers should send load signals without being asked.
     pub push_signals: Option<SignalTrigger>,
-    /// Interval at which load balancers poll for the `push_signals` if heartbeats are off.
-    pub poll_interval_ns: Option<Nanos>,
     /// Servers attach a load signal to each response.
     pub response_signals: bool,
     /// The load balancer calls [`Policy::select_probe_targets`] and sends the probes.
@@ -41,11 +39,6 @@ pub struct Requirements {
     /// The policy routes by [`Candidates::key`]. A scenario whose requests have no keys is
     /// rejected.
     pub keys: bool,
-    /// The load balancer calls [`PromptPolicy::set_prompt`] and [`PromptPolicy::on_prompt`].
-    pub prompts: bool,
-    /// Which load balancers receive load signals about first tokens and the contents of server
-    /// caches.
-    pub cache_events: Option<CacheEventScope>,
     /// Each response carries the time at which its request was sent, which
     /// [`AttemptResult::latency_ns`] needs.
     pub response_times: bool,
@@ -54,10 +47,7 @@ pub struct Requirements {
 impl Requirements {
     /// Returns whether servers must send load signals of any kind.
     pub(crate) const fn uses_load_signals(self) -> bool {
-        self.push_signals.is_some()
-            || self.response_signals
-            || self.probes
-            || self.cache_events.is_some()
+        self.push_signals.is_some() || self.response_signals || self.probes
     }
 }
 
@@ -213,8 +203,6 @@ registry! {
     algorithms::maglev::MaglevConfig as Maglev, "Consistent hashing of the request key with a Maglev table, optionally with bounded load.";
     proxies::least_connections::LeastConnectionsConfig as LeastConnections, ["HAProxy's leastconn"] "the fewest in-flight requests per weight, counting the new request.";
     proxies::fast_weighted_round_robin::FastWeightedRoundRobinConfig as FastWeightedRoundRobin, ["HAProxy's roundrobin"] "weighted round robin with evenly spaced turns.";
-    proxies::cache_aware::CacheAwareConfig as CacheAware, ["smg's and sglang's router"] "the server that first got the prompt's prefix, unless load is imbalanced.";
-    algorithms::score::ScoreConfig as Score, "The best weighted sum of cache match, queue length, in-flight requests and other signals.";
     proxies::pick_first::PickFirstConfig as PickFirst, ["gRPC's default"] "sends all requests to one server, and switches when that server fails.";
     algorithms::expression::ExpressionConfig as Expression, "The server with the lowest value of an expression that you write in the scenario.";
     algorithms::adaptive::AdaptiveConfig as Adaptive, "Prefers servers with spare capacity, then fast ones. Discounts stale heartbeats to avoid herding.";

@@ -1,6 +1,4 @@
 //! The cache of a server in the reference engine: a list of keys, least recently used first.
-//!
-//! Keys that consist of several parts are not implemented.
 
 use super::server::{Attempt, Server};
 use crate::config::params::server_behavior::CacheParams;

@@ -7,8 +7,8 @@
 //! here. Code that has only one correct implementation is shared with the real engine: random
 //! streams, distributions, heartbeat merging, health rules, gossip state and totals.
 //!
-//! Load signals, speed changes, load shedding, subsets, priorities, membership, keys with parts,
-//! liveness probes and closed-loop clients are not implemented.
+//! Load signals, speed changes, load shedding, subsets, priorities, membership, liveness probes and
+//! closed-loop clients are not implemented.
 //! The result digests and the event server model cover them.
 
 mod cache;

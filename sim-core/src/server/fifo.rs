@@ -7,7 +7,7 @@
 
 use crate::config::params::RunParams;
 use crate::messages::work::Work;
-use crate::messages::{Dispatch, Lifecycle, ServerMessage, ServiceTime, Status};
+use crate::messages::{Dispatch, Lifecycle, ServerMessage, Status};
 use crate::model::result::ServerResult;
 use crate::util::event_order::EventSorter;
 use crate::util::ids::ServerId;
@@ -246,13 +246,12 @@ impl FifoServer {
         let delay_ns = params.server_node.constant_ns();
         let delay_ns = delay_ns.unwrap_or_else(|| params.to_node_ns(server, node, network));
         let response_ns = done_ns + delay_ns;
-        let time = ServiceTime {
-            service_ns: measured_service_ns,
-            decode_ns: 0,
-        };
-        context
-            .out
-            .push_served(&params.ticks, dispatch, (response_ns, status), time);
+        context.out.push_served(
+            &params.ticks,
+            dispatch,
+            (response_ns, status),
+            measured_service_ns,
+        );
     }
 
     /// Responds to a health check. A check that is a request queues like one, but has no service

@@ -39,7 +39,7 @@ impl Heartbeats {
         let streams = (0..len).map(|server| {
             let mut stream = params.server_stream(Purpose::Heartbeat, ServerId(first + server));
             let at_ns = first_due_ns(params, &mut stream);
-            if params.heartbeat.is_on || params.needs.poll_interval_ns.is_some() {
+            if params.heartbeat.is_on {
                 due.push(quantum_after(params, at_ns, 0), (server, at_ns));
             }
             stream

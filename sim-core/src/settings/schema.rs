@@ -574,16 +574,6 @@ impl KeyVisitor<'_, '_, '_> {
         }
     }
 
-    /// Reports an error if the file sets `key`. Use it for a key that other settings make
-    /// ineffective. Does nothing unless reading.
-    pub(crate) fn forbid(&mut self, key: &'static str, problem: &str, help: &str) {
-        if let Self::Read(reader, section) = self
-            && let Some(item) = section.get(reader, key)
-        {
-            reader.reject(&item, problem).fix = Some(help.to_owned());
-        }
-    }
-
     /// Reports an error for the table as a whole. Does nothing unless reading.
     pub(crate) fn reject_table(&mut self, problem: &str, allowed: &str) {
         if let Self::Read(reader, section) = self

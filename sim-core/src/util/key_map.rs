@@ -16,9 +16,6 @@ use super::rng::mix;
 pub(crate) type KeyMap<T> = HashMap<u64, T, BuildHasherDefault<KeyHasher>>;
 
 /// A cheap, deterministic hasher for keys.
-///
-/// An LLM chat has dozens of cache keys. With a B-tree, looking them up took a third of the run
-/// time.
 #[derive(Debug, Default)]
 pub(crate) struct KeyHasher(u64);
 

@@ -46,11 +46,9 @@ impl<T> LruMap<T> {
             .map(|&index| &self.entries[index as usize].value)
     }
 
-    /// Returns the value for `key` mutably, without marking it as used.
-    pub(crate) fn get_mut(&mut self, key: u64) -> Option<&mut T> {
-        self.indices
-            .get(&key)
-            .map(|&index| &mut self.entries[index as usize].value)
+    /// Returns the number of entries.
+    pub(crate) const fn len(&self) -> usize {
+        self.entries.len()
     }
 
     /// Marks `key` as the most recently used, and returns its value.

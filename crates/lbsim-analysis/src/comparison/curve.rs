@@ -1,9 +1,8 @@
 //! Finds the highest load, or the smallest fleet, that still performs well.
 //!
 //! Ranking loads or fleet sizes is pointless: less load and more servers always win. They are
-//! ordered from easiest to hardest instead. A value passes if it meets the scenario's latency goals
-//! (`workload.goals`). Without goals, it passes if the ranking metric stays close to that of the
-//! easiest value.
+//! ordered from easiest to hardest instead. A value passes if the ranking metric stays close to that
+//! of the easiest value.
 
 use lbsim_study::KEYS;
 use serde::Serialize;
@@ -11,10 +10,6 @@ use sim_core::metrics::stability::Verdict;
 
 use super::{Alternative, Setting, Standing, TRAFFIC_KEY};
 use crate::dependencies::has_faults;
-
-/// The latency goals of a scenario are met if the fraction of late or failed requests is below this
-/// value. The goals thus apply to the 99th percentile.
-pub const LATE_RATIO_LIMIT: f64 = 0.01;
 
 /// Largest relative difference from the easiest value's mean with which a value still passes.
 pub const PLATEAU_TOLERANCE: f64 = 0.05;
@@ -79,10 +74,7 @@ impl Setting<'_> {
         let steps: Vec<&Alternative<'_>> = numbered.into_iter().map(|(_, step)| step).collect();
         let easiest = steps[0];
         let passing = if easiest.is_healthy() {
-            let passes = |step: &&&Alternative<'_>| {
-                step.meets_goal()
-                    .unwrap_or_else(|| step.performs_like(easiest))
-            };
+            let passes = |step: &&&Alternative<'_>| step.performs_like(easiest);
             1 + steps[1..].iter().take_while(passes).count()
         } else if steps.iter().any(|step| step.is_healthy()) {
             return None;
@@ -104,31 +96,13 @@ impl Alternative<'_> {
         self.name.split(|c| !is_numeric(c)).next()?.parse().ok()
     }
 
-    /// Returns whether the scenario has latency goals and too many requests miss them.
-    pub fn misses_goal(&self) -> bool {
-        self.point
-            .late_share()
-            .is_some_and(|late| late >= LATE_RATIO_LIMIT)
-    }
-
-    /// Returns whether the latency goals are met sustainably, or `None` if the scenario has none.
-    ///
-    /// A queue that grows without any fault would miss the goals in a longer run.
-    pub fn meets_goal(&self) -> Option<bool> {
-        let is_sustainable = self.point.is_steady() || has_faults(&self.point.scenario);
-        self.point
-            .late_share()
-            .map(|_| !self.misses_goal() && is_sustainable)
-    }
-
     /// Returns whether this step is good enough to be the start of a curve.
     fn is_healthy(&self) -> bool {
         let is_stable = self.point.verdict() == Some(Verdict::Stable);
         // Faults cause some errors at any load and fleet size, so being ranked is enough then.
         let has_faults = has_faults(&self.point.scenario);
         let is_ranked = self.standing != Standing::NotRanked;
-        self.meets_goal()
-            .unwrap_or(is_stable || has_faults && is_ranked)
+        is_stable || has_faults && is_ranked
     }
 
     /// Returns whether this step is ranked, violates no guardrail and has about the same mean as

@@ -65,14 +65,3 @@ pub fn results_from_csv(csv: &str) -> Results {
         ..Results::default()
     }
 }
-
-/// Gives every point a goal of 500 ms for the first token, and a measurement window of one second.
-/// The metrics `goodput_per_s` and `arrived` then determine the fraction of late requests.
-pub fn add_latency_goal(results: &mut Results) {
-    for point in &mut results.points {
-        let scenario = Arc::make_mut(&mut point.scenario);
-        scenario.warmup_ns = 0;
-        let goals = scenario.workload.goals.get_or_insert_default();
-        goals.ttft_ns = Some(500_000_000);
-    }
-}

@@ -1,26 +1,12 @@
 //! Chooses the metric on which alternatives are ranked.
 
-use lbsim_runner::results::Results;
 use serde::{Serialize, Serializer};
-use sim_core::config::{DEFAULT_KIND, Model};
-use sim_core::metrics::{Metric, MetricId, MetricRef};
+use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::statistics::ranking::Direction;
 
 /// Two alternatives are tied if their difference is known to be at most this fraction of the better
 /// one's value. A model of a real fleet is seldom more accurate than that.
 pub const TIE_MARGIN: f64 = 0.05;
-
-/// Returns the latency metric that matters most to the users of the scenario's service.
-///
-/// This is the 99th percentile of the latency or, for an LLM workload, of the time to first token.
-/// If an LLM workload has additional request kinds, such as batch jobs, only the main kind counts.
-pub fn default_latency_metric(scenario: &Model) -> MetricRef<'static> {
-    match (scenario.workload.tokens, scenario.requests.is_empty()) {
-        (None, _) => MetricId::LatencyMsP99.into(),
-        (_, true) => MetricId::TtftMsP99.into(),
-        (_, false) => MetricId::TtftMsP99.in_scope(DEFAULT_KIND),
-    }
-}
 
 /// A metric for which either lower or higher values are better, so that it can rank alternatives.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -56,11 +42,9 @@ impl RankingMetric {
     }
 
     /// Returns the first of the `requested` metrics that can rank alternatives. Falls back to the
-    /// [`default_latency_metric`] of the results' scenario.
-    pub fn for_results(results: &Results, requested: &[&'static Metric]) -> Self {
-        let first_point = results.points.first();
-        let fallback = first_point.map(|point| default_latency_metric(&point.scenario).metric());
-        let mut candidates = requested.iter().copied().chain(fallback);
+    /// p99 latency.
+    pub fn first_of(requested: &[&'static Metric]) -> Self {
+        let mut candidates = requested.iter().copied();
         candidates.find_map(Self::new).unwrap_or_default()
     }
 }
@@ -89,7 +73,7 @@ mod tests {
             ),
         ] {
             let requested: Vec<_> = requested.split(' ').filter_map(metric).collect();
-            let ranked_on = RankingMetric::for_results(&Results::default(), &requested);
+            let ranked_on = RankingMetric::first_of(&requested);
             assert_eq!(ranked_on.metric.name, expected);
         }
     }

@@ -18,9 +18,9 @@ mod ranking;
 mod standings;
 mod winner;
 
-pub use curve::{CapacityAxis, CapacityCurve, LATE_RATIO_LIMIT, PLATEAU_TOLERANCE};
+pub use curve::{CapacityAxis, CapacityCurve, PLATEAU_TOLERANCE};
 pub use effect::Effect;
-pub use metric::{RankingMetric, TIE_MARGIN, default_latency_metric};
+pub use metric::{RankingMetric, TIE_MARGIN};
 pub use ranking::{
     Alternative, ArrivalRate, CompareError, Comparison, Setting, Standing, compare, comparison_key,
     rank_all_settings,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lbsim_runner::results::Results;
 use sim_core::metrics::MetricId;
 
-use super::fixtures::{add_latency_goal, results_from_csv};
+use super::fixtures::results_from_csv;
 use super::*;
 
 /// Builds results in which each of `rows` is repeated in three replications. Every difference
@@ -248,7 +248,7 @@ fn passing_steps(results: &Results) -> Option<String> {
 }
 
 #[test]
-fn without_a_goal_a_step_passes_within_five_percent_of_the_easiest() {
+fn a_step_passes_within_five_percent_of_the_easiest() {
     let results = repeated(
         "traffic,policy,latency_ms_p99",
         &["3x,a,105.1", "1x,a,100", "2x,a,104.9", "4x,a,100"],
@@ -263,20 +263,6 @@ fn a_step_that_violates_a_guardrail_does_not_pass() {
         &["1x,a,1,100", "2x,a,0.99,100"],
     );
     assert_eq!(passing_steps(&results).as_deref(), Some("1x"));
-}
-
-#[test]
-fn with_a_goal_a_step_passes_if_less_than_one_percent_of_requests_are_late() {
-    let mut results = repeated(
-        "servers.0.count,policy,arrived,ok,goodput_per_s,latency_ms_p99",
-        &[
-            "4,a,1000,1000,989,10",
-            "6,a,1000,1000,991,400",
-            "8,a,1000,1000,1000,10",
-        ],
-    );
-    add_latency_goal(&mut results);
-    assert_eq!(passing_steps(&results).as_deref(), Some("8 6"));
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub enum Cause {
     /// Servers spend a significant part of their time on the handshakes of new connections.
     HandshakeLoad,
     /// Servers spend much of their time on data that another server has cached.
-    CacheMisses(CacheMissReason),
+    CacheMisses,
     /// Servers crash or are restarted because they are overloaded.
     OverloadCrashes,
     /// Liveness probes restart paused servers.
@@ -146,16 +146,4 @@ impl ScalingLimit {
             Self::AtMaximum
         }
     }
-}
-
-/// Why a policy sends requests to servers that do not have their data cached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CacheMissReason {
-    /// The policy knows all caches, but gives even load more weight.
-    PrefersEvenLoad,
-    /// Each load balancer knows only the prompts that it has sent itself.
-    PartialKnowledge,
-    /// No more specific reason is known. Usually the policy ignores caches.
-    Other,
 }

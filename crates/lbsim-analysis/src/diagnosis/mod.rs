@@ -25,7 +25,7 @@ use lbsim_runner::results::Point;
 use serde::Serialize;
 use sim_core::metrics::stability::Verdict;
 
-pub use cause::{CacheMissReason, Cause, ScalingLimit};
+pub use cause::{Cause, ScalingLimit};
 pub use evidence::Evidence;
 pub(crate) use observations::Observations;
 pub use remedy::Remedy;

@@ -31,12 +31,8 @@ pub enum Remedy {
     SelectAtRandom,
     /// Use `two_choices`.
     UseTwoChoices,
-    /// Use a policy that routes by prompt or by key.
+    /// Use a policy that routes by key.
     RouteByKey,
-    /// Give cache hits more weight in the policy's score.
-    FavorCacheHits,
-    /// Let servers publish the contents of their caches.
-    PublishCacheEvents,
     /// Give larger servers a higher weight.
     SetWeights,
     /// Bound the load of a hash policy.
@@ -139,9 +135,7 @@ impl Remedy {
             Self::SelectByLoad => ignores_load(policy) && !is_pinned,
             Self::SelectAtRandom => is_round_robin(policy),
             Self::UseTwoChoices => !matches!(policy, PolicyConfig::TwoChoices(_)),
-            Self::RouteByKey => !needs.keys && !needs.prompts && scenario.sticky.is_none(),
-            Self::FavorCacheHits => matches!(policy, PolicyConfig::Score(_)),
-            Self::PublishCacheEvents => needs.cache_events.is_none(),
+            Self::RouteByKey => !needs.keys && scenario.sticky.is_none(),
             Self::SetWeights => {
                 let mut pairs = scenario.servers.array_windows();
                 let capacity = |group| scenario.server_capacity(group).per_s();

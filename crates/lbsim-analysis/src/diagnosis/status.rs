@@ -47,7 +47,7 @@ impl Status {
                 point.scenario.dependencies[tier - 1].name.clone(),
             )),
             _ => match Diagnosis::for_point(point).map(|diagnosis| diagnosis.cause()) {
-                Some(cause @ Cause::CacheMisses(_)) => Some(Blame::Cause(cause)),
+                Some(cause @ Cause::CacheMisses) => Some(Blame::Cause(cause)),
                 // A bad period does not change the verdict on the whole run.
                 _ if verdict == Verdict::Stable => None,
                 cause => cause.map(Blame::Cause),

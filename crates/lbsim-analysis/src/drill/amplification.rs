@@ -38,7 +38,7 @@ pub fn attempts_per_request(point: &Point) -> f64 {
             let bad_requests = tier.bad_request_count(run.end_ns) as f64;
             // Servers count over the whole run, but the fault causes nearly all extra attempts.
             let first_attempts = calls_per_request * run.total.arrived as f64 + bad_requests;
-            extra_attempts += received_attempts(tier, tier_run) - first_attempts;
+            extra_attempts += received_attempts(tier_run) - first_attempts;
             requests += bad_requests;
             rejected += tier_run.total.count(Outcome::Rejected) as f64;
         }
@@ -56,11 +56,9 @@ pub fn attempts_per_request(point: &Point) -> f64 {
         .fold(in_tier(front, None, 1.0), f64::max)
 }
 
-/// Returns the attempts that the running servers of a tier received. Prefill and decode on two LLM
-/// servers count as one.
-fn received_attempts(tier: &Model, run: &RunResult) -> f64 {
+/// Returns the attempts that the running servers of a tier received.
+fn received_attempts(run: &RunResult) -> f64 {
     let servers = run.servers.iter();
     let attempts = servers.map(|server| server.admitted + server.full + server.failed);
-    let stages = if tier.prefill_servers > 0 { 2.0 } else { 1.0 };
-    attempts.sum::<u64>() as f64 / stages
+    attempts.sum::<u64>() as f64
 }

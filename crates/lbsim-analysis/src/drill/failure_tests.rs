@@ -11,7 +11,7 @@ use lbsim_import::proxy::ROLLOUT_TEST_ID;
 use lbsim_runner::error::ConfigResult;
 use lbsim_study::{BUILT_IN_TESTS, FailureTest, Protocol, Study, Verdict};
 use sim_core::config::{ConfigError, Edge, FaultKind, Model, Origin};
-use sim_core::model::key_parts::KeysConfig;
+use sim_core::model::key_popularity::Popularity;
 use sim_core::settings::units::format_duration;
 use sim_core::settings::{SourceLayer, Value};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
@@ -383,7 +383,6 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
     let servers = base.configured_count();
     let group = &base.servers[0];
     let tenth = format!("0..{}", (servers / 10).max(1));
-    let is_llm = group.behavior.tokens.is_some();
     let are_pods = are_pods(system_of(base), group);
 
     let connections = base.balancer(0).attempts.connections;
@@ -396,14 +395,11 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
     let scaled_at = autoscaler
         .or(group.autoscale)
         .map(|_| format_duration(scaled_ns));
-    let prefill_servers = base.prefill_servers;
-    let first_decoder =
-        (prefill_servers > 0).then(|| format!("{prefill_servers}..{}", prefill_servers + 1));
     let hot_keys = base
         .workload
         .keys
         .as_ref()
-        .and_then(KeysConfig::with_hot_key);
+        .and_then(Popularity::with_hot_key);
     let health = base.balancer(0).health;
     let notice_ns = health.discovery.delay_ns.unwrap_or(MANUAL_NOTICE_NS);
     let is_http = front.service_settings(tier).protocol == Protocol::Http;
@@ -447,15 +443,12 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
         Variable::new("{burst}", burst_size(servers)),
         Variable::optional("{slow}", slow_ns.map(format_duration)),
         Variable::optional("{gap}", gap_ns.map(format_duration)),
-        Variable::optional("{first}", (!is_llm).then_some(group_name)),
+        Variable::new("{first}", group_name),
         Variable::new("{new}", one_server),
         Variable::optional("{pod}", are_pods.then_some("new-pod")),
         Variable::optional("{clients}", client_connections),
         Variable::optional("{scaled}", scaled_at),
-        Variable::optional("{engine}", is_llm.then_some("0..1")),
-        Variable::optional("{group}", group.name.as_deref().filter(|_| is_llm)),
         Variable::optional("{node}", are_pods.then_some(tenth.as_str())),
-        Variable::optional("{decoder}", first_decoder),
         Variable::new("{tenth}", tenth.as_str()),
         Variable::optional("{zone}", base.server_zones().first().copied()),
         Variable::optional(

@@ -50,7 +50,7 @@ pub enum AssumedLimit {
     Cpu,
     /// The workers of the servers, with their number if all servers have the same.
     Workers(Option<u32>),
-    /// Several limits, or those of dependencies or of LLM servers.
+    /// Several limits, or those of dependencies.
     Study,
 }
 
@@ -279,7 +279,7 @@ fn assumed_limit(scenario: &Model) -> AssumedLimit {
         let mut groups = primary_groups(scenario).map(|index| &scenario.servers[index]);
         groups.all(|group| scenario.server_capacity(group).bottleneck() == bottleneck)
     };
-    if !scenario.dependencies.is_empty() || scenario.workload.tokens.is_some() {
+    if !scenario.dependencies.is_empty() {
         AssumedLimit::Study
     } else if all_are(Bottleneck::Cpu) {
         AssumedLimit::Cpu

@@ -91,9 +91,9 @@ impl Limit {
                     || tier.proxy == Proxy::Generic && tier.front.dependencies.is_empty(),
                 Self::NoRules(title),
             ),
-            (tier.scenario.workload.tokens.is_none(), Self::OwnerValues),
         ];
         limits.extend(candidates.into_iter().filter(|it| it.0).map(|it| it.1));
+        limits.push(Self::OwnerValues);
         limits
     }
 

@@ -77,7 +77,7 @@ pub struct Measurement {
     pub non_idempotent_error_rate: f64,
     /// The length of the test's longest pause, or 0. It is added to the SLO's latency limits.
     pub pause_ms: f64,
-    /// The p99 latency, or the p99 time to first token for an LLM. `None` if no request completed.
+    /// The p99 latency. `None` if no request completed.
     pub p99_ms: Option<f64>,
     /// The mean latency. `None` if no request completed.
     pub mean_ms: Option<f64>,

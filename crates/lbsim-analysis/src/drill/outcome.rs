@@ -36,7 +36,7 @@ pub enum Outcome {
     NotOverAfter(Nanos),
     /// The SLO is violated until someone repairs the fault.
     UntilRepair,
-    /// The SLO is violated in a metric that has no time series, such as the time to first token.
+    /// The SLO is violated in a metric that has no time series, such as the median latency.
     Unknown,
 }
 

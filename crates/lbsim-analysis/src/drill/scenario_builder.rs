@@ -10,7 +10,7 @@ use lbsim_runner::error::ConfigResult;
 use lbsim_study::{Assignment, Document, FailureTest, Study, assign};
 use sim_core::config::{
     Arrivals, BALANCER_KEYS, ConfigError, FRONT, FaultKind, Model, SHARED_KEYS, SystemId,
-    has_traced_tokens, is_in_tables,
+    is_in_tables,
 };
 use sim_core::settings::Value;
 use sim_core::settings::toml_tree::format_key;
@@ -198,8 +198,7 @@ impl<'a> ScenarioBuilder<'a> {
         overrides.extend(self.timeline_overrides(test));
         overrides.extend(self.fault_overrides(test));
         let workload = &self.base.workload;
-        let keeps_trace = has_traced_tokens(&workload.arrivals);
-        if workload.keys.is_none() && workload.has_request_keys() && !keeps_trace {
+        if workload.keys.is_none() && workload.has_request_keys() {
             // Poisson arrivals replace the trace, which was also the source of the request keys.
             let zipf = Value::table([("count", 10_000), ("exponent", 1)]);
             overrides.push(assign("workload.keys.zipf", zipf));
@@ -233,10 +232,7 @@ impl<'a> ScenarioBuilder<'a> {
             (true, Some(_)) => (fault_end_ns, 3 * DEFAULT_TEST_NS),
         };
         let end_ns = fault_end_ns.saturating_add(recovery_ns * self.time_scale);
-        let drain_ns = match self.base.workload.tokens {
-            Some(_) => 0,
-            None => (DRAIN_SERVICE_TIMES * self.base.mean_service_ns()) as Nanos,
-        };
+        let drain_ns = (DRAIN_SERVICE_TIMES * self.base.mean_service_ns()) as Nanos;
         let arrivals = self
             .base
             .scaled_arrivals(test.traffic, fault_start_ns, test.duration_ns);
@@ -309,11 +305,8 @@ fn unqueued_p99_ns(front: &Model) -> Vec<Option<Nanos>> {
     } else {
         front.idle_latencies().unwrap_or_default()
     };
-    let p99_ns = |(number, tier): (usize, &Model)| match tier.workload.tokens {
-        Some(_) => Some(tier.mean_service_ns() as Nanos),
-        None => latencies.get(number)?.quantile_ns(0.99),
-    };
-    tiers(&front).enumerate().map(p99_ns).collect()
+    let p99_ns = |tier: usize| latencies.get(tier)?.quantile_ns(0.99);
+    (0..tiers(&front).count()).map(p99_ns).collect()
 }
 
 /// Returns the overrides that fill the caches of a scenario with dependencies from the start. Empty

@@ -265,7 +265,7 @@ pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
     }
     match &scenario.workload.arrivals {
         Arrivals::Burst { .. } => assumptions.push(Assumption::BurstIgnored),
-        Arrivals::Trace(trace) if !trace.has_token_counts() => {
+        Arrivals::Trace(trace) => {
             let rate_per_s = trace.stated_rate();
             assumptions.push(Assumption::TraceAveraged { rate_per_s });
         }

@@ -3,7 +3,6 @@
 use lbsim_runner::results::Point;
 use lbsim_study::Expectation;
 use serde::Serialize;
-use sim_core::config::Model;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::result::{self, RunResult};
 use sim_core::util::time::{MILLISECOND, Nanos};
@@ -14,7 +13,6 @@ use super::outcome::{Outcome, P99_TAIL, Violation};
 use super::stuck_calls::has_stuck_calls;
 use super::timeline::{pause_ms, unavoidable_error_rate};
 use crate::assertions::{self, meets};
-use crate::comparison::default_latency_metric;
 
 /// The error rate that the default SLO allows.
 pub const DEFAULT_MAX_ERROR_RATE: f64 = 0.01;
@@ -30,8 +28,6 @@ const SINGLE_RUN_UNCERTAINTY: f64 = 0.3;
 pub enum SloSource {
     /// The `[slo]` table of the scenario.
     Configured,
-    /// The default error rate, and the scenario's goal for the time to first token.
-    FirstTokenGoal,
     /// The default error rate, and a multiple of the baseline's p99 latency.
     Baseline,
 }
@@ -43,11 +39,10 @@ pub struct Slo {
     pub bounds: Vec<Expectation>,
     /// Where the bounds come from.
     pub source: SloSource,
-    /// The bound on the metric that [`p99_ms`] returns, or infinity.
+    /// The bound on the p99 latency, or infinity.
     #[serde(skip)]
     max_p99_ms: f64,
-    /// The p99 latency of whole responses above which an interval of a run counts as slow. The time
-    /// series has no other latency, such as the time to first token.
+    /// The p99 latency above which an interval of a run counts as slow.
     #[serde(skip)]
     max_interval_p99_ms: f64,
     /// Whether queues grow even at baseline. A latency bound derived from such a baseline says
@@ -60,36 +55,33 @@ impl Slo {
     /// Creates an SLO with the `configured` bounds. If there are none, derives default bounds from
     /// the result of the current configuration at `baseline`.
     pub(super) fn new(configured: &[Expectation], baseline: &Point) -> Self {
-        let latency_metric = default_latency_metric(&baseline.scenario);
         let default_bounds = |max_p99_ms: f64| {
-            let bound = |metric: MetricRef<'_>, comparison, bound| Expectation {
+            let bound = |metric: MetricId, comparison, bound| Expectation {
                 policy: None,
-                metric: metric.to_string(),
+                metric: metric.name().to_owned(),
                 comparison,
                 bound,
             };
             vec![
-                bound(MetricId::ErrorRate.into(), "<=", DEFAULT_MAX_ERROR_RATE),
-                bound(latency_metric, "<=", max_p99_ms),
+                bound(MetricId::ErrorRate, "<=", DEFAULT_MAX_ERROR_RATE),
+                bound(MetricId::LatencyMsP99, "<=", max_p99_ms),
             ]
         };
-        let (source, bounds) = if !configured.is_empty() {
-            (SloSource::Configured, configured.to_vec())
-        } else if let Some(goal_ms) = first_token_goal_ms(&baseline.scenario) {
-            (SloSource::FirstTokenGoal, default_bounds(goal_ms))
-        } else {
+        let (source, bounds) = if configured.is_empty() {
             let baseline_ms = p99_ms(baseline).unwrap_or(f64::INFINITY);
             let max_p99_ms = round_up_to_two_digits(DEFAULT_MAX_P99_FACTOR * baseline_ms);
             (SloSource::Baseline, default_bounds(max_p99_ms))
+        } else {
+            (SloSource::Configured, configured.to_vec())
         };
 
-        let limit = |metric: MetricRef<'_>| {
-            let applies = |bound: &&Expectation| MetricRef::parse(&bound.metric) == Some(metric);
-            bounds.iter().find(applies).map(|bound| bound.bound)
+        let is_p99 = |bound: &&Expectation| {
+            MetricRef::parse(&bound.metric) == Some(MetricId::LatencyMsP99.into())
         };
+        let limit_ms = bounds.iter().find(is_p99).map(|bound| bound.bound);
         Self {
-            max_p99_ms: limit(latency_metric).unwrap_or(f64::INFINITY),
-            max_interval_p99_ms: limit(MetricId::LatencyMsP99.into()).unwrap_or_else(|| {
+            max_p99_ms: limit_ms.unwrap_or(f64::INFINITY),
+            max_interval_p99_ms: limit_ms.unwrap_or_else(|| {
                 let baseline_ms = baseline.mean(MetricId::LatencyMsP99);
                 DEFAULT_MAX_P99_FACTOR * baseline_ms.unwrap_or(f64::INFINITY)
             }),
@@ -187,14 +179,8 @@ impl Slo {
         }
         let limit_ns = (self.max_p99_ms + pause_ms(&point.scenario)) * MILLISECOND as f64;
         let slow_rate = |run: &RunResult| {
-            let latencies = match (point.scenario.workload.tokens, run.kinds.last()) {
-                (None, _) => &run.latency,
-                (Some(_), None) => &run.first_token,
-                // If there are several kinds of request, the default kind comes last.
-                (Some(_), Some(kind)) => &kind.first_token,
-            };
             let counts = &run.measured;
-            let late = latencies.fraction_above(limit_ns as Nanos) * counts.with_latency() as f64;
+            let late = run.latency.fraction_above(limit_ns as Nanos) * counts.with_latency() as f64;
             let without_response = counts.with_latency() - counts.count(result::Outcome::Ok);
             Some((late - without_response as f64).max(0.0) / counts.arrived.max(1) as f64)
         };
@@ -219,9 +205,9 @@ fn non_idempotent_error_rate(point: &Point) -> Option<f64> {
     Some((point.mean(MetricId::NonIdempotentFailedRate)? + other_failures).min(1.0))
 }
 
-/// Returns the p99 latency, or the p99 time to first token for an LLM.
+/// Returns the p99 latency, or `None` if no request completed.
 pub fn p99_ms(point: &Point) -> Option<f64> {
-    point.mean(default_latency_metric(&point.scenario))
+    point.mean(MetricId::LatencyMsP99)
 }
 
 /// Returns whether a test with this unavoidable error rate is an outage of the whole fleet.
@@ -287,10 +273,6 @@ fn is_near_bound(bound: &Expectation, point: &Point, unavoidable: f64) -> bool {
 fn round_up_to_two_digits(value: f64) -> f64 {
     let step = 10_f64.powi(value.max(1e-3).log10().floor() as i32 - 1);
     (value / step).ceil() * step
-}
-
-fn first_token_goal_ms(scenario: &Model) -> Option<f64> {
-    Some(scenario.workload.goals?.ttft_ns? as f64 / MILLISECOND as f64)
 }
 
 #[cfg(test)]

@@ -6,42 +6,11 @@ use sim_core::model::result::{RunResult, SeriesBin};
 use sim_core::util::time::SECOND;
 
 use super::*;
-use crate::test_points::{point, results, scenario};
-
-/// Turns the base scenario into one with LLM servers.
-const LLM: &str = "servers = [{ count = 4, concurrency = 8, cache.size = 100000, tokens = { prefill = '10000/s', step = '10ms' } }]
-    workload.tokens = { prompt = 100, output = 10 }";
+use crate::test_points::{point, results};
 
 fn with_details(mut point: Point, details: RunResult) -> Point {
     point.runs[0].details = Some(Arc::new(details));
     point
-}
-
-#[test]
-fn goals_are_met_if_less_than_one_percent_is_late() {
-    for (goodput_per_s, is_met) in [(9.91, true), (9.89, false)] {
-        let values = [(MetricId::GoodputPerS, goodput_per_s)];
-        let goal = GoalResult::for_point(&point(
-            &format!("{LLM}\nworkload.goals.ttft = '1s'"),
-            &values,
-        ));
-        assert_eq!(goal.map(|goal| goal.is_met), Some(is_met));
-        assert_eq!(GoalResult::for_point(&point(LLM, &values)), None);
-    }
-}
-
-#[test]
-fn idle_servers_are_reported_for_llm_policies_that_route_by_key() {
-    for (workload, policy, idle, is_reported) in [
-        (LLM, "ring_hash", 1.0, true),
-        (LLM, "ring_hash", 0.9, false),
-        (LLM, "random", 1.0, false),
-        ("", "ring_hash", 1.0, false),
-    ] {
-        let changes = format!("{workload}\npolicy = '{policy}'\nworkload.keys.uniform.count = 9");
-        let point = point(&changes, &[(MetricId::IdleServers, idle)]);
-        assert_eq!(idle_llm_servers(&point).is_some(), is_reported, "{changes}");
-    }
 }
 
 #[test]
@@ -162,18 +131,6 @@ fn a_trace_ends_early_if_the_last_five_percent_are_silent() {
             },
         );
         assert_eq!(early_trace_end_ns(&point), expected);
-    }
-}
-
-#[test]
-fn chats_need_a_warmup_of_three_requests_per_session() {
-    for (warmup_s, history, expected) in
-        [(29, true, Some(30.0)), (30, true, None), (29, false, None)]
-    {
-        let changes = format!(
-            "{LLM}\nwarmup = '{warmup_s}s'\nworkload.sessions = {{ count = 1000, requests = 5, history = {history} }}"
-        );
-        assert_eq!(required_chat_warmup_s(&scenario(&changes)), expected);
     }
 }
 

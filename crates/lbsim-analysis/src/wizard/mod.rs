@@ -3,5 +3,4 @@
 //! The questions and the generated scenario files are in the `wizard` module of `lbsim-render`.
 
 pub mod dependency;
-pub mod gpu_roofline;
 pub mod run_length;

@@ -64,7 +64,6 @@ pub fn simulate_requests(
             at_ns,
             service_ns: Some(service_ns.max(1)),
             key: Some(span.key.cast_unsigned()),
-            prompt: None,
         }
     };
     let records: Vec<TraceRecord> = requests.into_iter().map(to_record).collect();

@@ -54,8 +54,6 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
                     Some(service_time_unit_ns),
                 ),
                 (Part::Key, &columns.key, None),
-                (Part::Prompt, &columns.prompt, None),
-                (Part::Output, &columns.output, None),
             ];
             let mut fields = vec![field(Part::Time, &columns.time, Some(time_unit_ns))];
             for (part, name, unit_ns) in stated {
@@ -91,12 +89,6 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
                             the service_time of the servers".into());
             }
             Ok(log)
-        }
-        TraceFormat::Mooncake => {
-            let log = LogFormat::recognize(head, &[])?;
-            log.has(Part::Prompt)
-                .then_some(log)
-                .ok_or_else(|| "the lines have no `hash_ids` field".into())
         }
     }
 }

@@ -34,8 +34,8 @@ pub type Open = fn(&Path) -> io::Result<Source>;
 
 /// Opens the traces of all runs of a command, and collects their skipped lines.
 ///
-/// Each run streams its file line by line. A file that is not in order of arrival, or that has LLM
-/// prompts, is loaded into memory once and shared by all runs.
+/// Each run streams its file line by line. A file that is not in order of arrival is loaded into
+/// memory once and shared by all runs.
 pub struct Traces {
     open: Open,
     /// The loaded traces by path, format and window. `None` marks a file that can be streamed.
@@ -67,10 +67,6 @@ impl Traces {
             report,
         };
         let sorted = self.sorted(&file)?;
-        if sorted.is_none() && config.has_token_counts() {
-            let problem = "a trace with prompts cannot be streamed; save it to a file first";
-            return Err(UserError::new(problem).in_file(&config.file));
-        }
         Ok(Box::new(Replay::new(file, sorted)?))
     }
 

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 
 use sim_core::UserError;
-use sim_core::model::key_parts::RecordedPrompt;
 use sim_core::model::trace::TimeOrigin;
 
 use super::formats::{Request, request};
-use super::log::{BadLine, Entry};
+use super::log::BadLine;
 use super::reader::{MAX_CHECKED_LINES, Reader, TraceFile};
 
 /// Maximum number of requests that are sorted in memory. They take less than 2 GB.
@@ -36,8 +35,6 @@ pub fn stream_requests(mut reader: Reader) -> RequestStream {
 /// The requests of a window, sorted in memory.
 pub struct Sorted {
     requests: Vec<Request>,
-    /// The LLM prompts to which the requests refer by index.
-    pub prompts: Arc<[RecordedPrompt]>,
     /// The first arrival in the file, which may precede the window.
     pub first_ns: i64,
 }
@@ -53,11 +50,8 @@ impl Sorted {
                  window = \"0s..60s\""
             ))
         };
-        // The error for too many requests, at the first line that is out of order. A file with
-        // prompts is always loaded, because the run needs them in advance.
-        let mut first_unordered = config
-            .has_token_counts()
-            .then(|| too_many().in_file(&config.file));
+        // The error for too many requests, at the first line that is out of order.
+        let mut first_unordered = None;
         let (mut first_ns, mut last_ns) = (i64::MAX, i64::MIN);
         // In an ordered file, errors are left to the replay, which may end before it reaches them.
         while (first_unordered.is_some() || reader.skipped.lines < MAX_CHECKED_LINES)
@@ -82,16 +76,13 @@ impl Sorted {
             first_ns
         };
         let mut reader = file.read()?;
-        let (mut requests, mut prompts) = (Vec::new(), Vec::new());
-        let read = |entry: &Entry<'_>| (request(entry), entry.prompt.clone());
-        while let Some(((at_ns, mut record), prompt)) = reader.next(read)? {
+        let mut requests = Vec::new();
+        while let Some((at_ns, record)) = reader.next(request)? {
             let after_ns = at_ns.abs_diff(start_ns);
             if config
                 .window_ns
                 .is_none_or(|(from, to)| (from..to).contains(&after_ns))
             {
-                record.prompt = prompt.is_some().then_some(prompts.len() as u32);
-                prompts.extend(prompt);
                 requests.push((at_ns, record));
             }
             if requests.len() > MAX_SORTED {
@@ -102,11 +93,7 @@ impl Sorted {
         let first_ns = requests
             .first()
             .map_or(first_ns, |first| first_ns.min(first.0));
-        Ok(Some(Self {
-            requests,
-            prompts: prompts.into(),
-            first_ns,
-        }))
+        Ok(Some(Self { requests, first_ns }))
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use sim_core::UserError;
 use sim_core::config::TraceConfig;
 use sim_core::model::arrivals::{TraceRecord, TraceSource};
-use sim_core::model::key_parts::RecordedPrompt;
 use sim_core::model::trace::TimeOrigin;
 use sim_core::util::time::{Nanos, seconds};
 
@@ -149,12 +148,6 @@ impl TraceSource for Replay {
         self.count = 0;
         self.requests = requests(&self.file, self.sorted.as_ref())?;
         self.next_of_pass()
-    }
-
-    fn prompts(&self) -> Arc<[RecordedPrompt]> {
-        self.sorted
-            .as_ref()
-            .map_or_else(Arc::default, |sorted| Arc::clone(&sorted.prompts))
     }
 }
 

@@ -39,7 +39,7 @@ const EVENTS: [MetricId; 10] = [
 type UsesFeature = fn(&Model) -> bool;
 
 /// A test for each feature, and the metrics that are shown if it passes.
-const FEATURES: [(UsesFeature, &[MetricId]); 17] = [
+const FEATURES: [(UsesFeature, &[MetricId]); 15] = [
     (
         |s| s.servers.iter().any(|group| group.behavior.cores.is_some()),
         &[MetricId::CpuUtilization, MetricId::WorkerUtilization],
@@ -94,16 +94,6 @@ const FEATURES: [(UsesFeature, &[MetricId]); 17] = [
     (|s| s.workload.sessions.is_some(), &[MetricId::MovedShare]),
     (Model::has_cache, &[MetricId::CacheHitRatio]),
     (
-        |s| s.workload.tokens.is_some(),
-        &[
-            MetricId::TtftMsP50,
-            MetricId::TtftMsP99,
-            MetricId::TpotMsP50,
-            MetricId::OutputTokensPerS,
-        ],
-    ),
-    (|s| s.workload.goals.is_some(), &[MetricId::GoodputPerS]),
-    (
         |s| s.workload.attempts.connections.is_some(),
         &[MetricId::IdleServers, MetricId::ConnectionsOpenedTotal],
     ),
@@ -119,16 +109,12 @@ pub fn for_run(
     scenario: &Model,
     largest_mean: impl Fn(&Metric) -> Option<f64>,
 ) -> Vec<&'static Metric> {
-    // LLM servers have more slots than they can use, so their slot utilization would mislead.
-    let is_llm = scenario.workload.tokens.is_some();
-    let always = ALWAYS
-        .into_iter()
-        .filter(|id| *id != MetricId::Utilization || !is_llm);
     let events = EVENTS
         .into_iter()
         .filter(|id| largest_mean(id.metric()) > Some(0.0));
     let features = for_features(scenario).filter(|metric| largest_mean(metric).is_some());
-    always
+    ALWAYS
+        .into_iter()
         .chain(events)
         .map(MetricId::metric)
         .chain(features)
@@ -145,18 +131,11 @@ pub fn for_features(scenario: &Model) -> impl Iterator<Item = &'static Metric> {
         .iter()
         .filter(move |(uses_feature, _)| per_policy.iter().any(|scenario| uses_feature(scenario)))
         .flat_map(|(_, ids)| ids.iter().map(|id| id.metric()));
-    let per_kind = match scenario.workload.tokens {
-        Some(_) => [
-            MetricId::GoodputPerS,
-            MetricId::TtftMsP50,
-            MetricId::TtftMsP99,
-        ],
-        None => [
-            MetricId::ErrorRate,
-            MetricId::LatencyMsP50,
-            MetricId::LatencyMsP99,
-        ],
-    };
+    let per_kind = [
+        MetricId::ErrorRate,
+        MetricId::LatencyMsP50,
+        MetricId::LatencyMsP99,
+    ];
     let kinds = scenario
         .kind_names()
         .flat_map(move |kind| per_kind.map(|id| id.in_scope(kind).metric()));
@@ -165,13 +144,12 @@ pub fn for_features(scenario: &Model) -> impl Iterator<Item = &'static Metric> {
 
 /// Returns the metrics that the short table of a run shows next to the ranking metric.
 pub fn secondary(scenario: &Model) -> Vec<&'static Metric> {
-    let main = match scenario.workload.tokens {
-        Some(_) => MetricId::TpotMsP50,
-        None => MetricId::LatencyMsMean,
-    };
     let cache = scenario.has_cache().then_some(MetricId::CacheHitRatio);
     let zones = (!scenario.zone_names().is_empty()).then_some(MetricId::CrossZoneShare);
-    let ids = [main].into_iter().chain(cache).chain(zones);
+    let ids = [MetricId::LatencyMsMean]
+        .into_iter()
+        .chain(cache)
+        .chain(zones);
     ids.map(MetricId::metric).collect()
 }
 
@@ -185,10 +163,6 @@ const fn display_names(id: MetricId) -> Option<(&'static str, &'static str)> {
         MetricId::LatencyMsP90 => ("p90 latency", "P90"),
         MetricId::LatencyMsP99 => ("p99 latency", "P99"),
         MetricId::LatencyMsP999 => ("p99.9 latency", "P99.9"),
-        MetricId::TtftMsP50 => ("median time to first token", "TTFT P50"),
-        MetricId::TtftMsP99 => ("p99 time to first token", "TTFT P99"),
-        MetricId::TpotMsP50 => ("median time per output token", "TPOT P50"),
-        MetricId::TpotMsP99 => ("p99 time per output token", "TPOT P99"),
         MetricId::Utilization => ("utilization", "UTILIZATION"),
         MetricId::CacheHitRatio => ("cache hit ratio", "CACHE HITS"),
         MetricId::CrossZoneShare => ("cross-zone traffic", "CROSS-ZONE"),

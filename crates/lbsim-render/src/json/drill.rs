@@ -21,7 +21,7 @@ use super::headroom::{BacktestJson, HeadroomJson, PeriodJson};
 use super::matrix::MatrixRowJson;
 use crate::format::style::plain;
 use crate::text::drill::cli::NamespaceText;
-use crate::text::drill::format::{is_first_token_latency, slo_warning, test_ids};
+use crate::text::drill::format::{slo_warning, test_ids};
 use crate::text::drill::problems::ProblemText;
 use crate::text::drill::regression::{
     BackendText, RegressionText, describe_config_regression, describe_regression,
@@ -491,13 +491,10 @@ pub(super) struct MeasurementJson {
     pause_ms: f64,
     /// The p99 latency. `null` if no request completed.
     latency_ms_p99: Option<f64>,
-    /// For LLM servers, the p99 time to first token. Otherwise `null`.
-    ttft_ms_p99: Option<f64>,
 }
 
 impl MeasurementJson {
     pub(super) fn new(measurement: &Measurement) -> Self {
-        let is_llm = is_first_token_latency(measurement);
         let (outcome, outcome_ns) = match measurement.outcome {
             Outcome::Masked => (OutcomeJson::Masked, None),
             Outcome::Unavoidable => (OutcomeJson::Unavoidable, None),
@@ -517,12 +514,7 @@ impl MeasurementJson {
             duplicate_rate: measurement.duplicate_rate,
             non_idempotent_error_rate: measurement.non_idempotent_error_rate,
             pause_ms: measurement.pause_ms,
-            latency_ms_p99: if is_llm {
-                measurement.point.mean(MetricId::LatencyMsP99)
-            } else {
-                measurement.p99_ms
-            },
-            ttft_ms_p99: measurement.p99_ms.filter(|_| is_llm),
+            latency_ms_p99: measurement.p99_ms,
         }
     }
 }

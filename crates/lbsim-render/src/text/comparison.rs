@@ -213,15 +213,6 @@ fn conclude_setting(comparison: &Comparison<'_>, setting: &Setting<'_>) -> Concl
     } else {
         conclude_without_winner(comparison, setting)
     };
-    // The output of a run has its own row about the goal.
-    let missing = ranked.iter().filter(|other| other.misses_goal());
-    if comparison.by != POLICY_KEY && missing.clone().next().is_some() {
-        let names = subject(comparison, missing.map(|other| &other.name));
-        let goal = goal_name(&ranked);
-        conclusion
-            .caveats
-            .push(format!("With {names}, {goal} is missed."));
-    }
     let uncertain = setting.uncertain();
     let mut violations = ranked.iter().flat_map(|other| &other.violations);
     let mut standings = ranked.iter().map(|alternative| alternative.standing);
@@ -344,23 +335,8 @@ fn relation(alternative: &Alternative<'_>, ranked_on: RankingMetric) -> String {
     }
 }
 
-/// Names the latency goal. Its value is quoted only if it is one time that all alternatives share.
-fn goal_name(alternatives: &[&Alternative<'_>]) -> String {
-    let goals_ns = unique(alternatives.iter().map(|alternative| {
-        let goals = alternative.point.scenario.workload.goals?;
-        goals.ttft_ns.filter(|_| goals.tpot_ns.is_none())
-    }));
-    match goals_ns[..] {
-        [Some(goal_ns)] => format!("the TTFT goal of {}", number::duration(goal_ns)),
-        _ => "the latency goal".to_owned(),
-    }
-}
-
 /// States what a step of a capacity curve must achieve to pass, as a clause.
 fn criterion(comparison: &Comparison<'_>, curve: &CapacityCurve<'_>) -> String {
-    if curve.steps[0].meets_goal().is_some() {
-        return format!("{} is met", goal_name(&curve.steps));
-    }
     let metric = metrics::label(comparison.ranked_on.metric);
     let tolerance = number::percentage(PLATEAU_TOLERANCE);
     let reference = match curve.axis {
@@ -385,7 +361,7 @@ fn conclude_curve(comparison: &Comparison<'_>, curve: &CapacityCurve<'_>) -> Con
         _ => format!("The smallest tested fleet that passes is {value}."),
     });
     let caveats = &mut conclusion.caveats;
-    if passing > 0 || steps[0].meets_goal().is_some() {
+    if passing > 0 {
         caveats.push(format!(
             "A value passes if {}.",
             criterion(comparison, curve)
@@ -398,9 +374,6 @@ fn conclude_curve(comparison: &Comparison<'_>, curve: &CapacityCurve<'_>) -> Con
         caveats.push(format!(
             "All tested values pass, so the limit may be {direction}."
         ));
-    }
-    if steps[0].misses_goal() && steps[0].point.is_steady() {
-        caveats.push("Another policy may meet the goal; `lbsim run` compares policies.".to_owned());
     }
     conclusion
 }

@@ -2,9 +2,7 @@
 
 use std::fmt::{self, Display};
 
-use lbsim_analysis::diagnosis::{
-    Blame, CacheMissReason, Cause, Diagnosis, Evidence, Remedy, ScalingLimit, Status,
-};
+use lbsim_analysis::diagnosis::{Blame, Cause, Diagnosis, Evidence, Remedy, ScalingLimit, Status};
 use lbsim_runner::results::Point;
 use sim_core::metrics::stability::Verdict;
 use sim_core::model::failure::FailureKind;
@@ -116,16 +114,7 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
             "connection handshakes",
             "Connection handshakes take much of the servers' time",
         ),
-        Cause::CacheMisses(CacheMissReason::PrefersEvenLoad) => (
-            "cache misses",
-            "Requests miss the cache, because the policy favors even load over cache hits",
-        ),
-        Cause::CacheMisses(CacheMissReason::PartialKnowledge) => (
-            "cache misses",
-            "Requests miss the cache, and each load balancer knows only where it has sent \
-             requests itself",
-        ),
-        Cause::CacheMisses(CacheMissReason::Other) => (
+        Cause::CacheMisses => (
             "cache misses",
             "Requests miss the cache, although better routing could hit it",
         ),
@@ -333,12 +322,7 @@ fn describe_remedy(remedy: &Remedy) -> String {
             "Use a policy that selects at random, such as `two_choices` (`random two` in NGINX)."
         }
         Remedy::UseTwoChoices => "Use `two_choices`.",
-        Remedy::RouteByKey => "Try a policy that routes by prompt or by key, or sticky sessions.",
-        Remedy::FavorCacheHits => "Try a higher weight for `prefill` or `match`.",
-        Remedy::PublishCacheEvents => {
-            "Use a policy that gets cache events from the servers (`knows = \"events\"`), or run \
-             fewer load balancers."
-        }
+        Remedy::RouteByKey => "Try a policy that routes by key, or sticky sessions.",
         Remedy::SetWeights => "Set each server's `weight` in proportion to its capacity.",
         Remedy::BoundLoad => "Bound the load of each server with `hash_balance_factor`.",
         Remedy::CrossZones => "Let more traffic cross zones; see docs/guides/zones.md.",

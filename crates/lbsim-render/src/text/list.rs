@@ -29,7 +29,6 @@ struct Common {
     policies: Vec<String>,
     metrics: Vec<String>,
     keys: Vec<[String; 3]>,
-    rare_requirements: Vec<String>,
 }
 
 /// An entry that `lbsim list` can print.
@@ -146,11 +145,6 @@ impl Listed for Example {
 }
 
 impl Listed for Test {
-    fn is_common(&self) -> bool {
-        let mut rare = COMMON.rare_requirements.iter();
-        !rare.any(|requirement| self.requires.contains(&requirement.as_str()))
-    }
-
     fn overview(entries: &[Self]) -> String {
         let notes = "`lbsim drill` runs the tests that apply to a scenario, and fills in the words \
                      in braces.\n`lbsim list tests ID` shows the definition of a test.";
@@ -388,7 +382,6 @@ mod tests {
         }
         let text = common_entries(entries, "topic");
         assert!(text.lines().count() <= MAX_LINES, "{text}");
-        assert!(!text.to_lowercase().contains("llm"), "{text}");
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use lbsim_analysis::comparison::{
     Alternative, CapacityCurve, Comparison, POLICY_KEY, Setting, Standing, TIE_MARGIN,
 };
-use lbsim_analysis::run::GoalResult;
 use lbsim_runner::results::Point;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{LowerBound, Metric, MetricId};
@@ -67,11 +66,6 @@ pub fn table(
     }
     if metric.name != MetricId::ErrorRate.name() {
         columns.push(means(MetricId::ErrorRate.metric()));
-    }
-    let goals = points.iter().map(|point| GoalResult::for_point(point));
-    if let Some(goals) = goals.collect::<Option<Vec<_>>>() {
-        let cells = goals.iter().map(|goal| percentage(goal.on_time_share));
-        columns.push(Column::numbers("WITHIN GOAL", cells));
     }
     columns.push(Column::text(
         "STATUS",
@@ -195,10 +189,6 @@ fn curve_columns(CapacityCurve { steps, .. }: &CapacityCurve<'_>) -> Vec<Column>
 
 /// Formats the utilization of the busiest tier: `98%`, or `98% (database)`.
 fn highest_utilization(point: &Point) -> Option<String> {
-    // LLM servers are limited by memory, so the utilization of their concurrency says nothing.
-    if point.scenario.workload.tokens.is_some() {
-        return None;
-    }
     let tiers = point.mean_by_tier(MetricId::Utilization).into_iter();
     let tiers = tiers.enumerate();
     let known = tiers.filter_map(|(tier, utilization)| Some((tier, utilization?)));

@@ -5,14 +5,11 @@
 use std::fmt::Write;
 
 use lbsim_analysis::assertions::Assertion;
-use lbsim_analysis::comparison::{
-    LATE_RATIO_LIMIT, POLICY_KEY, RankingMetric, compare, rank_all_settings,
-};
+use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare, rank_all_settings};
 use lbsim_analysis::diagnosis::Evidence;
 use lbsim_analysis::limits::limits_hit;
 use lbsim_analysis::run::{
-    self, BadPeriod, FalseAlarms, GoalResult, Problem, Scaling, ScalingOutcome, ServerShares,
-    Warning,
+    self, BadPeriod, FalseAlarms, Problem, Scaling, ScalingOutcome, ServerShares, Warning,
 };
 use lbsim_import::trace::SkippedLines;
 use lbsim_runner::results::{Point, Results};
@@ -27,7 +24,7 @@ use super::diagnosis::{self, Explanation};
 use super::ranking::{self, Extras};
 use super::{assertions, limits, lower_bound, scenario, tiers};
 use crate::format::facts::Facts;
-use crate::format::number::{self, format_rounded_duration, percentage, pluralize};
+use crate::format::number::{self, format_rounded_duration, percentage};
 use crate::format::table::{Column, Table};
 use crate::format::{self, MAX_WIDTH, chart, join_with_and, metrics};
 
@@ -76,9 +73,7 @@ impl RunScreen<'_> {
         } else {
             scenario::overview(scenario, results.replications())
         };
-        let head = setup
-            .append(conclude(results, self.ranked_on).facts())
-            .rows("Goal", describe_goals(points));
+        let head = setup.append(conclude(results, self.ranked_on).facts());
         let ranking = rank_all_settings(results, POLICY_KEY, self.ranked_on);
         let secondary = metrics::secondary(scenario);
         let setting = &ranking.settings[0];
@@ -118,11 +113,9 @@ pub fn conclude(results: &Results, ranked_on: RankingMetric) -> Conclusion {
     }
 }
 
-/// Formats the conclusion and the status of the latency goal, with one sentence per line.
+/// Formats the conclusion, with one sentence per line.
 pub fn headline(results: &Results, ranked_on: RankingMetric) -> String {
-    let mut lines = vec![conclude(results, ranked_on).to_string()];
-    lines.extend(describe_goals(&results.points));
-    lines.join("\n")
+    conclude(results, ranked_on).to_string()
 }
 
 /// Lists the problems with their causes, the limits that were hit, and the warnings.
@@ -141,7 +134,6 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
         .rows("Shares", per_policy(describe_shares))
         .rows("Health", health)
         .rows("Members", per_policy(describe_false_suspicions))
-        .rows("Idle", per_policy(describe_idle_servers))
         .rows("Sessions", per_policy(describe_sticky_sessions))
         .rows("Scaling", per_policy(describe_scaling))
         .rows("Trace", describe_measured_latency(&points[0]))
@@ -150,27 +142,6 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
             hits.iter().map(|hit| limits::describe(hit, results)),
         )
         .rows("Warning", describe_warnings(results, skipped))
-}
-
-/// Says which policies meet `workload.goals`. Returns no lines if the scenario has no goals.
-fn describe_goals(points: &[Point]) -> Vec<String> {
-    let line = |is_met: bool, verdict: &str| {
-        let has_result =
-            |point: &&Point| GoalResult::for_point(point).is_some_and(|goal| goal.is_met == is_met);
-        let policies = points.iter().filter(has_result);
-        let policies: Vec<String> = policies.map(|point| point.policy.clone()).collect();
-        (!policies.is_empty()).then(|| format!("{verdict} by {}.", join_with_and(&policies)))
-    };
-    let mut lines: Vec<String> = line(true, "Met")
-        .into_iter()
-        .chain(line(false, "Missed"))
-        .collect();
-    if !lines.is_empty() {
-        let share = percentage(1.0 - LATE_RATIO_LIMIT);
-        let goal = format!("More than {share} of requests must be served within `workload.goals`.");
-        lines.insert(0, goal);
-    }
-    lines
 }
 
 /// Summarizes one policy: `random has 1.8% errors; its p99 latency is 304 ms.`
@@ -317,13 +288,6 @@ fn describe_mean_count(mean: f64, noun: &str) -> String {
     format!("{} {noun}{plural}", number::count(mean))
 }
 
-fn describe_idle_servers(point: &Point) -> Option<String> {
-    let servers = pluralize(run::idle_llm_servers(point)?.round() as u64, "server");
-    Some(format!(
-        "leaves {servers} idle, because prompts with the same prefix go to the same server."
-    ))
-}
-
 fn describe_sticky_sessions(point: &Point) -> Option<String> {
     let moves = describe_session_moves(run::sticky_session_moves(point)?)?;
     Some(format!("{moves}. State on the old server is lost."))
@@ -390,12 +354,6 @@ fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String>
         lines.push(format!(
             "The trace ends at {end}, but the run lasts {duration}. Set \
              `workload.arrivals.trace.loop = true` to repeat it."
-        ));
-    }
-    if let Some(warmup_s) = run::required_chat_warmup_s(&point.scenario) {
-        lines.push(format!(
-            "These results are pessimistic, because the servers start with empty caches. Set \
-             `warmup = \"{warmup_s}s\"` and a longer `duration`."
         ));
     }
     let skipped = skipped.iter().filter(|trace| trace.is_worth_reporting());

@@ -9,7 +9,6 @@ use sim_core::config::{
     RequestKind, ServerGroup, StickyBy,
 };
 use sim_core::metrics::memory;
-use sim_core::model::distribution::ServiceDistribution;
 use sim_core::settings::one_of::SettingsEnum;
 use sim_core::util::time::Nanos;
 
@@ -17,7 +16,7 @@ use super::{services, tiers};
 use crate::format::facts::Facts;
 use crate::format::join_truncated;
 use crate::format::number::{
-    self, count, duration, format_rounded_duration, group_digits, percentage, pluralize,
+    self, duration, format_rounded_duration, group_digits, percentage, pluralize,
 };
 
 /// A peak is mentioned if it exceeds the mean load by more than this share of the capacity.
@@ -58,8 +57,7 @@ pub(super) fn common_groups(scenarios: &[&Model]) -> Option<String> {
     let groups = common(scenarios, |scenario| {
         let groups = scenario.servers.iter();
         let groups = groups.map(|group| (group.count, group.service_time.mean_ns() / group.speed));
-        let is_known = scenario.workload.tokens.is_none()
-            && !matches!(scenario.workload.arrivals, Arrivals::Trace(_));
+        let is_known = !matches!(scenario.workload.arrivals, Arrivals::Trace(_));
         is_known.then(|| groups.collect::<Vec<_>>())
     })??;
     let describe = |(count, mean_ns): &(u32, f64)| {
@@ -309,26 +307,17 @@ fn describe_request_kind(kind: &RequestKind) -> String {
         share_ppm,
         closed_loop,
         service_time,
-        tokens,
-        priority,
     } = kind;
     let share = percentage(f64::from(*share_ppm) / 1e6);
     let share = (*share_ppm > 0).then(|| format!("{share} of the load"));
     let clients = (closed_loop.as_ref())
         .map(|closed_loop| pluralize(closed_loop.clients.into(), "additional client"));
     let sources: Vec<String> = share.into_iter().chain(clients).collect();
-    let work = if let Some(tokens) = tokens {
-        format!(
-            "{} prompt tokens, {} output tokens, priority {priority}",
-            tokens.prompt, tokens.output
-        )
-    } else {
-        let mean_ns = service_time
-            .as_ref()
-            .map_or(0.0, ServiceDistribution::mean_ns);
-        format!("mean service time {}", format_rounded_duration(mean_ns))
-    };
-    format!("{name}: {}, {work}", sources.join(" and "))
+    let mean = format_rounded_duration(service_time.mean_ns());
+    format!(
+        "{name}: {}, mean service time {mean}",
+        sources.join(" and ")
+    )
 }
 
 /// Describes a server group: a line with its size, and indented lines with its behavior.
@@ -345,9 +334,7 @@ fn describe_group(scenario: &Model, index: usize, group: &ServerGroup) -> Vec<St
         group_digits(group.concurrency.into())
     );
     let autoscaling = group.autoscale.map(|autoscale| {
-        let resource = if group.behavior.tokens.is_some() {
-            "KV cache utilization"
-        } else if group.behavior.cores.is_some() {
+        let resource = if group.behavior.cores.is_some() {
             "CPU utilization"
         } else {
             "utilization"
@@ -396,24 +383,6 @@ fn describe_cpu(scenario: &Model, group: &ServerGroup) -> Option<String> {
 
 /// Describes how fast the servers of a group work.
 fn describe_speed(scenario: &Model, group: &ServerGroup) -> Vec<String> {
-    if let Some(tokens) = &group.behavior.tokens {
-        let speed = format!(
-            "prefill {} tokens/s, decode step {}",
-            count(tokens.prefill_per_s * group.speed),
-            format_rounded_duration(tokens.step_ns / group.speed),
-        );
-        let roles = (scenario.prefill_servers > 0).then(|| {
-            let servers = pluralize(scenario.prefill_servers.into(), "server");
-            format!("{servers} for prefill only, the others for decode only")
-        });
-        let offload = (tokens.offload).map(|offload| {
-            format!(
-                "{} tokens of KV cache offloaded to main memory",
-                offload.size
-            )
-        });
-        return once(speed).chain(roles).chain(offload).collect();
-    }
     let mean = format_rounded_duration(group.service_time.mean_ns() / group.speed);
     let latencies = scenario.unqueued_latencies(group);
     if latencies.is_some() && !group.behavior.calls.is_empty() {

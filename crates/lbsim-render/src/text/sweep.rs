@@ -64,7 +64,7 @@ pub fn plan_summary(plan: &Plan) -> Facts {
 /// The table has one row per setting and one column per alternative. If that does not fit, or if
 /// `is_verbose` is set, it has one row per point and one column per metric instead.
 pub fn screen(results: &Results, out: &Path, html: Option<&Path>, is_verbose: bool) -> String {
-    let ranked_on = RankingMetric::for_results(results, &results.metrics);
+    let ranked_on = RankingMetric::first_of(&results.metrics);
     let by = comparison_key(results, None).unwrap_or(POLICY_KEY);
     let comparison = compare(results, by, ranked_on).ok();
     let axes = Axes::new(results);
@@ -393,7 +393,7 @@ fn omitted_rows(total: usize) -> Option<String> {
 fn listed_metrics(results: &Results) -> Vec<&'static Metric> {
     if !results.metrics.is_empty() {
         let mut named = results.metrics.clone();
-        let ranked_on = RankingMetric::for_results(results, &named).metric;
+        let ranked_on = RankingMetric::first_of(&named).metric;
         if named.iter().all(|metric| metric.name != ranked_on.name) {
             named.push(ranked_on);
         }

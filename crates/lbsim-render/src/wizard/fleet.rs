@@ -8,18 +8,10 @@ use sim_core::config::Model;
 use sim_core::settings::Value;
 
 use super::dependency::{Dependency, DependencyToml};
-use super::{Form, fill_template, parse_generated, parse_value, policy_name};
+use super::{Inputs, fill_template, parse_generated, parse_value, policy_name};
 use crate::format::facts::Facts;
 use crate::format::number::{format_rounded_duration, percentage, rate};
 use crate::format::style;
-
-/// The questions about a fleet of ordinary servers.
-pub const FORM: Form<7> = Form {
-    name: "fleet",
-    optional_keys: &["policy", "nodes.count"],
-    generate: |name, inputs, rate| Fleet::parse(inputs)?.to_toml(name, rate),
-    describe: |scenario, _| describe(scenario),
-};
 
 /// The policies that the current one is compared with, unless they belong to the same proxy.
 const COMPARED_POLICIES: [&str; 3] = [
@@ -28,7 +20,7 @@ const COMPARED_POLICIES: [&str; 3] = [
     "envoy_least_request",
 ];
 
-/// The answers to [`FORM`]. The scenario parser validates the values.
+/// The answers to the [questions](super::questions). The scenario parser validates the values.
 #[derive(Clone, Debug)]
 pub struct Fleet {
     /// The current load balancer, such as `nginx` or `AWS ALB`.
@@ -75,10 +67,11 @@ impl ServiceTime {
 impl Fleet {
     /// Returns the example answers.
     pub fn example() -> Self {
-        Self::parse(&FORM.examples()).expect("the examples are valid")
+        Self::parse(&super::examples()).expect("the examples are valid")
     }
 
-    fn parse(inputs: &[String; 7]) -> Result<Self, UserError> {
+    /// Parses the inputs to the questions. Fails if one of them is malformed.
+    pub fn parse(inputs: &Inputs) -> Result<Self, UserError> {
         let [
             policy,
             balancers,
@@ -158,7 +151,7 @@ impl Fleet {
 }
 
 /// Describes the service time, the capacity and the utilization of a generated scenario.
-fn describe(scenario: &Model) -> Facts {
+pub(super) fn describe(scenario: &Model) -> Facts {
     let (arrivals, capacity) = (scenario.arrivals_per_s(), scenario.capacity_per_s());
     let calls = if scenario.dependencies.is_empty() {
         ""
@@ -249,7 +242,7 @@ mod tests {
     fn the_tighter_of_workers_and_cpu_decides_the_capacity() {
         let capacity = |rate: &str, limits: &str| {
             let inputs = ["istio", "3", "24", rate, "60ms", limits, "none"];
-            FORM.scenario("web", &inputs.map(str::to_owned))
+            crate::wizard::scenario("web", &inputs.map(str::to_owned))
                 .map(|scenario| scenario.capacity_per_s().round() as u32)
         };
         // One worker on each server allows 400 req/s.
@@ -266,8 +259,9 @@ mod tests {
 
     #[test]
     fn the_commented_out_fault_is_valid() {
-        let file =
-            (FORM.generate)("fleet", &FORM.examples(), None).expect("the examples are valid");
+        let file = Fleet::parse(&crate::wizard::examples())
+            .and_then(|fleet| fleet.to_toml("fleet", None))
+            .expect("the examples are valid");
         let with_fault = file.replace("\n# ", "\n## ").replace("\n#", "\n");
         let scenario = Study::parse(&with_fault, &[], &|_| Err(String::new())).expect("valid");
         assert_eq!(scenario.faults.len(), 1);

@@ -38,9 +38,6 @@ pub fn model_id(scenario: &Model, trace: Option<&str>) -> String {
         // The content of the trace matters, but its path does not.
         "trace.csv".clone_into(&mut trace.file);
         trace.rate = None;
-        if trace.has_token_counts() {
-            canonical.workload.tokens = None;
-        }
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let is_custom = |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Custom(_));

@@ -26,7 +26,7 @@ struct PolicyRow<'a> {
 
 impl<'a> PolicyComparison<'a> {
     pub(super) fn new(results: &'a Results) -> Self {
-        let headline = headline(results, RankingMetric::for_results(results, &[]));
+        let headline = headline(results, RankingMetric::default());
         Self {
             text: style::plain(headline.trim_end()),
             replications: results.replications(),

@@ -74,15 +74,14 @@ pub fn sizing_note(
 }
 
 /// Finds the minimum size of a server group. Returns `None` if that would take minutes, as it does
-/// with heavy traffic or an LLM.
+/// with heavy traffic.
 fn size_if_quick(
     context: &DrillContext,
     overrides: &Overrides,
     group: usize,
 ) -> Result<Option<Sizing>, CliError> {
     context.with_target(overrides, |target| {
-        let is_llm = target.builder.base.workload.tokens.is_some();
-        if is_llm || target.builder.requests_per_test > MAX_REQUESTS_PER_TEST {
+        if target.builder.requests_per_test > MAX_REQUESTS_PER_TEST {
             return Ok(None);
         }
         Ok(Some(min_servers_in_group(target, group)?))

@@ -77,7 +77,7 @@ pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
                 html,
                 &results,
                 &Facts::new(),
-                RankingMetric::for_results(&results, &results.metrics),
+                RankingMetric::first_of(&results.metrics),
                 None,
                 None,
             )?;

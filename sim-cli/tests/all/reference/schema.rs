@@ -54,7 +54,7 @@ fn short_forms_are_valid() {
         "servers = [{ calls = 'database' }]",
         "on_no_server = 'queue'",
         "nodes = { count = { a = 1, b = 2 }, traffic = [1, 2, 0.5] }",
-        "workload.arrivals.trace.format.mooncake = {}",
+        "workload.arrivals.trace.format.access_log = {}",
         "expect = { 'random.ok' = '> 1', database.error_rate = '< 0.1' }",
         "faults = [{ add = { count = 1, service_time.constant.mean = '1ms' } }]",
         "drill.tests = [{ id = 'x', faults = [{ crash.servers = '10%' }], set.seed = 2 }]",

@@ -98,8 +98,7 @@ settings! {
     pub struct HealthChecks {
         /// What a check tests. `connection`: the kernel accepts a connection, so busy and hung
         /// servers pass. `request`: the check queues and fails like a request, so overloaded
-        /// servers are marked down. `token`: the LLM must also generate a token, which detects a
-        /// stalled engine.
+        /// servers are marked down.
         "kind" => kind: CheckKind = CheckKind::Connection, OneOf;
         /// When the next check is sent. `after_end`: one interval after the last check ended
         /// (HAProxy, Envoy). `beat`: one interval after it was sent (AWS, Kubernetes). `rounds`:
@@ -147,8 +146,6 @@ settings! {
         "connection" => Connection;
         /// The server responds to a request that queues like any other.
         "request" => Request;
-        /// An LLM server responds to a request and generates a token.
-        "token" => Token;
     }
 
     /// When the next health check of a server is sent.
@@ -425,7 +422,7 @@ impl HealthChecks {
 
     /// Returns whether checks queue at the server like requests.
     pub fn are_requests(&self) -> bool {
-        self.kind != CheckKind::Connection
+        self.kind == CheckKind::Request
     }
 
     /// Returns whether the server's kernel alone can pass a check. This is false for gRPC and

@@ -97,19 +97,6 @@ impl HeartbeatConfig {
         self.is_on || self.piggyback
     }
 
-    /// Returns the effective heartbeat settings for a policy that polls servers every `poll_ns`. If
-    /// heartbeats are off, polls are modeled as synchronized heartbeats at that interval.
-    pub(crate) fn with_polling(&self, poll_ns: Option<Nanos>) -> Self {
-        let polls = |interval_ns| Self {
-            interval_ns,
-            synchronized: true,
-            ..self.clone()
-        };
-        poll_ns
-            .filter(|_| !self.is_on)
-            .map_or_else(|| self.clone(), polls)
-    }
-
     fn check(&self, checker: &mut Checker) {
         let longest_ns = self.interval_ns as f64 * (1.0 + self.jitter);
         let message = ErrorMessage::new(

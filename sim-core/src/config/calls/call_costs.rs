@@ -311,9 +311,6 @@ impl Model {
             let (cache, calls) = (&group.behavior.cache, &group.behavior.calls);
             let penalty = cache.as_ref().and_then(|cache| cache.miss_penalty.as_ref());
             let penalty = penalty.map(|penalty| (penalty.sampler(), self.group_miss_ratio(group)));
-            let llm_ns = group.behavior.tokens.map(|tokens| {
-                (self.idle_llm_latency_ns(&tokens) + self.network.round_trip_ns()) as Nanos
-            });
             for local_ns in self.draw_unqueued_ns(group, count) {
                 let lookup: f64 = rng.random();
                 let penalty_ns = penalty
@@ -321,7 +318,7 @@ impl Model {
                     .filter(|(_, miss_ratio)| lookup < *miss_ratio)
                     .map_or(0, |(penalty, _)| penalty.sample_ns(rng.random()) as Nanos);
                 let wait_ns = draw_wait_ns(calls, lookup, costs, &mut rng);
-                let local_ns = llm_ns.unwrap_or(local_ns).saturating_add(penalty_ns);
+                let local_ns = local_ns.saturating_add(penalty_ns);
                 latencies_ns.push(local_ns.saturating_add(wait_ns));
             }
         }

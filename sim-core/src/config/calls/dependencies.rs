@@ -192,7 +192,7 @@ fn complete_group(group: &mut TomlNode) {
         completed.merge(node);
         node.value = completed.value;
     };
-    let is_proxy = !["concurrency", "service_time", "tokens"]
+    let is_proxy = !["concurrency", "service_time"]
         .iter()
         .any(|key| group.has(key));
     let Some(calls) = group.entry_mut("calls") else {
@@ -513,13 +513,13 @@ pub(crate) fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisito
 }
 
 /// Returns whether a policy has nothing to select by without heartbeats. One that can count its
-/// own requests, or poll the servers, does not need them.
+/// own requests does not need them.
 fn needs_load_reports(policy: &PolicyConfig) -> bool {
     let needs = policy.requirements();
     let uses_only_reports = matches!(policy.underlying(), PolicyConfig::LowestLatency(_))
         || needs.reported_load && !policy.corrects_reported_load();
     let uses_signals = needs.push_signals == Some(SignalTrigger::Heartbeats);
-    (needs.heartbeats || uses_only_reports || uses_signals) && needs.poll_interval_ns.is_none()
+    needs.heartbeats || uses_only_reports || uses_signals
 }
 
 impl Model {

@@ -123,10 +123,6 @@ impl ServerBehavior {
     }
 
     pub(crate) fn check_calls(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("is not supported on LLM servers")
-            .help("move `calls` to a tier in front of the LLM servers");
-        let is_valid = self.calls.is_empty() || self.tokens.is_none();
-        checker.check(is_valid, "calls", &["tokens"], message);
         let message = ErrorMessage::new("has too many entries")
             .allowed(format!("at most {MAX_ENTRIES}"))
             .help("use `each` for repeated calls to one dependency");

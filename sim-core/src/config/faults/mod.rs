@@ -89,7 +89,7 @@ settings! {
         /// Servers get bad requests, which fail or are slow although the servers are healthy. The
         /// outcomes and latencies of these requests are not counted in any metric.
         "bad_requests" => BadRequests {
-            /// How servers respond. `client_error`: status 400, as for a prompt that is too long;
+            /// How servers respond. `client_error`: status 400, as for a malformed request;
             /// see `outlier_detection.client_errors`. `server_error`: status 500, immediately.
             "response" => response: BadResponse = BadResponse::ClientError, OneOf;
             /// Servers that get the requests with `client_error`. For the other responses, the

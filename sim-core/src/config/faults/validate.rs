@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::overlap;
 use crate::config::fleet::topology::MAX_SERVERS;
-use crate::config::{Arrivals, BadResponse, Fault, FaultKind, Model, Side, Slowdown, Targets};
+use crate::config::{Arrivals, BadResponse, Fault, FaultKind, Model, Side, Targets};
 use crate::settings::prelude::*;
 use crate::util::time::seconds;
 
@@ -113,16 +113,6 @@ fn check_effect(scenario: &Model, fault: &Fault, checker: &mut Checker) {
                 message,
             );
         }
-        FaultKind::Slow {
-            slowdown: Slowdown::Fixed(_),
-            ..
-        } => {
-            let message = ErrorMessage::new("has no effect on LLM servers")
-                .help("use a factor instead, for example factor = 3");
-            let is_valid = !has_llm_servers(scenario);
-            checker.check(is_valid, "service_time", &["servers"], message);
-        }
-        FaultKind::Pause { .. } => check_can_pause(scenario, "", checker),
         FaultKind::FlushCache { .. } => {
             let message = ErrorMessage::new("has no effect, because no server has a cache").help(
                 "add a `cache` to the servers, or move the fault to the service that has one",
@@ -163,17 +153,6 @@ fn check_effect(scenario: &Model, fault: &Fault, checker: &mut Checker) {
     }
 }
 
-fn has_llm_servers(scenario: &Model) -> bool {
-    let mut groups = scenario.all_groups();
-    groups.any(|group| group.behavior.tokens.is_some())
-}
-
-fn check_can_pause(scenario: &Model, key: &str, checker: &mut Checker) {
-    let message = ErrorMessage::new("is not supported with LLM servers")
-        .help("use `slow` instead, for example with factor = 1000000");
-    checker.check(!has_llm_servers(scenario), key, &["servers"], message);
-}
-
 /// Checks that the keys of a `bad_requests` fault fit its response and the workload.
 fn check_bad_requests(scenario: &Model, kind: &FaultKind, checker: &mut Checker) {
     let FaultKind::BadRequests {
@@ -197,10 +176,9 @@ fn check_bad_requests(scenario: &Model, kind: &FaultKind, checker: &mut Checker)
     checker.check(is_default, unused_key, &["response"], message);
 
     let is_trace = matches!(scenario.workload.arrivals, Arrivals::Trace(_));
-    let message = ErrorMessage::new("is not supported with LLM servers or a trace")
-        .allowed("\"client_error\"");
-    let is_supported = is_client_error || !is_trace && !has_llm_servers(scenario);
-    checker.check(is_supported, "response", &["servers", "workload"], message);
+    let message = ErrorMessage::new("is not supported with a trace").allowed("\"client_error\"");
+    let is_supported = is_client_error || !is_trace;
+    checker.check(is_supported, "response", &["workload"], message);
 
     let senders = match nodes {
         Targets::Ids(ids) => ids.len() as u64,
@@ -342,10 +320,8 @@ fn check_chaos(scenario: &Model, checker: &mut Checker) {
         !(scenario.is_autoscaled() && chaos.kinds.iter().any(FaultKind::changes_lifecycle));
     checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);
     for kind in &chaos.kinds {
-        match kind {
-            FaultKind::Partition { .. } => check_has_timeout(scenario, "chaos.kinds", checker),
-            FaultKind::Pause { .. } => check_can_pause(scenario, "chaos.kinds", checker),
-            _ => {}
+        if matches!(kind, FaultKind::Partition { .. }) {
+            check_has_timeout(scenario, "chaos.kinds", checker);
         }
     }
 }

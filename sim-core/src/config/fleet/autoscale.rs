@@ -9,8 +9,7 @@ settings! {
     /// without `cores`, the utilization of the workers takes the place of CPU utilization.
     #[derive(Copy)]
     pub struct Autoscale {
-        /// Target utilization of the `cores`. Without them it applies to the workers, and on LLM
-        /// servers to the KV cache.
+        /// Target utilization of the `cores`. Without them it applies to the workers.
         "target" => target_percent: u32 = 60, PERCENT, "required";
         /// Minimum number of servers.
         "min" => min: Option<u32> = None, optional(count(1..).with_unit("servers")), "servers.N.count";
@@ -155,7 +154,7 @@ pub(crate) struct ScaledGroup {
     /// IDs of all servers that the group can have, in the order in which they are added.
     pub ids: Vec<u32>,
     /// The denominator of a server's utilization: its concurrency limit. It is 1 if the server
-    /// reports the used fraction of its cores or of its KV cache.
+    /// reports the used fraction of its cores.
     pub slots: u32,
     /// Time for which a removed server still accepts requests.
     pub grace_ns: Nanos,
@@ -174,7 +173,7 @@ impl ScaledGroup {
                 min: config.min.unwrap_or(group.count),
                 count: group.count,
                 ids: ranges.flat_map(|(ids, _)| ids).collect(),
-                slots: if group.behavior.tokens.is_some() || group.behavior.cores.is_some() {
+                slots: if group.behavior.cores.is_some() {
                     1
                 } else {
                     group.concurrency

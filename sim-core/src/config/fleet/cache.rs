@@ -13,8 +13,7 @@ settings! {
     /// The key is looked up when service starts and inserted when the request succeeds. A crash, a
     /// restart or a `flush_cache` fault empties the cache.
     pub struct CacheConfig {
-        /// Size of each server's LRU cache. A key takes 1 unit, or the size of its
-        /// `workload.keys.parts`.
+        /// Number of keys that each server's LRU cache holds.
         "size" => size: u64 = 1_000, count(1..).with_unit("keys"), "required";
         /// Extra service time on a cache miss, such as a fetch from the origin or a disk. The
         /// request occupies the server during this time. Required unless an entry of `calls` is
@@ -24,7 +23,7 @@ settings! {
         /// Time to live of a cache entry.
         "ttl" => ttl_ns: Option<Nanos> = None, OrWord("forever", POSITIVE_TIME);
         /// Contents of the cache at time 0. `empty`: nothing. `warm`: the keys that it would hold
-        /// after a long time under this load. `warm` needs `workload.keys` without `parts`.
+        /// after a long time under this load. `warm` needs `workload.keys`.
         "initial" => starts_warm: bool = false, Words(&[("empty", false), ("warm", true)]);
     }
 }
@@ -52,9 +51,7 @@ impl Model {
             return 0.0;
         }
         // After three requests per key, about 5% of equally popular keys are still unseen.
-        let chats = self.workload.sessions.filter(|sessions| sessions.history);
-        let chats = chats.map_or(0.0, |_| self.session_count());
-        3.0 * self.key_count().min(self.cache_capacity_keys()).max(chats) / self.arrivals_per_s()
+        3.0 * self.key_count().min(self.cache_capacity_keys()) / self.arrivals_per_s()
     }
 
     /// Returns an upper bound on the number of entries in all caches together.
@@ -68,7 +65,7 @@ impl Model {
         }
     }
 
-    /// Returns the number of mean-sized keys that fit in all caches together.
+    /// Returns the number of keys that fit in all caches together.
     fn cache_capacity_keys(&self) -> f64 {
         let size = |group: &ServerGroup| {
             let size = group
@@ -78,21 +75,13 @@ impl Model {
                 .map_or(0, |memory| memory.size);
             f64::from(group.count) * size as f64
         };
-        let size: f64 = self.servers.iter().map(size).sum();
-        size / self
-            .workload
-            .keys
-            .as_ref()
-            .map_or(1.0, |keys| keys.size_per_key().max(1e-9))
+        self.servers.iter().map(size).sum()
     }
 
     /// Returns the number of distinct keys, or the number of sessions if requests have no keys.
     fn key_count(&self) -> f64 {
         let keys = self.workload.keys.as_ref();
-        keys.map_or_else(
-            || self.session_count(),
-            |keys| keys.popularity.count() as f64,
-        )
+        keys.map_or_else(|| self.session_count(), |keys| keys.count() as f64)
     }
 
     /// Returns whether any server has a cache.
@@ -134,8 +123,8 @@ impl Model {
         let is_partitioned = policies.iter().all(|policy| policy.requirements().keys);
         let combined = if is_partitioned { servers } else { 1.0 };
         Some(SteadyCache {
-            popularity: keys.popularity,
-            size_keys: combined * cache.size as f64 / keys.size_per_key().max(1e-9),
+            popularity: *keys,
+            size_keys: combined * cache.size as f64,
             per_s: self.unblocked_per_s(group) * combined / servers,
             ttl_ns: cache.ttl_ns,
         })
@@ -145,14 +134,9 @@ impl Model {
     /// popularity, and the request rate is known.
     pub fn can_start_warm(&self) -> bool {
         let workload = &self.workload;
-        workload
-            .keys
-            .as_ref()
-            .is_some_and(|keys| keys.parts.is_empty())
-            && !workload.has_traced_keys_or_tokens()
-            && workload.tokens.is_none()
+        workload.keys.is_some()
+            && !workload.has_traced_keys()
             && !workload.arrivals.mean_rate(self.duration_ns).is_nan()
-            && workload.sessions.is_none_or(|sessions| !sessions.history)
     }
 
     /// Estimates the arrival rate without regard to calls, whose cost depends on the miss ratio.
@@ -178,16 +162,6 @@ impl Model {
         )
     }
 
-    /// Estimates the hit ratio of one cache of the given size.
-    pub(super) fn hit_ratio_with_size(&self, size: u64) -> f64 {
-        let key_size = self
-            .workload
-            .keys
-            .as_ref()
-            .map_or(1.0, |keys| keys.size_per_key().max(1e-9));
-        self.hit_ratio_with_keys(size as f64 / key_size)
-    }
-
     /// Estimates the hit ratio of a cache that holds `cached_keys` keys.
     fn hit_ratio_with_keys(&self, cached_keys: f64) -> f64 {
         let Some(keys) = &self.workload.keys else {
@@ -199,43 +173,19 @@ impl Model {
             let repeat_fraction = 1.0 - session_length.map_or(0.0, f64::recip);
             return repeat_fraction * (cached_keys / self.session_count().max(1.0)).min(1.0);
         };
-        keys.popularity.share_of_top(cached_keys.max(1.0)).min(1.0)
+        keys.share_of_top(cached_keys.max(1.0)).min(1.0)
     }
 
-    /// Estimates the hit ratio if every request went to the server that caches its input. Returns
-    /// `None` without caches, or if a trace or request kinds make it unpredictable.
+    /// Estimates the hit ratio if every request went to the server that caches its key. Returns
+    /// `None` without caches, or if a trace makes it unpredictable.
     pub fn best_hit_ratio(&self) -> Option<f64> {
-        let is_known = self.has_cache()
-            && !self.workload.has_traced_keys_or_tokens()
-            && self.requests.is_empty();
-        let input = self.workload.input_size();
-        let cached =
-            self.hit_ratio_with_keys(self.cache_capacity_keys()) * input.shared + input.history;
-        is_known.then(|| cached / input.total())
+        let is_known = self.has_cache() && !self.workload.has_traced_keys();
+        is_known.then(|| self.hit_ratio_with_keys(self.cache_capacity_keys()))
     }
 
-    /// Returns the time that a server takes to fetch or prefill a request's input when none of it
-    /// is cached.
-    pub fn full_miss_ns(&self) -> f64 {
-        let Some(group) = self.servers.first() else {
-            return 0.0;
-        };
-        group.behavior.tokens.map_or(group.miss_ns(), |tokens| {
-            self.workload.input_size().total() / tokens.prefill_per_s * 1e9
-        })
-    }
-
-    /// Returns the number of cache misses or prefills that the fleet can process concurrently.
-    pub fn miss_concurrency(&self) -> f64 {
-        let is_llm = self
-            .servers
-            .iter()
-            .any(|group| group.behavior.tokens.is_some());
-        match self.prefill_servers {
-            0 if is_llm => self.configured_count().into(),
-            0 => self.slots() as f64,
-            prefill_servers => prefill_servers.into(),
-        }
+    /// Returns the mean extra service time of a cache miss in the first server group.
+    pub fn miss_penalty_ns(&self) -> f64 {
+        self.servers.first().map_or(0.0, ServerGroup::miss_ns)
     }
 
     pub(crate) fn check_caches(&self, checker: &mut Checker) {
@@ -247,25 +197,21 @@ impl Model {
             "a server cache needs request keys, but requests have none",
         )
         .help("add sessions or keys.zipf = { count = 10000, exponent = 1.0 } to [workload]");
-        let has_keys = self.workload.has_keys() || self.workload.tokens.is_some();
-        checker.check(has_keys, "servers", &["workload"], message);
+        checker.check(self.workload.has_keys(), "servers", &["workload"], message);
         let message =
             ErrorMessage::new("has too many keys for a server cache").allowed("at most 2^32 keys");
-        let is_valid = keys
-            .as_ref()
-            .is_none_or(|keys| keys.popularity.count() <= 1 << 32);
+        let is_valid = keys.as_ref().is_none_or(|keys| keys.count() <= 1 << 32);
         checker.check(is_valid, "workload.keys", &[], message);
         for (index, group) in self.servers.iter().enumerate() {
             let Some(memory) = &group.behavior.cache else {
                 continue;
             };
-            let message = ErrorMessage::new(
-                "needs a known request rate, and keys of a known popularity without parts",
-            )
-            .help(
-                "set workload.keys.zipf or workload.keys.uniform, or remove this \
+            let message =
+                ErrorMessage::new("needs a known request rate, and keys of a known popularity")
+                    .help(
+                        "set workload.keys.zipf or workload.keys.uniform, or remove this \
                  key and let the cache fill during `warmup`",
-            );
+                    );
             let is_valid = !memory.starts_warm || self.can_start_warm();
             let key = format!("servers.{index}.cache.initial");
             checker.check(is_valid, &key, &["workload"], message);
@@ -273,9 +219,7 @@ impl Model {
                 "set the extra time of a cache miss, for example \
                  miss_penalty.constant.mean = \"50ms\", or set on_miss = true in `calls`",
             );
-            let is_valid = memory.miss_penalty.is_some()
-                || group.behavior.calls_on_miss()
-                || group.behavior.tokens.is_some();
+            let is_valid = memory.miss_penalty.is_some() || group.behavior.calls_on_miss();
             checker.check(
                 is_valid,
                 &format!("servers.{index}.cache.miss_penalty"),

@@ -92,13 +92,7 @@ impl ServerGroup {
 impl Model {
     /// Estimates the capacity of one server in `group`. Its dependencies may allow less.
     pub fn server_capacity(&self, group: &ServerGroup) -> ServerCapacity {
-        match &group.behavior.tokens {
-            Some(tokens) => ServerCapacity {
-                workers_per_s: self.llm_requests_per_s(group, tokens),
-                cpu_per_s: None,
-            },
-            None => group.capacity(&self.requests, self.group_miss_ratio(group)),
-        }
+        group.capacity(&self.requests, self.group_miss_ratio(group))
     }
 
     /// Returns the number of concurrent requests that saturate one server in `group`. It is below

@@ -3,7 +3,6 @@
 pub(super) mod autoscale;
 pub(super) mod cache;
 pub(super) mod capacity;
-pub(super) mod llm;
 pub(super) mod server_behavior;
 pub(super) mod topology;
 pub(super) mod zones;

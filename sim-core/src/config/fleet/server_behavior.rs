@@ -2,7 +2,7 @@
 //! slowdowns and overload crashes. Load balancers cannot see these settings.
 
 use crate::config::calls::downstream_calls::CallList;
-use crate::config::{CacheConfig, CallsConfig, LlmConfig};
+use crate::config::{CacheConfig, CallsConfig};
 use crate::model::distribution::ServiceDistribution;
 use crate::settings::prelude::*;
 use crate::util::time::{MILLISECOND, Nanos, SECOND};
@@ -38,8 +38,6 @@ settings! {
         /// A cache that makes requests for recently used keys faster. A hit skips only those
         /// `calls` that are `on_miss`.
         "cache" => cache: Option<CacheConfig> = None, optional(Table);
-        /// Makes the servers LLM servers.
-        "tokens" => tokens: Option<LlmConfig> = None, optional(Table);
         /// Calls that each request makes to dependencies, in order. A list such as
         /// `["auth", { to = "db", each = 2 }]` has one entry per dependency. The keys of its second
         /// entry are at `servers.N.calls.1`.
@@ -226,10 +224,6 @@ impl ServerBehavior {
             .help("remove `discipline`; requests already take turns on the cores");
         let is_valid = !has_cores || self.discipline != Discipline::ProcessorSharing;
         checker.check(is_valid, "cores", &["discipline"], message);
-        let message = ErrorMessage::new("is not supported on LLM servers")
-            .help("remove `cores` and `cpu_time`; `tokens` determines the service time");
-        let is_valid = !has_cores || self.tokens.is_none();
-        checker.check(is_valid, "cores", &["tokens"], message);
     }
 }
 

@@ -116,32 +116,14 @@ settings! {
         /// Static weight of each server, known to every load balancer. Only weighted policies use
         /// it. Give a canary a small weight.
         "weight" => weight: f64 = 1.0, at_least(1e-6).to(1_000_000.0);
-        /// Distribution of service times at speed 1.
-        service_time: ServiceDistribution = DEFAULT_SERVICE, service_time_key;
+        /// Distribution of the time that a server of speed 1 works on a request, without queueing.
+        "service_time" => service_time: ServiceDistribution = DEFAULT_SERVICE, OneOf, "required";
         => Self::check;
     }
 }
 
-const DEFAULT_SERVICE: ServiceDistribution = ServiceDistribution::Exponential { mean_ns: 10e6 };
-
-/// Visits the `service_time` key, which LLM servers must not set.
-fn service_time_key(service_time: &mut ServiceDistribution, keys: &mut KeyVisitor<'_, '_, '_>) {
-    let counts_tokens = match keys {
-        KeyVisitor::Read(reader, section) => section.get(reader, "tokens").is_some(),
-        KeyVisitor::Write(pairs) => pairs.iter().any(|(key, _)| key == "tokens"),
-        _ => false,
-    };
-    if counts_tokens {
-        let help = "remove this key; tokens.prefill and tokens.step determine the service time";
-        keys.forbid("service_time", "has no effect on LLM servers", help);
-    } else {
-        rows! { keys;
-            /// Distribution of the time that a server of speed 1 works on a request, without
-            /// queueing. LLM servers set `tokens` instead.
-            "service_time" => service_time = DEFAULT_SERVICE, OneOf, "required";
-        }
-    }
-}
+pub(crate) const DEFAULT_SERVICE: ServiceDistribution =
+    ServiceDistribution::Exponential { mean_ns: 10e6 };
 
 /// Returns whether `text` consists of 1 to 100 ASCII letters, digits, `-`, `_` and `.`.
 pub fn is_valid_name(text: &str) -> bool {

@@ -20,7 +20,6 @@ impl Model {
             || workload.has_advanced_clients()
             || workload.attempts.connections.is_some()
             || workload.has_keys()
-            || workload.tokens.is_some()
             || self.subset.is_some()
             || health.health_checks.is_some()
             || health.outlier_detection.is_some()

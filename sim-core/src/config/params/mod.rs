@@ -67,8 +67,6 @@ pub struct RunParams {
     pub(crate) subset: Option<SubsetConfig>,
     /// Session affinity, if enabled.
     pub(crate) sticky: Option<StickyConfig>,
-    /// Number of LLM servers, counted from ID 0, that only do prefill.
-    pub(crate) prefill_servers: u32,
     /// Whether policies hash a request's session instead of its key.
     pub(crate) hashes_sessions: bool,
     /// Whether each request has its own key.
@@ -109,8 +107,6 @@ pub struct RunParams {
     pub(crate) has_load_signals: bool,
     /// Whether the run tracks per-client state: sessions, connections or cached keys.
     pub(crate) tracks_clients: bool,
-    /// Whether load balancers track where sessions or prompts went, or responses stream as tokens.
-    pub(crate) has_affinity: bool,
     /// See [`Model::awaits_unreachable_hosts`].
     awaits_unreachable_hosts: bool,
     /// See [`Model::needs_general_loop`].
@@ -167,10 +163,6 @@ pub struct GroupParams {
 }
 
 impl GroupParams {
-    fn prefill_ns(&self) -> Option<f64> {
-        Some(self.behavior.as_ref()?.tokens?.prefill_ns)
-    }
-
     /// Returns the maximum number of requests in service or waiting while a fault has changed the
     /// server's capacity to `slots`.
     #[inline]
@@ -278,7 +270,6 @@ impl RunParams {
                 .groups_by_id()
                 .flat_map(|(ids, group)| ids.map(move |_| group))
         };
-        let caches = by_server().map(|group| group.behavior.cache.as_ref());
         let mut layout = stream(scenario.seed, replication, Purpose::Layout, 0);
         let plan = FaultSchedule::new(scenario, &ticks, replication, limit_ns);
         let zones = zones::zones(scenario, &plan.nodes);
@@ -297,14 +288,6 @@ impl RunParams {
                 .flat_map(|group| (0..group.count).map(|_| group.max_in_system))
                 .collect(),
             weights: by_server().map(|group| group.weight).collect(),
-            cache_sizes: caches
-                .map(|cache| cache.map_or(u64::MAX, |cache| cache.size))
-                .collect(),
-            parts: scenario.key_parts(),
-            prefill_ns_per_token: groups
-                .first()
-                .and_then(GroupParams::prefill_ns)
-                .unwrap_or_default(),
             sets: zones::sets(scenario, zones.as_ref()),
             zones,
             retry_on: scenario.workload.attempts.retries.on.clone(),
@@ -346,14 +329,9 @@ impl RunParams {
             node_node: zones::link(network, &network.node_node),
             subset: scenario.subset,
             sticky: scenario.sticky,
-            prefill_servers: scenario.prefill_servers,
             hashes_sessions: scenario.workload.hashes_sessions(),
             has_request_keys: scenario.workload.has_request_keys(),
-            keys: scenario
-                .workload
-                .keys
-                .as_ref()
-                .map(|keys| keys.popularity.sampler()),
+            keys: scenario.workload.keys.map(|keys| keys.sampler()),
             work_format: work::format(scenario),
             kinds: work::kinds(scenario),
             membership: scenario
@@ -362,9 +340,7 @@ impl RunParams {
                 .map(|config| MembershipTiming::new(config, &ticks)),
             has_peer_messages: scenario.has_peer_messages(),
             gossip: scenario.gossip.clone(),
-            heartbeat: scenario
-                .heartbeat
-                .with_polling(scenario.policies[policy].requirements().poll_interval_ns),
+            heartbeat: scenario.heartbeat.clone(),
             silence_can_cause_panic: scenario.silence_can_cause_panic(),
             health: health.clone(),
             reports: scenario.reports,
@@ -375,9 +351,6 @@ impl RunParams {
             needs: scenario.policies[policy].requirements(),
             has_load_signals: scenario.has_load_signals(&scenario.policies[policy]),
             tracks_clients: scenario.tracks_clients(),
-            has_affinity: scenario.workload.sessions.is_some()
-                || scenario.workload.tokens.is_some()
-                || scenario.policies[policy].requirements().prompts,
             awaits_unreachable_hosts: scenario.awaits_unreachable_hosts(),
             attempts_per_message: None,
             needs_general_loop: scenario.needs_general_loop(&scenario.policies[policy]),
@@ -406,12 +379,6 @@ impl RunParams {
             needs_general_loop: true,
             ..self
         }
-    }
-
-    /// Returns whether the last measured request schedules the control step that ends the run. This
-    /// avoids polling for the end, because an LLM response takes thousands of quanta.
-    pub(crate) const fn ends_with_last_request(&self) -> bool {
-        self.context.parts.counts_tokens() && self.callers.is_none()
     }
 
     /// Returns whether overload can crash a server or make it fail its liveness probe.

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use crate::config::*;
 use crate::model::cpu::CpuParams;
 use crate::model::distribution::{ServiceDistribution, ServiceSampler};
-use crate::model::part_cache::CacheLimits;
+use crate::model::key_cache::CacheLimits;
 use crate::model::warm_cache::InitialEntries;
 use crate::util::time::{Nanos, SECOND, round_to_u64};
 
@@ -20,28 +20,12 @@ const MAX_OVERLOAD_SLOWDOWN: f64 = 1e6;
 pub(crate) struct CacheParams {
     /// Size and time to live.
     pub(crate) limits: CacheLimits,
-    /// Extra service time on a miss. `None` on LLM servers.
+    /// Extra service time on a miss, if any.
     pub(crate) miss: Option<ServiceSampler>,
     /// Whether a miss makes the server call a dependency.
     pub(crate) fetches_by_call: bool,
     /// The entries at time 0, if the cache starts warm.
     pub(crate) initial: Option<InitialEntries>,
-}
-
-/// The run parameters of an LLM server, scaled by its group's speed. See [`LlmConfig`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LlmParams {
-    /// Prefill time per prompt token.
-    pub(crate) prefill_ns: f64,
-    /// Base duration of a decode step.
-    pub(crate) step_ns: f64,
-    /// Extra duration of a decode step per token in the KV cache.
-    pub(crate) context_ns: f64,
-    /// Number of prompt tokens between decode steps. `None` prefills each prompt without
-    /// interruption.
-    pub(crate) chunk: Option<u32>,
-    /// The KV cache in main memory, if any.
-    pub(crate) offload: Option<Offload>,
 }
 
 /// The run parameters of a group's [`ServerBehavior`], to which this type dereferences.
@@ -61,8 +45,6 @@ pub struct BehaviorParams {
     pub(crate) pauses: Option<[ServiceSampler; 2]>,
     /// The cache, if any.
     pub(crate) cache: Option<CacheParams>,
-    /// The LLM parameters, if this is an LLM server.
-    pub(crate) tokens: Option<LlmParams>,
     /// For each entry of `calls`, the index of its dependency among those that the fleet calls.
     pub(crate) callees: Vec<u16>,
 }
@@ -135,21 +117,6 @@ impl BehaviorParams {
                             .filter(|_| *starts_warm)
                             .map(InitialEntries::new),
                     }
-                },
-            ),
-            tokens: behavior.tokens.map(
-                |LlmConfig {
-                     prefill_per_s,
-                     step_ns,
-                     context_ns,
-                     chunk,
-                     offload,
-                 }| LlmParams {
-                    prefill_ns: 1e9 / prefill_per_s / group.speed,
-                    step_ns: step_ns / group.speed,
-                    context_ns: context_ns / 1e3 / group.speed,
-                    chunk,
-                    offload,
                 },
             ),
         }))

@@ -12,11 +12,9 @@ use crate::util::rng::{Purpose, mix, stream};
 use crate::util::time::Nanos;
 
 /// Returns what the work of a request means in a valid scenario. Validation rejects a cache
-/// together with traced service times, handshakes, or request kinds that have service times.
+/// together with traced service times, handshakes, or request kinds.
 pub(super) fn format(scenario: &Model) -> WorkFormat {
-    if scenario.workload.tokens.is_some() {
-        WorkFormat::Prompt
-    } else if scenario.has_cache() {
+    if scenario.has_cache() {
         WorkFormat::Keyed
     } else if scenario.workload.has_traced_service_times() {
         WorkFormat::Traced
@@ -52,7 +50,7 @@ pub(crate) fn kinds(scenario: &Model) -> Vec<KindParams> {
             clients_end = clients_end
                 .saturating_add(closed_loop.map_or(0, |closed_loop| closed_loop.clients));
             let think = closed_loop.map(|closed_loop| closed_loop.think.sampler());
-            let service = kind.and_then(|kind| Some(kind.service_time.as_ref()?.sampler()));
+            let service = kind.map(|kind| kind.service_time.sampler());
             KindParams {
                 shares_ppm,
                 clients_end,
@@ -93,8 +91,8 @@ impl RunParams {
     /// requests are always safe to repeat, which is the worst case for the servers.
     pub fn is_idempotent(&self, work: Work, arrived_ns: Nanos) -> bool {
         let mut bits = work.to_bits();
-        // A service time or a prompt can be the same for all requests.
-        if matches!(self.work_format, WorkFormat::Traced | WorkFormat::Prompt) {
+        // A traced service time can be the same for all requests.
+        if self.work_format == WorkFormat::Traced {
             bits = mix(bits) ^ mix(arrived_ns ^ mix(self.seed ^ mix(self.replication.into())));
         }
         mix(bits ^ IDEMPOTENCY_SALT) % u64::from(ALL_PPM) < u64::from(self.workload.idempotent_ppm)
@@ -109,10 +107,7 @@ impl RunParams {
     /// Returns the kind of a request, as an index into `kinds`.
     pub(crate) fn kind_of(&self, work: Work, origin: Origin) -> usize {
         self.kind_of_client(origin)
-            .unwrap_or_else(|| match self.parts.kinds.len() {
-                0 => draw_kind(&self.kinds, work),
-                default_kind => self.parts.kind(work).unwrap_or(default_kind),
-            })
+            .unwrap_or_else(|| draw_kind(&self.kinds, work))
     }
 
     /// Returns the kind that a closed-loop client is tied to, if any.
@@ -133,33 +128,17 @@ impl RunParams {
             .map_or(0, |keys| keys.draw(&mut stream()))
     }
 
-    /// Returns the prompt of a request, which a policy decodes with
-    /// [`PolicyContext::parts`](crate::policy::context::PolicyContext::parts).
-    pub(crate) fn prompt(&self, work: Work, key: u64) -> Work {
-        if self.work_format.has_key() {
-            work
-        } else {
-            Work::default().with_key(key)
-        }
-    }
-
-    /// Adds the key and the kind of a new request to its work, if the format has them.
+    /// Adds the key of a new request to its work, if the servers have a cache.
     pub(crate) fn work_with_key(&self, work: Work, key: u64, origin: Origin) -> Work {
-        if !self.work_format.has_key() || self.is_bad_request(work) {
+        if self.work_format != WorkFormat::Keyed || self.is_bad_request(work) {
             return work;
         }
         // Sessions are hashed to 32 bits, so a few in a million collide.
-        let work = work.with_key(if self.has_request_keys {
+        work.with_key(if self.has_request_keys {
             key
         } else {
             mix(origin.id()) >> 32
-        });
-        if self.parts.kinds.is_empty() {
-            return work;
-        }
-        let drawn = || draw_kind(&self.kinds, self.parts.conversation_id(work));
-        self.parts
-            .with_kind(work, self.kind_of_client(origin).unwrap_or_else(drawn))
+        })
     }
 
     /// Returns the work that is sent to `server` for an attempt of a request.

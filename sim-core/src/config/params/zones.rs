@@ -92,17 +92,9 @@ pub(crate) fn nodes_of_callers<'a>(
     assigned
 }
 
-/// Partitions the servers by prefill or decode role, by zone or by priority. Returns `None` if load
-/// balancers treat all servers alike.
+/// Partitions the servers by zone or by priority. Returns `None` if load balancers treat all servers
+/// alike.
 pub(crate) fn sets(scenario: &Model, zones: Option<&Zones>) -> Option<ServerSets> {
-    if scenario.prefill_servers > 0 {
-        let set_indices =
-            (0..scenario.server_count()).map(|id| u8::from(id >= scenario.prefill_servers));
-        return Some(ServerSets {
-            set_by_server: set_indices.collect(),
-            rule: SetRule::PrefillDecode,
-        });
-    }
     if let Some(zones) = zones.filter(|_| scenario.zones != ZoneRule::All) {
         let rule = SetRule::Zones(scenario.zones.clone(), zones.clone());
         return Some(ServerSets {

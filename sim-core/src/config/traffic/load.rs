@@ -77,16 +77,12 @@ impl Model {
     /// `for_ns`, starting at `at_ns`.
     ///
     /// Only a Poisson process can change during a run. Any other load is scaled for the whole run.
-    /// A configured burst is dropped. A trace could end too early, so it repeats if it has prompts,
-    /// and is otherwise replaced by a Poisson process with its stated rate.
+    /// A configured burst is dropped. A trace could end too early, so it is replaced by a Poisson
+    /// process with its stated rate.
     pub fn scaled_arrivals(&self, factor: f64, at_ns: Nanos, for_ns: Nanos) -> Value {
         let mut scenario = self.clone();
         let workload = &mut scenario.workload;
-        let rate = match &mut workload.arrivals {
-            Arrivals::Trace(trace) if trace.has_token_counts() => {
-                trace.repeat = true;
-                None
-            }
+        let rate = match &workload.arrivals {
             Arrivals::Trace(trace) => trace.stated_rate(),
             Arrivals::Burst { rate, .. } => Some(*rate),
             _ => None,
@@ -116,9 +112,6 @@ impl Model {
     /// Estimates the mean service time over all initial servers, assuming equal utilization. It
     /// includes the wait for calls when nothing is queued.
     pub fn mean_service_ns(&self) -> f64 {
-        if let Some(tokens) = self.servers.first().and_then(|group| group.behavior.tokens) {
-            return self.idle_llm_latency_ns(&tokens);
-        }
         let workers_per_s = |group: &ServerGroup| {
             // A small pool lowers the capacity, but not the time of a request that is alone.
             f64::from(group.count)

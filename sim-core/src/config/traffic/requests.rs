@@ -1,7 +1,7 @@
 //! The `[[requests]]` tables: kinds of requests whose cost differs from the default.
 
-use crate::config::fleet::topology::is_valid_name;
-use crate::config::{ClosedLoop, FRONT, Model, TokenCounts};
+use crate::config::fleet::topology::{DEFAULT_SERVICE, is_valid_name};
+use crate::config::{ClosedLoop, FRONT, Model};
 use crate::model::distribution::ServiceDistribution;
 use crate::settings::prelude::*;
 
@@ -11,7 +11,7 @@ pub const DEFAULT_KIND: &str = "default";
 pub(crate) const ALL_PPM: u32 = 1_000_000;
 
 settings! {
-    /// A class of requests with its own service time or token counts.
+    /// A class of requests with its own service time.
     pub struct RequestKind {
         /// Prefix of this kind's metrics, as in `export.latency_ms_p99`. Requests of no kind are
         /// called `default`. Does not affect results.
@@ -23,16 +23,8 @@ settings! {
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
             optional(Like("workload.arrivals.closed_loop", Table));
         /// Service time at speed 1. It replaces the servers' own distribution.
-        "service_time" => service_time: Option<ServiceDistribution> = None,
-            optional(Like("servers.N.service_time", OneOf));
-        /// Prompt and output lengths on LLM servers. These prompts share no prefix, and
-        /// `workload.goals` do not apply to them.
-        "tokens" => tokens: Option<TokenCounts> = None,
-            optional(Like("workload.tokens", Table));
-        /// Scheduling priority on LLM servers, as with vLLM's `--scheduling-policy priority`. The
-        /// lowest number starts first, and the highest is preempted when the KV cache is full.
-        /// Requests of no kind have 0.
-        "priority" => priority: u32 = 0, count(..=1_000), "0";
+        "service_time" => service_time: ServiceDistribution = DEFAULT_SERVICE,
+            Like("servers.N.service_time", OneOf), "required";
     }
 }
 
@@ -52,13 +44,7 @@ fn names(kinds: &[RequestKind]) -> impl Iterator<Item = &str> {
 
 /// Returns the mean service time over all kinds, given that of the default kind.
 pub(crate) fn mean_ns(kinds: &[RequestKind], default_ns: f64) -> f64 {
-    let extra_ns = |kind: &RequestKind| {
-        kind.share()
-            * kind
-                .service_time
-                .as_ref()
-                .map_or(0.0, |service| service.mean_ns() - default_ns)
-    };
+    let extra_ns = |kind: &RequestKind| kind.share() * (kind.service_time.mean_ns() - default_ns);
     kinds
         .iter()
         .map(extra_ns)
@@ -86,7 +72,7 @@ impl Model {
     /// Returns whether load balancers compute each attempt's service time. They must if it depends
     /// on the request kind or on a new connection, which only they know.
     pub fn nodes_compute_service_time(&self) -> bool {
-        !self.requests.is_empty() && self.workload.tokens.is_none() || self.has_handshakes()
+        !self.requests.is_empty() || self.has_handshakes()
     }
 
     pub(crate) fn check_requests(&self, checker: &mut Checker) {
@@ -108,26 +94,6 @@ impl Model {
                 .help("add a `share`, for example share = 0.1, or a `closed_loop`");
             let is_valid = kind.share_ppm > 0 || kind.closed_loop.is_some();
             checker.check(is_valid, &key, &[&format!("{key}.share")], message);
-            let (is_valid, message) = if self.workload.tokens.is_some() {
-                let message = ErrorMessage::new(
-                    "needs `tokens` and no `service_time`, because the servers are LLM servers",
-                )
-                .help("for example, tokens = { prompt = 4000, output = 500 }");
-                (
-                    kind.tokens.is_some() && kind.service_time.is_none(),
-                    message,
-                )
-            } else {
-                let message = ErrorMessage::new(
-                    "needs `service_time`; `tokens` and `priority` apply only to LLM servers",
-                )
-                .help("for example, service_time.exponential.mean = \"1s\"");
-                (
-                    kind.service_time.is_some() && kind.tokens.is_none() && kind.priority == 0,
-                    message,
-                )
-            };
-            checker.check(is_valid, &key, &["workload"], message);
         }
         let shares: u64 = self
             .requests

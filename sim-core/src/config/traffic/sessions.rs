@@ -1,7 +1,6 @@
 //! The `workload.sessions` and `[sticky]` tables: clients that send several requests, and session
 //! affinity.
 
-use super::workload::has_traced_tokens;
 use crate::config::{Arrivals, Model, WorkloadConfig};
 use crate::settings::prelude::*;
 use crate::util::time::Nanos;
@@ -17,11 +16,8 @@ settings! {
         /// Mean number of requests per session. A new session then replaces it. With long sticky
         /// sessions, new servers fill slowly.
         "requests" => requests: Option<f64> = None, OrWord("unlimited", at_least(1.0).with_unit("requests"));
-        /// Whether all requests of a session use the same key, as in a chat about one document.
+        /// Whether all requests of a session use the same key, such as the user's account.
         "keep_key" => keep_key: bool = false, Flag;
-        /// Whether a session is an LLM conversation. It keeps its key, and each prompt includes all
-        /// earlier prompts and outputs.
-        "history" => history: bool = false, Flag;
     }
 
     /// The input of hash-based policies.
@@ -29,7 +25,7 @@ settings! {
     pub enum HashOn {
         /// The client's identity, such as its address or a cookie.
         "session" => Session;
-        /// The requested item, such as a URL or a prompt.
+        /// The requested item, such as a URL.
         "key" => Key;
     }
 
@@ -120,10 +116,7 @@ impl Model {
             sessions, arrivals, ..
         } = &self.workload;
         if let Some(SessionsConfig {
-            count,
-            keep_key,
-            history,
-            requests,
+            count, keep_key, ..
         }) = sessions
         {
             let is_open_loop = *arrivals != Arrivals::Nothing;
@@ -143,39 +136,6 @@ impl Model {
                 count.is_none() || is_open_loop,
                 "workload.sessions.count",
                 &[],
-                message,
-            );
-            let message = ErrorMessage::new(
-                "applies only to LLM requests, but workload.tokens is not set",
-            )
-            .help("add tokens = { prompt = 500, output = 200 } to [workload], or remove this key");
-            let is_valid = !history || self.workload.tokens.is_some();
-            checker.check(
-                is_valid,
-                "workload.sessions.history",
-                &["workload"],
-                message,
-            );
-            let message = ErrorMessage::new(
-                "cannot be used with a trace, whose prompts already include the history",
-            )
-            .help("remove this key");
-            let is_valid = !history || !has_traced_tokens(arrivals);
-            checker.check(
-                is_valid,
-                "workload.sessions.history",
-                &["workload.arrivals"],
-                message,
-            );
-            let message = ErrorMessage::new(
-                "is required with `history`, or prompts would grow without limit",
-            )
-            .help("set the mean number of requests per session, for example requests = 5");
-            let is_valid = !history || requests.is_some();
-            checker.check(
-                is_valid,
-                "workload.sessions.requests",
-                &["workload"],
                 message,
             );
             let message = ErrorMessage::new("needs request keys, but requests have none")

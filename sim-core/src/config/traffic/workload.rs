@@ -1,10 +1,10 @@
 //! The `[workload]` table: arrivals, keys, timeouts, retries, hedging and closed-loop clients.
 
-use crate::config::{HashOn, SessionsConfig, TokenCounts};
+use crate::config::{HashOn, SessionsConfig};
 use crate::model::arrivals::Arrivals;
 use crate::model::distribution::ServiceDistribution;
 use crate::model::failure::{FAILURE_LIST, FailureKind, FailureKinds, FailureSet};
-use crate::model::key_parts::KeysConfig;
+use crate::model::key_popularity::Popularity;
 use crate::model::trace::TraceConfig;
 use crate::settings::prelude::*;
 use crate::util::time::{MILLISECOND, Nanos};
@@ -28,26 +28,9 @@ settings! {
         closed_loop: Option<ClosedLoop> = None, no_keys;
         /// Distribution of request keys. If `None`, requests have only the keys that a trace
         /// provides.
-        "keys" => keys: Option<KeysConfig> = None, optional(Table);
+        "keys" => keys: Option<Popularity> = None, optional(OneOf);
         /// Client sessions, if any.
         "sessions" => sessions: Option<SessionsConfig> = None, optional(Table);
-        /// Prompt and output lengths for LLM servers. If a trace provides the lengths of each
-        /// request, these are their means.
-        tokens: Option<TokenCounts> = has_traced_tokens(arrivals).then(TokenCounts::default),
-            |tokens: &mut Option<TokenCounts>, keys: &mut KeyVisitor<'_, '_, '_>| {
-                if has_traced_tokens(arrivals) {
-                    *tokens = tokens.or_else(|| Some(TokenCounts::default()));
-                    let problem = "has no effect, because the trace has prompt and output lengths";
-                    keys.forbid("tokens", problem, "remove this key");
-                } else {
-                    rows! { keys;
-                        /// Prompt and output lengths, for LLM servers.
-                        "tokens" => tokens = None, optional(Table);
-                    }
-                }
-            };
-        /// Latency targets that an LLM response must meet to count as goodput.
-        "goals" => goals: Option<TokenGoals> = None, optional(Table);
         /// What hash-based policies use as their input: the client's `session` or the request's
         /// `key`.
         "hash_on" => hash_on: HashOn =
@@ -281,26 +264,9 @@ impl HedgeAfter {
     }
 }
 
-/// Returns whether a trace provides the prompt and output lengths.
-pub fn has_traced_tokens(arrivals: &Arrivals) -> bool {
-    matches!(arrivals, Arrivals::Trace(trace) if trace.has_token_counts())
-}
-
 /// A no-op visitor for `settings!` fields that are derived from other keys.
 #[doc(hidden)]
 pub fn no_keys<T>(_: &mut T, _: &mut KeyVisitor<'_, '_, '_>) {}
-
-settings! {
-    /// Latency targets for an LLM response. Only responses that meet both count toward
-    /// `goodput_per_s`.
-    #[derive(Copy, Eq)]
-    pub struct TokenGoals {
-        /// Maximum time to first token (TTFT) for a response to count as goodput.
-        "ttft" => ttft_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
-        /// Maximum mean time per output token (TPOT) for a response to count as goodput.
-        "tpot" => tpot_ns: Option<Nanos> = None, OrWord("any", POSITIVE_TIME);
-    }
-}
 
 /// Returns the failures that are retried by default. Timeouts are included only if attempts can
 /// time out.
@@ -387,13 +353,8 @@ impl WorkloadConfig {
         self.sessions.is_some() && (self.hash_on == HashOn::Session || !self.has_request_keys())
     }
 
-    /// Returns whether a trace provides keys or prompts, so that their overlap is not known in
-    /// advance.
-    pub(crate) fn has_traced_keys_or_tokens(&self) -> bool {
-        self.has_traced_keys() || has_traced_tokens(&self.arrivals)
-    }
-
-    fn has_traced_keys(&self) -> bool {
+    /// Returns whether a trace provides the keys, so that their popularity is not known in advance.
+    pub(crate) fn has_traced_keys(&self) -> bool {
         self.trace_provides(TraceConfig::has_keys)
     }
 
@@ -426,16 +387,6 @@ impl WorkloadConfig {
             is_valid,
             "arrivals.closed_loop",
             &["arrivals.trace.service_time"],
-            message,
-        );
-        let message = ErrorMessage::new(
-            "applies only to LLM requests, but workload.tokens is not set",
-        )
-        .help("add tokens = { prompt = 500, output = 200 } to [workload], or remove the goals");
-        checker.check(
-            self.goals.is_none() || self.tokens.is_some(),
-            "goals",
-            &["tokens"],
             message,
         );
         let message = ErrorMessage::new("the workload has no requests").help(

@@ -43,9 +43,7 @@ impl EventLoopFleet<'_> {
         let (ticks, links, cookies) = (params.ticks, self.links, &*self.cookies);
 
         until_ns = until_ns.min(clock.next_tick_ns());
-        // The last request can end the run, and no server may be past that time.
-        let may_end = params.ends_with_last_request() && clock.now_ns() >= params.window_end_ns;
-        let lookahead_ns = if may_end { 0 } else { state.lookahead_ns };
+        let lookahead_ns = state.lookahead_ns;
         // Makes a control step due on the boundary after `at_ns`, and returns its time.
         let mut request_control = |at_ns: Nanos| {
             clock.control_at(clock.quantum_after(at_ns));
@@ -127,9 +125,7 @@ impl EventLoopFleet<'_> {
                         responses,
                     };
                     let node = nodes.get(id as usize);
-                    if single_event::on_event(&context, id, node, worker, node_ns, event)
-                        || may_end && nodes.counters[id as usize].is_done()
-                    {
+                    if single_event::on_event(&context, id, node, worker, node_ns, event) {
                         until_ns = until_ns.min(request_control(node_ns));
                     }
                     if matches!(event, NodeEvent::Wakeup) {

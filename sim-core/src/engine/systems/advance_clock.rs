@@ -10,12 +10,7 @@ pub(crate) fn advance_clock(
     mut workers: ResMut<Workers>,
     nodes: Query<&NodeCounters>,
 ) -> bool {
-    let counters = columns(nodes);
-    // A run can only end on a boundary, so the clock must not skip the next one.
-    if clock.now_ns() >= params.window_end_ns && counters.iter().all(NodeCounters::is_done) {
-        clock.control_at_next_boundary();
-    }
-    clock.advance(&params, counters);
+    clock.advance(&params, columns(nodes));
     for outbox in workers
         .0
         .iter_mut()

@@ -149,25 +149,19 @@ pub(in crate::engine) fn record_samples(
         .frames
         .as_ref()
         .map_or(NEVER, |frames| next_multiple(frames.quanta));
-    next_window_edge(params, clock, counters)
+    next_window_edge(params, clock)
         .min(next_multiple(params.herd_quanta))
         .min(next_multiple(params.sample_quanta))
         .min(next_frame)
 }
 
 /// Returns the next quantum in which the measurement window starts or ends, or the run can end.
-fn next_window_edge(params: &RunParams, clock: &Clock, counters: &[NodeCounters]) -> u64 {
-    // After the window, every boundary is normally a candidate for the end of the run. Runs with
-    // very long requests skip them: their last request makes the control schedule due.
-    let awaits_last_request = params.ends_with_last_request()
-        && clock.now_ns() >= params.window_end_ns
-        && !counters.iter().all(NodeCounters::is_done);
-    let end_ns = if awaits_last_request {
-        params.limit_ns
-    } else {
-        params.window_end_ns
-    };
-    let end = params.ticks.quantum_from(end_ns).max(clock.quantum + 1);
+fn next_window_edge(params: &RunParams, clock: &Clock) -> u64 {
+    // After the window, the run can end on any boundary.
+    let end = params
+        .ticks
+        .quantum_from(params.window_end_ns)
+        .max(clock.quantum + 1);
     let start = params.ticks.quantum_from(params.window_start_ns);
     if start > clock.quantum {
         start.min(end)

@@ -97,11 +97,6 @@ impl MetricId {
         )
     }
 
-    /// Returns whether this is a percentile of the time to the first token.
-    pub(crate) fn is_time_to_first_token(self) -> bool {
-        matches!(self, Self::TtftMsP50 | Self::TtftMsP90 | Self::TtftMsP99)
-    }
-
     /// Returns whether the value depends on the length of a run that has no steady state.
     pub fn needs_steady_state(self) -> bool {
         self.is_latency()

@@ -47,9 +47,8 @@ metrics! {
     "error_rate" => ErrorRate: "share", less =
         ratio(r.measured.arrived - r.measured.count(Outcome::Ok), r.measured.arrived);
     /// `ok` divided by the length of the measurement window. A request counts if it arrived in the
-    /// window, even if it finished later. Responses that missed one of the `workload.goals` do not
-    /// count.
-    "goodput_per_s" => GoodputPerS: "1/s", more = ratio(r.measured.count(Outcome::Ok) - r.goal_misses, seconds(window_ns(s)));
+    /// window, even if it finished later.
+    "goodput_per_s" => GoodputPerS: "1/s", more = ratio(r.measured.count(Outcome::Ok), seconds(window_ns(s)));
     /// Mean time that clients waited after their request arrived at the node: until the response
     /// for `ok` requests, until the timeout for `timed_out` ones, and until the end of the run for
     /// `in_flight` ones. `rejected`, `full`, `refused`, `failed` and `lost` requests are left out.
@@ -69,20 +68,6 @@ metrics! {
     /// Shortest latency of an `in_flight` request; unknown if there is none. Percentiles that are
     /// at least this long are lower bounds, and the mean may be one too.
     "unfinished_ms_min" => UnfinishedMsMin: "ms" = r.unfinished_ns.map(milliseconds);
-    /// Median time to first token. `timed_out` and `in_flight` requests count with their latency.
-    /// Token metrics are known only for LLM servers.
-    "ttft_ms_p50" => TtftMsP50: "ms", less = quantile_ms(&r.first_token, 0.5);
-    /// 90th percentile of the time to first token.
-    "ttft_ms_p90" => TtftMsP90: "ms", less = quantile_ms(&r.first_token, 0.9);
-    /// 99th percentile of the time to first token.
-    "ttft_ms_p99" => TtftMsP99: "ms", less = quantile_ms(&r.first_token, 0.99);
-    /// Median of a response's mean time between two tokens.
-    "tpot_ms_p50" => TpotMsP50: "ms", less = quantile_ms(&r.token_gap, 0.5);
-    /// 99th percentile of a response's mean time between two tokens.
-    "tpot_ms_p99" => TpotMsP99: "ms", less = quantile_ms(&r.token_gap, 0.99);
-    /// Tokens in `ok` responses, divided by the length of the measurement window.
-    "output_tokens_per_s" => OutputTokensPerS: "tokens/s", more =
-        s.workload.tokens.map(|_| r.output_tokens as f64 / seconds(window_ns(s)));
     /// Mean time spent in queues: `balancer_wait_ms_mean` plus the mean wait at the server. The
     /// latter covers the attempts that arrived there in the window and were served before the end
     /// of the run.
@@ -244,9 +229,8 @@ metrics! {
         ratio(nodes(r, |node| node.affinity.moved), s.expected_sessions(r.measured.arrived));
     /// Cancellations sent to servers.
     "cancels_total" => CancelsTotal: "messages" = nodes(r, |node| node.extra_attempts.cancels);
-    /// Attempts sent per request that arrived. Prefill and decode on two servers count as one
-    /// attempt.
-    "amplification" => Amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived << s.prefill_servers.min(1));
+    /// Attempts sent per request that arrived.
+    "amplification" => Amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived);
     /// Successful responses in the whole run that arrived when they were no longer needed. Known
     /// only if clients do more than wait and retry immediately.
     "late_responses_total" => LateResponsesTotal: "responses", less =
@@ -273,9 +257,6 @@ metrics! {
     "overload_crashes_total" => OverloadCrashesTotal: "crashes", less = servers(r, |server| server.overload_crashes);
     /// Restarts by liveness probes. Those of busy or paused servers also count as overload crashes.
     "liveness_restarts_total" => LivenessRestartsTotal: "restarts", less = servers(r, |server| server.liveness_restarts);
-    /// Responses that were preempted because their server's memory was full. The server processes
-    /// the prompt again later.
-    "preemptions_total" => PreemptionsTotal: "attempts", less = servers(r, |server| server.put_back);
     /// Attempts of the whole run that a server admitted and then shed.
     "shed_total" => ShedTotal: "attempts", less = servers(r, |server| server.shed);
     /// Attempts of the whole run that were canceled at their server.
@@ -533,11 +514,6 @@ fn overloaded_s(scenario: &Model, result: &RunResult) -> Option<f64> {
     let cost_ns = request_cost_ns(scenario, result)?;
     let interval_ns = scenario.engine.sample_interval_ns;
     let is_short = |bin: &&SeriesBin| {
-        if scenario.workload.tokens.is_some() {
-            // An LLM server prefills one prompt at a time, so few requests wait unless it is
-            // overloaded.
-            return bin.waiting + bin.queued > bin.servers;
-        }
         let possible = bin.slots as f64 * interval_ns as f64 / cost_ns;
         let excess = bin.counts.arrived as f64 - possible;
         // While slots are free, an excess of up to three standard deviations counts as noise.

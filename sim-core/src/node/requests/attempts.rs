@@ -47,7 +47,7 @@ pub(crate) struct RequestHistory {
     /// The number of attempts so far.
     pub(crate) attempt_count: u32,
     /// The number of attempts that cannot have duplicated the request: those that no server
-    /// accepted, and the prefill stage of an LLM request.
+    /// accepted.
     pub(crate) harmless_attempts: u32,
     /// The newest attempt. It is stored inline because most requests have only one.
     newest: TrackedAttempt,

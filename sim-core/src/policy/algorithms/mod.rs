@@ -12,6 +12,5 @@ pub(super) mod prequal;
 pub(super) mod random;
 pub(super) mod ring_hash;
 pub(super) mod round_robin;
-pub(super) mod score;
 pub(super) mod two_choices;
 pub(super) mod weighted_random;

@@ -5,6 +5,5 @@ pub(super) mod hash_policy;
 pub(super) mod lazy_min_heap;
 pub(super) mod members;
 pub(super) mod per_set;
-pub(super) mod prompts;
 pub(super) mod ranking;
 pub(super) mod weights;

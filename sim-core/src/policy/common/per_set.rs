@@ -1,5 +1,4 @@
-//! Runs a separate instance of any policy for each set of servers: priority levels, zones, or the
-//! prefill and decode servers of an LLM.
+//! Runs a separate instance of any policy for each set of servers: priority levels or zones.
 //!
 //! Each request first draws a set according to the shares from [`crate::policy::view::sets`]. The
 //! shares are recomputed at the first selection of each quantum, in O(servers), counting the
@@ -94,7 +93,7 @@ impl PerSetPolicy {
             SetRule::Zones(_, zones) => {
                 (zones.names.len(), zones.node_zones[node.0 as usize].into())
             }
-            SetRule::Priorities { .. } | SetRule::PrefillDecode => (
+            SetRule::Priorities { .. } => (
                 sets.set_by_server
                     .iter()
                     .max()
@@ -102,15 +101,7 @@ impl PerSetPolicy {
                 0,
             ),
         };
-        let build = |set| {
-            let mut policy = context.policy.build(context, node, stream);
-            if matches!(sets.rule, SetRule::PrefillDecode)
-                && let Some(policy) = policy.as_prompt_policy()
-            {
-                policy.set_decode_phase(set > 0);
-            }
-            policy
-        };
+        let build = |_| context.policy.build(context, node, stream);
         Self {
             sets: sets.clone(),
             local_zone,
@@ -194,7 +185,6 @@ impl PerSetPolicy {
                 return split_by_priority(states, *overprovisioning, *panic_threshold);
             }
             SetRule::Zones(rule, zones) => (rule, zones),
-            SetRule::PrefillDecode => return vec![SetShare::default(); states.len()],
         };
         if let ZoneRule::LoadBand { low, high } = *rule {
             let local = self.subsets[self.local_zone].members.iter().copied();
@@ -272,9 +262,7 @@ impl Policy for PerSetPolicy {
         });
         // Rounding may keep `remaining` from becoming negative.
         let last = || self.shares.iter().rposition(|share| share.share > 0.0);
-        if !matches!(self.sets.rule, SetRule::PrefillDecode) {
-            self.current_set = drawn.or_else(last)?;
-        }
+        self.current_set = drawn.or_else(last)?;
         loop {
             let current = self.current_policy(candidates);
             let selected = current.and_then(|(policy, within)| policy.choose(&within, stream));
@@ -323,29 +311,5 @@ impl Policy for PerSetPolicy {
 
     fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> bool {
         self.policies[self.set(server.0)].has_marked_down(server, at_ns)
-    }
-
-    fn as_prompt_policy(&mut self) -> Option<&mut dyn PromptPolicy> {
-        Some(self)
-    }
-}
-
-impl PromptPolicy for PerSetPolicy {
-    fn set_prompt(&mut self, prompt: Work) {
-        for policy in &mut self.policies {
-            if let Some(policy) = policy.as_prompt_policy() {
-                policy.set_prompt(prompt);
-            }
-        }
-    }
-
-    fn on_prompt(&mut self, server: ServerId, prompt: Work, begins: bool) {
-        if let Some(policy) = self.policy(server.0).as_prompt_policy() {
-            policy.on_prompt(server, prompt, begins);
-        }
-    }
-
-    fn set_decode_phase(&mut self, is_decode: bool) {
-        self.current_set = is_decode.into();
     }
 }

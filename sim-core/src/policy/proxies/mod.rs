@@ -1,7 +1,6 @@
 //! Policies that reproduce the source code of a real proxy or client library, and the [`presets`]
 //! that give them the defaults of that system.
 
-pub(super) mod cache_aware;
 pub(super) mod edf_weighted_round_robin;
 pub(super) mod fast_weighted_round_robin;
 pub(super) mod first_available;

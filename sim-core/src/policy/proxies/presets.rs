@@ -21,8 +21,6 @@ pub struct Preset {
     pub settings: Vec<PresetSetting>,
     /// A note for users about related settings outside the policy. It may be empty.
     pub note: &'static str,
-    /// Whether the preset is independent of the [`System`] whose name is a prefix of its name.
-    is_standalone: bool,
 }
 
 settings! {
@@ -49,16 +47,6 @@ settings! {
         "aws_alb" => AwsAlb;
         /// A Kubernetes Service.
         "kubernetes" => Kubernetes;
-        /// The SGLang router.
-        "sglang" => Sglang;
-        /// The successor of the SGLang router.
-        "smg" => Smg;
-        /// The router of vLLM.
-        "vllm" => Vllm;
-        /// The router of llm-d.
-        "llm_d" => LlmD;
-        /// The router of NVIDIA Dynamo.
-        "dynamo" => Dynamo;
     }
 }
 
@@ -133,19 +121,9 @@ pub static PRESETS: LazyLock<Vec<Preset>> = LazyLock::new(|| {
 /// All systems, in the order of `systems.toml`.
 pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
     let mut systems: Vec<System> = Vec::new();
-    for (name, mut settings) in sections(include_str!("systems.toml")) {
+    for (name, settings) in sections(include_str!("systems.toml")) {
         match name.split_once('.') {
-            None => {
-                let base_name = take(&mut settings, "like");
-                let base = systems.iter().filter(|system| system.name == base_name);
-                let inherited = base.flat_map(|system| &system.settings).copied();
-                let inherited =
-                    inherited.filter(|base| settings.iter().all(|setting| setting.key != base.key));
-                systems.push(System::new(
-                    name,
-                    [settings.clone(), inherited.collect()].concat(),
-                ));
-            }
+            None => systems.push(System::new(name, settings)),
             Some((_, subsection)) => {
                 let system = systems.last_mut().expect("a subsection follows its system");
                 match subsection {
@@ -230,15 +208,14 @@ impl PresetSetting {
 
 impl Preset {
     fn new((name, mut settings): (&'static str, Vec<PresetSetting>)) -> Self {
-        let [system, policy, note, standalone] =
-            ["system", "policy", "beside", "alone"].map(|key| take(&mut settings, key));
+        let [system, policy, note] =
+            ["system", "policy", "beside"].map(|key| take(&mut settings, key));
         Self {
             name,
             system,
             policy,
             settings,
             note,
-            is_standalone: standalone == "true",
         }
     }
 
@@ -301,9 +278,6 @@ impl System {
 
     /// Returns the system that has this name, or that has a preset with this name.
     pub fn for_policy(policy: &str) -> Option<&'static Self> {
-        if Preset::named(policy).is_some_and(|preset| preset.is_standalone) {
-            return None;
-        }
         SYSTEMS.iter().find(|system| {
             let rest = policy.strip_prefix(system.name);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))
@@ -538,16 +512,8 @@ mod tests {
     fn the_tournament_has_the_policies_of_all_presets() {
         let tournament = include_str!("../../../../data/sweeps/tournament.toml");
         let takes_part = |name: &&Preset| tournament.contains(&format!("\"{}\"", name.name));
-        // The first two prefer one server, the next two ignore load like the hashes that take part,
-        // and the last two need servers with caches.
-        let exempt = [
-            "pick_first",
-            "first_available",
-            "rehash",
-            "modulo_hash",
-            "cache_aware",
-            "score",
-        ];
+        // The first two prefer one server, and the others ignore load like the hashes that take part.
+        let exempt = ["pick_first", "first_available", "rehash", "modulo_hash"];
         for preset in PRESETS
             .iter()
             .filter(|preset| !exempt.contains(&preset.policy))

@@ -89,9 +89,6 @@ pub enum SetRule {
     },
     /// The sets are zones.
     Zones(ZoneRule, Zones),
-    /// The first set runs the prefill phase of LLM requests and the second the decode phase. Each
-    /// request visits both.
-    PrefillDecode,
 }
 
 /// The zones of all servers and load balancers. A zone is identified by its index in `names`.

@@ -1,11 +1,11 @@
 //! How a server responds to health checks.
 //!
 //! A check that is a request queues like one, for a slot and for a core. It has no service time,
-//! unless it asks an LLM server for a token. No metric counts it.
+//! and no metric counts it.
 
 use super::{Context, EventServer, Job};
+use crate::config::HealthChecks;
 use crate::config::fault_schedule::CrashMode;
-use crate::config::{CheckKind, HealthChecks};
 use crate::messages::{Dispatch, Status};
 use crate::server::fails_check;
 use crate::util::time::Nanos;
@@ -52,19 +52,6 @@ impl EventServer {
     fn respond_to_check(&self, cx: &mut Context<'_>, mut job: Job, status: Status) {
         let config = cx.params.health.health_checks.as_ref();
         let is_request = config.is_some_and(HealthChecks::are_requests);
-        if config.is_some_and(|checks| checks.kind == CheckKind::Token) {
-            let tokens = cx
-                .group
-                .behavior
-                .as_ref()
-                .and_then(|behavior| behavior.tokens.as_ref());
-            let step_ns = self
-                .batch
-                .as_ref()
-                .zip(tokens)
-                .map(|(batch, tokens)| batch.step_ns(tokens));
-            job.response_delay_ns += step_ns.unwrap_or_default() as Nanos;
-        }
         if is_request {
             job.response_delay_ns +=
                 self.resumes_ns().saturating_sub(cx.at_ns) + self.core_delay_ns();

@@ -118,10 +118,9 @@ impl EventServer {
     pub(super) fn drop_all_attempts(&mut self, cx: &mut Context<'_>, silent: bool) {
         self.finished_busy_ns = self.total_busy_ns(cx.params, cx.at_ns);
         (self.latency, self.codel) = Default::default();
-        self.cache.reset();
+        self.cache.clear();
         self.was_cache_emptied = true;
         self.cpu.iter_mut().for_each(|cpu| cpu.reset(cx.at_ns));
-        self.batch.iter_mut().for_each(|batch| batch.reset());
         self.signals.iter_mut().for_each(|signals| signals.reset());
         self.work_clock
             .iter_mut()

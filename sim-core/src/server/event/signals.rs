@@ -1,12 +1,12 @@
 //! Load signals: messages besides heartbeats and responses that some policies need.
 //!
-//! They include probe responses, per-response load feedback, idle notifications and cache events.
+//! They include probe responses, per-response load feedback and idle notifications.
 
 use super::{Context, EventServer, Job};
 use crate::config::Bottleneck;
 use crate::config::params::RunParams;
 use crate::messages::load_signal::{
-    CacheEventScope, ResponseReport, ServerTotals, SignalKind, SignalMessage, SignalTrigger,
+    ResponseReport, ServerTotals, SignalKind, SignalMessage, SignalTrigger,
 };
 use crate::messages::{Dispatch, Lifecycle, Status};
 use crate::server::latency_samples::LatencySamples;
@@ -169,23 +169,6 @@ impl EventServer {
         Some(reporter.report(cx.params, ServerId(self.id), snapshot, cx.at_ns))
     }
 
-    /// Sends one signal to `node`.
-    pub(super) fn send_signal(&mut self, cx: &mut Context<'_>, node: u32, kind: SignalKind) {
-        let load = self.load();
-        let Some(signals) = &mut self.signals else {
-            return;
-        };
-        let signal = signals.new_message(node, kind, load);
-        signals.send(cx, signal);
-    }
-
-    /// Sends a cache event to all nodes, if the policy subscribes to them.
-    pub(super) fn broadcast_cache_event(&mut self, cx: &mut Context<'_>, kind: SignalKind) {
-        if cx.params.needs.cache_events == Some(CacheEventScope::All) {
-            (0..cx.params.nodes).for_each(|node| self.send_signal(cx, node, kind));
-        }
-    }
-
     /// Sends detailed load figures to `node`, attached to a heartbeat that arrives at `arrival_ns`.
     pub(crate) fn send_with_heartbeat(
         &mut self,
@@ -194,16 +177,11 @@ impl EventServer {
         arrival_ns: Nanos,
     ) {
         let (load, counters) = (self.load(), self.counters(cx));
-        let memory_used = self.memory_used(cx);
         let Some(signals) = &mut self.signals else {
             return;
         };
         let signal = signals.new_message(node, SignalKind::Heartbeat, load);
-        let signal = SignalMessage {
-            memory_used,
-            counters,
-            ..signal
-        };
+        let signal = SignalMessage { counters, ..signal };
         cx.out.push_signal(&cx.params.ticks, arrival_ns, signal);
     }
 
@@ -228,28 +206,18 @@ impl EventServer {
 
     /// Reacts to a change of the server's state. Call it after every change.
     ///
-    /// It reschedules the next poll, reports cache evictions, and sends idle notifications. One
-    /// random node learns that the server became idle. The same node learns when it is busy again,
-    /// unless the new attempt came `from` that node.
+    /// It reschedules the next poll and sends idle notifications. One random node learns that the
+    /// server became idle. The same node learns when it is busy again, unless the new attempt came
+    /// `from` that node.
     #[inline]
     pub(crate) fn after_change(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
-        if self.work_clock.is_some() || self.batch.is_some() || self.signals.is_some() {
+        if self.work_clock.is_some() || self.signals.is_some() {
             self.after_change_slow(cx, from);
         }
     }
 
     fn after_change_slow(&mut self, cx: &mut Context<'_>, from: Option<u32>) {
         self.schedule_poll(cx);
-        if self
-            .cache
-            .evicted
-            .as_ref()
-            .is_some_and(|keys| !keys.is_empty())
-            && self.is_up()
-        {
-            let keys = self.cache.evicted.replace(Vec::new()).into_iter().flatten();
-            keys.for_each(|key| self.broadcast_cache_event(cx, SignalKind::CacheEvict(key)));
-        }
         let load = self.load();
         let is_idle = load == (0, 0) && self.is_up() && self.lifecycle == Lifecycle::Serving;
         let Some(signals) = &mut self.signals else {

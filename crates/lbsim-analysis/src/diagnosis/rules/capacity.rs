@@ -3,7 +3,6 @@
 use sim_core::config::{
     Arrivals, BadResponse, Discipline, FaultKind, PolicyConfig, ServerGroup, ZoneRule,
 };
-use sim_core::messages::load_signal::CacheEventScope;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::stability::SATURATED_UTILIZATION;
 use sim_core::model::result::Outcome::{Full, InFlight, Rejected, TimedOut};
@@ -13,7 +12,7 @@ use sim_core::util::time::seconds;
 use super::failures::{covers_failures, is_hang, is_server_pause};
 use crate::diagnosis::observations::{ActiveFault, MAJORITY};
 use crate::diagnosis::remedy::is_round_robin;
-use crate::diagnosis::{CacheMissReason, Cause, Diagnosis, Observations, Remedy, ScalingLimit};
+use crate::diagnosis::{Cause, Diagnosis, Observations, Remedy, ScalingLimit};
 
 /// Highest utilization of a server, relative to the others, at which the load still counts as even.
 const MAX_EVEN_IMBALANCE: f64 = 1.25;
@@ -183,32 +182,19 @@ pub(super) fn check_handshakes(run: &Observations<'_>) -> Option<Diagnosis> {
 pub(in crate::diagnosis) fn check_cache_misses(run: &Observations<'_>) -> Option<Diagnosis> {
     let (point, scenario) = (run.point, run.scenario);
     let miss_share = scenario.best_hit_ratio()? - point.mean(MetricId::CacheHitRatio)?;
-    let penalty_ns = miss_share * scenario.full_miss_ns();
-    let latency_ms = (point.mean(MetricId::TtftMsP50)).or(point.mean(MetricId::LatencyMsMean))?;
-    let added_utilization =
-        penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.miss_concurrency();
+    let penalty_ns = miss_share * scenario.miss_penalty_ns();
+    let latency_ms = point.mean(MetricId::LatencyMsMean)?;
+    let added_utilization = penalty_ns / 1e9 * scenario.arrivals_per_s() / scenario.slots() as f64;
     let is_costly =
         penalty_ns / 1e6 > SIGNIFICANT_SHARE * latency_ms || added_utilization > SIGNIFICANT_SHARE;
-    let needs = run.policy().requirements();
-    // A slow server does not add cache misses under a policy that ignores prompts, so the slow
-    // server is the better explanation there.
-    let blames_slow_server = !needs.prompts && run.fault(is_slowdown).is_some();
+    // A slow server does not add cache misses, so it is the better explanation.
+    let blames_slow_server = run.fault(is_slowdown).is_some();
     if miss_share <= MIN_AVOIDABLE_MISS_SHARE || !is_costly || blames_slow_server {
         return None;
     }
-    let (reason, remedy) = if needs.cache_events == Some(CacheEventScope::All) {
-        (CacheMissReason::PrefersEvenLoad, Remedy::FavorCacheHits)
-    } else if needs.prompts && scenario.nodes.count > 1 {
-        (
-            CacheMissReason::PartialKnowledge,
-            Remedy::PublishCacheEvents,
-        )
-    } else {
-        (CacheMissReason::Other, Remedy::RouteByKey)
-    };
     let hits =
         (run.metric(MetricId::CacheHitRatio)).or_else(|| run.setting("servers.N.cache.size"))?;
-    Some(Diagnosis::new(Cause::CacheMisses(reason), hits).suggest([remedy]))
+    Some(Diagnosis::new(Cause::CacheMisses, hits).suggest([Remedy::RouteByKey]))
 }
 
 fn is_slowdown(fault: &ActiveFault) -> bool {

@@ -15,9 +15,7 @@ use sim_core::model::failure::FailureKind;
 use sim_core::model::result::{Counts, Outcome};
 use sim_core::util::time::SECOND;
 
-use crate::diagnosis::{
-    CacheMissReason, Cause, Diagnosis, Evidence, Observations, Remedy, ScalingLimit,
-};
+use crate::diagnosis::{Cause, Diagnosis, Evidence, Observations, Remedy, ScalingLimit};
 use crate::test_points::{Values, failures, point};
 
 const ONE_CRASH: &str = "faults = [{ at = '1s', crash.servers = '0..1' }]";
@@ -282,7 +280,7 @@ fn cache_misses_must_be_frequent_and_costly() {
         );
         assert_eq!(
             Diagnosis::for_point(&point).map(|diagnosis| diagnosis.cause()),
-            is_reported.then_some(Cause::CacheMisses(CacheMissReason::Other)),
+            is_reported.then_some(Cause::CacheMisses),
             "{rate} {hit_ratio} {latency_ms}"
         );
     }

@@ -54,10 +54,7 @@ const TOO_LONG: Case = Case {
 
 fn check(tier: &Tier<'_>) -> Option<Proposal> {
     let mut assumptions = tier.front.load_assumptions().into_iter();
-    if !tier.is_called_by_application()
-        || tier.scenario.workload.tokens.is_some()
-        || assumptions.any(|it| it.key.contains(".service_time"))
-    {
+    if !tier.is_called_by_application() || assumptions.any(|it| it.key.contains(".service_time")) {
         return None;
     }
     let timeout_ns = derive_timeout_ns(tier)?;

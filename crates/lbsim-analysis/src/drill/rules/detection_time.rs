@@ -2,14 +2,14 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
-use lbsim_study::{KeptSetting, assign};
+use lbsim_study::KeptSetting;
 use sim_core::config::HealthChecks;
 use sim_core::settings::units::format_duration;
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
-use super::syntax::{ROUTER_OPTIONS, haproxy_time};
+use super::syntax::haproxy_time;
 use super::tier::Tier;
 
 /// The new interval in seconds. It is the default period of a Kubernetes probe.
@@ -33,7 +33,7 @@ pub const RULE: Rule = Rule {
             "`inter 10s`. If no `timeout check` applies, the old interval becomes that timeout.",
         ),
         (
-            "NGINX Plus, Envoy, Envoy Gateway, Traefik, Caddy, SGLang router, smg",
+            "NGINX Plus, Envoy, Envoy Gateway, Traefik, Caddy",
             "The interval of the health check",
         ),
         ("Pods", "`periodSeconds` of the readiness probe"),
@@ -82,11 +82,6 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         Proxy::EnvoyGateway if has_proxy_checks => proposal.set(
             Place::TrafficPolicy,
             format!("healthCheck: {{active: {{interval: {interval}}}}}"),
-        ),
-        Proxy::Sglang => proposal.write_by_hand(
-            ROUTER_OPTIONS,
-            &[&format!("--health-check-interval-secs {INTERVAL_S}")],
-            assign("health_checks.interval", interval),
         ),
         _ if tier.has_pods && !has_proxy_checks => proposal.set(
             Place::Container,

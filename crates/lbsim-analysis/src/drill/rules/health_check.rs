@@ -2,13 +2,10 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
-use lbsim_study::assign;
-use sim_core::config::CheckKind;
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
-use super::syntax::ROUTER_OPTIONS;
 use super::tier::Tier;
 
 /// Stands in for a path that the user has not given. An edit with it is only displayed.
@@ -26,7 +23,7 @@ pub const RULE: Rule = Rule {
     kind: "A decision. Its patch needs `drill.health_check_path`, which for pods defaults to the \
            path of the liveness probe. HAProxy and Envoy also need `drill.health_check_host`, \
            unless the file sets the `Host` header.",
-    cases: &[NO_REQUEST, NO_TOKEN],
+    cases: &[NO_REQUEST],
     edits: &[
         (
             "HAProxy",
@@ -51,11 +48,6 @@ pub const RULE: Rule = Rule {
             "A `readinessProbe` with the `Host` header and the timeout of the liveness probe, and \
              otherwise the defaults of Kubernetes",
         ),
-        (
-            "SGLang router, smg",
-            "`--health-check-endpoint /health_generate`",
-        ),
-        ("Dynamo", "`DYN_HEALTH_CHECK_ENABLED`"),
     ],
     question: "Which URL path returns 200 on a healthy server, even if a dependency is down?",
     known_problems: &[
@@ -79,19 +71,9 @@ const NO_REQUEST: Case = Case {
     price: &["all-stall", "outage-recovery"],
 };
 
-const NO_TOKEN: Case = Case {
-    condition: "The health check of an LLM server generates no token.",
-    remedy: "Makes the health check generate a token, which detects a stalled engine.",
-    evidence: &["engine-stall"],
-    price: &["all-stall"],
-};
-
 fn check(tier: &Tier<'_>) -> Option<Proposal> {
     if !tier.has_other_server() || !tier.is_http() || tier.has_many_checkers() {
         return None;
-    }
-    if tier.scenario.workload.tokens.is_some() {
-        return check_router(tier);
     }
     let pods = tier.facts.pods.as_ref();
     if tier.checks().is_some_and(|checks| checks.are_requests())
@@ -205,28 +187,4 @@ fn edit_caddy(tier: &Tier<'_>, proposal: &mut Proposal, path: &str) {
         proposal.set(Place::Backend, "health_fails 3");
         proposal.require("Caddy", HEALTH_FAILS_VERSION);
     }
-}
-
-/// Sources: `router_args.py` of the SGLang router, and Dynamo's guide to health checks.
-fn check_router(tier: &Tier<'_>) -> Option<Proposal> {
-    if tier.checks()?.kind == CheckKind::Token {
-        return None;
-    }
-    let (location, line, question) = match tier.proxy {
-        Proxy::Sglang => (
-            ROUTER_OPTIONS,
-            "--health-check-endpoint /health_generate",
-            "Do the servers run SGLang, which has this endpoint?",
-        ),
-        Proxy::Dynamo => (
-            "in `env` of the workers",
-            r#"- {name: DYN_HEALTH_CHECK_ENABLED, value: "true"}"#,
-            "Can a busy worker generate a token within the timeout of the check?",
-        ),
-        _ => return None,
-    };
-    let mut proposal = Proposal::new(&NO_TOKEN, "A stalled engine passes the health check.");
-    proposal.write_by_hand(location, &[line], assign("health_checks.kind", "token"));
-    proposal.question = Some(question.to_owned());
-    Some(proposal)
 }

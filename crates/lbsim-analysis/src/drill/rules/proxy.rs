@@ -18,10 +18,6 @@ pub enum Proxy {
     /// An ALB that the AWS Load Balancer Controller creates for an Ingress.
     IngressAlb,
     EnvoyGateway,
-    /// The SGLang router, or its successor smg.
-    Sglang,
-    Vllm,
-    Dynamo,
     /// One of lbsim's generic policies. Its configuration is the scenario file.
     Generic,
     /// Any other load balancer. If its servers are pods, the rules for pods still apply.
@@ -31,9 +27,8 @@ pub enum Proxy {
 /// Returns whether the servers in `group` are Kubernetes pods. `system` is the proxy in front of
 /// them.
 pub fn are_pods(system: Option<SystemId>, group: &ServerGroup) -> bool {
-    use SystemId::{Istio, Kubernetes, Linkerd, LlmD, Vllm};
-    matches!(system, Some(Istio | Kubernetes | Linkerd | Vllm | LlmD))
-        || group.pre_stop_ns.is_some()
+    use SystemId::{Istio, Kubernetes, Linkerd};
+    matches!(system, Some(Istio | Kubernetes | Linkerd)) || group.pre_stop_ns.is_some()
 }
 
 impl Proxy {
@@ -45,9 +40,6 @@ impl Proxy {
             (Some(DataPlane::IngressNginx), _) => Self::IngressNginx,
             (Some(DataPlane::IngressAlb), _) => Self::IngressAlb,
             (Some(DataPlane::EnvoyGateway), _) => Self::EnvoyGateway,
-            (None, Some(SystemId::Sglang | SystemId::Smg)) => Self::Sglang,
-            (None, Some(SystemId::Vllm)) => Self::Vllm,
-            (None, Some(SystemId::Dynamo)) => Self::Dynamo,
             (None, None) => Self::Generic,
             (None, Some(SystemId::Nginx)) if has_pods => Self::IngressNginx,
             (None, Some(SystemId::AwsAlb)) if has_pods => Self::IngressAlb,

@@ -2,7 +2,6 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
-use lbsim_study::assign;
 use sim_core::config::{Avoid, PolicyConfig, StickyBy};
 use sim_core::model::failure::FailureKind;
 
@@ -19,9 +18,9 @@ pub const RULE: Rule = Rule {
     id: "retry-connect",
     summary: "Retry a refused connection on another server",
     kind: "A fix. It is a decision if requests are pinned to a server, if retries were turned off, \
-           if Caddy's policy is not `random` or `round_robin`, for HAProxy's `leastconn` with 10 \
-           or more servers, and for LLM routers. An HAProxy \
-           cookie does not count as pinned if the servers have `check` and there is no `persist`.",
+           if Caddy's policy is not `random` or `round_robin`, and for HAProxy's `leastconn` with \
+           10 or more servers. An HAProxy cookie does not count as pinned if the servers have \
+           `check` and there is no `persist`.",
     cases: &[REFUSED],
     edits: &[
         ("HAProxy", "`option redispatch`"),
@@ -42,8 +41,6 @@ pub const RULE: Rule = Rule {
             "`lb_retries 2`, and `lb_policy round_robin` in place of `random`. Other policies \
              also get `fail_duration 10s`.",
         ),
-        ("vLLM", "`--max-instance-failover-reroute-attempts 2`"),
-        ("Dynamo", "`--migration-limit 2`"),
     ],
     question: "Can another server take a request whose server refuses the connection?",
     known_problems: &[
@@ -99,7 +96,6 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
             proposal.set(Place::Routes, "retry: {attempts: 3}");
         }
         Proxy::Caddy => edit_caddy(tier, &mut proposal),
-        Proxy::Vllm | Proxy::Dynamo => edit_router(tier, &mut proposal),
         _ => return None,
     }
     Some(proposal)
@@ -185,18 +181,4 @@ fn edit_caddy(tier: &Tier<'_>, proposal: &mut Proposal) {
         proposal.require("Caddy", "2.6");
         proposal.caution("Caddy also repeats a GET whose connection broke.");
     }
-}
-
-/// Sources: `parsers/parser.py` of the vLLM production stack, and `frontend_args.py` of Dynamo.
-fn edit_router(tier: &Tier<'_>, proposal: &mut Proposal) {
-    let (location, line) = if tier.proxy == Proxy::Vllm {
-        (
-            "in `routerSpec` of the Helm values",
-            r#"extraArgs: ["--max-instance-failover-reroute-attempts", "2"]"#,
-        )
-    } else {
-        ("on the command line of the frontend", "--migration-limit 2")
-    };
-    proposal.is_fix = false;
-    proposal.write_by_hand(location, &[line], assign("workload.retries.max", RETRIES));
 }

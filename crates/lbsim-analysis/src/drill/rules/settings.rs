@@ -24,10 +24,9 @@ pub fn repeated_writes(retries: &Retries) -> impl Iterator<Item = FailureKind> {
     retried(retries).filter(|kind| retries.non_idempotent.is_none_or(|all| all.contains(*kind)))
 }
 
-/// Returns whether `tier` receives requests that must not run twice. A request to an LLM has no
-/// side effects.
+/// Returns whether `tier` receives requests that must not run twice.
 pub const fn has_writes(tier: &Model) -> bool {
-    tier.workload.tokens.is_none() && tier.workload.idempotent_ppm < ALL_PPM
+    tier.workload.idempotent_ppm < ALL_PPM
 }
 
 /// Returns whether NGINX's `max_fails` takes a server of `tier` out of rotation.

@@ -18,8 +18,6 @@ pub const ENVOY_GET_ONLY: &str =
 pub const ENVOY_OTHER_SERVER: &str = r#"num_retries: 2, retry_host_predicate: [{name: envoy.retry_host_predicates.previous_hosts, typed_config: {"@type": type.googleapis.com/envoy.extensions.retry.host.previous_hosts.v3.PreviousHostsPredicate}}], host_selection_retry_max_attempts: 3"#;
 /// The prefix of the annotations of ingress-nginx.
 pub const INGRESS_NGINX: &str = "nginx.ingress.kubernetes.io";
-/// Where the options of the SGLang router and of smg go.
-pub const ROUTER_OPTIONS: &str = "on the command line of the router";
 /// Where the settings of a generic policy go.
 pub const SCENARIO_FILE: &str = "in the scenario file";
 

@@ -97,9 +97,7 @@ impl<'a> Tier<'a> {
     /// Returns whether a request belongs on a particular server, because of a session, a hash or a
     /// failover order.
     pub fn is_pinned(&self) -> bool {
-        let needs = self.scenario.policies[0].requirements();
-        // An LLM router only loses cached prompts if a request moves.
-        let hashes_keys = needs.keys && !needs.prompts;
+        let hashes_keys = self.scenario.policies[0].requirements().keys;
         let has_order =
             self.proxy == Proxy::Caddy && self.scenario.servers.iter().any(|it| it.priority > 0);
         self.scenario.sticky.is_some()

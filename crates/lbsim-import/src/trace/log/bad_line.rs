@@ -38,8 +38,6 @@ pub enum BadLine {
 pub enum ValueKind {
     /// An HTTP status code.
     Status,
-    /// A token count or the block hashes of an LLM prompt.
-    Prompt,
     /// A timestamp or a duration.
     Time,
 }
@@ -77,7 +75,6 @@ impl fmt::Display for BadLine {
             Self::InvalidValue { field, expected } => {
                 let expected = match expected {
                     ValueKind::Status => "status code",
-                    ValueKind::Prompt => "token count or block hash",
                     ValueKind::Time => "time",
                 };
                 write!(f, "the value of field `{field}` is not a valid {expected}")

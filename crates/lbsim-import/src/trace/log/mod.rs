@@ -12,7 +12,6 @@ use std::str::FromStr;
 
 use sim_core::UserError;
 use sim_core::config::SystemId;
-use sim_core::model::key_parts::{BLOCK_TOKENS, RecordedPrompt};
 use sim_core::model::trace::Stamp;
 use sim_core::settings::schema::settings;
 use sim_core::settings::units::parse_duration;
@@ -62,10 +61,6 @@ settings! {
         "method" => Method;
         /// The kind of line, for programs that write several lines per request.
         "kind" => Kind;
-        /// The number of prompt tokens of an LLM request.
-        "prompt" => Prompt;
-        /// The number of output tokens of an LLM request.
-        "output" => Output;
     }
 }
 
@@ -184,8 +179,6 @@ pub struct Entry<'a> {
     pub at_server_ns: Option<Nanos>,
     /// The HTTP status code, or 0 if there was no response.
     pub status: u16,
-    /// The prompt, if this is an LLM request.
-    pub prompt: Option<RecordedPrompt>,
     /// The raw text of each [`Part`], indexed by `part as usize`.
     texts: [Cow<'a, str>; PARTS],
 }
@@ -391,7 +384,6 @@ impl LogFormat {
                 .map_or("", |field| &field.name);
             let expected = match part {
                 Part::Status => ValueKind::Status,
-                Part::Prompt | Part::Output | Part::Key => ValueKind::Prompt,
                 _ => ValueKind::Time,
             };
             BadLine::InvalidValue {
@@ -425,20 +417,6 @@ impl LogFormat {
         let waited_ns = duration(Part::Waited)?.unwrap_or(0);
         let after_wait_ns = took_ns.map(|ns| ns.saturating_sub(waited_ns));
         let at_server_ns = duration(Part::Service)?.or(after_wait_ns);
-        let prompt = if self.has(Part::Prompt) {
-            let tokens = |part| text(part).parse::<u32>().map_err(|_| invalid(part));
-            let tokens = [tokens(Part::Prompt)?, tokens(Part::Output)?];
-            let mut blocks: Box<[u64]> = Box::default();
-            if self.syntax == Syntax::Json {
-                blocks = serde_json::from_str(text(Part::Key)).map_err(|_| invalid(Part::Key))?;
-                if blocks.len() != tokens[0].div_ceil(BLOCK_TOKENS) as usize {
-                    return Err(invalid(Part::Key));
-                }
-            }
-            Some(RecordedPrompt { tokens, blocks })
-        } else {
-            None
-        };
         // A span is recorded by a server, even if it does not say by which.
         let latency = self.fields[Part::Latency as usize].as_ref();
         let is_span = latency.is_some_and(|field| field.name == SPAN_DURATION_FIELD);
@@ -452,7 +430,6 @@ impl LogFormat {
             waited_ns,
             at_server_ns,
             status,
-            prompt,
             texts,
         };
         Ok(Some(entry).filter(|entry| !(is_local_response && entry.is_success())))

@@ -23,10 +23,7 @@ use crate::trace::times::parse_stamp;
 fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
-        Value::Null | Value::Object(_) => None,
-        // The only list that is used holds the block hashes of a prompt. Lists of strings are
-        // headers.
-        Value::Array(items) if !items.iter().all(Value::is_number) => None,
+        Value::Null | Value::Object(_) | Value::Array(_) => None,
         _ => Some(value.to_string()),
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of the wording of comparisons, on invented results.
 
-use lbsim_analysis::comparison::fixtures::{add_latency_goal, results_from_csv};
+use lbsim_analysis::comparison::fixtures::results_from_csv;
 use lbsim_analysis::comparison::{compare, comparison_key};
 use lbsim_runner::results::Results;
 use serde_json::json;
@@ -161,33 +161,4 @@ fn a_far_better_time_outweighs_only_a_minor_loss() {
         conclusion(&results, POLICY_KEY)
     });
     insta::assert_snapshot!("trade_offs", texts.join("\n"));
-}
-
-/// Each run has 100 requests, of which 100, 100, 90 and 50 meet the goal.
-#[test]
-fn a_latency_goal_determines_the_capacity_limit() {
-    let texts = [
-        ("servers.0.count", [12, 8, 6, 4]),
-        ("requests.0.closed_loop.clients", [20, 50, 100, 200]),
-        ("nodes.count", [1, 2, 3, 4]),
-    ]
-    .map(|(key, values)| {
-        let rows = values
-            .iter()
-            .zip(["100,36", "100,163", "90,1259", "50,3589"]);
-        let rows = rows.map(|(value, metrics)| format!("{value},a,100,100,{metrics}\n"));
-        let rows = rows.collect::<Vec<_>>().concat();
-        let mut results = results_from_csv(&format!(
-            "{key},policy,arrived,ok,goodput_per_s,latency_ms_p99\n{rows}"
-        ));
-        add_latency_goal(&mut results);
-        let text = screen(&compare_p99(&results, key), &[]);
-        // The limit is the same if only one value meets the goal.
-        results.points.remove(0);
-        format!(
-            "{text}\nWithout the first value:\n{}",
-            conclusion(&results, key)
-        )
-    });
-    insta::assert_snapshot!("goals", format::style::plain(&texts.join("\n")));
 }

@@ -1,6 +1,5 @@
 //! Formats the numbers and names that all parts of a drill's output use.
 
-use lbsim_analysis::comparison::default_latency_metric;
 use lbsim_analysis::drill::{DrillReport, Measurement, Slo, SloSource, TestId};
 use lbsim_study::{Expectation, FailureTest};
 use sim_core::metrics::{MetricId, MetricRef};
@@ -19,20 +18,6 @@ pub fn whole_seconds(ns: Nanos) -> String {
 /// Formats the p99 latency, or `-` if no request completed.
 pub fn p99(measurement: &Measurement) -> String {
     measurement.p99_ms.map_or_else(|| "-".to_owned(), millis)
-}
-
-/// Returns whether the p99 of `measurement` is that of the time to first token.
-pub fn is_first_token_latency(measurement: &Measurement) -> bool {
-    default_latency_metric(&measurement.point.scenario).id == MetricId::TtftMsP99
-}
-
-/// Names the latency that [`p99`] formats.
-pub fn p99_name(measurement: &Measurement) -> &'static str {
-    if is_first_token_latency(measurement) {
-        "p99 time to first token"
-    } else {
-        "p99 latency"
-    }
 }
 
 /// Formats the error rate. Just above the limit of `slo`, it has enough digits to show that.
@@ -67,11 +52,6 @@ pub fn slo_bounds(slo: &Slo) -> String {
             ("success rate", percentage(bound))
         } else if is(MetricId::LatencyMsP99) {
             ("p99 latency", millis(bound))
-        } else if is(MetricId::TtftMsP99)
-            || slo.source != SloSource::Configured
-                && metric.is_some_and(|metric| metric.id == MetricId::TtftMsP99)
-        {
-            ("p99 time to first token", millis(bound))
         } else {
             (name, bound.to_string())
         };
@@ -85,21 +65,15 @@ pub fn slo_bounds(slo: &Slo) -> String {
 pub fn slo_with_source(slo: &Slo) -> String {
     match slo.source {
         SloSource::Configured => slo_bounds(slo),
-        SloSource::FirstTokenGoal | SloSource::Baseline => slo_bounds(slo) + " (default)",
+        SloSource::Baseline => slo_bounds(slo) + " (default)",
     }
 }
 
 /// Says where a default SLO comes from, and how to replace it. Returns `None` for the user's SLO.
 pub fn slo_origin(slo: &Slo) -> Option<String> {
-    let latency = match slo.source {
-        SloSource::Configured => return None,
-        SloSource::FirstTokenGoal => "uses your latency goal",
-        SloSource::Baseline => "allows twice the normal p99",
-    };
-    Some(format!(
-        "The default {latency}. Set `slo.error_rate` and a limit such as `slo.latency_ms_p99` to \
-         use your own."
-    ))
+    let origin = "The default allows twice the normal p99. Set `slo.error_rate` and a limit such as \
+                  `slo.latency_ms_p99` to use your own.";
+    (slo.source == SloSource::Baseline).then(|| origin.to_owned())
 }
 
 /// Warns if the SLO has no limit on the error rate.

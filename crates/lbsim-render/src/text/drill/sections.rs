@@ -8,7 +8,6 @@ use lbsim_analysis::drill::{
     TRAFFIC_MARGIN, baseline_cache_hit_ratio,
 };
 use lbsim_import::ImportedScenario;
-use sim_core::config::PolicyConfig;
 
 use super::Detail;
 use super::format::{capitalize, errors_and_p99};
@@ -65,18 +64,9 @@ pub(super) fn affinity_losses(report: &DrillReport) -> Option<Section> {
         }));
         if loss.is_new_server_idle {
             symptoms.push(
-                if report.baseline().point.scenario.workload.tokens.is_some() {
-                    "The new server gets no requests, because other servers have cached every prompt."
-                } else {
-                    "The new server gets no requests, because clients stay with the other servers."
-                }
+                "The new server gets no requests, because clients stay with the other servers."
                     .to_owned(),
             );
-            if let PolicyConfig::CacheAware(_) = result.current.point.config().underlying() {
-                symptoms.push(
-                    "Try a lower `difference` (--balance-abs-threshold 16 in SGLang).".to_owned(),
-                );
-            }
         }
         facts = facts.rows(&result.test.id, symptoms);
     }

@@ -8,7 +8,7 @@ use lbsim_runner::results::Point;
 use sim_core::config::FRONT;
 
 use super::forecast;
-use super::format::{capitalize, error_rate, errors_and_p99, p99, p99_name, slo_with_source};
+use super::format::{capitalize, error_rate, errors_and_p99, p99, slo_with_source};
 use crate::format::facts::Facts;
 use crate::format::number::{millis, multiple, percentage, pluralize, rate};
 use crate::text::{diagnosis, evidence};
@@ -87,8 +87,7 @@ pub fn user_impact(report: &DrillReport, measurement: &Measurement) -> String {
     });
     let latency = measurement.is_slower_than(report.baseline()).then(|| {
         let (before, after) = (p99(report.baseline()), p99(measurement));
-        let name = p99_name(measurement);
-        format!("the {name} rises from {before} to {after}")
+        format!("the p99 latency rises from {before} to {after}")
     });
     match (errors, latency) {
         (Some(errors), Some(latency)) => format!("{errors}, and {latency}"),

@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 use lbsim_analysis::drill::{DrillReport, Measurement, Outcome, Slo};
 use lbsim_study::Verdict;
 
-use super::format::{error_rate, is_first_token_latency, p99, whole_seconds};
+use super::format::{error_rate, p99, whole_seconds};
 use crate::format::table::Table;
 use crate::format::{MAX_WIDTH, style, wrap};
 
@@ -224,10 +224,6 @@ fn legend(results: &[(Verdict, &Measurement)]) -> Vec<&'static str> {
         (
             results.iter().any(|(verdict, _)| *verdict == Verdict::None),
             "-: the test has no verdict. It shows the price of marking servers down quickly.",
-        ),
-        (
-            results.iter().any(|(_, it)| is_first_token_latency(it)),
-            "The p99 is that of the time to first token (TTFT).",
         ),
         (
             (results.iter())

@@ -181,13 +181,6 @@ fn errors_name_the_entry() {
             "workload.arrivals.poisson.rate",
             "depends on the cache hit ratio",
         ),
-        (
-            &format!(
-                "{CACHED}\ndependency.b.servers.0.cache.initial = warm\ndependency.b.workload.keys.parts = [{{ size = 2 }}]"
-            ),
-            "dependency.b.servers.0.cache.initial",
-            "without parts",
-        ),
     ] {
         let errors = parse(changes).expect_err(changes);
         let is_expected = |error: &ConfigError| error.key == key && error.problem.contains(problem);

@@ -1,8 +1,8 @@
-//! Requests that are tied to a server: by a persistent connection, a session, a cached key or an LLM
-//! prompt. In a run without these, nothing in this file has an effect.
+//! Requests that are tied to a server: by a persistent connection, a session or a cached key. In a
+//! run without these, nothing in this file has an effect.
 
 use super::BalancerStep;
-use crate::messages::{Response, Status};
+use crate::messages::Status;
 use crate::node::requests::attempts::Attempt;
 use crate::node::requests::waiting::ClientRequest;
 use crate::node::sessions::SessionVisit;
@@ -59,24 +59,10 @@ impl BalancerStep<'_, dyn Policy> {
         is_accepted.then_some(server)
     }
 
-    /// Tells the policy for which prompt it selects a server next.
+    /// Updates the stick table for a new attempt.
     #[cold]
-    pub(super) fn announce_prompt(&mut self, request: &ClientRequest) {
-        if let Some(policy) = self.policy.as_prompt_policy() {
-            policy.set_prompt(self.params.prompt(request.work, request.key));
-        }
-    }
-
-    /// Tells the policy which prompt a new attempt carries, and updates the stick table.
-    #[cold]
-    pub(super) fn record_affinity_start(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt) {
+    pub(super) fn record_session_attempt(&mut self, at_ns: Nanos, slot: u32, attempt: &Attempt) {
         let request = self.in_flight.attempts.history(slot).request;
-        if self.params.needs.prompts
-            && let Some(policy) = self.policy.as_prompt_policy()
-        {
-            let prompt = self.params.prompt(request.work, request.key);
-            policy.on_prompt(attempt.server, prompt, true);
-        }
         if let Some(sessions) = &mut self.in_flight.sessions
             && !attempt.is_hedge
         {
@@ -89,34 +75,16 @@ impl BalancerStep<'_, dyn Policy> {
         }
     }
 
-    /// Tells the policy that a server is no longer processing the prompt of an attempt.
+    /// Records which server holds the session.
     #[cold]
-    pub(super) fn record_affinity_end(&mut self, slot: u32, attempt: &Attempt) {
-        if self.params.needs.prompts
-            && let Some(policy) = self.policy.as_prompt_policy()
-        {
-            let request = self.in_flight.attempts.history(slot).request;
-            let prompt = self.params.prompt(request.work, request.key);
-            policy.on_prompt(attempt.server, prompt, false);
-        }
-    }
-
-    /// Records which server holds the session, and the token timings of the response.
-    #[cold]
-    pub(super) fn record_affinity_response(
+    pub(super) fn record_session_response(
         &mut self,
         at_ns: Nanos,
         slot: u32,
         attempt: &Attempt,
-        response: &Response,
+        status: Status,
     ) {
-        let status = response.arrival.status();
-        let ClientRequest {
-            arrived_ns,
-            work,
-            origin,
-            ..
-        } = self.in_flight.attempts.history(slot).request;
+        let origin = self.in_flight.attempts.history(slot).request.origin;
         if let Some(sessions) = &mut self.in_flight.sessions
             && matches!(status, Status::Ok | Status::Failed | Status::GatewayError)
         {
@@ -125,14 +93,6 @@ impl BalancerStep<'_, dyn Policy> {
                 session: origin.session(),
                 server: attempt.server,
             });
-        }
-        let is_decoding = self.params.workload.tokens.is_some()
-            && attempt.server.0 >= self.params.prefill_servers;
-        if is_decoding && status == Status::Ok && self.is_measured(arrived_ns) {
-            let decode_ns = self.service_time(response).decode_ns;
-            self.worker
-                .tokens
-                .record(self.params, work, at_ns - arrived_ns, decode_ns);
         }
     }
 }

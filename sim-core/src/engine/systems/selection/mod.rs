@@ -9,8 +9,7 @@
 //! | `retries.rs` | fail or are hedged |
 //! | `timers.rs`, `timeouts.rs` | reach a timer, or are abandoned |
 //! | `waiting.rs` | wait at the node |
-//! | `affinity.rs` | have a session, a persistent connection, a cached key or an LLM prompt |
-//! | `prefill_decode.rs` | go to two LLM servers |
+//! | `affinity.rs` | have a session, a persistent connection or a cached key |
 
 #![expect(
     clippy::inline_always,
@@ -19,7 +18,6 @@
 
 mod affinity;
 mod fast_path;
-mod prefill_decode;
 mod request_lifecycle;
 mod retries;
 pub(in crate::engine) mod single_event;

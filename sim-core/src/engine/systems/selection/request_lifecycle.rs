@@ -9,7 +9,7 @@ use std::iter::Peekable;
 use super::BalancerStep;
 use crate::messages::attempt_result::AttemptResult;
 use crate::messages::load_signal::{SignalKind, SignalMessage};
-use crate::messages::{Response, ServerMessage, ServiceTime, Status};
+use crate::messages::{Response, ServerMessage, Status};
 use crate::model::failure::FailureKind;
 use crate::model::node_frame::{Message, MessageKind};
 use crate::model::origin::Origin;
@@ -28,7 +28,7 @@ use crate::util::time::Nanos;
 /// Why an attempt is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AttemptKind {
-    /// A first attempt, a retry, or the decode stage of an LLM request.
+    /// A first attempt or a retry.
     Regular,
     /// An additional attempt while another one is still in flight.
     Hedge,
@@ -174,9 +174,6 @@ impl BalancerStep<'_, dyn Policy> {
         while let Some(server) = self.view.expire_response_report(at_ns) {
             self.policy.on_heartbeat(server, &self.view.states[server]);
         }
-        if self.params.needs.prompts {
-            self.announce_prompt(request);
-        }
         let candidates = Candidates::new(self.view, self.freshness, at_ns, exclude)
             .with_key(request.key)
             .within_subset()
@@ -278,8 +275,8 @@ impl BalancerStep<'_, dyn Policy> {
                 .connections
                 .connect(params, connection, server, at_ns, self.counters);
         let work = params.work_to_send((work, origin), earlier_attempts, server, needs_handshake);
-        if params.has_affinity {
-            self.record_affinity_start(at_ns, slot, &attempt);
+        if params.workload.sessions.is_some() {
+            self.record_session_attempt(at_ns, slot, &attempt);
         }
         if self.params.callers.is_some() {
             self.record_call_attempt(slot);
@@ -313,8 +310,7 @@ impl BalancerStep<'_, dyn Policy> {
         let slot = request as u32;
         let Some(attempt) = self.in_flight.attempts.awaited(slot, number) else {
             if status == Status::Ok && self.params.has_advanced_clients {
-                self.counters.extra_attempts.wasted_ns +=
-                    u128::from(self.service_time(response).service_ns);
+                self.counters.extra_attempts.wasted_ns += u128::from(self.service_ns(response));
                 self.counters.extra_attempts.late_responses += 1;
             }
             return self.merge_report(at_ns, number);
@@ -345,14 +341,13 @@ impl BalancerStep<'_, dyn Policy> {
             .on_response(attempt.server, status);
         self.end_attempt(at_ns, slot, &attempt, Some(status));
         self.merge_report(at_ns, number);
-        if self.params.has_affinity {
-            self.record_affinity_response(at_ns, slot, &attempt, response);
+        if self.params.workload.sessions.is_some() {
+            self.record_session_response(at_ns, slot, &attempt, status);
         }
         if status == Status::Full {
             self.view.mark_full(attempt.server);
         }
         match FailureKind::from_status(status) {
-            None if server < self.params.prefill_servers => self.start_decode(at_ns, slot),
             None => self.succeed(at_ns, slot, &attempt),
             Some(kind) => self.attempt_failed(at_ns, slot, &attempt, kind),
         }
@@ -375,9 +370,6 @@ impl BalancerStep<'_, dyn Policy> {
             sent_ns,
             ..
         } = *attempt;
-        if self.params.has_affinity {
-            self.record_affinity_end(slot, attempt);
-        }
         self.in_flight.attempts.end(slot, number);
         if let Some(hedging) = &mut self.in_flight.hedging
             && matches!(status, Some(Status::Ok | Status::TimedOut) | None)
@@ -502,7 +494,7 @@ impl BalancerStep<'_, dyn Policy> {
             .kinds
             .record(self.params, (work, origin), arrived_ns..at_ns, outcome);
         if outcome != Outcome::Ok && is_measured {
-            self.record_failure(at_ns, request, outcome);
+            self.record_failure(request, outcome);
         }
         match origin {
             Origin::Anonymous | Origin::Session(_) => {}
@@ -516,18 +508,13 @@ impl BalancerStep<'_, dyn Policy> {
 impl BalancerStep<'_, dyn Policy> {
     /// Updates the metrics that only failed requests have.
     #[cold]
-    fn record_failure(&mut self, at_ns: Nanos, request: &ClientRequest, outcome: Outcome) {
+    fn record_failure(&mut self, request: &ClientRequest, outcome: Outcome) {
         let ClientRequest {
             arrived_ns, work, ..
         } = *request;
         if outcome == Outcome::Failed && self.params.workload.attempts.retries.max > 0 {
             let is_idempotent = self.params.is_idempotent(work, arrived_ns);
             self.counters.non_idempotent_failed += u64::from(!is_idempotent);
-        }
-        if outcome == Outcome::TimedOut && self.params.parts.counts_tokens() {
-            self.worker
-                .tokens
-                .record_first_token(self.params, work, at_ns - arrived_ns);
         }
     }
 
@@ -573,11 +560,11 @@ impl BalancerStep<'_, dyn Policy> {
     }
 
     /// The service time of a successful response that arrives in the current tick.
-    pub(super) fn service_time(&self, response: &Response) -> ServiceTime {
+    fn service_ns(&self, response: &Response) -> Nanos {
         let recorded = self
             .responses
             .iter()
-            .find_map(|shard| shard.service_time(response));
+            .find_map(|shard| shard.service_ns(response));
         recorded.unwrap_or_default()
     }
 

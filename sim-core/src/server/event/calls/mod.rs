@@ -299,7 +299,7 @@ impl EventServer {
         held_ns: Nanos,
         status: Status,
     ) {
-        self.respond(cx, job, held_ns, 0, status);
+        self.respond(cx, job, held_ns, status);
     }
 
     /// Frees the slot of an attempt that waits for a dependency.

@@ -270,25 +270,6 @@ fn dependencies_get_decisions_with_derived_values() {
 }
 
 #[test]
-fn llm_routers_get_only_decisions() {
-    let fleet = include_str!("../../../../../../data/scenarios/vllm-fleet.toml");
-    for (system, expected) in [
-        ("sglang", &[HealthCheck, DetectionTime, CircuitBreaker][..]),
-        ("vllm", &[RetryConnect]),
-        ("dynamo", &[RetryConnect, HealthCheck]),
-        ("llm_d", &[]),
-    ] {
-        let mut settings: toml::Table = fleet.parse().expect("TOML");
-        settings.insert("policy".to_owned(), system.into());
-        settings.remove("expect");
-        let advice = advice_for(&settings.to_string());
-        let rules: Vec<RuleId> = advice.findings.iter().map(|it| it.rule).collect();
-        assert_eq!(rules, expected, "{system}");
-        assert!(advice.patch.is_none() && advice.findings.iter().all(|it| it.obstacle.is_none()));
-    }
-}
-
-#[test]
 fn a_new_readiness_probe_asks_no_more_than_the_liveness_probe() {
     let with_probe = |text: &str| case("23-liveness-only.yaml").replace("port: 8080}, ", text);
     let host = "port: 8080, httpHeaders: [{name: host, value: shop.test}]}, timeoutSeconds: 2, ";
