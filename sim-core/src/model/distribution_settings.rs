@@ -273,15 +273,18 @@ impl ValueType<Vec<(f64, f64)>> for Quantiles {
 
 /// Parses a CSV text with a `probability` column and a value column. Monotonicity is validated
 /// separately.
-fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
-    let mut lines = csv
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| !line.trim().is_empty());
-    let header = lines.next().map_or("", |(_, line)| line);
-    let columns: Vec<&str> = header.split(',').map(str::trim).collect();
-    let probability = columns.iter().position(|column| *column == "probability");
-    let value = columns.iter().enumerate().find_map(|(index, column)| {
+fn parse_quantiles(text: &str) -> Result<Vec<(f64, f64)>, String> {
+    let mut reader = csv::ReaderBuilder::new()
+        .has_headers(false)
+        .flexible(true)
+        .trim(csv::Trim::All)
+        .from_reader(text.as_bytes());
+    let rows: Result<Vec<_>, _> = reader.records().collect();
+    let mut rows = rows.map_err(|error| error.to_string())?;
+    rows.retain(|row| row.iter().any(|cell| !cell.is_empty()));
+    let (header, rows) = rows.split_first().ok_or("the file is empty")?;
+    let probability = header.iter().position(|column| column == "probability");
+    let value = header.iter().enumerate().find_map(|(index, column)| {
         let unit = VALUE_UNITS
             .iter()
             .find(|(suffix, _)| column.ends_with(suffix))?;
@@ -290,21 +293,60 @@ fn parse_quantiles(csv: &str) -> Result<Vec<(f64, f64)>, String> {
     let (Some(probability), Some((value, unit_ns))) = (probability, value) else {
         return Err("a required column is missing from the header".into());
     };
-    lines
-        .map(|(number, line)| {
-            let cells: Vec<&str> = line.split(',').map(str::trim).collect();
-            let cell = |index: usize| -> Option<f64> { cells.get(index)?.parse().ok() };
-            match (cell(probability), cell(value)) {
-                (Some(p), Some(v)) if p.is_finite() && v.is_finite() => Ok((p, v * unit_ns)),
-                _ => Err(format!("line {} must contain two numbers", number + 1)),
-            }
-        })
-        .collect()
+    let parse = |row: &csv::StringRecord| {
+        let error = |problem| format!("line {} {problem}", line_number(text, row));
+        if row.len() != header.len() {
+            return Err(error("must have as many columns as the header"));
+        }
+        match [probability, value].map(|index| row[index].parse::<f64>()) {
+            [Ok(p), Ok(v)] if p.is_finite() && v.is_finite() => Ok((p, v * unit_ns)),
+            _ => Err(error("must contain two numbers")),
+        }
+    };
+    rows.iter().map(parse).collect()
+}
+
+/// Returns the line of `text` on which `row` starts, counted from 1.
+fn line_number(text: &str, row: &csv::StringRecord) -> usize {
+    // The position of a row lies before any empty lines, and before the LF of a CRLF.
+    let offset = row
+        .position()
+        .map_or(0, |position| position.byte() as usize);
+    let start = text.len() - text[offset..].trim_start().len();
+    1 + text[..start].matches('\n').count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quantiles_are_read_as_spreadsheets_and_r_write_them() {
+        for text in [
+            "probability,samples,value_ms\n0,\"1,200,000\",10\n1,\"1,300,000\",30\n",
+            "\"\",\"probability\",\"value_ms\"\n\"1\",0,10\n\"2\",1,30\n",
+            "\u{feff}probability, value_ms\r\n0, 10\r\n  \r\n1, 30\r\n,\r\n",
+            "note,probability,value_ms\n\"two\nlines, \"\"quoted\"\"\",0,10\n,1,30",
+        ] {
+            assert_eq!(
+                parse_quantiles(text),
+                Ok(vec![(0.0, 10e6), (1.0, 30e6)]),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_malformed_row_of_quantiles_is_named_by_its_line() {
+        for (row, problem) in [
+            ("1,1,200", "must have as many columns as the header"),
+            ("1", "must have as many columns as the header"),
+            ("1,\"1,200\"", "must contain two numbers"),
+        ] {
+            let text = format!("probability,value_ms\r\n0,10\r\n\r\n{row}\r\n");
+            assert_eq!(parse_quantiles(&text), Err(format!("line 4 {problem}")));
+        }
+    }
 
     #[test]
     fn two_percentiles_become_mean_and_cv() {
