@@ -17,12 +17,6 @@ use std::time::Duration;
 
 use guard::{Guard, use_new_process_group};
 
-/// The environment variable that names a file for the error that ends an `lbsim` command. The MCP
-/// server and the Python module set it, because standard error also carries notes and progress.
-///
-/// The file gets a JSON object with the printed `text`, and with the output of `--json` as `json`.
-pub const ERROR_FILE_VARIABLE: &str = "LBSIM_ERROR_FILE";
-
 /// How often [`run`] checks whether the process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 

@@ -39,6 +39,7 @@ use lbsim_study::{Document, Study};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
 use sim_core::settings::nearest;
+use sim_core::settings::units::parse_duration;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
@@ -124,7 +125,7 @@ pub struct DrillArgs {
         default_value = "30s",
         requires = "deployment"
     )]
-    #[arg(value_parser = super::parse_timeout, help_heading = KUBERNETES_HEADING)]
+    #[arg(value_parser = parse_timeout, help_heading = KUBERNETES_HEADING)]
     request_timeout_ns: Nanos,
 }
 
@@ -182,6 +183,14 @@ fn test_ids<'a>(target: &'a DrillTarget<'_>) -> impl Iterator<Item = &'a str> {
 struct Outcome {
     output: String,
     has_failed: bool,
+}
+
+/// Parses the value of a timeout option, such as `30s`.
+fn parse_timeout(text: &str) -> Result<Nanos, String> {
+    match parse_duration(text)? {
+        0 => Err("a timeout must be longer than 0".to_owned()),
+        timeout_ns => Ok(timeout_ns),
+    }
 }
 
 /// Runs `lbsim drill`. Exits with 1 if a required test fails, or if `--against` finds a regression.

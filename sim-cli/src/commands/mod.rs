@@ -8,7 +8,6 @@ mod flags;
 mod fleet;
 mod import;
 mod list;
-mod mcp;
 mod new;
 mod run;
 mod scenario_config;
@@ -28,8 +27,6 @@ use clap::{CommandFactory, FromArgMatches, Parser};
 use lbsim_render::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
-use sim_core::settings::units::parse_duration;
-use sim_core::util::time::Nanos;
 
 use crate::terminal::report_error;
 
@@ -59,8 +56,6 @@ enum Command {
     List(list::ListArgs),
     /// Check the simulator against queueing theory and published results
     Selftest(selftest::SelftestArgs),
-    /// Start a Model Context Protocol server for AI agents, on standard input and output
-    Mcp(mcp::McpArgs),
     /// Print a shell completion script
     Completions(completions::CompletionsArgs),
 }
@@ -96,7 +91,6 @@ fn dispatch(custom: &[CustomPolicy]) -> ExitCode {
         Command::Compare(args) => compare::compare(&args, custom),
         Command::Selftest(args) => selftest::selftest(&args),
         Command::List(args) => list::list(&args, custom),
-        Command::Mcp(args) => mcp::mcp(&args),
         Command::Completions(args) => completions::completions(&args),
     };
 
@@ -107,9 +101,15 @@ fn dispatch(custom: &[CustomPolicy]) -> ExitCode {
     })
 }
 
-/// Passes `error` to the MCP server or the Python module, if one of them started this process.
+/// The environment variable that names a file for the error that ends a command. The Python module
+/// sets it, because standard error also carries notes and progress.
+///
+/// The file gets a JSON object with the printed `text`, and with the output of `--json` as `json`.
+const ERROR_FILE_VARIABLE: &str = "LBSIM_ERROR_FILE";
+
+/// Passes `error` to the Python module, if it started this process.
 fn record_error(error: &CliError) {
-    if let Some(file) = std::env::var_os(lbsim_process::ERROR_FILE_VARIABLE) {
+    if let Some(file) = std::env::var_os(ERROR_FILE_VARIABLE) {
         let text = lbsim_render::format::style::plain(&error.text);
         let recorded = serde_json::json!({ "text": text, "json": error.json });
         // If this fails, the caller falls back to standard error.
@@ -123,14 +123,6 @@ fn print_json_error(document: &serde_json::Value) {
     if std::env::args_os().any(|argument| argument == "--json") {
         // The error also goes to standard error, so a failure to write it here is not reported.
         let _ = crate::terminal::write(&format!("{document}\n"));
-    }
-}
-
-/// Parses the value of a timeout option, such as `30s`.
-fn parse_timeout(text: &str) -> Result<Nanos, String> {
-    match parse_duration(text)? {
-        0 => Err("a timeout must be longer than 0".to_owned()),
-        timeout_ns => Ok(timeout_ns),
     }
 }
 

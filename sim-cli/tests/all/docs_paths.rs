@@ -33,7 +33,6 @@ const EXTERNAL: &[&str] = &[
     "DIR/validation.csv",
     "access-1f8fc21a.requests.csv",
     // Examples of a user's files.
-    ".mcp.json",
     "app.jsonl",
     "cache.toml",
     "classes.toml",

@@ -20,7 +20,6 @@ mod import;
 mod incidents;
 mod list;
 #[cfg(target_os = "linux")]
-mod mcp;
 mod memory;
 mod my_policy;
 mod odd_inputs;

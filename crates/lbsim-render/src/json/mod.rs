@@ -1,5 +1,4 @@
-//! The JSON documents that `--json` prints. The Python module, the MCP server and the web page
-//! read them too.
+//! The JSON documents that `--json` prints. The Python module and the web page read them too.
 
 pub mod comparison;
 pub mod drill;
