@@ -20,7 +20,6 @@ mod methods;
 mod metrics;
 pub mod proxy;
 mod queries;
-mod redact;
 mod scenario_file;
 mod server_count;
 mod server_fit;
@@ -42,7 +41,6 @@ pub use metrics::exporter_names;
 pub use queries::{
     KubernetesResources, PrometheusQuery, kubernetes_resources, queries, queries_by_exporter,
 };
-pub use redact::{AllowList, HIDDEN, Redacted, UserText};
 pub use server_model::{ServerModel, StatedLimits};
 pub use source::{Location, SourceFile, Splice};
 pub use templates::check_is_rendered;

@@ -4,9 +4,8 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use lbsim_redact::UserText;
 use sim_core::UserError;
-
-use crate::UserText;
 
 /// A configuration file. Cloning it does not copy the text.
 ///

@@ -16,8 +16,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, ScopedJoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-use lbsim_import::UserText;
 use lbsim_process::{Process, TempDir};
+use lbsim_redact::UserText;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use sim_core::UserError;
 use sim_core::config::is_older;

@@ -2,7 +2,8 @@
 
 use std::process::Output;
 
-use lbsim_import::{KubernetesResources, UserText, kubernetes_resources};
+use lbsim_import::{KubernetesResources, kubernetes_resources};
+use lbsim_redact::UserText;
 use lbsim_render::error::CliError;
 
 use super::client::{Client, Failure};

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use lbsim_import::UserText;
+use lbsim_redact::UserText;
 use lbsim_render::error::CliError;
 use serde_json::Value;
 

@@ -228,17 +228,30 @@ fn verify_redacts_the_error_of_the_proxy() {
 #[test]
 fn only_the_patch_file_and_the_private_copy_expose_secrets() {
     let allowed = [
-        "/crates/lbsim-import/src/redact/mod.rs",
+        "/crates/lbsim-redact/src/lib.rs",
         "/crates/lbsim-render/src/text/drill/diff.rs",
         "/crates/lbsim-verify/src/config_rewrite/",
     ];
+    assert_only_called_in(&allowed, "expose_secrets");
+}
+
+#[test]
+fn only_the_importer_parses_user_text() {
+    assert_only_called_in(
+        &["/crates/lbsim-redact/", "/crates/lbsim-import/"],
+        "for_parsing",
+    );
+}
+
+/// Fails if a source file outside the `allowed` paths and the tests names `function`.
+fn assert_only_called_in(allowed: &[&str], function: &str) {
     let mut callers = repository_paths();
     callers.retain(|path| {
         let text = || fs::read_to_string(format!("{ROOT}{path}")).unwrap_or_default();
         path.rsplit('.').next() == Some("rs")
             && !path.contains("/tests")
             && allowed.iter().all(|prefix| !path.starts_with(prefix))
-            && text().contains("expose_secrets(")
+            && text().contains(function)
     });
     assert!(callers.is_empty(), "{callers:?}");
 }

@@ -1,8 +1,9 @@
 //! A change to the configuration of the load balancers: what the user writes, and the scenario
 //! settings that follow from it.
 
+use lbsim_import::SourceFile;
 use lbsim_import::proxy::ConfigFiles;
-use lbsim_import::{AllowList, SourceFile};
+use lbsim_redact::AllowList;
 use lbsim_study::{Assignment, FailureTest};
 use serde::Serialize;
 use sim_core::settings::Value;

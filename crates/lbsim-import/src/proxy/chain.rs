@@ -1,13 +1,14 @@
 //! Two tiers of proxies: detects which configuration forwards to the other, and merges their
 //! scenarios.
 
+use lbsim_redact::host;
 use sim_core::UserError;
 use sim_core::config::SystemId;
 use sim_core::util::time::SECOND;
 use toml::{Table, Value};
 
 use super::directives::time_ns;
-use super::{ServerEntry, Upstream, host};
+use super::{ServerEntry, Upstream};
 use crate::settings::{get, remove, set};
 use crate::{
     Diagnostic, DiagnosticKind, IDEMPOTENT_KEY, ImportedScenario, NODES_KEY, SourceFile,

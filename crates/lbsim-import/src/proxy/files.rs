@@ -1,11 +1,13 @@
 //! All configuration files of one import, and the upstreams that they define together.
 
+use lbsim_redact::AllowList;
+use lbsim_redact::host;
 use sim_core::UserError;
 
 use super::chain::Configuration;
 use super::edit::{Edit, EditError};
-use super::{Format, Upstream, host};
-use crate::{AllowList, SourceFile};
+use super::{Format, Upstream};
+use crate::SourceFile;
 
 /// Parsed configuration files. They describe one proxy, or two if one forwards to the other.
 #[derive(Clone, Debug, Default)]

@@ -36,7 +36,6 @@ mod versions;
 pub(crate) use broken_route::reject_new_broken_routes;
 pub(crate) use changed_lines::unsimulated_lines;
 pub use changed_lines::{ChangedLine, DiffLines};
-pub(crate) use directives::known_directives;
 pub use edit::{Action, Edit, EditError, Place};
 pub use facts::{PodFacts, Rollout, UpstreamFacts};
 pub use files::ConfigFiles;
@@ -49,10 +48,11 @@ pub(crate) use to_scenario::{BACKEND_KEY, default_scenario, import_front_tier};
 pub use to_scenario::{import_upstream, select_upstream};
 pub(crate) use versions::UpstreamMatch;
 
+use lbsim_redact::UserText;
 use sim_core::config::SystemId;
 
 use self::broken_route::BrokenRoute;
-use crate::{Diagnostic, Location, UserText};
+use crate::{Diagnostic, Location};
 
 /// One setting of a configuration, flattened into words, such as `timeout server 30s` or
 /// `outlier_detection.interval 5s`.
@@ -205,29 +205,6 @@ impl NotHttp {
             }
         }
     }
-}
-
-/// Returns the host and port of a URL without credentials: `web:80` for
-/// `http://user:password@web:80/a?b`.
-pub(crate) fn host(address: &str) -> &str {
-    // HAProxy's `unix@path` has no credentials.
-    if address.starts_with("unix@") {
-        return address.split('/').next().unwrap_or(address);
-    }
-    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
-    let is_host = |text: &str| {
-        let port = text.rsplit_once(':').map_or("", |(_, port)| port);
-        text.ends_with(']') || port.starts_with('$') || port.chars().all(|c| c.is_ascii_digit())
-    };
-    // A password can contain the characters that otherwise end the host.
-    let credentials_end = match rest[..end].rfind('@') {
-        Some(at) if is_host(&rest[at + 1..end]) => Some(at),
-        None if is_host(&rest[..end]) => None,
-        _ => rest.rfind('@'),
-    };
-    let rest = credentials_end.map_or(rest, |at| &rest[at + 1..]);
-    rest.split(['/', '?', '#']).next().unwrap_or(rest)
 }
 
 /// Strips the directive name `words` from the start of `text` and returns the arguments. Returns

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use lbsim_redact::HIDDEN;
 use sim_core::util::format::pluralize;
 
-use crate::{Diagnostic, DiagnosticKind, HIDDEN, ImportedScenario, Location};
+use crate::{Diagnostic, DiagnosticKind, ImportedScenario, Location};
 
 /// Maximum number of directives that one warning lists.
 const MAX_NAMES: usize = 30;

@@ -264,23 +264,6 @@ fn other_files_are_not_configurations_and_huge_ones_are_bounded() {
     assert!(lengths.sum::<usize>() < 1 << 20, "10 MB");
 }
 
-#[test]
-fn a_host_has_no_credentials_path_or_query() {
-    for address in [
-        "web:80",
-        "http://web:80/a@b",
-        "http://web:80#key",
-        "http://bob:pw@web:80?to=a@b",
-        "http://token@web:80",
-        "http://bob:p/w?@web:80/a",
-        "http://bob:p@w@web:80",
-        "bob:pw@web:80",
-        "ipv4@web:80",
-    ] {
-        assert_eq!(host(address), "web:80", "{address}");
-    }
-}
-
 proptest! {
     /// Truncates configurations and appends their words in random order.
     #[test]

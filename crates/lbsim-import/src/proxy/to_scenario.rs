@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lbsim_redact::host;
 use lbsim_study::KeptSetting;
 use sim_core::UserError;
 use sim_core::config::{
@@ -15,7 +16,7 @@ use toml::{Table, Value};
 use super::directives::{DirectiveTable, Effect, Scope, apply};
 use super::keep::{Reliance, reliances};
 use super::report::DirectiveReport;
-use super::{DataPlane, ServerEntry, Upstream, host};
+use super::{DataPlane, ServerEntry, Upstream};
 use crate::settings::{get, merge_into, remove, set};
 use crate::{
     Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, DiagnosticKind, ImportedScenario, Location,

@@ -4,7 +4,9 @@
 use std::fmt;
 use std::ops::Range;
 
-use crate::{Location, SourceFile, Splice, UserText};
+use lbsim_redact::UserText;
+
+use crate::{Location, SourceFile, Splice};
 
 /// One word of a statement.
 #[derive(Clone, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
-use lbsim_import::HIDDEN;
+use lbsim_redact::HIDDEN;
 use sim_core::config::{ConfigError, CustomPolicy, Origin};
 
 use super::error_hints::clarify;

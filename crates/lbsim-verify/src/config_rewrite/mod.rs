@@ -20,7 +20,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use lbsim_import::proxy::{ConfigFiles, Upstream};
 use lbsim_import::syntax::statement::Word;
 use lbsim_import::syntax::yaml::is_same_key;
-use lbsim_import::{Location, SourceFile, UserText};
+use lbsim_import::{Location, SourceFile};
+use lbsim_redact::UserText;
 use sim_core::UserError;
 use sim_core::util::format::unique;
 

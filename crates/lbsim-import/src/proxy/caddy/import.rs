@@ -1,12 +1,14 @@
 //! Flattens each `reverse_proxy` into the directives that take effect.
 
+use lbsim_redact::UserText;
+use lbsim_redact::host;
 use sim_core::config::SystemId;
 
 use super::model::{Caddyfile, RetriedMethods, ReverseProxy};
 use crate::proxy::directives::time_ns;
-use crate::proxy::{Directive, Include, NotHttp, ServerEntry, Upstream, host};
+use crate::proxy::{Directive, Include, NotHttp, ServerEntry, Upstream};
 use crate::syntax::statement::Statement;
-use crate::{Diagnostic, DiagnosticKind, Mechanism, UserText};
+use crate::{Diagnostic, DiagnosticKind, Mechanism};
 
 /// The arguments of `unhealthy_status` that match a response of a simulated server.
 const SIMULATED_STATUSES: [&str; 5] = ["5xx", "500", "502", "503", "504"];

@@ -1,13 +1,13 @@
 //! Finds the sites of a Caddyfile and their `reverse_proxy` directives.
 
+use lbsim_redact::host;
+use lbsim_redact::is_name;
 use sim_core::UserError;
 
 use super::PROXY_DIRECTIVES;
 use super::expand::Expansion;
 use crate::SourceFile;
-use crate::proxy::host;
 use crate::proxy::include::Include;
-use crate::redact::is_name;
 use crate::syntax::statement::Statement;
 
 /// The directives whose blocks contain routes, each with an optional matcher.

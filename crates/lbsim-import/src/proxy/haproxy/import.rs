@@ -1,5 +1,6 @@
 //! Flattens each backend into the directives that take effect, and warns about those that do not.
 
+use lbsim_redact::UserText;
 use regex_lite::Regex;
 use sim_core::config::SystemId;
 
@@ -11,7 +12,7 @@ use super::server::{Server, ServerOption, is_server};
 use crate::proxy::status::is_in_range;
 use crate::proxy::{Directive, NotHttp, ServerEntry, Upstream};
 use crate::syntax::statement::Statement;
-use crate::{Diagnostic, DiagnosticKind, Mechanism, UserText};
+use crate::{Diagnostic, DiagnosticKind, Mechanism};
 
 /// The algorithms that hash a part of the request. Source: HAProxy configuration.txt, `balance`.
 const HASHES: &str = "source uri url_param hdr rdp-cookie hash";

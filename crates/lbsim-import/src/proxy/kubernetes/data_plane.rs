@@ -9,14 +9,15 @@
 //! 3. Services that are all headless, whose clients select a pod themselves.
 //! 4. Otherwise kube-proxy.
 
+use lbsim_redact::UserText;
 use sim_core::config::SystemId;
 
 use super::manifests::Object;
 use super::routes::{Route, Rule};
 use super::specs::{IngressSpec, Labels};
 use super::target::Target;
+use crate::Location;
 use crate::syntax::yaml::Located;
-use crate::{Location, UserText};
 
 /// The program that selects the pod for a request to a Kubernetes workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The pod template: the container that serves requests, its protocol, its probes and its `preStop`
 //! hook.
 
+use lbsim_redact::UserText;
 use sim_core::config::SystemId;
 
 use super::routes::Rule;
@@ -8,7 +9,6 @@ use super::specs::{Container, Hook, Port, Probe};
 use super::target::Target;
 use super::{DataPlane, seconds};
 use crate::DiagnosticKind::NotSimulated;
-use crate::UserText;
 use crate::proxy::facts::is_plain;
 use crate::proxy::{PodFacts, Rollout, Upstream};
 use crate::syntax::yaml::Located;

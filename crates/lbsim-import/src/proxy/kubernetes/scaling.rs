@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use lbsim_redact::UserText;
+
 use super::seconds;
 use super::specs::{AutoscalerSpec, Container, Endpoint, Metric};
 use super::target::Target;
 use crate::DiagnosticKind::{Approximated, DifferentSystem, NotSimulated, Suspicious};
+use crate::Location;
 use crate::proxy::{ServerEntry, Upstream};
 use crate::syntax::yaml::Located;
-use crate::{Location, UserText};
 
 /// The most pods that a cluster supports. Source: kubernetes.io, "Considerations for large
 /// clusters".

@@ -1,7 +1,8 @@
 //! Finds the hosts that a pass directive sends requests to, following its variables.
 
+use lbsim_redact::host;
+
 use super::route::{Route, definitions, named};
-use crate::proxy::host;
 use crate::syntax::statement::Statement;
 
 /// Maximum number of variables that are replaced for one directive. It ends cycles of variables.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use lbsim_redact::UserText;
 use sim_core::config::SystemId;
 
 use super::pool::{Pool, Pools};
@@ -12,7 +13,7 @@ use crate::proxy::role_check::{Role, RoleCheck};
 use crate::proxy::status::is_in_range;
 use crate::proxy::{Directive, NotHttp, ServerEntry, Upstream};
 use crate::syntax::statement::Statement;
-use crate::{Diagnostic, DiagnosticKind, Mechanism, UserText};
+use crate::{Diagnostic, DiagnosticKind, Mechanism};
 
 /// The default of `worker_connections`.
 const DEFAULT_WORKER_CONNECTIONS: u64 = 512;

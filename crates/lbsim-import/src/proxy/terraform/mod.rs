@@ -10,6 +10,7 @@ mod functions;
 mod resources;
 mod value;
 
+use lbsim_redact::UserText;
 use sim_core::UserError;
 use sim_core::config::SystemId;
 
@@ -20,7 +21,7 @@ use self::value::{Object, Value};
 use super::chain::Configuration;
 use super::format::Handler;
 use super::{Directive, ServerEntry, Upstream};
-use crate::{Diagnostic, DiagnosticKind, Location, Mechanism, SourceFile, UserText};
+use crate::{Diagnostic, DiagnosticKind, Location, Mechanism, SourceFile};
 
 pub(super) const HANDLER: Handler = Handler {
     recognizes,

@@ -18,9 +18,11 @@ use sim_core::util::format::MAX_LISTED;
 
 pub use self::config::{Config, ServiceSettings};
 pub use self::setting::Setting;
+use lbsim_redact::UserText;
+
 use super::chain::{Configuration, port};
 use super::format::Handler;
-use crate::{Diagnostic, DiagnosticKind, SourceFile, UserText};
+use crate::{Diagnostic, DiagnosticKind, SourceFile};
 
 pub(super) const HANDLER: Handler = Handler {
     recognizes,

@@ -1,5 +1,7 @@
 //! Builds the upstream of a service from its settings, its routers and its transport.
 
+use lbsim_redact::UserText;
+use lbsim_redact::host;
 use sim_core::config::SystemId;
 use sim_core::settings::units::format_duration;
 
@@ -8,8 +10,8 @@ use super::rule::matches_root;
 use super::setting::Setting;
 use crate::proxy::directives::time_ns;
 use crate::proxy::status::{LISTED_STATUSES, is_in_range, warn_about_partial_class};
-use crate::proxy::{Directive, ServerEntry, Upstream, host};
-use crate::{Diagnostic, DiagnosticKind, Mechanism, UserText};
+use crate::proxy::{Directive, ServerEntry, Upstream};
+use crate::{Diagnostic, DiagnosticKind, Mechanism};
 
 const STATUS: &str = "middleware.retry.status";
 

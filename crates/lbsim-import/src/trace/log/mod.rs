@@ -190,7 +190,7 @@ fn backend_name(text: &str) -> &str {
         .rsplit_once('@')
         .is_some_and(|(user, _)| user.contains(':'));
     if has_credentials || text.contains("://") || text.contains('?') {
-        crate::proxy::host(text.trim_start_matches('/'))
+        lbsim_redact::host(text.trim_start_matches('/'))
     } else {
         text
     }

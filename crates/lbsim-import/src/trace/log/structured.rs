@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use lbsim_redact::UserText;
 use serde::Deserialize;
 use serde_json::Value;
 use sim_core::UserError;
@@ -16,7 +17,6 @@ use super::{
     Column, DURATIONS, Field, LogFormat, NamedField, PARTS, Part, Syntax, holds_for_most,
     parse_log_duration, split, unit,
 };
-use crate::UserText;
 use crate::methods::is_idempotent;
 use crate::trace::times::parse_stamp;
 

@@ -13,7 +13,7 @@ mod vocabulary;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use lbsim_import::{HIDDEN, UserText};
+use lbsim_redact::{HIDDEN, UserText};
 use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::error::{ErrorKind, QuickFix};
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use lbsim_import::AllowList;
+use lbsim_redact::AllowList;
 use sim_core::config::CustomPolicy;
 use sim_core::metrics::METRICS;
 use sim_core::settings::prelude::Shape;

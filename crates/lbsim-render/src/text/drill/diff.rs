@@ -5,7 +5,7 @@ use std::hash::Hash;
 use std::ops::Range;
 
 use lbsim_analysis::drill::{Change, EditedFiles};
-use lbsim_import::AllowList;
+use lbsim_redact::AllowList;
 use similar::{Algorithm, DiffTag, TextDiff, capture_diff_slices, group_diff_ops};
 
 use crate::format::style;

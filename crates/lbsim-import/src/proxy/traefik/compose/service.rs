@@ -1,10 +1,12 @@
 //! One Compose service, merged from its base file, its override files and what it extends.
 
+use lbsim_redact::UserText;
+
 use super::super::setting::Setting;
 use super::variables::expand;
 use crate::proxy::Directive;
 use crate::syntax::yaml::Node;
-use crate::{Location, SourceFile, UserText};
+use crate::{Location, SourceFile};
 
 /// Maximum length of a chain of `extends`. It also ends cycles, which Compose rejects.
 const MAX_EXTENSIONS: usize = 8;

@@ -1,12 +1,9 @@
-//! The keywords of the configuration formats: those of the directive tables, and those of
-//! `keywords.toml`.
+//! The keywords of the configuration formats: those of `directives.txt` and `keywords.toml`.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use serde::Deserialize;
-
-use crate::proxy::known_directives;
 
 /// A key that has a number in Envoy's wrapper types, but also holds the value of a header or of an
 /// environment variable.
@@ -40,7 +37,12 @@ impl Keywords {
 
 static KEYWORDS: LazyLock<Keywords> = LazyLock::new(|| {
     let mut keywords = Keywords::default();
-    for (directive, takes_number) in known_directives() {
+    let lines = include_str!("directives.txt").lines();
+    for line in lines.filter(|line| !line.starts_with('#')) {
+        let (directive, takes_number) = match line.strip_suffix(" NUMBER") {
+            Some(directive) => (directive, true),
+            None => (line, false),
+        };
         let mut words = directive.trim_end_matches('*').split([' ', '.', '/']);
         words.clone().for_each(|word| keywords.add(word));
         let last = words

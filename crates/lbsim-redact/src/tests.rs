@@ -147,6 +147,23 @@ fn the_message_of_a_program_keeps_its_wording() {
 }
 
 #[test]
+fn a_host_has_no_credentials_path_or_query() {
+    for address in [
+        "web:80",
+        "http://web:80/a@b",
+        "http://web:80#key",
+        "http://bob:pw@web:80?to=a@b",
+        "http://token@web:80",
+        "http://bob:p/w?@web:80/a",
+        "http://bob:p@w@web:80",
+        "bob:pw@web:80",
+        "ipv4@web:80",
+    ] {
+        assert_eq!(host(address), "web:80", "{address}");
+    }
+}
+
+#[test]
 fn debug_output_is_redacted() {
     let text = UserText::from("stats auth admin:hunter2");
     assert_eq!(format!("{text:?}"), "\"stats auth ***\"");

@@ -4,6 +4,7 @@
 //! neither `Display` nor `Serialize`. An [`AllowList`] formats it, and hides every word that is not
 //! known to be harmless. `SECURITY.md` describes the result for users.
 
+mod address;
 mod allow_list;
 mod keywords;
 mod names;
@@ -14,8 +15,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+pub use address::host;
 pub use allow_list::{AllowList, Redacted};
-pub(crate) use names::is_name;
+pub use names::is_name;
 
 /// What is printed in place of hidden text.
 pub const HIDDEN: &str = "***";
@@ -59,7 +61,7 @@ impl UserText {
 
     /// Formats the key that the text starts with, even if lbsim does not know that key.
     /// `word_count` is the number of words to include, such as 2 for `route.timeout 60s`.
-    pub(crate) fn directive_name(&self, word_count: usize) -> String {
+    pub fn directive_name(&self, word_count: usize) -> String {
         names::directive_name(&self.0, word_count)
     }
 
@@ -71,7 +73,7 @@ impl UserText {
     }
 
     /// Formats a whole directive: its name, and the keywords and numbers among its arguments.
-    pub(crate) fn directive(&self) -> String {
+    pub fn directive(&self) -> String {
         names::directive(self.0.trim())
     }
 
@@ -95,7 +97,9 @@ impl UserText {
     }
 
     /// Returns the text for a parser or an editor. It must not become a part of a message.
-    pub(crate) fn for_parsing(&self) -> &str {
+    ///
+    /// A test allows only the importer to call this.
+    pub fn for_parsing(&self) -> &str {
         &self.0
     }
 }
