@@ -9,7 +9,6 @@ use lbsim_analysis::scenario::{
     Overrides, display_name, find, is_sweep, read, resolve, with_trace_statistics,
 };
 use lbsim_import::proxy::Format;
-use lbsim_import::trace::Traces;
 use lbsim_import::{SourceFile, check_is_rendered};
 use lbsim_render::error::CliError;
 use lbsim_runner::animation::{self, Animation};
@@ -20,6 +19,7 @@ use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
 use lbsim_runner::sweep::plan::Plan;
 use lbsim_study::{Document, Study};
+use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{ConfigError, CustomPolicy, TraceConfig};
 use sim_core::model::arrivals::TraceSource;

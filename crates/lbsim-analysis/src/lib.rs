@@ -22,7 +22,7 @@ pub mod scenario;
 mod test_points;
 pub mod wizard;
 
-use lbsim_import::trace::Traces;
+use lbsim_trace::Traces;
 use sim_core::config::{CustomPolicy, POLICIES, PolicyConfig};
 
 /// Returns a reader for the request traces that scenarios name, including the embedded samples.

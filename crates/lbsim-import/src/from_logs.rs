@@ -2,6 +2,7 @@
 
 use std::io;
 
+use lbsim_trace::REQUESTS_HEADER;
 use serde::{Deserialize, Serialize};
 use sim_core::UserError;
 use sim_core::settings::units::format_duration;
@@ -31,8 +32,6 @@ const MAX_QUANTA: u64 = 4_000_000_000;
 /// The duration of a scenario that does not replay its logs. An imported configuration has the
 /// same.
 const DURATION_WITHOUT_TRACE_NS: Nanos = 60 * SECOND;
-/// The header of the CSV files that [`Requests::write`] writes.
-pub const REQUESTS_HEADER: &str = "t_us,service_us,key";
 
 /// The result of analyzing the logs of one backend.
 pub struct LogSummary {

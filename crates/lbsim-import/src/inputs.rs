@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 use std::io::{Cursor, Read};
 
 use lbsim_study::Study;
+use lbsim_trace::log::NamedField;
+use lbsim_trace::reader::{Source, decompress};
 use sim_core::UserError;
 use sim_core::settings::error::ConfigError;
 use sim_core::util::format::join_truncated;
@@ -20,8 +22,6 @@ use crate::metrics::{self, Metrics};
 use crate::proxy::include::normalize;
 use crate::proxy::{self, ConfigFiles, Format, IncludeLoader, Upstream};
 use crate::settings::{get, set};
-use crate::trace::log::NamedField;
-use crate::trace::reader::{Source, decompress};
 use crate::{
     Diagnostic, DiagnosticKind, ImportedScenario, NODES_KEY, RATE_KEY, Rate, Requests, SourceFile,
     StatedLimits, StatedServiceTime, Translation, parse_utilization, server_count, servers_in_use,

@@ -1,8 +1,7 @@
-//! Builds lbsim scenarios from access logs, metrics and load balancer configurations, and replays
-//! recorded requests.
+//! Builds lbsim scenarios from access logs, metrics and load balancer configurations.
 //!
-//! Start with [`Inputs`] to import files, or with [`trace::Traces`] to replay a trace. All inputs
-//! are passed as readers, so the crate also works in a browser, which has no file system.
+//! Start with [`Inputs`]. All inputs are passed as readers, so the crate also works in a browser,
+//! which has no file system.
 //!
 //! A *slot* is one unit of a server's concurrency: a server with 8 slots processes 8 requests at
 //! the same time and queues the rest.
@@ -30,21 +29,21 @@ mod source;
 pub mod syntax;
 mod templates;
 mod time_range;
-pub mod trace;
 
 pub use diagnostic::{Diagnostic, DiagnosticKind, Mechanism, Translation};
 pub use evidence::{LATENCY_TOLERANCE, fleet_digest};
-pub use from_logs::{REQUESTS_HEADER, Requests};
+pub use from_logs::Requests;
 pub use inputs::{BackendVersions, ConfigComparison, Import, ImportOptions, Input, Inputs};
+pub use lbsim_trace::log::NamedField;
 pub use load_fit::{Rate, StatedServiceTime};
 pub use metrics::exporter_names;
 pub use queries::{
     KubernetesResources, PrometheusQuery, kubernetes_resources, queries, queries_by_exporter,
 };
 pub use server_model::{ServerModel, StatedLimits};
-pub use source::{Location, SourceFile, Splice};
+pub use sim_core::util::error::Location;
+pub use source::{SourceFile, Splice};
 pub use templates::check_is_rendered;
-pub use trace::log::NamedField;
 
 use lbsim_study::Evidence;
 use serde::Serialize;

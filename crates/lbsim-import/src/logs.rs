@@ -6,6 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use lbsim_trace::log::{Entry, LogFormat, Part};
+use lbsim_trace::reader::Reader;
+use lbsim_trace::{SkippedLines, hash};
 use sim_core::UserError;
 use sim_core::config::SystemId;
 use sim_core::model::trace::Stamp;
@@ -23,9 +26,6 @@ use crate::methods::MethodCounts;
 use crate::proxy;
 use crate::server_count::ServerCounter;
 use crate::time_range::TimeRangeFinder;
-use crate::trace::log::{Entry, LogFormat, Part};
-use crate::trace::reader::Reader;
-use crate::trace::{SkippedLines, hash};
 
 /// The status "Too Many Requests". A server that sheds load with it has not served the request.
 const TOO_MANY_REQUESTS: u16 = 429;
@@ -293,7 +293,7 @@ impl Logs {
             ..
         } = reader.skipped;
         if bad_lines > 0 {
-            self.warnings.extend(reader.skipped.to_diagnostics());
+            self.warnings.extend(skipped_line_warnings(&reader.skipped));
         }
         if other_lines > 0 {
             let others = pluralize(other_lines, "line");
@@ -486,4 +486,19 @@ impl Logs {
             fit,
         })
     }
+}
+
+/// Returns the line counts and the first bad line of each kind as warnings.
+fn skipped_line_warnings(skipped: &SkippedLines) -> Vec<Diagnostic> {
+    let mut warnings = Vec::new();
+    for text in skipped.summary() {
+        warnings.push(Diagnostic::new(DiagnosticKind::Suspicious, text));
+    }
+    if let Some(text) = skipped.unchecked_warning() {
+        warnings.push(Diagnostic::new(DiagnosticKind::Limitation, text));
+    }
+    for (location, text) in skipped.bad_line_warnings() {
+        warnings.push(Diagnostic::at(DiagnosticKind::Suspicious, location, text));
+    }
+    warnings
 }

@@ -7,6 +7,7 @@ mod times;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use lbsim_trace::log::{field_text, split, unit};
 use serde::Deserialize;
 use serde_json::Value;
 use sim_core::UserError;
@@ -22,7 +23,6 @@ use self::times::Times;
 use crate::server_fit::means::MeanLoad;
 use crate::server_model::{IMPLAUSIBLE_CPU, ServerModel, StatedLimits};
 use crate::settings::{merge_into, nested, set};
-use crate::trace::log::{field_text, split, unit};
 use crate::{
     Assumption, BACKGROUND_LOAD_HINT, CAPACITY_KEY, DEFAULT_UTILIZATION, Diagnostic,
     DiagnosticKind, ImportedScenario, Rate, UTILIZATION_HINT, server_groups,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use lbsim_redact::UserText;
-use sim_core::UserError;
+use sim_core::util::error::Location;
 
 /// A configuration file. Cloning it does not copy the text.
 ///
@@ -16,15 +16,6 @@ pub struct SourceFile {
     text: UserText,
     /// The byte offset at which each line starts.
     line_starts: Arc<[usize]>,
-}
-
-/// A line of an input file. It displays as `haproxy.cfg:7`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Location {
-    /// The name of the file, as the user gave it.
-    pub file: Arc<str>,
-    /// The line number, counted from 1.
-    pub line: usize,
 }
 
 /// A replacement of a part of a file.
@@ -123,19 +114,6 @@ impl SourceFile {
 impl fmt::Debug for SourceFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("SourceFile").field(&self.name).finish()
-    }
-}
-
-impl Location {
-    /// Creates an error in this line, which displays as `haproxy.cfg:7: message`.
-    pub fn error(&self, message: impl fmt::Display) -> UserError {
-        UserError::at(&self.file, self.line, message)
-    }
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.file, self.line)
     }
 }
 

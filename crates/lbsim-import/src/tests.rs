@@ -82,18 +82,11 @@ fn texts(diagnostics: &[Diagnostic]) -> Vec<String> {
     diagnostics.iter().map(ToString::to_string).collect()
 }
 
-/// Five requests in one log format.
-#[derive(serde::Deserialize)]
-pub struct Sample {
-    /// The name of the format, for failure messages.
-    pub title: String,
-    /// The log.
-    pub lines: String,
-}
-
-/// Returns the entries of `samples.toml`.
-pub fn samples() -> Vec<Sample> {
-    sim_core::settings::tables::built_in(include_str!("trace/log/samples.toml"), "sample")
+/// Returns five requests in the log format with this index in `samples.toml`.
+fn sample_log(format: usize) -> String {
+    let text = include_str!("../../lbsim-trace/src/log/samples.toml");
+    let samples: Vec<Table> = sim_core::settings::tables::built_in(text, "sample");
+    samples[format]["lines"].as_str().expect("a log").to_owned()
 }
 
 fn try_read(
@@ -324,7 +317,7 @@ proptest! {
             (any::<prop::sample::Index>(), any::<prop::sample::Index>(), "-?[0-9]{0,19}|.{0,4}"), 0..6),
         end in any::<prop::sample::Index>(),
     ) {
-        let mut text = samples()[format].lines.repeat(copies);
+        let mut text = sample_log(format).repeat(copies);
         for (at, length, put) in changes {
             let at = text.floor_char_boundary(at.index(text.len()));
             let end = text.ceil_char_boundary(at + length.index(9));

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use lbsim_import::trace::Source;
-use lbsim_import::{Input, Inputs, REQUESTS_HEADER, Requests};
+use lbsim_import::{Input, Inputs, Requests};
 use lbsim_render::error::CliError;
 use lbsim_render::json::import::ImportJson;
 use lbsim_render::json::versioned_line;
 use lbsim_render::text;
 use lbsim_runner::files::{check_replaceable, write_atomically};
+use lbsim_trace::REQUESTS_HEADER;
+use lbsim_trace::Source;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 

@@ -8,7 +8,6 @@ use std::process::ExitCode;
 use lbsim_analysis::assertions;
 use lbsim_analysis::comparison::RankingMetric;
 use lbsim_analysis::dependencies::has_faults;
-use lbsim_import::trace::SkippedLines;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::{metrics, style};
@@ -19,6 +18,7 @@ use lbsim_runner::execute::Executor;
 use lbsim_runner::simulate::Task;
 use lbsim_runner::{files, results_dir};
 use lbsim_study::Study;
+use lbsim_trace::SkippedLines;
 use serde::Serialize;
 use sim_core::config::{CustomPolicy, TraceConfig};
 

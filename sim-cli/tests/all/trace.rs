@@ -4,8 +4,8 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use lbsim_import::trace::Traces;
 use lbsim_study::Study;
+use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::settings::tables::built_in;

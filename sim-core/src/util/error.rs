@@ -1,6 +1,7 @@
 //! The error that a user reads: what is wrong, where it is, and how to fix it.
 
 use std::fmt;
+use std::sync::Arc;
 
 /// An error for the user. Its position and its advice stay data until it is printed.
 ///
@@ -159,6 +160,28 @@ impl fmt::Display for Remark {
 }
 
 impl std::error::Error for UserError {}
+
+/// A line of an input file. It displays as `haproxy.cfg:7`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Location {
+    /// The name of the file, as the user gave it.
+    pub file: Arc<str>,
+    /// The line number, counted from 1.
+    pub line: usize,
+}
+
+impl Location {
+    /// Creates an error in this line, which displays as `haproxy.cfg:7: message`.
+    pub fn error(&self, message: impl fmt::Display) -> UserError {
+        UserError::at(&self.file, self.line, message)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -1,10 +1,9 @@
 //! Identifies the fleet that a log describes, so that a later change to it can be detected.
 
 use lbsim_study::Document;
+use lbsim_trace::hash;
 use sim_core::config::STUDY_KEYS;
 use sim_core::settings::{Entry, Value};
-
-use crate::trace::hash;
 
 /// The keys of a model that do not change the rate at which the fleet saturates. Any other may.
 const UNRELATED_KEYS: [&str; 8] = [

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use lbsim_trace::hash;
 use sim_core::util::rng::mix;
-
-use crate::trace::hash;
 
 /// The largest fraction of a period's requests that may be extra ones of some routes. The margin of
 /// the confirmed rate covers them even if they cost nothing.

@@ -22,8 +22,8 @@ const CASE_FILES: [&str; 12] = [
     include_str!("../proxy/tests/yaml_edits.toml"),
     include_str!("../templates/tests.toml"),
     include_str!("../tests.toml"),
-    include_str!("../trace/log/samples.toml"),
-    include_str!("../trace/log/tests.toml"),
+    include_str!("../../../lbsim-trace/src/log/samples.toml"),
+    include_str!("../../../lbsim-trace/src/log/tests.toml"),
 ];
 
 static ALL: LazyLock<Vec<Files>> = LazyLock::new(|| {

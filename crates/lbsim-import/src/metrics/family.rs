@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use lbsim_trace::methods::GRPC_METHOD;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::series::{Labels, Samples, Series};
 use super::times::{self, Buckets, Times};
 use super::unit_ns;
-use crate::methods::{GRPC_METHOD, MethodCounts};
+use crate::methods::MethodCounts;
 
 /// The name of the family of request rates.
 pub const RATE: &str = "rate";

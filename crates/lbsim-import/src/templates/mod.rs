@@ -4,13 +4,13 @@ mod markers;
 
 use std::io::Cursor;
 
+use lbsim_trace::log::LogFormat;
+use lbsim_trace::reader::Reader;
 use sim_core::UserError;
 
 use self::markers::{Marker, Syntax};
 use crate::SourceFile;
 use crate::proxy::Format;
-use crate::trace::log::LogFormat;
-use crate::trace::reader::Reader;
 
 /// The objects and functions that only Helm's templates have.
 const HELM_WORDS: [&str; 4] = [".Values", ".Release", ".Chart", "include \""];

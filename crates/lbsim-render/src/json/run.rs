@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use lbsim_analysis::assertions::Assertion;
 use lbsim_analysis::run::unsettled_policies;
-use lbsim_import::trace::SkippedLines;
 use lbsim_runner::results::Results;
+use lbsim_trace::SkippedLines;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::util::time::seconds;

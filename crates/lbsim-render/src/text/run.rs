@@ -11,8 +11,8 @@ use lbsim_analysis::limits::limits_hit;
 use lbsim_analysis::run::{
     self, BadPeriod, FalseAlarms, Problem, Scaling, ScalingOutcome, ServerShares, Warning,
 };
-use lbsim_import::trace::SkippedLines;
 use lbsim_runner::results::{Point, Results};
+use lbsim_trace::SkippedLines;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::metrics::columns::{self, ZoneMetrics};
 use sim_core::metrics::stability::Verdict;

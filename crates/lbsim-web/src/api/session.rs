@@ -8,13 +8,13 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 use lbsim_analysis::scenario::{Overrides, resolve, with_trace_statistics};
-use lbsim_import::trace::Traces;
 use lbsim_runner::animation;
 use lbsim_runner::error::ConfigResult;
 use lbsim_runner::files::{self, SCENARIOS};
 use lbsim_runner::results::Inputs;
 use lbsim_runner::sweep::plan::Plan;
 use lbsim_study::{Document, Study, assign};
+use lbsim_trace::Traces;
 use serde::Serialize;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, ConfigError, CustomPolicy, Model, PolicyConfig, TraceConfig};

@@ -2,7 +2,19 @@
 //! correctly.
 
 use super::*;
-use crate::tests::{Sample, samples};
+
+/// Five requests in one log format.
+#[derive(serde::Deserialize)]
+struct Sample {
+    /// The name of the format, for failure messages.
+    title: String,
+    /// The log.
+    lines: String,
+}
+
+fn samples() -> Vec<Sample> {
+    sim_core::settings::tables::built_in(include_str!("samples.toml"), "sample")
+}
 
 fn parse<'a>(log: &'a LogFormat, line: &'a str) -> Entry<'a> {
     let entry = log

@@ -18,7 +18,7 @@ use super::{
     parse_log_duration, split, unit,
 };
 use crate::methods::is_idempotent;
-use crate::trace::times::parse_stamp;
+use crate::times::parse_stamp;
 
 fn scalar(value: &Value) -> Option<String> {
     match value {

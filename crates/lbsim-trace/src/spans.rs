@@ -183,8 +183,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::trace::log::{Entry, LogFormat};
-    use crate::trace::reader::Reader;
+    use crate::log::{Entry, LogFormat};
+    use crate::reader::Reader;
 
     /// Returns the tags of each span, whether it succeeded, and whether it is idempotent.
     fn cases() -> Vec<(Value, bool, Option<bool>)> {

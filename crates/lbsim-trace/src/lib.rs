@@ -2,9 +2,10 @@
 
 mod envelopes;
 mod formats;
-pub(crate) mod log;
+pub mod log;
+pub mod methods;
 mod order;
-pub(crate) mod reader;
+pub mod reader;
 mod replay;
 mod spans;
 mod times;
@@ -28,6 +29,9 @@ use replay::Replay;
 /// Maximum number of requests from which the rate of a trace is measured. Reading them takes less
 /// than a second.
 const MAX_RATE_SAMPLE: u64 = 1_000_000;
+
+/// The header of the CSV files that [`Requests::write`] writes.
+pub const REQUESTS_HEADER: &str = "t_us,service_us,key";
 
 /// Opens a file by its path.
 pub type Open = fn(&Path) -> io::Result<Source>;

@@ -10,11 +10,11 @@ use encoding_rs_io::DecodeReaderBytes;
 use serde::Serialize;
 use sim_core::UserError;
 use sim_core::config::TraceConfig;
+use sim_core::util::error::Location;
 use sim_core::util::format::pluralize;
 
 use super::log::{BadLine, Entry, LogFormat};
 use super::{Open, envelopes, formats};
-use crate::{Diagnostic, DiagnosticKind, Location};
 
 /// Maximum length of a line. A longer line is truncated and counts as bad.
 const MAX_LINE_BYTES: usize = 1 << 20;
@@ -66,7 +66,7 @@ impl SkippedLines {
     }
 
     /// Returns the warnings and the line counts, one sentence each.
-    fn summary(&self) -> Vec<String> {
+    pub fn summary(&self) -> Vec<String> {
         let Self {
             file,
             lines,
@@ -87,30 +87,33 @@ impl SkippedLines {
         text
     }
 
-    /// Returns the warnings that explain the counts in [`Self::summary`].
-    fn details(&self) -> Vec<Diagnostic> {
+    /// Returns a warning if the end of the file was not checked for its order.
+    pub fn unchecked_warning(&self) -> Option<&'static str> {
         let hint = "the rest of the file was not read; sort it by time if it may be out of order";
-        let unchecked = self.has_unchecked_lines();
-        let unchecked = unchecked.then(|| Diagnostic::new(DiagnosticKind::Limitation, hint));
-        let bad_lines = self.kinds.iter().map(|(reason, count, location)| {
-            let message = format!("{reason} ({})", pluralize(*count, "affected line"));
-            Diagnostic::at(DiagnosticKind::Suspicious, location, message)
-        });
-        unchecked.into_iter().chain(bad_lines).collect()
+        self.has_unchecked_lines().then_some(hint)
     }
 
-    /// Returns the line counts and the first bad line of each kind as warnings.
-    pub(crate) fn to_diagnostics(&self) -> Vec<Diagnostic> {
-        let summary = self.summary().into_iter();
-        let summary = summary.map(|text| Diagnostic::new(DiagnosticKind::Suspicious, text));
-        summary.chain(self.details()).collect()
+    /// Iterates over the kinds of bad lines: the first such line, and the reason with its count.
+    pub fn bad_line_warnings(&self) -> impl Iterator<Item = (&Location, String)> {
+        self.kinds.iter().map(|(reason, count, location)| {
+            (
+                location,
+                format!("{reason} ({})", pluralize(*count, "affected line")),
+            )
+        })
     }
 }
 
 impl fmt::Display for SkippedLines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut lines = self.summary();
-        lines.extend(self.details().iter().map(|detail| format!("  {detail}")));
+        lines.extend(
+            self.unchecked_warning()
+                .map(|warning| format!("  {warning}")),
+        );
+        for (location, warning) in self.bad_line_warnings() {
+            lines.push(format!("  {location}: {warning}"));
+        }
         f.write_str(&lines.join("\n"))
     }
 }
