@@ -14,7 +14,6 @@ pub mod assertions;
 pub mod comparison;
 pub mod dependencies;
 pub mod diagnosis;
-pub mod drill;
 pub mod limits;
 pub mod run;
 pub mod scenario;

@@ -4,7 +4,6 @@
 //! - [`text`] writes for the terminal, [`json`] writes the documents of `--json`, and [`html`]
 //!   writes the reports of `--html`.
 //! - [`mod@format`] has the number formats and tables that they share.
-//! - [`records`] has the result of `lbsim verify`.
 //! - [`mod@reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.
 //! - [`wizard`] has the questions of `lbsim new`, and generates scenario files from the answers.
 //!
@@ -20,7 +19,6 @@ pub mod error;
 pub mod format;
 pub mod html;
 pub mod json;
-pub mod records;
 pub mod reference;
 pub mod text;
 pub mod wizard;

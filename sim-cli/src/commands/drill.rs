@@ -1,6 +1,6 @@
 //! `lbsim drill`: simulates failure tests on a fleet and recommends a configuration change.
 //!
-//! This module finds or imports the scenario, runs the simulations that [`lbsim_analysis::drill`]
+//! This module finds or imports the scenario, runs the simulations that [`lbsim_drill::analysis`]
 //! asks for, and prints the result.
 
 #![expect(
@@ -16,20 +16,21 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
-use lbsim_analysis::drill::{
+use lbsim_analysis::scenario::{self, Overrides};
+use lbsim_drill::analysis::{
     self, DrillReport, DrillTarget, RuleId, Simulate, TestResult, UserConfig,
 };
-use lbsim_analysis::scenario::{self, Overrides};
+use lbsim_drill::html::DrillPage;
+use lbsim_drill::json::{DrillJson, NamespaceJson};
+use lbsim_drill::text::cli::{
+    DeploymentReport, NamespaceText, PatchHint, SkippedDeployment, VerifyHint,
+};
+use lbsim_drill::text::{self as text, Detail, DrillText};
 use lbsim_import::{ImportOptions, ImportedScenario};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::number;
-use lbsim_render::html::{self, DrillPage};
-use lbsim_render::json::drill::{DrillJson, NamespaceJson};
+use lbsim_render::html::{self};
 use lbsim_render::json::versioned_line;
-use lbsim_render::text::drill::cli::{
-    DeploymentReport, NamespaceText, PatchHint, SkippedDeployment, VerifyHint,
-};
-use lbsim_render::text::drill::{self as text, Detail, DrillText};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files::SCENARIOS;
 use lbsim_runner::results::{self, Results};

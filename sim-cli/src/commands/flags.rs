@@ -5,8 +5,8 @@
 
 use std::str::FromStr;
 
-use lbsim_analysis::drill::DEFAULT_MAX_ERROR_RATE;
 use lbsim_analysis::scenario::POLICY_SEPARATOR;
+use lbsim_drill::analysis::DEFAULT_MAX_ERROR_RATE;
 use lbsim_import::settings::get;
 use lbsim_import::{
     ImportOptions, NamedField, Rate, StatedServiceTime, parse_concurrency, parse_utilization,

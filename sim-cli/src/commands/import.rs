@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use lbsim_drill::json::import::ImportJson;
 use lbsim_import::{Input, Inputs, Requests};
 use lbsim_render::error::CliError;
-use lbsim_render::json::import::ImportJson;
 use lbsim_render::json::versioned_line;
 use lbsim_render::text;
 use lbsim_runner::files::{check_replaceable, write_atomically};

@@ -73,7 +73,7 @@ impl Topic {
         match self {
             Self::Examples => format_entries(reference::examples(), &name, word, layout),
             Self::Tests => format_entries(reference::tests(), &name, word, layout),
-            Self::Rules => format_entries(reference::rules(), &name, word, layout),
+            Self::Rules => format_entries(lbsim_drill::text::rules::rules(), &name, word, layout),
             Self::Keys => format_entries(reference::scenario_keys(custom), &name, word, layout),
             Self::SweepKeys => format_entries(reference::sweep_keys(), &name, word, layout),
             Self::Policies => format_entries(reference::policies(custom), &name, word, layout),

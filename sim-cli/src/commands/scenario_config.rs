@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use lbsim_analysis::drill::UserConfig;
 use lbsim_analysis::scenario::{Overrides, display_name};
+use lbsim_drill::analysis::UserConfig;
 use lbsim_import::proxy::{ConfigFiles, Format};
 use lbsim_import::{SourceFile, sanitize_name};
 use lbsim_render::format::wrap;

@@ -13,17 +13,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
-use lbsim_analysis::drill::{
+use lbsim_analysis::scenario::{display_name, parse_override};
+use lbsim_drill::analysis::{
     self, Change, DrillReport, DrillTarget, RuleId, TestResult, UserConfig, p99_ms,
 };
-use lbsim_analysis::scenario::{display_name, parse_override};
-use lbsim_import::proxy::ConfigFiles;
-use lbsim_render::error::CliError;
-use lbsim_render::json::versioned_line;
-use lbsim_render::records::verify::{
+use lbsim_drill::verification::{
     Comparison, ConfigCopy, FleetSize, Metrics, ScaledDown, SkippedTest, Spread, Tolerance,
     Verification, VerifiedTest,
 };
+use lbsim_import::proxy::ConfigFiles;
+use lbsim_render::error::CliError;
+use lbsim_render::json::versioned_line;
 use lbsim_render::text;
 use lbsim_runner::execute::Progress;
 use lbsim_runner::files::SCENARIOS;

@@ -1,4 +1,4 @@
-//! End-to-end tests of `lbsim drill`. The decision rules have unit tests in `lbsim-analysis`.
+//! End-to-end tests of `lbsim drill`. The decision rules have unit tests in `lbsim-drill`.
 
 use std::fmt::Write;
 

@@ -1,11 +1,11 @@
 //! Follows the recommendations of `lbsim drill` as a user would. The conditions and the edits of the
-//! rules are tested in `lbsim-analysis`, without simulations.
+//! rules are tested in `lbsim-drill`, without simulations.
 
 use serde_json::Value;
 
 use crate::sandbox::{ROOT, Sandbox, assert_contains};
 
-const CASES: &str = "crates/lbsim-analysis/src/drill/recommend/cases";
+const CASES: &str = "crates/lbsim-drill/src/analysis/recommend/cases";
 /// A low rate keeps the tests fast.
 const LOAD: &str = "--rate 30/s --utilization 40%";
 

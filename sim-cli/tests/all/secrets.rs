@@ -229,7 +229,7 @@ fn verify_redacts_the_error_of_the_proxy() {
 fn only_the_patch_file_and_the_private_copy_expose_secrets() {
     let allowed = [
         "/crates/lbsim-redact/src/lib.rs",
-        "/crates/lbsim-render/src/text/drill/diff.rs",
+        "/crates/lbsim-drill/src/text/diff.rs",
         "/crates/lbsim-verify/src/config_rewrite/",
     ];
     assert_only_called_in(&allowed, "expose_secrets");

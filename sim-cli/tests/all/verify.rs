@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use lbsim_analysis::drill::RuleId;
+use lbsim_drill::analysis::RuleId;
 use lbsim_render::format::number::percentage;
 use serde::Deserialize;
 use serde_json::{Value, json};

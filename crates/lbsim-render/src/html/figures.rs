@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use lbsim_analysis::comparison::{Alternative, Comparison, POLICY_KEY};
 use lbsim_runner::results::Point;
-use lbsim_study::{Evidence, LatencySummary, LoggedPeriod};
 use serde::Serialize;
 use sim_core::config::Model;
 use sim_core::metrics::stability::Verdict;
@@ -14,7 +13,6 @@ use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use super::context::ReportContext;
 use crate::format::{chart, number};
-use crate::text::evidence::describe_fit;
 
 /// The most estimates in a line chart. Further metrics are omitted to keep the file small.
 const MAX_ESTIMATES: usize = 10_000;
@@ -30,7 +28,7 @@ const MAX_FAULTS: usize = 8;
 
 /// Renders a section that holds `data`. `class` tells the script which chart to draw. The section
 /// is hidden until then, so that it leaves no gap in a browser without scripts.
-fn section(class: &str, data: &impl Serialize) -> String {
+pub fn section(class: &str, data: &impl Serialize) -> String {
     let json = serde_json::to_string(data).expect("chart data has only string keys");
     // Without `<`, no text from a scenario can close the element.
     let json = json.replace('<', "\\u003c");
@@ -269,40 +267,4 @@ fn fault_labels(scenario: &Model) -> Vec<FaultLabel> {
         .skip(scenario.faults.len());
     let random = random.map(|text| FaultLabel::Random { text });
     scheduled.chain(random).take(MAX_FAULTS).collect()
-}
-
-#[derive(Serialize)]
-struct Backtest {
-    /// Says on which period the servers were fitted.
-    fit: String,
-    /// The fitted period, followed by the predicted ones.
-    periods: Vec<BacktestPoint>,
-}
-
-#[derive(Serialize)]
-struct BacktestPoint {
-    /// Requests per second and server.
-    load: f64,
-    /// The mean and the p99, in milliseconds.
-    logged: [f64; 2],
-    predicted: [f64; 2],
-}
-
-/// Renders the logged and the predicted latency over the load per server. Returns an empty string
-/// if there is no backtest.
-pub(super) fn backtest(evidence: &Evidence) -> String {
-    let Some(fitted) = evidence.backtest.first() else {
-        return String::new();
-    };
-    let to_ms = |it: LatencySummary| [it.mean_ns, it.p99_ns].map(|ns| 1e3 * seconds(ns));
-    let to_point = |period: &LoggedPeriod| BacktestPoint {
-        load: period.per_server_per_s(),
-        logged: to_ms(period.logged),
-        predicted: to_ms(period.simulated),
-    };
-    let backtest = Backtest {
-        fit: describe_fit(evidence, fitted),
-        periods: evidence.backtest.iter().map(to_point).collect(),
-    };
-    section("backtest", &backtest)
 }

@@ -5,10 +5,7 @@
 
 pub mod bundle;
 mod context;
-mod drill;
-mod error_chart;
-mod figures;
-mod heat_map;
+pub mod figures;
 mod ranking_table;
 mod service_tables;
 mod sweep_table;
@@ -28,8 +25,6 @@ use lbsim_study::Study;
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
-pub use self::drill::{DrillPage, animation_sides};
-pub use self::error_chart::ErrorCurve;
 use crate::error::CliError;
 use crate::format::facts::Facts;
 use crate::format::number::pluralize;
@@ -42,22 +37,22 @@ const MAX_CSV_BYTES: usize = 300_000;
 
 /// The size in bytes up to which animations are added to a report. A file of this size can be sent
 /// by email, and opens without delay.
-const MAX_PAGE_BYTES: usize = 1_000_000;
+pub const MAX_PAGE_BYTES: usize = 1_000_000;
 
 /// The approximate size of the styles and scripts of a report with an animation, in bytes.
-const PLAYER_BYTES: usize = 100_000;
+pub const PLAYER_BYTES: usize = 100_000;
 
 /// The start of every report. An existing file is replaced only if it starts with this too.
 const DOCTYPE: &str = "<!doctype html>";
 
 /// The start of the element in which `report.js` plays an animation.
-const STAGE_START_TAG: &str = "<div class=\"stage\"";
+pub const STAGE_START_TAG: &str = "<div class=\"stage\"";
 
 const PLAYER_SCRIPTS: &str = "<script src=\"picture.js\"></script>\n<script src=\"cluster.js\"></script>\n\
     <script src=\"timeline.js\"></script>\n<script src=\"animation.js\"></script>\n";
 
 /// Simulates a scenario and returns its gzip-compressed animation, or `None` if that is impossible.
-type MakeAnimation<'a> = dyn Fn(&Study) -> Option<Vec<u8>> + 'a;
+pub type MakeAnimation<'a> = dyn Fn(&Study) -> Option<Vec<u8>> + 'a;
 
 /// The name of an alternative, with the CSS class that gives it its color throughout the report.
 struct ColoredName<'c> {
@@ -142,7 +137,7 @@ fn render_page(
 
 /// Wraps `body` in a complete document with inline styles and scripts. Its content security policy
 /// lets it load and run nothing else. The player is included only if `body` has an animation.
-fn wrap_in_document(title: &str, body: &str) -> String {
+pub fn wrap_in_document(title: &str, body: &str) -> String {
     let title = escape(title);
     let player = if body.contains(STAGE_START_TAG) {
         PLAYER_SCRIPTS
@@ -343,7 +338,7 @@ const fn grade_class(grade: Grade) -> &'static str {
 }
 
 /// Escapes text for use in an HTML element or a double-quoted attribute.
-fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")

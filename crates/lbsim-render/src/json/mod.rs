@@ -1,11 +1,7 @@
 //! The JSON documents that `--json` prints. The Python module and the web page read them too.
 
 pub mod comparison;
-pub mod drill;
 pub mod errors;
-mod headroom;
-pub mod import;
-mod matrix;
 pub mod point;
 pub mod run;
 pub mod scenario_schema;

@@ -6,7 +6,6 @@
 mod policies;
 pub mod search;
 
-use lbsim_analysis::drill::{Rule, RuleId};
 use lbsim_runner::files::{self, SCENARIOS, SWEEPS, Sample};
 use lbsim_runner::sweep;
 use lbsim_study::{BUILT_IN_TESTS, FailureTest, KEYS, PLACEHOLDERS, Placeholder};
@@ -125,11 +124,6 @@ impl Test {
 /// Lists the built-in failure tests in the order in which they are defined.
 pub fn tests() -> Vec<Test> {
     BUILT_IN_TESTS.iter().map(Test::new).collect()
-}
-
-/// Lists the rules of `lbsim drill` in the order in which they are applied.
-pub fn rules() -> Vec<&'static Rule> {
-    RuleId::ALL.iter().map(|id| id.rule()).collect()
 }
 
 /// A key of a scenario or sweep file.

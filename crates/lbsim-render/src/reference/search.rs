@@ -1,6 +1,5 @@
 //! Finds the entries of a reference list that match a word.
 
-use lbsim_analysis::drill::Rule;
 use sim_core::settings::overrides::split_without_entry_index;
 
 use super::{Example, Fault, Key, Metric, Policy, Test};
@@ -36,16 +35,6 @@ entries!(
     Fault.name,
     Metric.name
 );
-
-impl Entry for &Rule {
-    fn name(&self) -> &str {
-        self.id
-    }
-
-    fn description(&self) -> &str {
-        self.summary
-    }
-}
 
 /// Returns the entries whose name contains `word`, ignoring case. If there are none, returns those
 /// whose description contains it.

@@ -4,7 +4,6 @@
 
 use std::sync::LazyLock;
 
-use lbsim_analysis::drill::Rule;
 use serde::Deserialize;
 use sim_core::config::PolicyConfig;
 
@@ -119,7 +118,7 @@ fn grouped<T>(entries: &[T], group: fn(&T) -> &str, row: impl Fn(&T) -> [String;
 }
 
 /// Formats names and descriptions as two columns.
-fn names_and_descriptions(entries: &[impl Entry]) -> String {
+pub fn names_and_descriptions(entries: &[impl Entry]) -> String {
     let rows = entries.iter().map(|e| [e.name(), e.description()]);
     Table::new(["", ""]).rows(rows).to_string()
 }
@@ -165,44 +164,6 @@ impl Listed for Test {
         }
         let gap = if facts.is_empty() { "" } else { "\n" };
         Some(format!("{}{gap}{facts}", self.definition))
-    }
-}
-
-impl Listed for &Rule {
-    fn overview(entries: &[Self]) -> String {
-        let notes = "`lbsim drill --patch` writes every fix, and `--with ID` adds a decision.\n\
-                     `lbsim list rules ID` explains a rule and its known problems.";
-        format!("{}\n{}", Self::matches(entries), wrap(notes))
-    }
-
-    fn matches(entries: &[Self]) -> String {
-        names_and_descriptions(entries)
-    }
-
-    fn details(&self) -> Option<String> {
-        let mut facts = Facts::new().row("Kind", self.kind);
-        for case in self.cases {
-            facts = facts
-                .row("Applies if", case.condition)
-                .row("Effect", case.remedy)
-                .row("Gain in", case.evidence.join(", "))
-                .row("Price in", case.price.join(", "));
-        }
-        let edits = self
-            .edits
-            .iter()
-            .map(|(proxy, edit)| format!("{proxy}: {edit}"));
-        let facts = facts
-            .rows("Printed", self.needs_gain.then_some(Rule::GAIN_CONDITION))
-            .rows("Edit", edits)
-            .row("Question", self.question)
-            .rows("Known problems", self.known_problems.iter().copied())
-            .row("Source", self.source);
-        Some(format!(
-            "{}: {}\n\n{facts}",
-            style::heading(self.id),
-            self.summary
-        ))
     }
 }
 

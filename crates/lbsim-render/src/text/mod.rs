@@ -3,9 +3,6 @@
 pub mod assertions;
 pub mod comparison;
 pub mod diagnosis;
-pub mod drill;
-pub mod evidence;
-pub mod import;
 mod limits;
 pub mod list;
 pub(crate) mod lower_bound;
@@ -15,4 +12,3 @@ pub mod scenario;
 mod services;
 pub mod sweep;
 pub mod tiers;
-pub mod verify;

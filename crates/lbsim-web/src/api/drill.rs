@@ -1,17 +1,17 @@
 //! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
-use lbsim_analysis::drill::{
+use lbsim_analysis::scenario::has_any_key;
+use lbsim_drill::analysis::{
     self, Change, DrillError, DrillReport, DrillTarget, Measurement, TestResult,
 };
-use lbsim_analysis::scenario::has_any_key;
+use lbsim_drill::html::{ErrorCurve, animation_sides};
+use lbsim_drill::text::diff::{DiffLine, RedactedDiff};
+use lbsim_drill::text::page::{self, Featured};
+use lbsim_drill::text::steps::{Step, manual_steps, steps_outside_diff};
+use lbsim_drill::text::table::{self, Cell};
+use lbsim_drill::text::{findings, summary};
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::style;
-use lbsim_render::html::{ErrorCurve, animation_sides};
-use lbsim_render::text::drill::diff::{DiffLine, RedactedDiff};
-use lbsim_render::text::drill::page::{self, Featured};
-use lbsim_render::text::drill::steps::{Step, manual_steps, steps_outside_diff};
-use lbsim_render::text::drill::table::{self, Cell};
-use lbsim_render::text::drill::{findings, summary};
 use lbsim_study::FailureTest;
 use serde::Serialize;
 use sim_core::util::time::seconds;

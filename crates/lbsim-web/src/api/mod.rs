@@ -22,11 +22,11 @@ mod session;
 use std::cell::RefCell;
 use std::io::{self, Write};
 
-use lbsim_analysis::drill::UserConfig;
-use lbsim_analysis::drill::{DrillError, DrillTarget, Simulate};
+use lbsim_drill::analysis::UserConfig;
+use lbsim_drill::analysis::{DrillError, DrillTarget, Simulate};
+use lbsim_drill::text::error::describe_drill_error;
 use lbsim_import::SourceFile;
 use lbsim_import::proxy::{ConfigFiles, Format};
-use lbsim_render::error::describe_drill_error;
 use lbsim_runner::animation::{self, Animation};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::simulate::{RunCache, Task};

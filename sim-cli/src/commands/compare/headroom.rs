@@ -2,14 +2,14 @@
 //! fail, and what retries and hedging do in an overload.
 
 use lbsim_analysis::comparison::{Setting, compare};
-use lbsim_analysis::drill::{Sizing, min_servers_in_group};
 use lbsim_analysis::scenario::Overrides;
+use lbsim_drill::analysis::{Sizing, min_servers_in_group};
+use lbsim_drill::text::format::capitalize;
+use lbsim_drill::text::summary::sizing_clause;
 use lbsim_render::error::CliError;
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::number::percentage;
 use lbsim_render::text::comparison::{self, parse_ranking_metric};
-use lbsim_render::text::drill::format::capitalize;
-use lbsim_render::text::drill::summary::sizing_clause;
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::simulate::Task;
 use sim_core::metrics::MetricId;

@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use lbsim_analysis::drill::{self, DrillTarget};
+use lbsim_drill::analysis::{self, DrillTarget};
+use lbsim_drill::json::RegressionJson;
+use lbsim_drill::text::diff::diff_lines;
+use lbsim_drill::text::markdown;
+use lbsim_drill::text::regression::{BackendText, RegressionText};
 use lbsim_import::ConfigComparison;
 use lbsim_import::proxy::ConfigFiles;
 use lbsim_render::error::CliError;
-use lbsim_render::json::drill::RegressionJson;
 use lbsim_render::json::versioned_line;
-use lbsim_render::text::drill::diff::diff_lines;
-use lbsim_render::text::drill::markdown;
-use lbsim_render::text::drill::regression::{BackendText, RegressionText};
 use sim_core::UserError;
 use sim_core::util::format::unique;
 

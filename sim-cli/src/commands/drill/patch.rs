@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use lbsim_analysis::drill::Change;
+use lbsim_drill::analysis::Change;
+use lbsim_drill::text::cli::PatchHint;
+use lbsim_drill::text::diff::patch_file;
 use lbsim_render::error::CliError;
-use lbsim_render::text::drill::cli::PatchHint;
-use lbsim_render::text::drill::diff::patch_file;
 use lbsim_runner::files::{check_replaceable, write_atomically};
 use sim_core::UserError;
 

@@ -1,8 +1,8 @@
 //! The generated part of each reference page.
 
-use lbsim_analysis::drill::Rule;
-use lbsim_render::json::drill::{DrillJson, NamespaceJson, RegressionJson};
-use lbsim_render::records::verify::Verification;
+use lbsim_drill::analysis::Rule;
+use lbsim_drill::json::{DrillJson, NamespaceJson, RegressionJson};
+use lbsim_drill::verification::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
 use lbsim_runner::results_dir::SERVER_NAME_KEYS;
 use lbsim_study::PLACEHOLDERS;
@@ -313,7 +313,7 @@ pub fn tests() -> String {
 
 /// Returns the overview of the rules, and a section for each.
 pub fn rules() -> String {
-    let rules = reference::rules();
+    let rules = lbsim_drill::text::rules::rules();
     let link = |id: &str| format!("[`{id}`](#{id})");
     let rows = rules
         .iter()

@@ -1,0 +1,326 @@
+//! The result of one configuration in one failure test, and the tolerances for comparing two
+//! results.
+
+use lbsim_runner::results::Point;
+use lbsim_study::{FailureTest, Verdict};
+use serde::{Serialize, Serializer};
+use sim_core::util::time::{Nanos, SECOND};
+
+use super::outcome::Outcome;
+
+/// A fault whose impact ends within this time is no problem. No safe setting reacts much sooner.
+const MAX_BRIEF_NS: Nanos = 5 * SECOND;
+/// A request that is too slow counts as this fraction of an error when results are ranked.
+const SLOW_REQUEST_WEIGHT: f64 = 0.1;
+/// An error rate that rises by no more than this is attributed to chance.
+const ERROR_RATE_TOLERANCE: f64 = 2e-3;
+/// The same for non-idempotent requests. A test may have only a few hundred of them.
+const WRITE_ERROR_TOLERANCE: f64 = 0.1;
+/// A rise of their error rate by more than this is reported, although it does not reject a change.
+const REPORTED_WRITE_ERRORS: f64 = 0.05;
+/// An error rate that grows by no more than this factor is attributed to chance too.
+const ERROR_RATE_TOLERANCE_FACTOR: f64 = 1.1;
+/// A small rate that doubles is worth reporting if it rises by more than this.
+const MIN_REPORTED_RISE: f64 = 2e-4;
+/// The same for the fraction of slow requests, of which the SLO allows some.
+const MIN_REPORTED_SLOW_RISE: f64 = 2e-3;
+/// Attempts per request that grow by more than this factor are worth reporting.
+const REPORTED_ATTEMPTS_FACTOR: f64 = 1.2;
+/// A p99 latency that grows by no more than this factor is attributed to chance.
+const P99_TOLERANCE_FACTOR: f64 = 1.2;
+
+/// A metric in which one result is clearly worse than another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// More requests fail.
+    ErrorRate,
+    /// The p99 latency is higher.
+    P99,
+    /// More non-idempotent requests are processed twice.
+    Duplicates,
+    /// More non-idempotent requests fail.
+    NonIdempotentErrorRate,
+    /// Retries put more load on the servers.
+    Attempts,
+    /// More requests succeed too late.
+    SlowRate,
+    /// Calls that never end occupy more and more workers.
+    StuckCalls,
+}
+
+/// The metrics of one configuration in one test, evaluated against the SLO.
+///
+/// Rates are fractions of all requests, and all values are means over the replications.
+#[derive(Clone, Debug, Serialize)]
+pub struct Measurement {
+    /// Whether the SLO is violated over the test as a whole.
+    pub violates_slo: bool,
+    /// Whether a metric is so close to its SLO bound that more replications could change
+    /// `violates_slo`.
+    pub is_inconclusive: bool,
+    /// Whether the fault is masked, ends by itself, or lasts.
+    pub outcome: Outcome,
+    /// The fraction of requests that failed.
+    pub error_rate: f64,
+    /// The part of `error_rate` that no load balancer can prevent, because all servers fail.
+    pub unavoidable_error_rate: f64,
+    /// The fraction of requests that succeeded, but later than the SLO's latency limit.
+    pub slow_rate: f64,
+    /// Whether calls that never end keep occupying more workers.
+    pub has_stuck_calls: bool,
+    /// The attempts that reach servers for each request during the fault. Retries and hedges raise
+    /// it above 1.
+    pub attempts_per_request: f64,
+    /// The fraction of requests that are not idempotent and were processed more than once.
+    pub duplicate_rate: f64,
+    /// The fraction of the non-idempotent requests that failed, or 0 if there are none.
+    pub non_idempotent_error_rate: f64,
+    /// The length of the test's longest pause, or 0. It is added to the SLO's latency limits.
+    pub pause_ms: f64,
+    /// The p99 latency. `None` if no request completed.
+    pub p99_ms: Option<f64>,
+    /// The mean latency. `None` if no request completed.
+    pub mean_ms: Option<f64>,
+    /// The fraction of requests that fail avoidably or are too slow.
+    pub impact: f64,
+    /// The simulated scenario and its raw results.
+    #[serde(skip)]
+    pub point: Point,
+}
+
+impl Measurement {
+    /// Returns the part of the error rate that the SLO applies to. It is less than `error_rate`
+    /// only in a test in which all servers fail.
+    pub fn avoidable_error_rate(&self) -> f64 {
+        (self.error_rate - self.unavoidable_error_rate).max(0.0)
+    }
+
+    /// Returns the part of the p99 latency that the SLO applies to. It is less than `p99_ms` only
+    /// in a test with a pause.
+    pub(super) fn avoidable_p99_ms(&self) -> Option<f64> {
+        self.p99_ms.map(|ms| (ms - self.pause_ms).max(0.0))
+    }
+
+    /// Returns the number by which results are ranked: the avoidable error rate, plus a little for
+    /// each request that is too slow.
+    pub fn severity(&self) -> f64 {
+        self.avoidable_error_rate() + SLOW_REQUEST_WEIGHT * self.slow_rate
+    }
+
+    /// Returns whether this result of `test` needs attention: a test that can fail does, or the impact
+    /// of a fault is more than brief.
+    pub const fn is_problem_in(&self, test: &FailureTest) -> bool {
+        match (test.verdict, self.outcome) {
+            (Verdict::PassFail, _) => self.violates_slo,
+            (Verdict::None, _) | (_, Outcome::Masked | Outcome::Unavoidable) => false,
+            (_, Outcome::EndsAfter(length_ns)) => length_ns > MAX_BRIEF_NS,
+            (_, Outcome::NotOverAfter(_) | Outcome::UntilRepair | Outcome::Unknown) => true,
+        }
+    }
+
+    /// Returns whether the SLO is met and the fleet reaches a steady state.
+    pub fn is_healthy(&self) -> bool {
+        !self.violates_slo && self.point.is_steady()
+    }
+
+    /// Returns whether the error rate exceeds that of `other` by more than chance explains.
+    pub fn has_more_errors_than(&self, other: &Self) -> bool {
+        self.error_rate > other.error_rate + ERROR_RATE_TOLERANCE
+            && self.error_rate > ERROR_RATE_TOLERANCE_FACTOR * other.error_rate
+    }
+
+    /// Returns whether clearly more non-idempotent requests fail than in `other`. Retries of the
+    /// other requests can hide that from the overall error rate.
+    pub fn fails_more_writes_than(&self, other: &Self) -> bool {
+        self.non_idempotent_error_rate > other.non_idempotent_error_rate + WRITE_ERROR_TOLERANCE
+    }
+
+    /// Returns whether enough more non-idempotent requests fail than in `other` to tell the user.
+    pub fn has_notable_write_errors(&self, other: &Self) -> bool {
+        self.non_idempotent_error_rate > other.non_idempotent_error_rate + REPORTED_WRITE_ERRORS
+    }
+
+    /// Returns whether the p99 latency exceeds that of `other` by more than chance explains.
+    /// Latencies up to the length of a pause count as equal.
+    pub fn is_slower_than(&self, other: &Self) -> bool {
+        self.p99_ms
+            .zip(other.p99_ms)
+            .is_some_and(|(p99_ms, other_ms)| {
+                p99_ms > P99_TOLERANCE_FACTOR * other_ms.max(other.pause_ms)
+            })
+    }
+
+    /// Returns the most important metric in which this result is worse than `other`.
+    pub fn worse_metric(&self, other: &Self) -> Option<Difference> {
+        let doubles = |rate: fn(&Self) -> f64, min_rise: f64| {
+            rate(self) > 2.0 * rate(other) && rate(self) - rate(other) > min_rise
+        };
+        if self.has_more_errors_than(other) {
+            Some(Difference::ErrorRate)
+        } else if self.has_stuck_calls && !other.has_stuck_calls {
+            Some(Difference::StuckCalls)
+        } else if self.is_slower_than(other) {
+            Some(Difference::P99)
+        } else if doubles(|it| it.duplicate_rate, MIN_REPORTED_RISE) {
+            Some(Difference::Duplicates)
+        } else if self.has_notable_write_errors(other) {
+            Some(Difference::NonIdempotentErrorRate)
+        } else if self.attempts_per_request
+            > REPORTED_ATTEMPTS_FACTOR * other.attempts_per_request.max(1.0)
+        {
+            Some(Difference::Attempts)
+        } else if doubles(|it| it.error_rate, MIN_REPORTED_RISE) {
+            Some(Difference::ErrorRate)
+        } else if doubles(|it| it.slow_rate, MIN_REPORTED_SLOW_RISE) {
+            Some(Difference::SlowRate)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether the error rate or the p99 latency is significantly higher than in `other`.
+    pub fn is_worse_than(&self, other: &Self) -> bool {
+        self.has_more_errors_than(other) || self.is_slower_than(other)
+    }
+}
+
+/// One test with its results for the current configuration and for the recommended change.
+#[derive(Clone, Debug, Serialize)]
+pub struct TestResult {
+    /// The test. It is serialized as its name.
+    #[serde(serialize_with = "serialize_id")]
+    pub test: FailureTest,
+    /// The result with the current configuration.
+    pub current: Measurement,
+    /// The result with the recommendation, if there is one.
+    pub with_change: Option<Measurement>,
+}
+
+impl TestResult {
+    /// Returns whether the test has to meet the SLO, and does not with the current configuration.
+    pub fn fails(&self) -> bool {
+        self.test.verdict == Verdict::PassFail && self.current.violates_slo
+    }
+
+    /// Returns whether the result with the current configuration needs attention.
+    pub const fn is_problem(&self) -> bool {
+        self.current.is_problem_in(&self.test)
+    }
+
+    /// Returns the result with the recommendation, or the current result if there is none.
+    pub fn recommended(&self) -> &Measurement {
+        self.with_change.as_ref().unwrap_or(&self.current)
+    }
+
+    /// Iterates over the result with the current configuration and then over `with_change`.
+    pub fn measurements(&self) -> impl Iterator<Item = &Measurement> {
+        std::iter::once(&self.current).chain(&self.with_change)
+    }
+}
+
+fn serialize_id<S: Serializer>(test: &FailureTest, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&test.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::analysis::fixtures::{with_errors, with_p99};
+
+    #[test]
+    fn more_errors_must_exceed_both_tolerances() {
+        for (before, after, expected) in [
+            (0.0, 0.0019, false),
+            (0.0, 0.0021, true),
+            (0.3, 0.329, false),
+            (0.3, 0.331, true),
+            (0.5, 0.1, false),
+        ] {
+            let is_higher = with_errors(after).has_more_errors_than(&with_errors(before));
+            assert_eq!(is_higher, expected, "{before} to {after}");
+        }
+    }
+
+    #[test]
+    fn only_a_clear_difference_is_reported() {
+        use Difference::{Attempts, ErrorRate, SlowRate};
+        let result = |(error_rate, attempts_per_request, slow_rate)| Measurement {
+            slow_rate,
+            attempts_per_request,
+            ..with_errors(error_rate)
+        };
+        for (before, after, expected) in [
+            ((0.39, 1.0, 0.0), (0.41, 1.0, 0.0), None),
+            ((0.0001, 1.0, 0.0), (0.00029, 1.19, 0.0019), None),
+            ((0.0001, 1.0, 0.0), (0.00031, 1.0, 0.0), Some(ErrorRate)),
+            ((0.0, 1.0, 0.0), (0.0, 1.21, 0.0), Some(Attempts)),
+            ((0.0, 1.0, 0.0), (0.0, 1.0, 0.0021), Some(SlowRate)),
+        ] {
+            assert_eq!(
+                result(after).worse_metric(&result(before)),
+                expected,
+                "{after:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_verdict_of_a_test_decides_what_is_a_problem() {
+        let [brief, long] = [MAX_BRIEF_NS, MAX_BRIEF_NS + 1].map(Outcome::EndsAfter);
+        for (verdict, error_rate, outcome, expected) in [
+            (Verdict::PassFail, 0.011, brief, true),
+            (Verdict::PassFail, 0.009, long, false),
+            (Verdict::Outcome, 0.011, brief, false),
+            (Verdict::Outcome, 0.009, long, true),
+            (Verdict::Outcome, 0.5, Outcome::Unavoidable, false),
+            (Verdict::None, 0.5, Outcome::UntilRepair, false),
+        ] {
+            let test = FailureTest {
+                verdict,
+                ..FailureTest::baseline(SECOND)
+            };
+            let result = Measurement {
+                outcome,
+                ..with_errors(error_rate)
+            };
+            assert_eq!(
+                result.is_problem_in(&test),
+                expected,
+                "{verdict:?} {outcome:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_result_is_slower_if_its_p99_grows_by_more_than_a_fifth() {
+        for (p99_ms, expected) in [(50.0, false), (119.9, false), (120.1, true)] {
+            let is_slower = with_p99(p99_ms).is_slower_than(&with_p99(100.0));
+            assert_eq!(is_slower, expected, "{p99_ms}");
+        }
+        let no_responses = Measurement {
+            p99_ms: None,
+            ..with_errors(1.0)
+        };
+        assert!(!no_responses.is_slower_than(&with_p99(100.0)));
+    }
+
+    #[test]
+    fn latencies_within_a_pause_are_equal() {
+        let paused = |p99_ms| Measurement {
+            pause_ms: 5_000.0,
+            ..with_p99(p99_ms)
+        };
+        assert!(!paused(5_999.0).is_slower_than(&paused(100.0)));
+        assert!(paused(6_001.0).is_slower_than(&paused(100.0)));
+    }
+
+    #[test]
+    fn five_points_more_failing_writes_are_notable() {
+        let result = |non_idempotent_error_rate| Measurement {
+            non_idempotent_error_rate,
+            ..with_errors(0.1)
+        };
+        assert!(!result(0.149).has_notable_write_errors(&result(0.1)));
+        assert!(result(0.151).has_notable_write_errors(&result(0.1)));
+    }
+}

@@ -1,0 +1,332 @@
+//! Reads from the time series of a test whether its fault is masked, ends by itself, or lasts.
+//!
+//! The impact of a fault ends at the moment from which the SLO holds: no period that starts then has
+//! more errors than the SLO allows. That moment is the peak of the running total of the errors
+//! beyond the allowance. This needs no minimum number of requests per interval, so it also works
+//! for a fleet with little traffic.
+
+use lbsim_runner::results::Point;
+use serde::Serialize;
+use sim_core::metrics::worst_period::Period;
+use sim_core::model::result::{self, Counts, SeriesBin};
+use sim_core::util::time::{Nanos, seconds};
+
+use super::timeline::{
+    LONG_FAULT_NS, disturbed_span, ongoing_disturbance, unavoidable_error_rate_in,
+};
+
+/// The fraction of requests that are slower than the p99 latency.
+pub const P99_TAIL: f64 = 0.01;
+/// The impact has ended only if it is absent for the last tenth of the observed time.
+const MIN_QUIET_FRACTION: f64 = 0.1;
+/// A difference of more standard deviations than this is not attributed to chance.
+const SIGNIFICANT_DEVIATIONS: f64 = 3.0;
+
+/// What becomes of a fault. Times count from its start, or from its end in a test that measures the
+/// recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Outcome {
+    /// The SLO holds from the start.
+    Masked,
+    /// Requests fail, but no more than the fault itself dictates, because it hits all servers.
+    Unavoidable,
+    /// The SLO holds again for the requests that arrive after this time.
+    EndsAfter(Nanos),
+    /// The SLO is still violated after this time, which is too short to say whether that lasts.
+    NotOverAfter(Nanos),
+    /// The SLO is violated until someone repairs the fault.
+    UntilRepair,
+    /// The SLO is violated in a metric that has no time series, such as the median latency.
+    Unknown,
+}
+
+/// One interval of the measurement window, with all replications together.
+#[derive(Clone, Copy, Debug)]
+struct Interval {
+    end_ns: Nanos,
+    /// The requests that have arrived since the start of the window.
+    arrived: u64,
+    /// An estimate of how many of those fail, now or later.
+    failed: u64,
+}
+
+/// Iterates over the intervals of the measurement window. Each item has the end of the interval and
+/// its data in each replication.
+fn window_bins(point: &Point) -> impl Iterator<Item = (Nanos, Vec<&SeriesBin>)> {
+    let scenario = &point.scenario;
+    let interval_ns = scenario.engine.sample_interval_ns;
+    (scenario.warmup_ns / interval_ns..scenario.duration_ns / interval_ns).map(move |index| {
+        let bins = point
+            .details()
+            .filter_map(|run| run.series.get(index as usize));
+        ((index + 1) * interval_ns, bins.collect())
+    })
+}
+
+/// Attributes the failed requests to the time at which they arrived.
+///
+/// The time series counts a failure when the request ends, which is much later for a timeout, and
+/// never for a request that is stuck. Such requests show as arrivals without a success.
+fn failures_by_arrival(point: &Point) -> Vec<Interval> {
+    let unsuccessful = |it: &Counts| it.arrived.saturating_sub(it.count(result::Outcome::Ok));
+    let total: u64 = point.details().map(|run| unsuccessful(&run.measured)).sum();
+    let mut counts = Counts::default();
+    let mut intervals = Vec::new();
+    for (end_ns, bins) in window_bins(point) {
+        counts.add(&Period::new(bins.into_iter()).counts);
+        let ended = counts.by_outcome.iter().sum::<u64>() - counts.count(result::Outcome::Ok);
+        intervals.push(Interval {
+            end_ns,
+            arrived: counts.arrived,
+            failed: unsuccessful(&counts).max(ended).min(total),
+        });
+    }
+    // If the count falls later, the requests were only slow.
+    let mut later = u64::MAX;
+    for interval in intervals.iter_mut().rev() {
+        later = later.min(interval.failed);
+        interval.failed = later;
+    }
+    intervals
+}
+
+/// Returns the error rate over the measurement window in at most `max_steps` steps. Each item has
+/// the end of its step in seconds, and the fraction of the requests arriving in it that fail.
+pub fn error_rate_over_time(point: &Point, max_steps: usize) -> Vec<(f64, f64)> {
+    let intervals = failures_by_arrival(point);
+    let (mut arrived, mut failed) = (0, 0);
+    let mut steps = Vec::new();
+    for chunk in intervals.chunks(intervals.len().div_ceil(max_steps).max(1)) {
+        let last = chunk[chunk.len() - 1];
+        let rate = (last.failed - failed) as f64 / (last.arrived - arrived).max(1) as f64;
+        steps.push((seconds(last.end_ns), rate.min(1.0)));
+        (arrived, failed) = (last.arrived, last.failed);
+    }
+    steps
+}
+
+/// The time in which a limit of the SLO is exceeded.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
+pub struct Violation {
+    /// The time at which it is last seen.
+    end_ns: Nanos,
+    /// How long before `end_ns` the last affected requests arrived.
+    delay_ns: Nanos,
+    /// The longest time before `end_ns` in which it seemed to be over.
+    longest_pause_ns: Nanos,
+}
+
+impl Violation {
+    /// Finds the peak of a running total of what exceeds a limit. Returns `None` if the total is
+    /// never positive.
+    fn at_peak(totals: impl Iterator<Item = (Nanos, f64)>) -> Option<Self> {
+        let (mut peak, mut violation) = (0.0, None::<Self>);
+        for (end_ns, total) in totals {
+            if total > peak {
+                let longest_pause_ns =
+                    violation.map_or(0, |it| it.longest_pause_ns.max(end_ns - it.end_ns));
+                peak = total;
+                violation = Some(Self {
+                    end_ns,
+                    delay_ns: 0,
+                    longest_pause_ns,
+                });
+            }
+        }
+        violation
+    }
+
+    /// Finds the time in which the avoidable errors exceed `max_error_rate`.
+    pub fn of_error_rate(point: &Point, max_error_rate: f64) -> Option<Self> {
+        let front = &point.scenario;
+        Self::at_peak(failures_by_arrival(point).into_iter().map(|interval| {
+            let arrived = interval.arrived as f64;
+            let unavoidable = unavoidable_error_rate_in(front, &(front.warmup_ns..interval.end_ns));
+            // Injected errors are binomial.
+            let chance =
+                SIGNIFICANT_DEVIATIONS * (arrived * unavoidable * (1.0 - unavoidable)).sqrt();
+            let allowed = (max_error_rate + unavoidable) * arrived + chance;
+            (interval.end_ns, interval.failed as f64 - allowed)
+        }))
+    }
+
+    /// Finds the longest time in which the p99 latency exceeds `max_p99_ns`.
+    pub fn of_latency(point: &Point, max_p99_ns: f64) -> Option<Self> {
+        let is_slow = |bin: &SeriesBin| bin.latency_p99_ns as f64 > max_p99_ns;
+        let mut total = 0.0;
+        let mut violation = Self::at_peak(window_bins(point).map(|(end_ns, bins)| {
+            for bin in bins {
+                // With few requests, the p99 of an interval is its slowest request. This is how
+                // often it exceeds the limit in a fleet that just meets the SLO.
+                let chance = 1.0 - libm::pow(1.0 - P99_TAIL, bin.counts.with_latency() as f64);
+                total = f64::max(total + f64::from(is_slow(bin)) - chance.min(0.5), 0.0);
+            }
+            (end_ns, total)
+        }))?;
+        let (_, bins) = window_bins(point).find(|(end_ns, _)| *end_ns == violation.end_ns)?;
+        violation.delay_ns = bins.iter().map(|bin| bin.latency_p99_ns).max()?;
+        Some(violation)
+    }
+}
+
+impl Outcome {
+    /// Classifies the `violations` of a test. Returns `None` if there are none.
+    pub(super) fn from_violations(point: &Point, violations: &[Violation]) -> Option<Self> {
+        let scenario = &point.scenario;
+        let start_ns = disturbed_span(scenario).start.max(scenario.warmup_ns);
+        let ongoing = ongoing_disturbance(scenario);
+        let end_ns = ongoing
+            .as_ref()
+            .map_or(scenario.duration_ns, |it| it.span.end);
+        let observed_ns = end_ns.saturating_sub(start_ns);
+        let min_quiet_ns = (MIN_QUIET_FRACTION * observed_ns as f64) as Nanos;
+        // A server that is marked down and up in a cycle violates the SLO again after each pause.
+        let goes_on = |it: &Violation| it.end_ns + it.longest_pause_ns.max(min_quiet_ns) > end_ns;
+        if !violations.iter().any(goes_on) {
+            let arrivals = violations
+                .iter()
+                .map(|it| it.end_ns.saturating_sub(it.delay_ns));
+            let length_ns = arrivals.max()?.saturating_sub(start_ns);
+            return Some(Self::EndsAfter(
+                length_ns.max(scenario.engine.sample_interval_ns),
+            ));
+        }
+        Some(match ongoing {
+            Some(fault)
+                if observed_ns >= LONG_FAULT_NS
+                    && fault.detection_ns + min_quiet_ns < observed_ns =>
+            {
+                Self::UntilRepair
+            }
+            _ => Self::NotOverAfter(observed_ns),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use sim_core::model::result::RunResult;
+    use sim_core::util::time::{MILLISECOND, SECOND};
+
+    use super::*;
+    use crate::analysis::fixtures::Metrics;
+
+    /// What happens in one second to the 1,000 requests that arrive in each.
+    #[derive(Clone, Copy)]
+    struct Second {
+        ok: u64,
+        failed: u64,
+        p99_ms: u64,
+    }
+
+    const fn failing(failed: u64) -> Second {
+        Second {
+            ok: 1_000 - failed,
+            failed,
+            p99_ms: 100,
+        }
+    }
+
+    /// Classifies an invented run with a `fault` from 0 s on, for an SLO of 1% and 200 ms.
+    fn outcome(
+        (fault, fault_s): (&str, u64),
+        settings: &[(&str, &str)],
+        second: impl Fn(u64) -> Second,
+    ) -> Option<Outcome> {
+        let faults = format!("[{{ at = '0s', for = '{fault_s}s', {fault} }}]");
+        let duration = format!("{}s", fault_s + 5);
+        let timeline = [
+            ("faults", &*faults),
+            ("duration", &duration),
+            ("engine.sample_interval", "1s"),
+        ];
+        let mut point = Metrics::default().point_in(&[&timeline, settings].concat());
+        let mut run = RunResult::default();
+        for Second { ok, failed, p99_ms } in (0..fault_s + 5).map(second) {
+            let mut bin = SeriesBin::default();
+            (bin.counts.arrived, bin.latency_p99_ns) = (1_000, p99_ms * MILLISECOND);
+            bin.counts.by_outcome[result::Outcome::Ok as usize] = ok;
+            bin.counts.by_outcome[result::Outcome::Failed as usize] = failed;
+            run.measured.add(&bin.counts);
+            run.series.push(bin);
+        }
+        point.runs[0].details = Some(Arc::new(run));
+        let violations = [
+            Violation::of_error_rate(&point, 0.01),
+            Violation::of_latency(&point, 200e6),
+        ];
+        let violations: Vec<_> = violations.into_iter().flatten().collect();
+        Outcome::from_violations(&point, &violations)
+    }
+
+    const CRASH: (&str, u64) = ("crash.servers = '0..1'", 180);
+
+    #[test]
+    fn errors_end_when_they_fall_within_the_slo() {
+        for (until_s, afterward, expected) in [
+            (0, 9, None),
+            (0, 11, Some(Outcome::UntilRepair)),
+            (6, 9, Some(Outcome::EndsAfter(6 * SECOND))),
+            (6, 11, Some(Outcome::UntilRepair)),
+            (162, 0, Some(Outcome::EndsAfter(162 * SECOND))),
+            (163, 0, Some(Outcome::UntilRepair)),
+        ] {
+            let second = |s| failing(if s < until_s { 300 } else { afterward });
+            assert_eq!(outcome(CRASH, &[], second), expected, "{until_s} s");
+        }
+    }
+
+    #[test]
+    fn errors_that_return_in_a_cycle_last() {
+        let second = |s| failing(if s % 70 < 10 { 300 } else { 0 });
+        assert_eq!(outcome(CRASH, &[], second), Some(Outcome::UntilRepair));
+    }
+
+    #[test]
+    fn nothing_is_said_to_last_if_the_test_is_too_short_to_tell() {
+        let slow_checks = [("policy.haproxy_leastconn.health_checks.interval", "60s")];
+        for (fault_s, settings) in [(179, &[][..]), (180, &slow_checks)] {
+            let actual = outcome((CRASH.0, fault_s), settings, |_| failing(300));
+            assert_eq!(actual, Some(Outcome::NotOverAfter(fault_s * SECOND)));
+        }
+    }
+
+    #[test]
+    fn a_request_counts_when_it_arrives_and_not_when_it_times_out() {
+        for timeout_s in [60, 1_000] {
+            let second = |s| Second {
+                ok: if s < 6 { 700 } else { 1_000 },
+                failed: 300 * u64::from((timeout_s..timeout_s + 6).contains(&s)),
+                p99_ms: 100,
+            };
+            let expected = Some(Outcome::EndsAfter(6 * SECOND));
+            assert_eq!(outcome(CRASH, &[], second), expected, "{timeout_s} s");
+        }
+    }
+
+    #[test]
+    fn slow_responses_end_with_the_arrival_of_the_last_slow_request() {
+        for (slow, expected) in [
+            (60..120, Outcome::EndsAfter(60 * SECOND)),
+            (60..185, Outcome::UntilRepair),
+        ] {
+            let second = |s| Second {
+                p99_ms: if slow.contains(&s) { 60_000 } else { 100 },
+                ..failing(0)
+            };
+            assert_eq!(outcome(CRASH, &[], second), Some(expected));
+        }
+    }
+
+    #[test]
+    fn errors_that_all_servers_return_are_no_violation() {
+        let half_fail = ("fail_fast = { servers = '100%', share = 0.5 }", 20);
+        for (failed, expected) in [(515, None), (530, Some(Outcome::NotOverAfter(20 * SECOND)))] {
+            let second = |s| failing(if s < 20 { failed } else { 0 });
+            assert_eq!(outcome(half_fail, &[], second), expected, "{failed}");
+        }
+    }
+}

@@ -1,0 +1,852 @@
+//! The JSON documents of `lbsim drill`. The field names are part of the public format.
+//!
+//! [`versioned`](lbsim_render::json::versioned) adds `schema_version` to each document. The doc comments of
+//! the fields are published in `docs/reference/json.md`.
+
+mod headroom;
+pub mod import;
+mod matrix;
+
+use lbsim_import::ImportedScenario;
+use lbsim_import::proxy::ChangedLine;
+use lbsim_render::format::style::plain;
+use lbsim_runner::results::Run;
+use lbsim_study::Verdict;
+use schemars::JsonSchema;
+use serde::Serialize;
+use sim_core::metrics::MetricId;
+use sim_core::util::time::seconds;
+
+use self::headroom::{BacktestJson, HeadroomJson, PeriodJson};
+use self::matrix::MatrixRowJson;
+use crate::analysis::{
+    Assumption, ChangePart, DrillReport, Effect, Finding, FindingKind, Measurement, MinServers,
+    Outcome, Problem, Recommendation, Regression, Sensitivity, SizedFleet, Slo, TestComparison,
+    TestResult, Trend,
+};
+use crate::text::cli::NamespaceText;
+use crate::text::format::{slo_warning, test_ids};
+use crate::text::problems::ProblemText;
+use crate::text::regression::{
+    BackendText, RegressionText, describe_config_regression, describe_regression,
+};
+use crate::text::{Detail, DrillText, assumptions, diff, findings, steps};
+
+/// The output of `lbsim drill --json`.
+#[derive(JsonSchema, Serialize)]
+pub struct DrillJson<'a> {
+    /// The report that `lbsim drill` prints without `--json`. Its wording may change.
+    text: String,
+    /// The limits that each test is checked against.
+    slo: Vec<BoundJson<'a>>,
+    /// A warning if the SLO does not limit the error rate, or else `null`.
+    slo_warning: Option<&'static str>,
+    /// The tests that need attention, worst first. Those with the same cause and result are one
+    /// problem.
+    problems: Vec<ProblemJson<'a>>,
+    /// All tests including the baseline, worst first.
+    tests: Vec<TestJson<'a>>,
+    /// The tiers in the depth-first order of the call tree. Empty without dependencies.
+    fault_matrix: Vec<MatrixRowJson<'a>>,
+    /// The IDs of the tests in `drill.required` that fail. The exit code is 1 if there are any.
+    failed_required: Vec<&'a str>,
+    /// The patch: all fixes and the selected decisions. `null` if there are none.
+    recommendation: Option<RecommendationJson<'a>>,
+    /// The fixes and the decisions, the most valuable first.
+    findings: Vec<FindingJson<'a>>,
+    /// Why no rule removes some of the problems, as sentences.
+    limits: Vec<String>,
+    /// How much traffic the fleet can take, and how many servers it can lose.
+    headroom: HeadroomJson,
+    /// The logged requests, simulated with the imported fleet. `null` without a log.
+    replay: Option<PeriodJson>,
+    /// Predictions for periods of the log with another load. `null` if the log has none.
+    backtest: Option<BacktestJson>,
+    /// The minimum server count, with the recommendation if there is one. `null` if it was not
+    /// determined.
+    min_servers: Option<MinServersJson<'a>>,
+    /// What the drill assumed because the input does not say it.
+    assumptions: Vec<AssumptionJson<'a>>,
+    /// What was read from logs and configuration files. `null` if the input was a scenario.
+    import: Option<ImportNotesJson>,
+    /// How much the drill simulated, which determines its CPU time. `null` in the drill of a
+    /// namespace.
+    simulated: Option<SimulatedJson>,
+}
+
+/// The simulations of a drill.
+#[derive(JsonSchema, Serialize)]
+struct SimulatedJson {
+    /// The number of runs.
+    runs: usize,
+    /// The requests that arrived after the warm-up, in all runs together.
+    requests: u64,
+}
+
+impl<'a> DrillJson<'a> {
+    /// Converts the results of a drill.
+    pub fn new(text: &DrillText<'a>) -> Self {
+        let report = text.report;
+        let sizing = report.min_servers.as_ref();
+        let min_servers = sizing.and_then(|sizing| sizing.as_ref().ok());
+        let required = text.failing_required.iter();
+        Self {
+            text: plain(&text.to_string()),
+            slo: BoundJson::list(&report.slo),
+            slo_warning: slo_warning(&report.slo),
+            problems: (report.problems().iter())
+                .map(|it| ProblemJson::new(report, it))
+                .collect(),
+            limits: findings::limits(report),
+            tests: report
+                .worst_first()
+                .map(|(_, result)| TestJson::new(result))
+                .collect(),
+            fault_matrix: MatrixRowJson::list(report),
+            failed_required: required.map(|result| &*result.test.id).collect(),
+            recommendation: report
+                .recommendation
+                .as_ref()
+                .map(|it| RecommendationJson::new(report, it)),
+            findings: report
+                .findings
+                .iter()
+                .map(|it| FindingJson::new(report, it))
+                .collect(),
+            headroom: HeadroomJson::new(report),
+            replay: PeriodJson::replay(report.forecast.evidence.as_ref()),
+            backtest: BacktestJson::new(report.forecast.evidence.as_ref()),
+            min_servers: min_servers.map(MinServersJson::new),
+            assumptions: report
+                .assumptions
+                .iter()
+                .map(|sensitivity| AssumptionJson::checked(report, sensitivity))
+                .collect(),
+            import: text.import.map(ImportNotesJson::new),
+            simulated: None,
+        }
+    }
+
+    /// Adds the totals of `runs`, which are all the runs of the drill.
+    #[must_use]
+    pub fn with_runs<'r>(self, runs: impl ExactSizeIterator<Item = &'r Run>) -> Self {
+        let requests = |run: &Run| run.outcome.as_ref().ok()?.value(MetricId::Arrived);
+        let simulated = Some(SimulatedJson {
+            runs: runs.len(),
+            requests: runs.filter_map(requests).sum::<f64>() as u64,
+        });
+        Self { simulated, ..self }
+    }
+}
+
+/// The output of `lbsim drill --against FILE --json`.
+#[derive(JsonSchema, Serialize)]
+pub struct RegressionJson<'a> {
+    /// The report that is printed without `--json`. Its wording may change.
+    text: String,
+    /// `false` if any test or rule `blocks` the new version. The exit code is then 1.
+    passed: bool,
+    /// The backends that were simulated. Two scenarios count as one backend. Empty if nothing that
+    /// is simulated differs and no test is required.
+    backends: Vec<BackendJson<'a>>,
+    /// The names of the backends that only the old version has. They are not simulated.
+    removed_backends: &'a [String],
+    /// The names of the backends that only the new version has. They are not simulated.
+    added_backends: &'a [String],
+    /// The value of `drill.accept` that accepts all regressions. `null` if none is left to accept.
+    accept: Option<Vec<&'a str>>,
+    /// The changed configuration lines that make no difference to the simulation.
+    unsimulated_lines: Vec<ChangedLineJson<'a>>,
+}
+
+impl<'a> RegressionJson<'a> {
+    /// Converts a comparison of two versions.
+    pub fn new(text: &RegressionText<'a>) -> Self {
+        Self {
+            text: plain(&text.to_string()),
+            passed: !text.is_blocked(),
+            backends: text.backends.iter().map(BackendJson::new).collect(),
+            removed_backends: text.removed,
+            added_backends: text.added,
+            accept: text.ids_to_accept(),
+            unsimulated_lines: text
+                .unsimulated_lines
+                .iter()
+                .map(ChangedLineJson::new)
+                .collect(),
+        }
+    }
+}
+
+/// One backend in the old and the new version.
+#[derive(JsonSchema, Serialize)]
+struct BackendJson<'a> {
+    /// The name in the new version. `null` if a version is a scenario.
+    name: Option<&'a str>,
+    /// The name in the old version. It differs if the backend was renamed or replaced.
+    old_name: Option<&'a str>,
+    /// `false` if any test or rule `blocks` the new version.
+    passed: bool,
+    /// Whether the logs or metrics were not used, because they describe another backend.
+    lacks_measurements: bool,
+    /// The limits that both versions are checked against.
+    slo: Vec<BoundJson<'a>>,
+    /// A warning if the SLO does not limit the error rate, or else `null`.
+    slo_warning: Option<&'static str>,
+    /// The tests of the new version, followed by those that only the old version has.
+    tests: Vec<TestComparisonJson<'a>>,
+    /// The fixes that newly apply, and the health checks that were removed.
+    rules: Vec<ConfigRegressionJson<'a>>,
+    /// What the drill assumed about the new version.
+    assumptions: Vec<AssumptionJson<'a>>,
+    /// What was read from the files of the new version. `null` if it is a scenario.
+    import: Option<ImportNotesJson>,
+}
+
+/// A weakness that only the new configuration has.
+#[derive(JsonSchema, Serialize)]
+struct ConfigRegressionJson<'a> {
+    /// The ID of the rule, which `drill.accept` can list.
+    rule: &'a str,
+    /// What is wrong. Its wording may change.
+    text: String,
+    /// Whether `drill.accept` does not list the rule.
+    blocks: bool,
+}
+
+impl<'a> BackendJson<'a> {
+    fn new(backend: &'a BackendText<'a>) -> Self {
+        let report = &backend.report;
+        let rules = report
+            .config_regressions
+            .iter()
+            .map(|it| ConfigRegressionJson {
+                rule: it.rule.as_str(),
+                text: describe_config_regression(it),
+                blocks: !it.is_accepted,
+            });
+        Self {
+            rules: rules.collect(),
+            name: backend.name,
+            old_name: backend.old_name,
+            passed: !report.is_blocked(),
+            lacks_measurements: backend.lacks_measurements,
+            slo: BoundJson::list(&report.slo),
+            slo_warning: slo_warning(&report.slo),
+            tests: report.tests.iter().map(TestComparisonJson::new).collect(),
+            assumptions: backend
+                .assumptions
+                .iter()
+                .map(AssumptionJson::new)
+                .collect(),
+            import: backend.import.map(ImportNotesJson::new),
+        }
+    }
+}
+
+/// The output of `lbsim drill --deployment --json` for a whole namespace.
+#[derive(JsonSchema, Serialize)]
+pub struct NamespaceJson<'a> {
+    /// The Deployments that were drilled, worst first.
+    deployments: Vec<DeploymentJson<'a>>,
+    /// The Deployments that could not be drilled.
+    skipped: Vec<SkippedJson<'a>>,
+}
+
+impl<'a> NamespaceJson<'a> {
+    /// Converts the drills of a namespace, keeping their order.
+    pub fn new(text: &NamespaceText<'a>) -> Self {
+        let deployments = text.drilled.iter().map(|deployment| DeploymentJson {
+            name: deployment.name,
+            drill: DrillJson::new(&text.for_deployment(deployment)),
+        });
+        let skipped = text.skipped.iter().map(|deployment| SkippedJson {
+            name: deployment.name,
+            reason: &deployment.reason,
+        });
+        Self {
+            deployments: deployments.collect(),
+            skipped: skipped.collect(),
+        }
+    }
+}
+
+/// A Deployment that was drilled.
+#[derive(JsonSchema, Serialize)]
+struct DeploymentJson<'a> {
+    /// The name of the Deployment.
+    name: &'a str,
+    /// Its results, without headroom searches and minimum server count.
+    drill: DrillJson<'a>,
+}
+
+/// A Deployment that could not be drilled.
+#[derive(JsonSchema, Serialize)]
+struct SkippedJson<'a> {
+    /// The name of the Deployment.
+    name: &'a str,
+    /// Why it could not be imported.
+    reason: &'a str,
+}
+
+/// One test in the old and the new version.
+#[derive(JsonSchema, Serialize)]
+struct TestComparisonJson<'a> {
+    /// The stable ID of the test.
+    id: &'a str,
+    /// What happens in the test.
+    description: &'a str,
+    /// What is concluded from the test.
+    verdict: VerdictJson,
+    /// The result of the old version. `null` if the test does not apply to it.
+    old: Option<MeasurementJson>,
+    /// The result of the new version. `null` if the test does not apply to it.
+    new: Option<MeasurementJson>,
+    /// How the new version compares with the old one.
+    trend: TrendJson,
+    /// How the new version is unacceptably worse. `null` if it is not.
+    regression: Option<RegressionKindJson>,
+    /// The regression in words, with its figures. Its wording may change.
+    regression_text: Option<String>,
+    /// Whether `drill.accept` lists the test.
+    accepted: bool,
+    /// Whether `drill.required` lists the test.
+    required: bool,
+    /// Whether the test has a `regression` that is not accepted, or is required and fails.
+    blocks: bool,
+}
+
+/// How the new version is unacceptably worse in a test.
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum RegressionKindJson {
+    /// The SLO was met and is now violated.
+    NewFailure,
+    /// The SLO was violated already, and the result is now clearly worse.
+    WorseFailure,
+    /// More requests fail without a fault or during a planned restart.
+    RoutineErrors,
+    /// Retries multiply the load on the servers. See `attempts_per_request`.
+    LoadAmplification,
+    /// Servers process more non-idempotent requests twice. See `duplicate_rate`.
+    Duplicates,
+    /// Far more non-idempotent requests fail. See `non_idempotent_error_rate`.
+    NonIdempotentErrors,
+    /// More optional calls fail without a fault.
+    OptionalCallErrors,
+    /// More requests fail while a tier is down, because more of them need it.
+    NewDependence,
+}
+
+impl<'a> TestComparisonJson<'a> {
+    fn new(test: &'a TestComparison) -> Self {
+        Self {
+            id: &test.id,
+            description: &test.description,
+            verdict: test.verdict.into(),
+            old: test.old.as_ref().map(MeasurementJson::new),
+            new: test.new.as_ref().map(MeasurementJson::new),
+            trend: match test.trend() {
+                Trend::Worse => TrendJson::Worse,
+                Trend::Neutral => TrendJson::Neutral,
+                Trend::Better => TrendJson::Better,
+                Trend::NotComparable => TrendJson::NotComparable,
+            },
+            regression: test.regression.map(|regression| match regression {
+                Regression::NewFailure => RegressionKindJson::NewFailure,
+                Regression::WorseFailure => RegressionKindJson::WorseFailure,
+                Regression::RoutineErrors => RegressionKindJson::RoutineErrors,
+                Regression::LoadAmplification => RegressionKindJson::LoadAmplification,
+                Regression::OptionalCallErrors => RegressionKindJson::OptionalCallErrors,
+                Regression::NewDependence => RegressionKindJson::NewDependence,
+                Regression::Duplicates => RegressionKindJson::Duplicates,
+                Regression::NonIdempotentErrors => RegressionKindJson::NonIdempotentErrors,
+            }),
+            regression_text: describe_regression(test),
+            accepted: test.is_accepted,
+            required: test.is_required,
+            blocks: test.blocks(),
+        }
+    }
+}
+
+/// How the new version compares with the old one in a test.
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum TrendJson {
+    /// The new version does worse.
+    Worse,
+    /// Nothing differs significantly, or one metric is better and another is worse.
+    Neutral,
+    /// The new version does better.
+    Better,
+    /// The test applies to only one of the versions.
+    NotComparable,
+}
+
+/// A line that only one version of a configuration has. Its values are omitted, because they may be
+/// secrets.
+#[derive(JsonSchema, Serialize)]
+struct ChangedLineJson<'a> {
+    /// The file that has the line.
+    file: &'a str,
+    /// The line number, starting at 1.
+    line: usize,
+    /// The name of the directive. `null` if lbsim does not know it.
+    directive: Option<&'a str>,
+}
+
+impl<'a> ChangedLineJson<'a> {
+    fn new(line: &'a ChangedLine) -> Self {
+        Self {
+            file: &line.location.file,
+            line: line.location.line,
+            directive: line.directive.as_deref(),
+        }
+    }
+}
+
+/// One limit of the SLO.
+#[derive(JsonSchema, Serialize)]
+struct BoundJson<'a> {
+    /// The name of the metric, such as `latency_ms_p99`.
+    metric: &'a str,
+    /// The operator, such as `<=`.
+    comparison: &'static str,
+    /// The limit, in the unit of the metric.
+    bound: f64,
+}
+
+impl<'a> BoundJson<'a> {
+    fn list(slo: &'a Slo) -> Vec<Self> {
+        let bounds = slo.bounds.iter().map(|expectation| Self {
+            metric: &expectation.metric,
+            comparison: expectation.comparison,
+            bound: expectation.bound,
+        });
+        bounds.collect()
+    }
+}
+
+/// What is concluded from a test.
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum VerdictJson {
+    /// The `outcome` counts.
+    Outcome,
+    /// The test fails if it `violates_slo`.
+    PassFail,
+    /// The test only shows the price of a setting.
+    None,
+}
+
+impl From<Verdict> for VerdictJson {
+    fn from(verdict: Verdict) -> Self {
+        match verdict {
+            Verdict::Outcome => Self::Outcome,
+            Verdict::PassFail => Self::PassFail,
+            Verdict::None => Self::None,
+        }
+    }
+}
+
+/// What becomes of a fault.
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum OutcomeJson {
+    /// The SLO holds from the start.
+    Masked,
+    /// The fault hits all servers, and the load balancer adds no errors to it.
+    Unavoidable,
+    /// The SLO holds again after `outcome_s`.
+    Ends,
+    /// The SLO is still violated after `outcome_s`, which is too short to say whether that lasts.
+    NotOver,
+    /// The SLO is violated until someone repairs the fault.
+    Lasts,
+    /// The SLO is violated in a metric that has no time series.
+    Unknown,
+}
+
+/// The result of one configuration in one test.
+#[derive(JsonSchema, Serialize)]
+pub(super) struct MeasurementJson {
+    /// Whether the SLO is violated over the test as a whole.
+    violates_slo: bool,
+    /// What becomes of the fault.
+    outcome: OutcomeJson,
+    /// The time that `ends` and `not_over` refer to, from the start of the fault. In a test of the
+    /// recovery, it counts from the end of the fault. `null` for other outcomes.
+    outcome_s: Option<f64>,
+    /// The fraction of requests that failed, from 0 to 1.
+    error_rate: f64,
+    /// The error rate that the test causes by making all servers fail. It is subtracted from
+    /// `error_rate` before the SLO is checked.
+    unavoidable_error_rate: f64,
+    /// The fraction of requests that succeeded, but later than the latency limit of the SLO.
+    slow_rate: f64,
+    /// The attempts that reach servers for each request during the fault.
+    attempts_per_request: f64,
+    /// The fraction of requests that are not idempotent and were processed more than once.
+    duplicate_rate: f64,
+    /// The fraction of the non-idempotent requests that failed, or 0 if there are none.
+    non_idempotent_error_rate: f64,
+    /// The length of the test's pause, or 0. It is added to the latency limits of the SLO.
+    pause_ms: f64,
+    /// The p99 latency. `null` if no request completed.
+    latency_ms_p99: Option<f64>,
+}
+
+impl MeasurementJson {
+    pub(super) fn new(measurement: &Measurement) -> Self {
+        let (outcome, outcome_ns) = match measurement.outcome {
+            Outcome::Masked => (OutcomeJson::Masked, None),
+            Outcome::Unavoidable => (OutcomeJson::Unavoidable, None),
+            Outcome::EndsAfter(ns) => (OutcomeJson::Ends, Some(ns)),
+            Outcome::NotOverAfter(ns) => (OutcomeJson::NotOver, Some(ns)),
+            Outcome::UntilRepair => (OutcomeJson::Lasts, None),
+            Outcome::Unknown => (OutcomeJson::Unknown, None),
+        };
+        Self {
+            violates_slo: measurement.violates_slo,
+            outcome,
+            outcome_s: outcome_ns.map(seconds),
+            error_rate: measurement.error_rate,
+            unavoidable_error_rate: measurement.unavoidable_error_rate,
+            slow_rate: measurement.slow_rate,
+            attempts_per_request: measurement.attempts_per_request,
+            duplicate_rate: measurement.duplicate_rate,
+            non_idempotent_error_rate: measurement.non_idempotent_error_rate,
+            pause_ms: measurement.pause_ms,
+            latency_ms_p99: measurement.p99_ms,
+        }
+    }
+}
+
+/// One failure test and its results.
+#[derive(JsonSchema, Serialize)]
+struct TestJson<'a> {
+    /// The stable ID of the test, such as `server-5xx`.
+    id: &'a str,
+    /// What happens in the test.
+    description: &'a str,
+    /// What is concluded from the test.
+    verdict: VerdictJson,
+    /// Whether the test has to meet the SLO, and does not with the current configuration.
+    fails: bool,
+    /// Whether the test fails, or its fault violates the SLO for more than a few seconds.
+    is_problem: bool,
+    /// The result with the current configuration.
+    current: MeasurementJson,
+    /// The result with the recommendation. `null` if there is none.
+    with_change: Option<MeasurementJson>,
+}
+
+impl<'a> TestJson<'a> {
+    fn new(result: &'a TestResult) -> Self {
+        Self {
+            id: &result.test.id,
+            description: &result.test.description,
+            fails: result.fails(),
+            is_problem: result.is_problem(),
+            verdict: result.test.verdict.into(),
+            current: MeasurementJson::new(&result.current),
+            with_change: result.with_change.as_ref().map(MeasurementJson::new),
+        }
+    }
+}
+
+/// The fixes and the selected decisions together.
+#[derive(JsonSchema, Serialize)]
+struct RecommendationJson<'a> {
+    /// The directives of the change, on one line.
+    summary: String,
+    /// The changed lines of your configuration files. `null` if you gave none. `***` stands for
+    /// text that could be secret and that stays as it is. `--patch` writes the full text.
+    diff: Option<String>,
+    /// Whether `diff` hides nothing, so that `patch -p0` accepts it. `null` if there is no diff.
+    diff_is_complete: Option<bool>,
+    /// The settings that change, the most valuable first.
+    settings: Vec<SettingJson<'a>>,
+    /// The IDs of the tests that are a problem now, and none with the change.
+    fixes: Vec<&'a str>,
+    /// The IDs of the tests that remain a problem, but with less than half of the impact.
+    improves: Vec<&'a str>,
+    /// The IDs of the tests whose error rate or p99 is significantly higher with the change.
+    regresses: Vec<&'a str>,
+    /// What to check before applying the change. Show these wherever you show the change.
+    risks: Vec<String>,
+}
+
+impl<'a> RecommendationJson<'a> {
+    fn new(report: &'a DrillReport, recommendation: &'a Recommendation) -> Self {
+        let change = &recommendation.change;
+        let backend = report.findings.iter().find(|it| it.is_selected);
+        let diff = diff::RedactedDiff::new(change, backend.and_then(|it| it.backend.as_deref()));
+        Self {
+            summary: findings::summary(change),
+            diff: diff.as_ref().map(ToString::to_string),
+            diff_is_complete: diff.map(|diff| diff.is_complete),
+            settings: change.parts.iter().map(SettingJson::new).collect(),
+            fixes: test_ids(report, &recommendation.fixed),
+            improves: test_ids(report, &recommendation.improved),
+            regresses: test_ids(report, &recommendation.regressed),
+            risks: findings::cautions(report),
+        }
+    }
+}
+
+/// One setting of a change. Its directives only work together.
+#[derive(JsonSchema, Serialize)]
+struct SettingJson<'a> {
+    /// The configuration lines to write or to remove.
+    directives: Vec<DirectiveJson<'a>>,
+    /// What the setting is for.
+    reason: &'a str,
+    /// The oldest version that has the directives, such as `HAProxy 2.0`. `null` if all have them.
+    min_version: Option<String>,
+    /// Whether `diff` includes the setting. Otherwise you have to make it by hand.
+    in_diff: bool,
+}
+
+impl<'a> SettingJson<'a> {
+    fn new(part: &'a ChangePart) -> Self {
+        let directives = part.directives.iter().map(|directive| DirectiveJson {
+            text: &directive.text,
+            remove: directive.is_removed,
+            location: steps::location(part, directive),
+        });
+        let oldest = part.min_version.as_ref();
+        Self {
+            directives: directives.collect(),
+            reason: &part.reason,
+            min_version: oldest.map(|oldest| format!("{} {}", oldest.title, oldest.version)),
+            in_diff: part.is_in_files,
+        }
+    }
+}
+
+/// One line of a change.
+#[derive(JsonSchema, Serialize)]
+struct DirectiveJson<'a> {
+    /// The line in the syntax of the proxy, or the name of the directive to remove.
+    text: &'a str,
+    /// Whether the directive is removed.
+    remove: bool,
+    /// Where the line belongs, in words.
+    location: String,
+}
+
+/// Tests that need attention and have the same cause and the same result.
+#[derive(JsonSchema, Serialize)]
+struct ProblemJson<'a> {
+    /// The IDs of the tests.
+    tests: Vec<&'a str>,
+    /// Why it happens, or `null` if lbsim does not know. Its wording may change.
+    cause: Option<String>,
+    /// The ID of the rule that helps most. `null` if none halves the impact.
+    remedy: Option<&'static str>,
+}
+
+impl<'a> ProblemJson<'a> {
+    fn new(report: &'a DrillReport, problem: &Problem) -> Self {
+        Self {
+            tests: test_ids(report, &problem.tests),
+            cause: ProblemText::new(report, problem, Detail::Verbose).cause,
+            remedy: report.remedy(problem).map(|(it, _)| it.rule.as_str()),
+        }
+    }
+}
+
+/// Whether a finding needs your judgment.
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum FindingKindJson {
+    /// The edit is right without knowing the application. It is always in the patch.
+    Fix,
+    /// The edit is a trade-off. It is in the patch only with `--with`.
+    Decision,
+}
+
+/// One rule that applies.
+#[derive(JsonSchema, Serialize)]
+struct FindingJson<'a> {
+    /// The stable ID of the rule. See `lbsim list rules`.
+    rule: &'static str,
+    /// Whether the finding needs your judgment.
+    kind: FindingKindJson,
+    /// Whether the edit is in the patch.
+    in_patch: bool,
+    /// The name of the tier. `null` without dependencies.
+    tier: Option<&'a str>,
+    /// The name of the backend in your files. `null` if you gave none.
+    backend: Option<&'a str>,
+    /// What the configuration does now. Its wording may change.
+    cause: &'a str,
+    /// The changed lines of your configuration files, with `***` for text that could be secret.
+    /// `null` if you gave none, or if they cannot express the edit.
+    diff: Option<String>,
+    /// The directives of the edit.
+    settings: Vec<SettingJson<'a>>,
+    /// What you have to know for a decision. `null` for a fix.
+    question: Option<&'a str>,
+    /// What to check before applying the edit. Show these wherever you show the edit.
+    cautions: &'a [String],
+    /// Why `--with` cannot add the edit to the patch, or `null`.
+    obstacle: Option<&'a str>,
+    /// The tests in which the edit could help, the largest gain first.
+    gain: Vec<EffectJson<'a>>,
+    /// The tests that the edit could make worse.
+    price: Vec<EffectJson<'a>>,
+}
+
+/// The results of one test without and with an edit.
+#[derive(JsonSchema, Serialize)]
+struct EffectJson<'a> {
+    /// The ID of the test.
+    test: &'a str,
+    /// The result with the fixes of the earlier rules.
+    before: MeasurementJson,
+    /// The result with the edit too.
+    after: MeasurementJson,
+}
+
+impl<'a> FindingJson<'a> {
+    fn new(report: &'a DrillReport, finding: &'a Finding) -> Self {
+        let convert = |effect: &Effect| EffectJson {
+            test: &report.tests[effect.test].test.id,
+            before: MeasurementJson::new(&effect.before),
+            after: MeasurementJson::new(&effect.after),
+        };
+        let backend = finding.backend.as_deref();
+        Self {
+            rule: finding.rule.as_str(),
+            kind: match finding.kind {
+                FindingKind::Fix => FindingKindJson::Fix,
+                FindingKind::Decision => FindingKindJson::Decision,
+            },
+            in_patch: finding.is_selected,
+            tier: finding.tier.as_deref(),
+            backend,
+            cause: &finding.cause,
+            diff: diff::RedactedDiff::new(&finding.change, backend).map(|diff| diff.to_string()),
+            settings: finding.change.parts.iter().map(SettingJson::new).collect(),
+            question: finding.question.as_deref(),
+            cautions: &finding.cautions,
+            obstacle: finding.obstacle.as_deref(),
+            gain: finding.gain.iter().map(convert).collect(),
+            price: finding.price.iter().map(convert).collect(),
+        }
+    }
+}
+
+/// The smallest fleet that passes the same tests as the current one, with 20% more traffic.
+#[derive(JsonSchema, Serialize)]
+struct MinServersJson<'a> {
+    /// The current number of servers.
+    current: u32,
+    /// The number of servers that is needed. `null` if adding servers is not enough.
+    required: Option<u32>,
+    /// A number below `required` that is enough with some random seeds. `null` if the seeds agree.
+    lowest: Option<u32>,
+    /// The ID of a test in which one faulty server violates the SLO, or `null`. No smaller fleet is
+    /// tried if there is one.
+    single_server_failure: Option<&'a str>,
+    /// The utilization of the required number of servers, without faults at the current traffic.
+    utilization: Option<f64>,
+    /// The mean latency of the required number of servers, without faults at the current traffic.
+    latency_ms_mean: Option<f64>,
+    /// The next smaller fleet. `null` if it was not tried.
+    insufficient: Option<InsufficientJson<'a>>,
+}
+
+impl<'a> MinServersJson<'a> {
+    fn new(min_servers: &'a MinServers) -> Self {
+        let required = min_servers.required.as_ref();
+        let insufficient = min_servers.insufficient.as_ref();
+        Self {
+            current: min_servers.current_count,
+            required: required.map(|fleet| fleet.count),
+            lowest: min_servers.lowest_count,
+            single_server_failure: min_servers.single_server_failure.as_deref(),
+            utilization: required.and_then(SizedFleet::utilization),
+            latency_ms_mean: required.and_then(|fleet| fleet.measurement.mean_ms),
+            insufficient: insufficient.map(|insufficient| InsufficientJson {
+                servers: insufficient.fleet.count,
+                test: &insufficient.test,
+                result: MeasurementJson::new(&insufficient.fleet.measurement),
+            }),
+        }
+    }
+}
+
+/// A fleet that is too small.
+#[derive(JsonSchema, Serialize)]
+struct InsufficientJson<'a> {
+    /// The number of servers.
+    servers: u32,
+    /// The ID of the test that rules this number out.
+    test: &'a str,
+    /// The result of that test. It may meet the SLO, but by too small a margin.
+    result: MeasurementJson,
+}
+
+/// Something that the drill assumed.
+#[derive(JsonSchema, Serialize)]
+struct AssumptionJson<'a> {
+    /// The assumption, as a sentence.
+    text: String,
+    /// The scenario key that overrides it, if there is one.
+    key: Option<&'a str>,
+    /// How to find the real value. It is set only for assumptions that all results depend on.
+    hint: Option<&'a str>,
+    /// Another value that was simulated too. `null` if none was.
+    alternative: Option<String>,
+    /// The IDs of the tests that become a problem, or cease to be one, with the alternative.
+    affected_tests: Vec<&'a str>,
+}
+
+impl<'a> AssumptionJson<'a> {
+    /// Converts an assumption whose alternative was not simulated.
+    fn new(assumption: &'a Assumption) -> Self {
+        let text = assumptions::describe(assumption);
+        Self {
+            text: text.statement,
+            key: text.key,
+            hint: match assumption {
+                Assumption::Load { hint, .. } => Some(hint),
+                _ => None,
+            },
+            alternative: None,
+            affected_tests: Vec::new(),
+        }
+    }
+
+    /// Converts an assumption of `report`, with the effect of its alternative if that is known.
+    fn checked(report: &'a DrillReport, sensitivity: &'a Sensitivity) -> Self {
+        let alternative = assumptions::describe(&sensitivity.assumption).alternative;
+        Self {
+            alternative: alternative.filter(|_| report.is_complete()),
+            affected_tests: test_ids(report, &sensitivity.flipped),
+            ..Self::new(&sensitivity.assumption)
+        }
+    }
+}
+
+/// The messages of the import.
+#[derive(JsonSchema, Serialize)]
+struct ImportNotesJson {
+    /// What was read from the files.
+    notes: Vec<String>,
+    /// What lbsim does not simulate, or what looks wrong.
+    warnings: Vec<String>,
+}
+
+impl ImportNotesJson {
+    fn new(import: &ImportedScenario) -> Self {
+        Self {
+            notes: import.notes.iter().map(ToString::to_string).collect(),
+            warnings: import.warnings.iter().map(ToString::to_string).collect(),
+        }
+    }
+}

@@ -1,0 +1,414 @@
+//! The output of `lbsim drill --against`.
+
+use std::fmt::{self, Display};
+
+use lbsim_import::ImportedScenario;
+use lbsim_import::proxy::ChangedLine;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::number::{distinct_percentages, pluralize};
+use lbsim_render::format::style;
+use sim_core::util::format::unique;
+
+use super::assumptions::most_important;
+use super::format::{errors_and_p99, list_ids, slo_warning, slo_with_source};
+use super::sections::{import_differences, import_notes, import_warnings};
+use super::table::{ResultsTable, TestRow};
+use super::{Detail, describe_failing_required};
+use crate::analysis::{
+    Assumption, ConfigRegression, Measurement, OptionalCallErrors, Regression, RegressionReport,
+    TestComparison, Trend, Weakness,
+};
+
+/// The most changed lines that the brief output lists.
+const MAX_BRIEF_LINES: usize = 10;
+
+/// A comparison of two versions, with everything that is printed about it.
+pub struct RegressionText<'a> {
+    /// The name of the old file.
+    pub old_name: &'a str,
+    /// The name of the new file.
+    pub new_name: &'a str,
+    /// The backends that were simulated. Two scenarios count as one backend.
+    pub backends: &'a [BackendText<'a>],
+    /// The names of the backends that only the old version has.
+    pub removed: &'a [String],
+    /// The names of the backends that only the new version has.
+    pub added: &'a [String],
+    /// The changed configuration lines that make no difference to the simulation.
+    pub unsimulated_lines: &'a [ChangedLine],
+    /// Whether the user has passed `--set`.
+    pub has_overrides: bool,
+    /// How much to show.
+    pub detail: Detail,
+}
+
+/// The comparison of one backend.
+pub struct BackendText<'a> {
+    /// The name in the new version. `None` if a version is a scenario.
+    pub name: Option<&'a str>,
+    /// The name in the old version. `None` if that is a scenario.
+    pub old_name: Option<&'a str>,
+    /// The results of the tests.
+    pub report: RegressionReport,
+    /// Whether the logs or the metrics were not used, because they describe another backend.
+    pub lacks_measurements: bool,
+    /// The assumptions about the new version.
+    pub assumptions: Vec<Assumption>,
+    /// The import that produced the new version, if the user gave logs or configuration files.
+    pub import: Option<&'a ImportedScenario>,
+}
+
+/// A group of rows in the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Group {
+    Worse,
+    Mixed,
+    Better,
+    OneVersion,
+    Unchanged,
+}
+
+impl Group {
+    /// All groups in the order of the table, each with its title and its name in a count.
+    const ALL: [(Self, &str, &str); 5] = [
+        (Self::Worse, "Worse", "worse"),
+        (
+            Self::Mixed,
+            "Mixed (one metric is better, one worse)",
+            "mixed",
+        ),
+        (Self::Better, "Better", "better"),
+        (
+            Self::OneVersion,
+            "In only one version",
+            "in only one version",
+        ),
+        (Self::Unchanged, "Unchanged", "unchanged"),
+    ];
+
+    fn for_test(test: &TestComparison) -> Self {
+        match test.trend() {
+            Trend::Worse => Self::Worse,
+            Trend::Neutral if test.has_worse_metric() => Self::Mixed,
+            Trend::Neutral => Self::Unchanged,
+            Trend::Better => Self::Better,
+            Trend::NotComparable => Self::OneVersion,
+        }
+    }
+}
+
+/// Describes the regression of the new version in a test, with its figures.
+pub fn describe_regression(test: &TestComparison) -> Option<String> {
+    let (regression, new) = (test.regression?, test.new.as_ref()?);
+    let Some(old) = &test.old else {
+        return Some(format!(
+            "applies only to the new version, and fails with {}",
+            errors_and_p99(new)
+        ));
+    };
+    let rise = |share: fn(&Measurement) -> f64| {
+        let [old, new] = distinct_percentages([share(old), share(new)]);
+        format!("from {old} to {new}")
+    };
+    Some(match regression {
+        Regression::NewFailure => format!(
+            "now violates the SLO, with {} (was {})",
+            errors_and_p99(new),
+            errors_and_p99(old)
+        ),
+        Regression::WorseFailure => format!(
+            "gets worse, with {} (was {})",
+            errors_and_p99(new),
+            errors_and_p99(old)
+        ),
+        Regression::RoutineErrors => format!(
+            "errors in normal operation rise {}",
+            rise(|it| it.error_rate)
+        ),
+        Regression::LoadAmplification => format!(
+            "attempts per request rise from {:.1} to {:.1}",
+            old.attempts_per_request, new.attempts_per_request
+        ),
+        Regression::NonIdempotentErrors => format!(
+            "the error rate of non-idempotent requests, such as POST, rises {}",
+            rise(|it| it.non_idempotent_error_rate)
+        ),
+        Regression::NewDependence => format!(
+            "more requests need this tier, so the error rate rises {}",
+            rise(|it| it.error_rate)
+        ),
+        Regression::OptionalCallErrors => {
+            let OptionalCallErrors {
+                caller,
+                callee,
+                rates,
+            } = OptionalCallErrors::find(old, new)?;
+            let [old, new] = distinct_percentages(rates);
+            format!(
+                "the error rate of optional calls from `{caller}` to `{callee}` rises from {old} to {new}"
+            )
+        }
+        Regression::Duplicates => format!(
+            "non-idempotent requests that are processed twice rise {}",
+            rise(|it| it.duplicate_rate)
+        ),
+    })
+}
+
+/// Describes what the new configuration has lost.
+pub fn describe_config_regression(regression: &ConfigRegression) -> String {
+    let tier = regression.tier.as_ref().map(|it| format!("Tier `{it}`: "));
+    tier.unwrap_or_default()
+        + match &regression.weakness {
+            Weakness::NeedsFix { cause } => cause,
+            Weakness::CheckRemoved => "An active health check or a readiness probe is gone.",
+            Weakness::CheckOnlyConnects => "The health check no longer sends a request.",
+        }
+}
+
+impl BackendText<'_> {
+    /// Says whether any test blocks the new version, and why.
+    fn verdict(&self) -> Vec<String> {
+        let regressed = self.regressions(false);
+        let mut lines = Vec::new();
+        if !regressed.is_empty() {
+            let count = pluralize(regressed.len() as u64, "regression");
+            lines.push(format!("{}: {count}", style::fail("FAIL")));
+            lines.extend(regressed.iter().map(|regression| format!("  {regression}")));
+        }
+        let required = self
+            .report
+            .tests
+            .iter()
+            .filter(|test| test.fails_required());
+        let required = describe_failing_required(required.map(|test| &*test.id));
+        lines.extend((!required.is_empty()).then_some(required));
+        if lines.is_empty() {
+            let is_worse = |test: &TestComparison| Group::for_test(test) == Group::Worse;
+            let exception = if !self.regressions(true).is_empty() {
+                ", except as accepted"
+            } else if self.report.tests.iter().any(is_worse) {
+                "; some tests get worse, but within the allowed limits"
+            } else {
+                ""
+            };
+            lines.push(format!("{}: no regression{exception}", style::pass("PASS")));
+        }
+        lines
+    }
+
+    /// Describes the regressions that are accepted, or those that are not.
+    fn regressions(&self, is_accepted: bool) -> Vec<String> {
+        let mut lines = Vec::new();
+        for regression in &self.report.config_regressions {
+            if regression.is_accepted == is_accepted {
+                let text = describe_config_regression(regression);
+                lines.push(format!("{}: {text}", regression.rule));
+            }
+        }
+        for test in self
+            .report
+            .tests
+            .iter()
+            .filter(|it| it.is_accepted == is_accepted)
+        {
+            lines.extend(describe_regression(test).map(|text| format!("{}: {text}", test.id)));
+        }
+        lines
+    }
+
+    /// Names the backend, and its predecessor if that has another name.
+    fn title(&self) -> Option<String> {
+        Some(match (self.name?, self.old_name?) {
+            (name, old_name) if name == old_name => name.to_owned(),
+            (name, old_name) => format!("{name} (replaces {old_name})"),
+        })
+    }
+
+    fn facts(&self, detail: Detail) -> Facts {
+        let measurements = self.lacks_measurements.then_some(
+            "The logs and metrics describe another backend, so the load of this one is assumed.\n\
+             To use its real load, compare it separately with --backend NAME.",
+        );
+        Facts::new()
+            .rows("Backend", self.title())
+            .append(import_differences(self.import))
+            .row("SLO", slo_with_source(&self.report.slo))
+            .rows("Result", self.verdict())
+            .rows("Accepted", self.regressions(true))
+            .row("Tests", self.counts())
+            .rows("Warning", measurements)
+            .rows("Warning", slo_warning(&self.report.slo))
+            .rows("Assumed", most_important(&self.assumptions))
+            .append(import_warnings(self.import, detail))
+    }
+
+    /// Writes the table of the tests, and the notes of the import.
+    fn write_details(&self, f: &mut fmt::Formatter<'_>, detail: Detail) -> fmt::Result {
+        let table = self.table(detail);
+        if !table.is_empty() {
+            write!(f, "\n{table}")?;
+        }
+        let notes = import_notes(self.import).filter(|_| detail == Detail::Verbose);
+        notes.map_or(Ok(()), |notes| write!(f, "\n{notes}"))
+    }
+
+    /// Counts the tests of each group.
+    fn counts(&self) -> String {
+        let tests = &self.report.tests;
+        let counts = Group::ALL.into_iter().filter_map(|(group, _, name)| {
+            let members = tests.iter().filter(|test| Group::for_test(test) == group);
+            let count = members.count();
+            (count > 0).then(|| format!("{count} {name}"))
+        });
+        let counts = counts.collect::<Vec<_>>().join(", ");
+        format!("{} simulated: {counts}", tests.len())
+    }
+
+    /// Returns the table of the tests, grouped by how they changed.
+    fn table(&self, detail: Detail) -> ResultsTable<'_> {
+        let mut table = ResultsTable::new(&["OLD", "NEW"], &self.report.slo);
+        for (group, title, _) in Group::ALL {
+            let tests = self.report.tests.iter();
+            let rows = tests
+                .filter(|test| Group::for_test(test) == group)
+                .filter(|test| detail == Detail::Verbose || test.is_noteworthy())
+                .map(|test| TestRow {
+                    id: &test.id,
+                    description: &test.description,
+                    verdict: test.verdict,
+                    results: vec![test.old.as_ref(), test.new.as_ref()],
+                });
+            table.push_group(title, rows.collect());
+        }
+        table
+    }
+}
+
+impl<'a> RegressionText<'a> {
+    /// Returns whether any test blocks the new version. The command then exits with a failure.
+    pub fn is_blocked(&self) -> bool {
+        self.backends.iter().any(|it| it.report.is_blocked())
+    }
+
+    /// Returns the value of `drill.accept` that keeps its entries and accepts all regressions. Returns
+    /// `None` if there is no regression left to accept.
+    pub fn ids_to_accept(&self) -> Option<Vec<&'a str>> {
+        let reports = || self.backends.iter().map(|backend| &backend.report);
+        let tests = reports().flat_map(|report| &report.tests);
+        let regressed = tests.filter(|test| test.regression.is_some() && !test.is_accepted);
+        let weaknesses = reports().flat_map(|report| &report.config_regressions);
+        let rules = weaknesses
+            .filter(|it| !it.is_accepted)
+            .map(|it| it.rule.as_str());
+        let mut regressed: Vec<&str> = regressed.map(|test| &*test.id).collect();
+        for rule in rules {
+            regressed.push(rule);
+        }
+        let accepted = reports().flat_map(|report| &report.accepted);
+        (!regressed.is_empty()).then(|| unique(accepted.map(String::as_str).chain(regressed)))
+    }
+
+    /// Returns the option that records the regressions as a deliberate trade.
+    pub(super) fn accept_option(&self) -> Option<String> {
+        let ids = serde_json::Value::from(self.ids_to_accept()?);
+        Some(format!("--set 'drill.accept={ids}'"))
+    }
+
+    /// Returns the result of the whole comparison, followed by that of each backend if there are
+    /// several.
+    pub(super) fn summaries(&self) -> Vec<Facts> {
+        let files = Facts::new()
+            .row("Old", self.old_name)
+            .row("New", self.new_name);
+        if let [backend] = self.backends {
+            return vec![
+                files
+                    .append(backend.facts(self.detail))
+                    .append(self.warnings()),
+            ];
+        }
+        let overview = files
+            .row("Result", self.overall_verdict())
+            .append(self.warnings());
+        let backends = self.backends.iter().map(|it| it.facts(self.detail));
+        std::iter::once(overview).chain(backends).collect()
+    }
+
+    /// Gives the result for all backends together.
+    fn overall_verdict(&self) -> String {
+        let blocked = self.backends.iter().filter(|it| it.report.is_blocked());
+        let blocked = list_ids(blocked.filter_map(|backend| backend.name));
+        let (pass, fail) = (style::pass("PASS"), style::fail("FAIL"));
+        let count = pluralize(self.backends.len() as u64, "backend");
+        if !blocked.is_empty() {
+            format!("{fail} in {blocked} ({count} compared)")
+        } else if !self.backends.is_empty() {
+            format!("{pass} ({count} compared)")
+        } else if !self.added.is_empty() || !self.removed.is_empty() {
+            format!("{pass}: nothing that is simulated differs in the backends of both versions")
+        } else if self.has_overrides {
+            format!("{pass}: nothing that is simulated differs (--set applies to both versions)")
+        } else {
+            format!("{pass}: nothing that is simulated differs")
+        }
+    }
+
+    /// Warns about the changes that no test covers.
+    fn warnings(&self) -> Facts {
+        let removed = self
+            .removed
+            .iter()
+            .map(|name| format!("The backend {name} was removed. Check that no request needs it."));
+        let added = self.added.iter().map(|name| {
+            format!("The backend {name} is new. Test it without --against, with --backend {name}.")
+        });
+        Facts::new()
+            .rows("Warning", removed.chain(added))
+            .rows("Warning", self.unsimulated_lines_warning())
+    }
+
+    /// Lists the changed lines that have no effect on the simulation, by number and directive name.
+    fn unsimulated_lines_warning(&self) -> Vec<String> {
+        let changed = self.unsimulated_lines;
+        if changed.is_empty() {
+            return Vec::new();
+        }
+        let (shown, hidden) = changed.split_at(match self.detail {
+            Detail::Brief => changed.len().min(MAX_BRIEF_LINES),
+            Detail::Verbose => changed.len(),
+        });
+        let mut lines = vec![
+            "These changed lines make no difference to the simulation, so review them yourself."
+                .to_owned(),
+            "Their values are hidden, because they may be secrets.".to_owned(),
+        ];
+        lines.extend(shown.iter().map(|line| {
+            let directive = line.directive.as_deref().unwrap_or_default();
+            format!("  {} {directive}", line.location)
+        }));
+        if !hidden.is_empty() {
+            lines.push(format!("  --verbose shows {} more.", hidden.len()));
+        }
+        lines
+    }
+}
+
+impl Display for RegressionText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let summaries = self.summaries();
+        let (overview, by_backend) = summaries.split_at(summaries.len() - self.backends.len());
+        overview.iter().try_for_each(|facts| write!(f, "{facts}"))?;
+        for (facts, backend) in by_backend.iter().zip(self.backends) {
+            write!(f, "{}{facts}", if overview.is_empty() { "" } else { "\n" })?;
+            backend.write_details(f, self.detail)?;
+        }
+        if let Some(option) = self.accept_option() {
+            writeln!(
+                f,
+                "\nIf this is a deliberate trade, accept it by adding this option:\n  {option}"
+            )?;
+        }
+        Ok(())
+    }
+}

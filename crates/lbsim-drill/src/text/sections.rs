@@ -1,0 +1,158 @@
+//! The titled sections that follow the table of results. Each function returns `None` if its
+//! section would be empty.
+
+use std::fmt::{self, Display};
+
+use lbsim_import::ImportedScenario;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::number::{percentage, pluralize, rate};
+use lbsim_render::format::style;
+use lbsim_render::text::run::describe_session_moves;
+
+use super::Detail;
+use super::format::{capitalize, errors_and_p99};
+use super::summary::{stress_level, utilization_cap};
+use crate::analysis::{
+    AffinityLoss, DrillReport, MAX_UTILIZATION, Measurement, MinServers, SLO_MARGIN, Stress,
+    TRAFFIC_MARGIN, baseline_cache_hit_ratio,
+};
+
+/// The most warnings of an import that the first screen shows.
+const MAX_BRIEF_WARNINGS: usize = 2;
+
+/// Labeled rows below a title.
+pub struct Section {
+    /// The title.
+    pub title: &'static str,
+    /// The rows. There is at least one.
+    pub facts: Facts,
+}
+
+impl Section {
+    /// Creates a section. Returns `None` if there are no `facts`.
+    pub(super) fn new(title: &'static str, facts: Facts) -> Option<Self> {
+        (!facts.is_empty()).then_some(Self { title, facts })
+    }
+}
+
+impl Display for Section {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rows = self.facts.clone().indent(2);
+        write!(f, "{}\n{rows}", style::heading(self.title))
+    }
+}
+
+/// Lists the tests in which the current configuration loses sessions or cached data.
+pub(super) fn affinity_losses(report: &DrillReport) -> Option<Section> {
+    let baseline_hit_ratio = percentage(baseline_cache_hit_ratio(report.baseline()));
+    let mut facts = Facts::new();
+    for result in report.tests.iter() {
+        let Some(loss) = AffinityLoss::find(result, report.baseline()) else {
+            continue;
+        };
+        let mut symptoms = Vec::new();
+        if loss.restarts_lose_sessions {
+            symptoms.push("Each restart erases the session state on that server.".to_owned());
+        }
+        let moves = loss
+            .extra_moves_per_session
+            .and_then(describe_session_moves);
+        symptoms.extend(moves.map(|moves| capitalize(&moves) + "."));
+        symptoms.extend(loss.lower_cache_hit_ratio.map(|hit_ratio| {
+            let hit_ratio = percentage(hit_ratio);
+            format!("The cache hit ratio falls from {baseline_hit_ratio} to {hit_ratio}.")
+        }));
+        if loss.is_new_server_idle {
+            symptoms.push(
+                "The new server gets no requests, because clients stay with the other servers."
+                    .to_owned(),
+            );
+        }
+        facts = facts.rows(&result.test.id, symptoms);
+    }
+    Section::new("Lost sessions and cached data", facts)
+}
+
+/// Lists the runs from which the headroom and the minimum server count follow.
+pub(super) fn capacity_runs(report: &DrillReport) -> Option<Section> {
+    let describe = |measurement: &Measurement| {
+        let status = if measurement.violates_slo {
+            "FAIL"
+        } else {
+            "PASS"
+        };
+        format!("{status}, {}", errors_and_p99(measurement))
+    };
+    let mut facts = Facts::new();
+    for headroom in &report.headroom {
+        let stress = headroom.axis.stress;
+        let (label, suffix) = match stress {
+            Stress::ServerLoss => ("Server loss", "lost"),
+            Stress::SustainedTraffic | Stress::TrafficBeforeScaling => ("Traffic", "more"),
+        };
+        let probes = headroom.current.probes.iter().map(|probe| {
+            let level = stress_level(stress, probe.level);
+            format!("{level} {suffix}: {}", describe(&probe.measurement))
+        });
+        facts = facts.rows(label, probes.chain(utilization_cap(headroom)));
+    }
+    if let Some(Ok(min_servers)) = &report.min_servers {
+        facts.push("Fleet size", why_not_fewer(min_servers));
+    }
+    Section::new("How the capacity was determined", facts)
+}
+
+/// States the rule for the minimum server count, and why a lower count does not meet it.
+fn why_not_fewer(min_servers: &MinServers) -> String {
+    let rule = format!(
+        "Each size is tested with {} more traffic, except in tests that raise the traffic \
+         themselves. Passing tests must stay {} below the SLO \
+         limits, and failing tests must not get much worse.",
+        percentage(TRAFFIC_MARGIN - 1.0),
+        percentage(SLO_MARGIN),
+    );
+    let Some(insufficient) = &min_servers.insufficient else {
+        if let Some(test) = &min_servers.single_server_failure {
+            return format!("{rule}\nNo smaller fleet is tried while {test} fails.");
+        }
+        return format!(
+            "{rule}\nThe search stops at {} utilization, or at half of the fleet.",
+            percentage(MAX_UTILIZATION)
+        );
+    };
+    let goodput = insufficient.closed_loop_goodput_per_s();
+    let goodput = goodput.map(|per_s| format!(", {}", rate(per_s)));
+    format!(
+        "{rule}\nWith {}, {} breaks this rule: {}{}.",
+        pluralize(insufficient.fleet.count.into(), "server"),
+        insufficient.test,
+        errors_and_p99(&insufficient.fleet.measurement),
+        goodput.unwrap_or_default(),
+    )
+}
+
+/// Lists in what the real system differs from the simulated one. These rows precede any result.
+pub(super) fn import_differences(import: Option<&ImportedScenario>) -> Facts {
+    let differences = import.into_iter().flat_map(ImportedScenario::differences);
+    differences.fold(Facts::new(), |facts, it| facts.row("Caution", it))
+}
+
+/// Lists what else an import could not simulate, or found suspicious.
+pub(super) fn import_warnings(import: Option<&ImportedScenario>, detail: Detail) -> Facts {
+    let warnings = import.into_iter().flat_map(|import| &import.warnings);
+    let mut warnings: Vec<_> = warnings.filter(|it| !it.is_difference()).collect();
+    warnings.sort_by_key(|it| !it.is_likely_mistake());
+    let shown_count = match detail {
+        Detail::Brief if warnings.len() > MAX_BRIEF_WARNINGS + 1 => MAX_BRIEF_WARNINGS,
+        _ => warnings.len(),
+    };
+    let (shown, hidden) = warnings.split_at(shown_count);
+    let more = (!hidden.is_empty()).then(|| format!("--verbose shows {} more.", hidden.len()));
+    let lines = shown.iter().map(ToString::to_string).chain(more);
+    lines.fold(Facts::new(), |facts, line| facts.row("Warning", line))
+}
+
+/// Lists what an import has read from the user's files.
+pub(super) fn import_notes(import: Option<&ImportedScenario>) -> Option<Section> {
+    Section::new("Import", Facts::new().rows("Notes", &import?.notes))
+}

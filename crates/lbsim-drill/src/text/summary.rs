@@ -1,0 +1,284 @@
+//! Says what a drill has simulated, and how much the fleet can take.
+
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::number::{millis, multiple, percentage, pluralize, rate};
+use lbsim_render::text::diagnosis;
+use lbsim_runner::results::Point;
+use sim_core::config::FRONT;
+
+use super::evidence;
+use super::forecast;
+use super::format::{capitalize, error_rate, errors_and_p99, p99, slo_with_source};
+use crate::analysis::{
+    Curve, DrillReport, Headroom, MAX_UTILIZATION, Measurement, MinServers, SLO_MARGIN, Sizing,
+    SizingUnavailable, Stress, TRAFFIC_MARGIN,
+};
+
+/// Says what was simulated, and against which SLO.
+pub fn setup(report: &DrillReport) -> Facts {
+    let baseline = &report.baseline().point;
+    Facts::new()
+        .row("Fleet", describe_fleet(baseline))
+        .rows("Tiers", describe_tiers(report))
+        .row("SLO", slo_with_source(&report.slo))
+}
+
+/// Describes the simulated fleet: `shop: 3 load balancers (HAProxy, leastconn), 40 servers, 4,200
+/// req/s`.
+fn describe_fleet(point: &Point) -> String {
+    let (scenario, config) = (&point.scenario, point.config());
+    let policy = match config.system() {
+        Some((system, _)) => {
+            let algorithm = config.name().strip_prefix(system.name).unwrap_or_default();
+            match algorithm.trim_start_matches('_') {
+                "" => system.title.to_owned(),
+                algorithm => format!("{}, {algorithm}", system.title),
+            }
+        }
+        None => config.name().to_owned(),
+    };
+    let traffic = match (&scenario.workload.closed_loop, scenario.offered_per_s()) {
+        (Some(closed_loop), _) => format!(", {}", pluralize(closed_loop.clients.into(), "client")),
+        (None, Some(per_s)) => format!(", {}", rate(per_s)),
+        (None, None) => String::new(),
+    };
+    format!(
+        "{}: {} ({policy}), {}{traffic}",
+        scenario.name,
+        pluralize(scenario.nodes.count.into(), "load balancer"),
+        pluralize(scenario.configured_count().into(), "server"),
+    )
+}
+
+/// Names the tiers of a scenario that has dependencies.
+fn describe_tiers(report: &DrillReport) -> Option<String> {
+    let application = report.application_tier()?;
+    let dependencies = report.baseline().point.scenario.dependencies.iter();
+    let names: Vec<&str> = dependencies.map(|tier| &*tier.name).collect();
+    Some(format!(
+        "`{FRONT}` (these servers), `{}`. The application is `{application}`.",
+        names.join("`, `")
+    ))
+}
+
+/// Says what is wrong if the fleet is unhealthy without any fault.
+pub fn baseline_problem(report: &DrillReport) -> Option<String> {
+    let baseline = report.baseline();
+    if baseline.is_healthy() {
+        return None;
+    }
+    let symptom = if baseline.point.is_steady() {
+        errors_and_p99(baseline)
+    } else {
+        diagnosis::status(&baseline.point)
+    };
+    Some(format!(
+        "The fleet is unhealthy even without a fault ({symptom})."
+    ))
+}
+
+/// Describes a result as users experience it, without a capital letter or a period: `30% of all
+/// requests fail`.
+pub fn user_impact(report: &DrillReport, measurement: &Measurement) -> String {
+    let errors = (measurement.error_rate > 0.0).then(|| {
+        format!(
+            "{} of all requests fail",
+            error_rate(measurement, &report.slo)
+        )
+    });
+    let latency = measurement.is_slower_than(report.baseline()).then(|| {
+        let (before, after) = (p99(report.baseline()), p99(measurement));
+        format!("the p99 latency rises from {before} to {after}")
+    });
+    match (errors, latency) {
+        (Some(errors), Some(latency)) => format!("{errors}, and {latency}"),
+        (Some(symptom), None) | (None, Some(symptom)) => symptom,
+        (None, None) => "no requests fail".to_owned(),
+    }
+}
+
+/// States what the log confirms, how much traffic the fleet can take by estimate, how many servers
+/// it can lose, and how many it needs. It is empty if the drill has not searched for these.
+pub fn capacity(report: &DrillReport) -> Facts {
+    if !report.is_complete() {
+        return Facts::new();
+    }
+    let (forecast, baseline) = (&report.forecast, report.baseline());
+    // The checks describe the imported fleet. After a change they only explain a warning.
+    let has_warning = forecast.has_replay_mismatch() || forecast.doubt().is_some();
+    let checks = forecast.evidence.as_ref();
+    let checks = checks.filter(|_| forecast.confirmed.is_ok() || has_warning);
+    let checks = checks.map_or_else(Facts::new, evidence::facts);
+    if !baseline.is_healthy() {
+        return checks;
+    }
+    let mut headroom = report.headroom.iter();
+    let server_loss = headroom.find(|headroom| headroom.axis.stress == Stress::ServerLoss);
+    let name_tier = |text: String| match report.application_tier() {
+        Some(tier) => format!("Tier `{tier}`: {text}"),
+        None => text,
+    };
+    forecast::facts(forecast, &baseline.point.scenario)
+        .rows("Traffic", report.traffic_headroom().map(describe_headroom))
+        .rows(
+            "Server loss",
+            server_loss.map(describe_headroom).map(name_tier),
+        )
+        .rows("Fleet size", min_servers(report).map(name_tier))
+        .append(checks)
+}
+
+/// Formats a level of `stress` with its unit: `2 servers`, `50%`.
+pub(super) fn stress_level(stress: Stress, level: f64) -> String {
+    match stress {
+        Stress::ServerLoss => pluralize(level as u64, "server"),
+        Stress::SustainedTraffic | Stress::TrafficBeforeScaling => format!("{level}%"),
+    }
+}
+
+/// States the result of a search: `In the simulation, the SLO holds up to 1.5x.`
+fn describe_headroom(headroom: &Headroom) -> String {
+    let (stress, current) = (headroom.axis.stress, &headroom.current);
+    let amount = |curve: &Curve| match stress {
+        Stress::ServerLoss => stress_level(stress, curve.max_passing),
+        _ => multiple(1.0 + curve.max_passing / 100.0),
+    };
+    // The loss of all servers but one needs no such remark.
+    let end = |curve: &Curve| {
+        if stress != Stress::ServerLoss && headroom.ends_without_limit(curve) {
+            ", the most that was tried"
+        } else {
+            ""
+        }
+    };
+    let result = |curve: &Curve| match (stress, curve.max_passing > 0.0) {
+        (Stress::ServerLoss, true) => {
+            format!("the SLO holds after a crash of {}", amount(curve))
+        }
+        (Stress::ServerLoss, false) => "a crash of one server violates the SLO".to_owned(),
+        (_, true) => format!("the SLO holds up to {}{}", amount(curve), end(curve)),
+        (_, false) => "the fleet has no room for more traffic".to_owned(),
+    };
+    let until = if stress == Stress::TrafficBeforeScaling {
+        " until the autoscaler adds servers"
+    } else {
+        ""
+    };
+    let with_change = headroom.altered_by_change().map(result);
+    let with_change = with_change.map_or_else(String::new, |it| format!("\nWith the patch, {it}."));
+    format!(
+        "In the simulation{until}, {}.{with_change}",
+        result(current)
+    )
+}
+
+/// Says that the search for `headroom` ended at the highest sustainable utilization, if it did.
+pub(super) fn utilization_cap(headroom: &Headroom) -> Option<String> {
+    headroom.reaches_utilization_cap().then(|| {
+        let level = stress_level(headroom.axis.stress, headroom.axis.max_level);
+        let end = match headroom.axis.stress {
+            Stress::ServerLoss => format!("the loss of {level}"),
+            _ => format!("{level} more traffic"),
+        };
+        format!(
+            "The search ends at {end}, because more would raise the server utilization above {}.",
+            percentage(MAX_UTILIZATION)
+        )
+    })
+}
+
+/// States the minimum server count, which includes the best recommendation if there is one. Returns
+/// `None` if there is nothing to say or if the baseline is unhealthy.
+fn min_servers(report: &DrillReport) -> Option<String> {
+    let sizing = report.min_servers.as_ref()?;
+    let clause = sizing_clause(sizing).filter(|_| report.baseline().is_healthy())?;
+    let suggests_resizing = sizing.as_ref().is_ok_and(|min_servers| {
+        let required = min_servers.required.as_ref();
+        required.is_none_or(|fleet| fleet.count != min_servers.current_count)
+    });
+    Some(if report.recommendation.is_some() && suggests_resizing {
+        format!("With the patch, {clause}.")
+    } else {
+        format!("{}.", capitalize(&clause))
+    })
+}
+
+/// Describes a sizing result without a capital letter or a final period: `you need 10 servers
+/// (you have 8)`, followed by the margins. Returns `None` for the reasons that need no
+/// sentence.
+pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
+    match sizing {
+        Ok(min_servers) => Some(min_servers_clause(min_servers)),
+        Err(
+            SizingUnavailable::UtilizationAssumed
+            | SizingUnavailable::BaselineUnhealthy
+            | SizingUnavailable::ProxyTier,
+        ) => None,
+        Err(SizingUnavailable::ReplayMismatch) => {
+            Some("no minimum was estimated, because the replay differs from the log".to_owned())
+        }
+        Err(SizingUnavailable::HiddenLimit) => Some(
+            "no minimum was estimated, because the estimated capacity may be too high".to_owned(),
+        ),
+        Err(SizingUnavailable::TooManyTiers) => {
+            Some("no minimum was estimated, because the scenario has too many tiers".to_owned())
+        }
+        Err(SizingUnavailable::Autoscaled) => {
+            Some("the autoscaler sets the number of servers".to_owned())
+        }
+        Err(SizingUnavailable::UtilizationTooLow {
+            utilization,
+            concurrency,
+        }) => Some(format!(
+            "no minimum was estimated, because a server utilization of {} is suspiciously low. \
+             Check that this is your peak traffic, and that each server can process {}",
+            percentage(*utilization),
+            pluralize((*concurrency).into(), "concurrent request"),
+        )),
+    }
+}
+
+fn min_servers_clause(min_servers: &MinServers) -> String {
+    let current = min_servers.current_count;
+    let growth = percentage(TRAFFIC_MARGIN - 1.0);
+    let Some(required) = &min_servers.required else {
+        return format!("{growth} more traffic would fail more tests, even with more servers");
+    };
+    let count = required.count;
+    let margins = format!(
+        "room for {growth} more traffic, and a margin of {} to the SLO limits",
+        percentage(SLO_MARGIN)
+    );
+    let range = min_servers.lowest_count.map_or_else(String::new, |lowest| {
+        format!(".\nRepeated simulations gave {lowest} to {count} servers")
+    });
+    if count > current {
+        return format!("you need {count} servers (you have {current}) to leave {margins}{range}");
+    }
+    if count == current {
+        return match &min_servers.single_server_failure {
+            Some(test) => format!(
+                "keep all {current} servers. One faulty server already violates the SLO ({test})"
+            ),
+            None => format!("keep all {current} servers. A smaller fleet would not have {margins}"),
+        };
+    }
+    let busy = required.utilization().map_or_else(String::new, |share| {
+        format!(" They would be {} busy.", percentage(share))
+    });
+    let stop = match min_servers
+        .current_mean_ms
+        .zip(required.measurement.mean_ms)
+    {
+        Some((before, after)) if min_servers.raises_mean_latency() => {
+            format!("exceeds {} (now {})", millis(after), millis(before))
+        }
+        Some((_, after)) => format!("rises above {}", millis(after)),
+        None => "rises".to_owned(),
+    };
+    format!(
+        "{count} servers would be enough (you have {current}).{busy}\nThat leaves \
+         {margins}{range}.\nIf the simulated traffic is your peak, remove servers in steps, and \
+         stop if the mean latency {stop}"
+    )
+}
