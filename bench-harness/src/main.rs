@@ -1,4 +1,4 @@
-//! The `bench-harness` binary: measures the speed of the engine, and compares policies on
+//! The `bench-harness` binary: measures the speed and accuracy of the engine, and compares policies on
 //! generated fleets.
 
 mod fleets_command;
@@ -6,13 +6,14 @@ mod grid;
 mod instructions;
 mod measure;
 mod scale;
+mod selftest;
 mod speed;
 
 use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Measures the speed of the lbsim engine, and compares policies on generated fleets.
+/// Measures the speed and accuracy of the lbsim engine, and compares policies on generated fleets.
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 enum Command {
@@ -24,6 +25,8 @@ enum Command {
     Instructions(instructions::InstructionsArgs),
     /// Compare policies with the best established one on random fleets, and write the results as CSV
     Fleets(fleets_command::FleetsArgs),
+    /// Check the simulator against queueing theory and published results; exit 1 if it disagrees
+    Selftest(selftest::SelftestArgs),
 }
 
 /// Any error that ends a command.
@@ -38,6 +41,7 @@ fn main() -> ExitCode {
         Command::Speed(args) => speed::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Instructions(args) => instructions::run(&args),
         Command::Fleets(args) => fleets_command::run(&args).map(|()| ExitCode::SUCCESS),
+        Command::Selftest(args) => selftest::run(&args),
     };
     result.unwrap_or_else(|error| {
         eprintln!("error: {error}");

@@ -1,7 +1,6 @@
 //! Runs a case: a pilot run to choose the length, the measurement, and repeats for missed targets.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
+use lbsim_runner::digest::digest;
 use rayon::prelude::*;
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::util::rng::mix;
@@ -11,7 +10,6 @@ use super::invariants;
 use super::record::TargetResult;
 use super::rule::{Agreement, REPLICATIONS};
 use super::table::{Case, KnownValue};
-use lbsim_runner::digest::digest;
 
 /// The measurement is longer than the pilot run suggests by this factor, because the pilot run
 /// gives only a rough estimate of the variance.
@@ -25,16 +23,14 @@ pub struct ValidationSettings<'a> {
     pub seed: u64,
     /// The maximum number of events in the first measurement of a case, over all replications.
     pub max_events: f64,
-    /// Once this is set, the current case is abandoned.
-    pub stop: &'a AtomicBool,
     /// Identifies the binary and its options. It is copied into every result.
     pub measured_by: &'a str,
 }
 
 impl ValidationSettings<'_> {
-    /// Measures all targets of a case, with repeats where needed. Returns `None` if it was stopped.
-    pub fn run(&self, case: &Case) -> Option<Vec<TargetResult>> {
-        let mut results = self.first_measurement(case)?;
+    /// Measures all targets of a case, with repeats where needed.
+    pub fn run(&self, case: &Case) -> Vec<TargetResult> {
+        let mut results = self.first_measurement(case);
         let window = results[0].window;
         // The largest factor by which a repeat may be longer. A target that would need more is not
         // repeated.
@@ -51,7 +47,7 @@ impl ValidationSettings<'_> {
         let window = window * (1.5 * longest).clamp(MIN_REPEAT_FACTOR, limit);
         self.measure_again(case, &mut results, 2, window, |result| {
             factor(result).is_some()
-        })?;
+        });
         // A target that was too wide at first and missed in round 2 also gets a second chance.
         let window = results
             .iter()
@@ -62,17 +58,17 @@ impl ValidationSettings<'_> {
             result.round == 2
                 && result.first != Agreement::Miss
                 && result.verdict == Agreement::Miss
-        })?;
-        Some(results)
+        });
+        results
     }
 
-    /// Measures all targets of a case once, after a pilot run. Returns `None` if it was stopped.
-    pub fn first_measurement(&self, case: &Case) -> Option<Vec<TargetResult>> {
+    /// Measures all targets of a case once, after a pilot run.
+    pub fn first_measurement(&self, case: &Case) -> Vec<TargetResult> {
         let experiment = &case.experiment;
         let mut window = experiment.pilot_window;
         if experiment.is_scalable {
             let longest = self.max_window(case);
-            let pilot = self.measure(case, window.min(longest), 0)?;
+            let pilot = self.measure(case, window.min(longest), 0);
             let factors = pilot.iter().map(|result| {
                 // The event is too rare to have occurred in the pilot run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
@@ -95,7 +91,7 @@ impl ValidationSettings<'_> {
             .min(experiment.max_window)
     }
 
-    /// Measures the case again and replaces the chosen results. Returns `None` if it was stopped.
+    /// Measures the case again and replaces the chosen results.
     fn measure_again(
         &self,
         case: &Case,
@@ -103,9 +99,9 @@ impl ValidationSettings<'_> {
         round: u64,
         window: f64,
         is_chosen: impl Fn(&TargetResult) -> bool,
-    ) -> Option<()> {
+    ) {
         if !results.iter().any(&is_chosen) {
-            return Some(());
+            return;
         }
         let experiment = &case.experiment;
         let window = if experiment.is_scalable {
@@ -113,7 +109,7 @@ impl ValidationSettings<'_> {
         } else {
             experiment.pilot_window
         };
-        for (result, repeat) in results.iter_mut().zip(self.measure(case, window, round)?) {
+        for (result, repeat) in results.iter_mut().zip(self.measure(case, window, round)) {
             if is_chosen(result) {
                 *result = TargetResult {
                     first: result.verdict,
@@ -121,12 +117,11 @@ impl ValidationSettings<'_> {
                 };
             }
         }
-        Some(())
     }
 
     /// Runs all replications with the given window and judges each target. Round 0 is the pilot
     /// run.
-    fn measure(&self, case: &Case, window: f64, round: u64) -> Option<Vec<TargetResult>> {
+    fn measure(&self, case: &Case, window: f64, round: u64) -> Vec<TargetResult> {
         // Every case and round has its own seed, so that misses are independent.
         let name = &digest(case.name.as_bytes())[..16];
         let name = u64::from_str_radix(name, 16).expect("hexadecimal digits");
@@ -135,11 +130,7 @@ impl ValidationSettings<'_> {
         let run_replication = |replication| {
             let simulation = Simulation::new(&scenario, 0, replication, Options::default());
             let mut simulation = simulation.expect("no trace to read");
-            while simulation.advance().expect("no trace to read") {
-                if self.stop.load(Relaxed) {
-                    return None;
-                }
-            }
+            while simulation.advance().expect("no trace to read") {}
             let run = RunView {
                 scenario: &scenario,
                 result: &simulation.finish(),
@@ -147,13 +138,12 @@ impl ValidationSettings<'_> {
             invariants::check(&case.name, &run);
             let measured =
                 |target: &KnownValue| (target.measure)(&run, target.parameter) / target.divisor;
-            Some(case.targets.iter().map(measured).collect())
+            case.targets.iter().map(measured).collect()
         };
-        let values: Option<Vec<Vec<f64>>> = (0..REPLICATIONS)
+        let values: Vec<Vec<f64>> = (0..REPLICATIONS)
             .into_par_iter()
             .map(run_replication)
             .collect();
-        let values = values?;
         let results = case.targets.iter().enumerate().map(|(index, target)| {
             let values: Vec<f64> = values.iter().map(|run_values| run_values[index]).collect();
             let judgment =
@@ -179,7 +169,7 @@ impl ValidationSettings<'_> {
                 measured_by: self.measured_by.to_owned(),
             }
         });
-        Some(results.collect())
+        results.collect()
     }
 }
 

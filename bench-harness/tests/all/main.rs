@@ -7,6 +7,7 @@ mod fleets;
 mod instructions;
 mod real;
 mod scale;
+mod selftest;
 mod service_graph;
 mod validation;
 mod warmup;

@@ -1,9 +1,7 @@
 //! Tests that the validation is sensitive enough to detect small errors.
 //!
 //! Each error is injected into the scenario of a case, as if the simulator had a bug, while the
-//! known values stay the same. `lbsim selftest` shows the converse: that correct runs agree.
-
-use std::sync::atomic::AtomicBool;
+//! known values stay the same. `bench-harness selftest` shows the converse: that correct runs agree.
 
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::rule::Agreement;
@@ -16,11 +14,9 @@ fn case(name: &str) -> Case {
         .expect(name)
 }
 
-static NO_STOP: AtomicBool = AtomicBool::new(false);
 static SETTINGS: ValidationSettings<'_> = ValidationSettings {
     seed: 1,
     max_events: 4e6,
-    stop: &NO_STOP,
     measured_by: "test",
 };
 
@@ -82,7 +78,7 @@ fn small_errors_are_detected() {
         let body = &mut case.experiment.body;
         assert!(body.contains(from), "no `{from}` in {body}");
         *body = body.replace(from, to);
-        let measured = SETTINGS.first_measurement(&case).expect("no stop");
+        let measured = SETTINGS.first_measurement(&case);
         let comparison = measured
             .iter()
             .find(|result| result.metric == metric)

@@ -14,8 +14,8 @@ use crate::format::errors::{Source, render_all};
 use crate::format::{style, wrap, wrap_after};
 use crate::json;
 
-/// Exit code if a test failed: a required failure test, a comparison with `--against`, an
-/// `[expect]` assertion or a selftest. lbsim itself worked correctly.
+/// Exit code if a test failed: a required failure test, a comparison with `--against` or an
+/// `[expect]` assertion. lbsim itself worked correctly.
 pub const EXIT_TEST_FAILED: u8 = 1;
 /// Exit code for invalid input. The same command will fail again.
 pub const EXIT_BAD_INPUT: u8 = 2;
@@ -31,7 +31,7 @@ pub const EXIT_CODES: [(u8, &str); 6] = [
     (0, "Success"),
     (
         EXIT_TEST_FAILED,
-        "A test failed: drill.required, drill --against, [expect] or selftest",
+        "A test failed: drill.required, drill --against or [expect]",
     ),
     (EXIT_BAD_INPUT, "Invalid input"),
     (

@@ -11,7 +11,6 @@ mod list;
 mod new;
 mod run;
 mod scenario_config;
-mod selftest;
 mod sweep;
 mod ui;
 mod verify;
@@ -54,8 +53,6 @@ enum Command {
     Check(check::CheckArgs),
     /// List the examples, failure tests, scenario keys, policies, faults or metrics
     List(list::ListArgs),
-    /// Check the simulator against queueing theory and published results
-    Selftest(selftest::SelftestArgs),
     /// Print a shell completion script
     Completions(completions::CompletionsArgs),
 }
@@ -89,7 +86,6 @@ fn dispatch(custom: &[CustomPolicy]) -> ExitCode {
         Command::Sweep(args) => sweep::sweep(&args, custom),
         Command::Check(args) => check::check(&args, custom),
         Command::Compare(args) => compare::compare(&args, custom),
-        Command::Selftest(args) => selftest::selftest(&args),
         Command::List(args) => list::list(&args, custom),
         Command::Completions(args) => completions::completions(&args),
     };

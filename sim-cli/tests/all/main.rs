@@ -32,7 +32,6 @@ mod run;
 mod safety;
 mod sandbox;
 mod secrets;
-mod selftest;
 mod start;
 mod style;
 mod sweep;

@@ -1,4 +1,4 @@
-//! The result of `lbsim selftest`, which `--json` prints and [`super::screen`] describes.
+//! The result of `bench-harness selftest`, which `--json` prints and [`super::screen`] describes.
 
 use bench_harness::validate::record::TargetResult;
 use bench_harness::validate::rule::{Agreement, misses_allowed};

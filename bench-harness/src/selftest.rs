@@ -1,26 +1,26 @@
-//! `lbsim selftest`: compares the simulator with known results and prints a table.
+//! `bench-harness selftest`: compares the simulator with known results and prints a table.
 
 mod record;
 mod screen;
 
 use std::fs;
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::record::{TargetResult, read, write};
 use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
 use indicatif::{ProgressBar, ProgressStyle};
-use lbsim_render::error::{CliError, test_exit_code};
+use lbsim_render::error::test_exit_code;
 use lbsim_render::json::versioned_line;
 use lbsim_runner::digest::digest;
 use rayon::prelude::*;
 use sim_core::UserError;
 
 use self::record::Selftest;
-use crate::terminal::{self, print_status, signals};
+use crate::Failure;
 
 /// The maximum number of requests in the first measurement of a case. A queue at 95% utilization
 /// needs 10^8 for a mean within 1%.
@@ -28,7 +28,7 @@ const MAX_EVENTS: f64 = 4e8;
 /// The maximum number of requests per case with `--quick`, whose cases need far fewer.
 const MAX_EVENTS_QUICK: f64 = 2e7;
 
-/// The arguments of `lbsim selftest`.
+/// The arguments of `bench-harness selftest`.
 #[derive(clap::Args)]
 pub struct SelftestArgs {
     /// Run a sample of the cases, which takes less than a minute
@@ -51,8 +51,8 @@ pub struct SelftestArgs {
     pub json: bool,
 }
 
-/// Runs `lbsim selftest`. Exits with 1 if the simulator disagrees with the known results.
-pub fn selftest(args: &SelftestArgs) -> Result<ExitCode, CliError> {
+/// Runs `bench-harness selftest`. Exits with 1 if the simulator disagrees with the known results.
+pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     let cases = cases(args.quick, args.only.as_deref());
     if cases.is_empty() {
         let (only, tables) = (
@@ -63,23 +63,12 @@ pub fn selftest(args: &SelftestArgs) -> Result<ExitCode, CliError> {
             .with_help(format!("the groups are {tables}"))
             .into());
     }
-    let stop = Arc::default();
-    let interruption = signals::install_handlers(&stop)?;
-    if let Some(results) = measure(args, &cases, &stop)? {
-        return show(args, &results);
-    }
-    if args.out.is_some() {
-        print_status("Interrupted. Run the same command again to resume.");
-    }
-    Err(interruption())
+    show(args, &measure(args, &cases)?)
 }
 
-/// Runs the cases in parallel and returns their results in order, or `None` after a signal.
-fn measure(
-    args: &SelftestArgs,
-    cases: &[Case],
-    stop: &AtomicBool,
-) -> Result<Option<Vec<TargetResult>>, CliError> {
+/// Runs the cases in parallel and returns their results in order. Each case is saved when it
+/// ends, so the process can be stopped at any time.
+fn measure(args: &SelftestArgs, cases: &[Case]) -> Result<Vec<TargetResult>, Failure> {
     let binary = digest(&fs::read(std::env::current_exe()?)?);
     let measured_by = format!("{} seed {} quick {}", &binary[..12], args.seed, args.quick);
     let events_max = if args.quick {
@@ -90,7 +79,6 @@ fn measure(
     let settings = ValidationSettings {
         seed: args.seed,
         max_events: events_max,
-        stop,
         measured_by: &measured_by,
     };
 
@@ -121,33 +109,30 @@ fn measure(
         .collect();
     bar.inc((cases.len() - pending.len()) as u64);
     let done = Mutex::new(done);
-    let run_case = |index: usize| -> Result<(), CliError> {
+    let run_case = |index: usize| -> Result<(), Failure> {
         bar.set_message(cases[index].name.clone());
-        if let Some(results) = settings.run(&cases[index]) {
-            let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
-            done[index] = Some(results);
-            bar.inc(1);
-            file.as_ref()
-                .map_or(Ok(()), |file| write(file, done.iter().flatten().flatten()))?;
-        }
+        let results = settings.run(&cases[index]);
+        let mut done = done.lock().unwrap_or_else(PoisonError::into_inner);
+        done[index] = Some(results);
+        bar.inc(1);
+        file.as_ref()
+            .map_or(Ok(()), |file| write(file, done.iter().flatten().flatten()))?;
         Ok(())
     };
     pending.into_par_iter().try_for_each(run_case)?;
     bar.finish_and_clear();
     let done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    Ok(done
-        .into_iter()
-        .collect::<Option<Vec<_>>>()
-        .map(|results| results.concat()))
+    Ok(done.into_iter().flatten().flatten().collect())
 }
 
 /// Prints the results and returns the exit code.
-fn show(args: &SelftestArgs, results: &[TargetResult]) -> Result<ExitCode, CliError> {
+fn show(args: &SelftestArgs, results: &[TargetResult]) -> Result<ExitCode, Failure> {
     let selftest = Selftest::new(results);
-    terminal::print(&if args.json {
+    let text = if args.json {
         versioned_line(&selftest)
     } else {
         screen::screen(&selftest, args.quiet)
-    })?;
+    };
+    anstream::stdout().write_all(text.as_bytes())?;
     Ok(test_exit_code(selftest.passed))
 }

@@ -1,4 +1,4 @@
-//! The screen of `lbsim selftest`.
+//! The screen of `bench-harness selftest`.
 
 use bench_harness::validate::record::TargetResult;
 use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE};
