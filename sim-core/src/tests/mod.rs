@@ -10,7 +10,6 @@ mod graphs;
 pub(crate) mod keys;
 mod memory;
 mod multi_tier;
-mod tidy;
 
 use std::sync::LazyLock;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The top-level modules of each crate, lowest layer first. A module may use only lower layers.
-const LAYERS: [(&str, &[&[&str]]); 3] = [
+const LAYERS: [(&str, &[&[&str]]); 4] = [
     (
         "sim-core/src/",
         &[
@@ -25,12 +25,16 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
         "crates/lbsim-render/src/",
         &[
             &["reference"],
-            &["format", "records"],
+            &["format"],
             &["wizard"],
             &["text"],
             &["json"],
             &["html"],
         ],
+    ),
+    (
+        "crates/lbsim-drill/src/",
+        &[&["analysis"], &["text"], &["json"], &["html"]],
     ),
     (
         "sim-cli/src/",
@@ -41,7 +45,7 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
 /// The folder of the drill, and its modules from the lowest layer to the highest. Most of them are
 /// single files.
 const DRILL_LAYERS: (&str, &[&[&str]]) = (
-    "crates/lbsim-analysis/src/drill/",
+    "crates/lbsim-drill/src/analysis/",
     &[
         &[
             "change",
@@ -115,7 +119,7 @@ fn sources() -> BTreeMap<String, String> {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let name = path.strip_prefix(root).expect("a file of the workspace");
-                let name = name.to_str().expect("a plain name").to_owned();
+                let name = name.to_str().expect("a plain name").replace('\\', "/");
                 sources_by_path.insert(name, fs::read_to_string(&path).expect("a text"));
             }
         }
@@ -172,7 +176,7 @@ fn sources_are_documented_finished_and_compiled() {
 fn only_the_printers_of_errors_and_warnings_write_help_and_note_labels() {
     let printers = [
         "sim-core/src/util/error.rs",
-        "crates/lbsim-render/src/text/import.rs",
+        "crates/lbsim-drill/src/text/import.rs",
     ];
     let mut violations = Vec::new();
     for (path, source) in &sources() {
@@ -231,7 +235,7 @@ fn the_modules_of_the_drill_use_only_lower_layers() {
             violations.push(format!("{path} is not assigned to a layer"));
         }
         let parent = if inside.contains('/') {
-            "drill::"
+            "crate::analysis::"
         } else {
             "super::"
         };
@@ -245,6 +249,36 @@ fn the_modules_of_the_drill_use_only_lower_layers() {
         }
     }
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+/// Otherwise a test of the layers would pass after a rename, without having read a file.
+#[test]
+fn every_layered_folder_has_sources() {
+    let sources = sources();
+    for (prefix, _) in LAYERS.into_iter().chain([DRILL_LAYERS]) {
+        assert!(
+            sources.keys().any(|path| path.starts_with(prefix)),
+            "{prefix}"
+        );
+    }
+}
+
+#[test]
+fn the_decisions_of_the_drill_do_not_depend_on_wording() {
+    let mut sources = sources();
+    sources.retain(|path, _| path.starts_with(DRILL_LAYERS.0));
+    for (path, source) in sources {
+        let rest = source.replace("crate::analysis", "");
+        for banned in [
+            "crate::",
+            "lbsim_render",
+            "super::text",
+            "super::json",
+            "super::html",
+        ] {
+            assert!(!rest.contains(banned), "{path} uses {banned}");
+        }
+    }
 }
 
 #[test]
