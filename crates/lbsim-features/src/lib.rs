@@ -1,0 +1,6 @@
+//! An empty crate that lets all documented commands share one compiled engine.
+//!
+//! Cargo chooses the features of a dependency for each command, and compiles everything above it
+//! again when they differ. `lbsim` and `bench-harness` therefore depend on this crate, whose
+//! manifest enables each feature that only some commands need. `xtask/tests/dependencies.rs` names
+//! any feature that is missing.

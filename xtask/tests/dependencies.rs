@@ -1,0 +1,93 @@
+//! Checks the dependency graph, without compiling anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
+
+/// Each documented command, with the arguments that give `cargo tree` the same packages.
+const COMMANDS: [(&str, &str); 5] = [
+    ("run", "-p lbsim -e no-dev"),
+    ("run --example", "-p lbsim"),
+    ("run -p bench-harness", "-p bench-harness -e no-dev"),
+    ("bench -p bench-harness", "-p bench-harness"),
+    ("build --workspace", "--workspace -e no-dev"),
+];
+
+/// Returns the lists of features of each package, by `NAME vVERSION`. A package has two lists if a
+/// macro uses it with other features than the program.
+fn resolve(arguments: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let output = Command::new(env!("CARGO"))
+        .args([
+            "tree",
+            "--locked",
+            "--color=never",
+            "--prefix=none",
+            "--format={p}|{f}|",
+        ])
+        .args(arguments.split(' '))
+        .output()
+        .expect("Cargo starts");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let mut packages = BTreeMap::<_, BTreeSet<_>>::new();
+    for line in String::from_utf8_lossy(&output.stdout).lines() {
+        if let [package, features, _] = line.split('|').collect::<Vec<_>>()[..] {
+            packages
+                .entry(package.to_owned())
+                .or_default()
+                .insert(features.to_owned());
+        }
+    }
+    packages
+}
+
+/// Returns the names of `package` and of everything that it needs outside its tests.
+fn required_packages(package: &str) -> Vec<String> {
+    let packages = resolve(&format!("-p {package} -e no-dev")).into_keys();
+    packages
+        .map(|it| it.split(' ').next().expect("a name").to_owned())
+        .collect()
+}
+
+#[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "needs Linux: the features of other systems' libraries are not fixed"
+)]
+fn all_documented_commands_share_their_builds() {
+    let in_tests = resolve("--workspace");
+    let in_programs = resolve("-p lbsim -p bench-harness -e no-dev");
+    let mut differences = Vec::new();
+    for (command, arguments) in COMMANDS {
+        for (package, features) in resolve(arguments) {
+            let wanted = &in_tests[&package];
+            if in_programs.contains_key(&package) && !features.is_subset(wanted) {
+                differences.push(format!(
+                    "{package}: {features:?} in `cargo {command}`, {wanted:?} in the tests"
+                ));
+            }
+        }
+    }
+    assert!(
+        differences.is_empty(),
+        "enable the missing features in crates/lbsim-features:\n{}",
+        differences.join("\n")
+    );
+}
+
+#[test]
+fn the_adaptive_library_has_one_dependency() {
+    assert_eq!(
+        required_packages("lbsim-adaptive"),
+        ["lbsim-adaptive", "rand_core"]
+    );
+}
+
+#[test]
+fn the_output_of_a_sweep_does_not_depend_on_the_importer() {
+    let packages = required_packages("lbsim-render");
+    assert!(packages.contains(&"lbsim-analysis".to_owned()));
+    assert!(!packages.contains(&"lbsim-import".to_owned()));
+}
