@@ -29,7 +29,7 @@ const MAX_EVENTS: f64 = 4e8;
 const MAX_EVENTS_QUICK: f64 = 2e7;
 
 /// The arguments of `bench-harness selftest`.
-#[derive(clap::Args)]
+#[derive(Debug, clap::Args)]
 pub struct SelftestArgs {
     /// Run a sample of the cases, which takes less than a minute
     #[arg(long)]

@@ -23,14 +23,7 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
     ),
     (
         "crates/lbsim-render/src/",
-        &[
-            &["reference"],
-            &["format"],
-            &["wizard"],
-            &["text"],
-            &["json"],
-            &["html"],
-        ],
+        &[&["reference"], &["format"], &["text"], &["json"], &["html"]],
     ),
     (
         "crates/lbsim-drill/src/",

@@ -19,7 +19,6 @@ pub mod run;
 pub mod scenario;
 #[cfg(test)]
 mod test_points;
-pub mod wizard;
 
 use lbsim_trace::Traces;
 use sim_core::config::{CustomPolicy, POLICIES, PolicyConfig};

@@ -7,8 +7,8 @@ use lbsim_runner::error::ConfigResult;
 use lbsim_runner::files::{self, read_error_message};
 use lbsim_runner::memory::AvailableMemory;
 use lbsim_study::{Document, ExtraCheck, Study};
-use sim_core::config::{Arrivals, ConfigError, CustomPolicy};
 use lbsim_trace::Traces;
+use sim_core::config::{Arrivals, ConfigError, CustomPolicy};
 use sim_core::settings::nearest;
 use sim_core::{RunError, UserError};
 

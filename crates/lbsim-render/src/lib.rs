@@ -5,7 +5,6 @@
 //!   writes the reports of `--html`.
 //! - [`mod@format`] has the number formats and tables that they share.
 //! - [`mod@reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.
-//! - [`wizard`] has the questions of `lbsim new`, and generates scenario files from the answers.
 //!
 //! Nothing here prints or needs a terminal, so the crate also runs in a browser.
 
@@ -21,4 +20,3 @@ pub mod html;
 pub mod json;
 pub mod reference;
 pub mod text;
-pub mod wizard;

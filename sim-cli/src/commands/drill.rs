@@ -25,11 +25,11 @@ use lbsim_drill::json::{DrillJson, NamespaceJson};
 use lbsim_drill::text::cli::{
     DeploymentReport, NamespaceText, PatchHint, SkippedDeployment, VerifyHint,
 };
-use lbsim_drill::text::{self as text, Detail, DrillText};
+use lbsim_drill::text::{self, Detail, DrillText};
 use lbsim_import::{ImportOptions, ImportedScenario};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::number;
-use lbsim_render::html::{self};
+use lbsim_render::html;
 use lbsim_render::json::versioned_line;
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files::SCENARIOS;

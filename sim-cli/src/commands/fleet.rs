@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use lbsim_analysis::scenario::{self, has_any_key, is_sweep, parse_override};
+use lbsim_drill::text;
 use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
 use lbsim_process::TempDir;
-use lbsim_render::text;
 use lbsim_runner::files::{SCENARIOS, SWEEPS, is_embedded, sample_path};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, Origin};

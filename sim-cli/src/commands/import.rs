@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use lbsim_drill::json::import::ImportJson;
+use lbsim_drill::text;
 use lbsim_import::{Input, Inputs, Requests};
 use lbsim_render::error::CliError;
 use lbsim_render::json::versioned_line;
-use lbsim_render::text;
 use lbsim_runner::files::{check_replaceable, write_atomically};
 use lbsim_trace::REQUESTS_HEADER;
 use lbsim_trace::Source;

@@ -9,9 +9,9 @@ use lbsim_import::{parse_concurrency, parse_utilization};
 use lbsim_render::error::CliError;
 use lbsim_render::format::table::Table;
 use lbsim_render::format::{style, wrap};
-use lbsim_render::wizard::fleet::Fleet;
-use lbsim_render::wizard::{self, Inputs, OPTIONAL_KEYS, QUESTION_COUNT, Question};
 use lbsim_study::Document;
+use lbsim_wizard::fleet::Fleet;
+use lbsim_wizard::{self as wizard, Inputs, OPTIONAL_KEYS, QUESTION_COUNT, Question};
 use sim_core::UserError;
 
 use crate::terminal::{print, print_status};

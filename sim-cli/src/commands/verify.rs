@@ -17,6 +17,7 @@ use lbsim_analysis::scenario::{display_name, parse_override};
 use lbsim_drill::analysis::{
     self, Change, DrillReport, DrillTarget, RuleId, TestResult, UserConfig, p99_ms,
 };
+use lbsim_drill::text;
 use lbsim_drill::verification::{
     Comparison, ConfigCopy, FleetSize, Metrics, ScaledDown, SkippedTest, Spread, Tolerance,
     Verification, VerifiedTest,
@@ -24,7 +25,6 @@ use lbsim_drill::verification::{
 use lbsim_import::proxy::ConfigFiles;
 use lbsim_render::error::CliError;
 use lbsim_render::json::versioned_line;
-use lbsim_render::text;
 use lbsim_runner::execute::Progress;
 use lbsim_runner::files::SCENARIOS;
 use lbsim_runner::results::Point;

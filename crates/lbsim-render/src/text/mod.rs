@@ -9,6 +9,6 @@ pub(crate) mod lower_bound;
 pub(crate) mod ranking;
 pub mod run;
 pub mod scenario;
-mod services;
+pub mod services;
 pub mod sweep;
 pub mod tiers;

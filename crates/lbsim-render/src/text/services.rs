@@ -194,7 +194,7 @@ pub(super) fn describe_capacity(front: &Model) -> Option<String> {
 }
 
 /// Names the service or the pools that saturate first. Returns `None` if there are no dependencies.
-pub(super) fn describe_limit(front: &Model) -> Option<String> {
+pub fn describe_limit(front: &Model) -> Option<String> {
     let CapacityLimit { service, pool_to } = CapacityLimit::find(front)?;
     let index = front.dependency_index(&service);
     Some(match pool_to {

@@ -54,7 +54,7 @@ pub fn explanation(point: &Point) -> Option<Explanation> {
 }
 
 /// Returns only the cause of [`explanation`], without the counters that show it.
-pub(super) fn brief_cause(point: &Point) -> Option<String> {
+pub fn brief_cause(point: &Point) -> Option<String> {
     if let Some(diagnosis) = TierDiagnosis::for_point(point) {
         return Some(explain_tier(&diagnosis).cause);
     }

@@ -3,7 +3,7 @@
 
 mod bad_line;
 mod builtin_formats;
-pub(crate) mod split;
+pub mod split;
 mod structured;
 
 use std::borrow::Cow;

@@ -2,8 +2,8 @@
 
 use lbsim_import::{check_concurrency, utilization_from_percent};
 use lbsim_render::format::number::{percentage, rate};
-use lbsim_render::wizard::dependency::Dependency;
-use lbsim_render::wizard::fleet::{Fleet, ServiceTime};
+use lbsim_wizard::dependency::Dependency;
+use lbsim_wizard::fleet::{Fleet, ServiceTime};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sim_core::settings;

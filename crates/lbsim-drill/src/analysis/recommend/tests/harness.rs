@@ -13,7 +13,7 @@ use crate::analysis::rules::RuleId;
 use crate::analysis::target::{DrillTarget, Simulate};
 use crate::analysis::user_config::UserConfig;
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drill/recommend");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/analysis/recommend");
 /// The options of a sample that states none.
 const DEFAULT_ARGUMENTS: &str = "--rate 100/s --utilization 40%";
 /// The options with which `health-check` can be patched.

@@ -1,9 +1,9 @@
 //! A dependency such as a database: the input to `--dependency`, and its part of a scenario file.
 
-use lbsim_analysis::wizard::dependency::DependencyKind;
 use sim_core::UserError;
 use sim_core::settings::{Value, toml_tree};
 
+use super::dependency_kind::DependencyKind;
 use super::{NOTHING, fill_template, parse_value};
 
 /// The keys that an input may have.

@@ -4,18 +4,19 @@
 //! file as it will be written. To check one input, the skipped questions get their example inputs.
 
 pub mod dependency;
+mod dependency_kind;
 pub mod fleet;
+mod run_length;
 
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::style;
+use lbsim_render::format::table::Table;
 use lbsim_study::Study;
 use serde::Deserialize;
 use sim_core::UserError;
 use sim_core::config::{ConfigError, Model};
 use sim_core::settings::Value;
 use sim_core::settings::tables::built_in;
-
-use crate::format::facts::Facts;
-use crate::format::style;
-use crate::format::table::Table;
 
 /// The input that declines an optional feature, such as a dependency.
 const NOTHING: &str = "none";

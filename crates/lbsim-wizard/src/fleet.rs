@@ -1,17 +1,17 @@
 //! The default form of `lbsim new`: a fleet of ordinary servers, with an optional dependency.
 
-use lbsim_analysis::wizard::run_length;
 use lbsim_import::{CORES_HINT, ServerModel, StatedLimits, parse_concurrency, parse_utilization};
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::number::{format_rounded_duration, percentage, rate};
+use lbsim_render::format::style;
 use lbsim_study::Study;
 use sim_core::UserError;
 use sim_core::config::Model;
 use sim_core::settings::Value;
 
 use super::dependency::{Dependency, DependencyToml};
+use super::run_length;
 use super::{Inputs, fill_template, parse_generated, parse_value, policy_name};
-use crate::format::facts::Facts;
-use crate::format::number::{format_rounded_duration, percentage, rate};
-use crate::format::style;
 
 /// The policies that the current one is compared with, unless they belong to the same proxy.
 const COMPARED_POLICIES: [&str; 3] = [
@@ -242,7 +242,7 @@ mod tests {
     fn the_tighter_of_workers_and_cpu_decides_the_capacity() {
         let capacity = |rate: &str, limits: &str| {
             let inputs = ["istio", "3", "24", rate, "60ms", limits, "none"];
-            crate::wizard::scenario("web", &inputs.map(str::to_owned))
+            crate::scenario("web", &inputs.map(str::to_owned))
                 .map(|scenario| scenario.capacity_per_s().round() as u32)
         };
         // One worker on each server allows 400 req/s.
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn the_commented_out_fault_is_valid() {
-        let file = Fleet::parse(&crate::wizard::examples())
+        let file = Fleet::parse(&crate::examples())
             .and_then(|fleet| fleet.to_toml("fleet", None))
             .expect("the examples are valid");
         let with_fault = file.replace("\n# ", "\n## ").replace("\n#", "\n");
