@@ -260,13 +260,13 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
         target.config = fleet.user_config(args);
         target.with.clone_from(&args.with);
         let target = &target;
-        let mut report = drill::recommend(target)?;
+        let mut report = analysis::recommend(target)?;
         let has_log = report.forecast.evidence.is_some();
         let shows_capacity =
             args.json || args.html.is_some() || !args.markdown && (args.verbose || has_log);
         // The minimum server count is only valid for all tests together.
         if shows_capacity && !args.is_partial() {
-            report = drill::complete(target, report)?;
+            report = analysis::complete(target, report)?;
         }
         let failing_required = report.failing_required_tests(target);
         let results = fleet.text(args, &report, &failing_required);
@@ -351,7 +351,7 @@ fn drill_namespace(args: &DrillArgs, prometheus: &str) -> Result<Outcome, CliErr
                         known_tests.extend(test_ids(target).map(str::to_owned));
                         let mut target = target.with_only(&args.tests);
                         target.config = fleet.user_config(args);
-                        Ok(drill::recommend(&target)?)
+                        Ok(analysis::recommend(&target)?)
                     })?;
                 let import = fleet.import.map(|import| import.imported.scenario);
                 drilled.push(DeploymentReport {

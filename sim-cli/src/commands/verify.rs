@@ -170,7 +170,7 @@ pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
         let mut with_files = target.with_only(&[]);
         with_files.config = Some(configuration.config.clone());
         with_files.with.clone_from(&args.with);
-        let report = drill::recommend(&with_files)?;
+        let report = analysis::recommend(&with_files)?;
         let recommended = report.recommendation.as_ref().map(|best| &best.change);
         let parts = recommended.iter().flat_map(|change| &change.parts);
         let mut min_versions = parts.filter_map(|part| part.min_version.as_ref());
@@ -383,7 +383,9 @@ fn check_measurements(cases: &[Case<'_>], baseline: Baseline) -> Result<(), Void
         let simulated = if test.settings.is_empty() {
             baseline.error_rate
         } else {
-            baseline.error_rate.max(drill::error_rate(&case.simulated))
+            baseline
+                .error_rate
+                .max(analysis::error_rate(&case.simulated))
         };
         check_baseline(&case.real, end_ns, simulated)
     })
@@ -399,7 +401,7 @@ impl<'a> Case<'a> {
             latency_ms_p99: has_responses.then(|| spread(TrialResult::p99_ms)),
         };
         let simulated = Metrics {
-            error_rate: drill::error_rate(&self.simulated),
+            error_rate: analysis::error_rate(&self.simulated),
             latency_ms_p99: p99_ms(&self.simulated),
         };
         let allowed = TOLERANCE.absolute + TOLERANCE.relative * simulated.error_rate;

@@ -268,18 +268,18 @@ impl PageDrill<'_> {
         let requests_per_test = length * target.builder.requests_per_test;
         let mut count = tests_per_update(requests_per_test, false);
         while count < total {
-            let report = drill::preview(target, count)?;
+            let report = analysis::preview(target, count)?;
             send(&self.update(&report, Stage::SomeTests))?;
             count += tests_per_update(requests_per_test, report.has_problems());
         }
-        send(&self.update(&drill::preview(target, total)?, Stage::AllTests))?;
+        send(&self.update(&analysis::preview(target, total)?, Stage::AllTests))?;
 
-        let report = drill::recommend(target)?;
+        let report = analysis::recommend(target)?;
         if report.is_load_assumed() {
             return send(&self.update(&report, Stage::Finished));
         }
         send(&self.update(&report, Stage::Recommendation))?;
-        send(&self.update(&drill::complete(target, report)?, Stage::Finished))
+        send(&self.update(&analysis::complete(target, report)?, Stage::Finished))
     }
 
     fn update(&self, report: &DrillReport, stage: Stage) -> Update {

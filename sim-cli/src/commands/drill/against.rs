@@ -171,9 +171,12 @@ fn compare_pairs<'a>(
             Ok(Some(BackendText {
                 name: name(pair.new).filter(|_| pair.old.import.is_some()),
                 old_name: name(pair.old),
-                report: drill::check_regressions(&select(old, pair.old), &select(new, pair.new))?,
+                report: analysis::check_regressions(
+                    &select(old, pair.old),
+                    &select(new, pair.new),
+                )?,
                 lacks_measurements: pair.lacks_measurements,
-                assumptions: drill::assumptions(&new.builder),
+                assumptions: analysis::assumptions(&new.builder),
                 import: pair.new.imported(),
             }))
         })?;
