@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
+use bench_harness::validate::coverage::{self, Coverage};
 use bench_harness::validate::execute::ValidationSettings;
 use bench_harness::validate::record::{TargetResult, read, write};
 use bench_harness::validate::table::{Case, KnownValue, cases, table_names};
@@ -54,16 +55,25 @@ pub struct SelftestArgs {
 /// Runs `bench-harness selftest`. Exits with 1 if the simulator disagrees with the known results.
 pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
     let cases = cases(args.quick, args.only.as_deref());
-    if cases.is_empty() {
+    let fleets = match args.only.as_deref() {
+        None | Some(coverage::GROUP) => coverage::fleets(args.quick),
+        Some(_) => Vec::new(),
+    };
+    if cases.is_empty() && fleets.is_empty() {
         let (only, tables) = (
             args.only.as_deref().unwrap_or_default(),
             table_names().join(", "),
         );
         return Err(UserError::new(format!("--only {only} matches no case"))
-            .with_help(format!("the groups are {tables}"))
+            .with_help(format!("the groups are {tables}, {}", coverage::GROUP))
             .into());
     }
-    show(args, &measure(args, &cases)?)
+    let checks = measure(args, &cases)?;
+    let coverage: Vec<Coverage> = fleets
+        .into_iter()
+        .map(|fleet| fleet.measure(args.seed))
+        .collect();
+    show(args, &Selftest::new(&checks, &coverage))
 }
 
 /// Runs the cases in parallel and returns their results in order. Each case is saved when it
@@ -126,12 +136,11 @@ fn measure(args: &SelftestArgs, cases: &[Case]) -> Result<Vec<TargetResult>, Fai
 }
 
 /// Prints the results and returns the exit code.
-fn show(args: &SelftestArgs, results: &[TargetResult]) -> Result<ExitCode, Failure> {
-    let selftest = Selftest::new(results);
+fn show(args: &SelftestArgs, selftest: &Selftest<'_>) -> Result<ExitCode, Failure> {
     let text = if args.json {
-        versioned_line(&selftest)
+        versioned_line(selftest)
     } else {
-        screen::screen(&selftest, args.quiet)
+        screen::screen(selftest, args.quiet)
     };
     anstream::stdout().write_all(text.as_bytes())?;
     Ok(test_exit_code(selftest.passed))

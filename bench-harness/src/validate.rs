@@ -10,6 +10,7 @@
 //!
 //! To add a table, add a CSV file to `data/oracles` and an entry to `data/oracles/tables.toml`.
 
+pub mod coverage;
 pub mod execute;
 mod experiment;
 mod formula;

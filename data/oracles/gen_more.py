@@ -1,5 +1,9 @@
 """Writes the oracle tables that gen_public.py does not cover. Usage: python gen_more.py"""
-import csv, math, os
+import csv, itertools, math, os
+
+import numpy as np
+from scipy import optimize, sparse
+from scipy.sparse import linalg
 
 here = os.path.dirname(os.path.abspath(__file__))
 
@@ -84,3 +88,108 @@ write("stale_curves.csv", ["case_id", "nodes", "d", "T", "lam", "mean_sojourn", 
 write("linkerd.csv", ["case_id", "name", "within_1s", "within_1s_range"],
       [(f"linkerd-{name}", name, share, tolerance) for name, share, tolerance in
        (("round_robin", 0.9545, 0.0005), ("two_choices", 0.9949, 0.0005), ("peak_ewma", 0.9992, 0.0003))])
+
+
+def stationary_mean(start, transitions, value):
+    """Returns the mean of `value(state)` in a Markov chain. `transitions(state)` yields (next state, rate)."""
+    states, index, entries = [start], {start: 0}, []
+    for source, state in enumerate(states):
+        for target, rate in transitions(state):
+            if index.setdefault(target, len(states)) == len(states):
+                states.append(target)
+            entries += [(rate, index[target], source), (-rate, source, source)]
+    rates, *positions = zip(*entries)
+    generator = sparse.csr_matrix((rates, positions))
+    # The weight of the first state is fixed at 1.
+    weights, failure = linalg.gmres(generator[1:, 1:], -generator[1:, 0].toarray(), rtol=1e-12, restart=200)
+    assert not failure
+    return np.average([value(state) for state in states], weights=[1, *weights])
+
+
+def redundancy(n, d, lam):
+    """The mean sojourn time if each request goes to d of n servers, and the first response cancels the other copies."""
+    return sum(1 / (n * math.comb(n - 1, d - 1) / math.comb(i - 1, d - 1) - n * lam) for i in range(d, n + 1))
+
+
+def redundancy_by_chain(n, d, lam, most):
+    """The same from the Markov chain whose state lists the servers of up to `most` requests, oldest first."""
+    subsets = list(itertools.combinations(range(n), d))
+
+    def transitions(state):
+        if len(state) < most:
+            yield from ((state + (subset,), n * lam / len(subsets)) for subset in subsets)
+        for i, subset in enumerate(state):
+            yield state[:i] + state[i + 1:], len(set(subset).difference(*state[:i]))
+
+    return stationary_mean((), transitions, len) / (n * lam)
+
+
+for n, d, lam, most in (3, 2, 0.25, 9), (4, 2, 0.1, 6), (4, 3, 0.15, 7):
+    assert abs(redundancy_by_chain(n, d, lam, most) / redundancy(n, d, lam) - 1) < 1e-4
+write("redundancy.csv", ["case_id", "n", "d", "lam", "mean_sojourn"],
+      [(f"redundancy-d{d}-l{lam}", 10, d, lam, f"{redundancy(10, d, lam):.12g}")
+       for d, lam in ((2, 0.2), (2, 0.5), (3, 0.5), (4, 0.5), (10, 0.5), (2, 0.9))])
+
+
+def shortest_queue_sharing(lam, phases, most):
+    """The mean sojourn time at two processor-sharing servers with up to `most` requests each. Ties are random.
+
+    A phase of the service time is (probability of starting in it, rate, next phase or None).
+    """
+    def moved(server, leaves, enters):
+        return tuple(count - (phase == leaves) + (phase == enters) for phase, count in enumerate(server))
+
+    def transitions(state):
+        for server, other in state, state[::-1]:
+            load = sum(server)
+            for phase, (start, rate, following) in enumerate(phases):
+                if load <= sum(other) and load < most:
+                    yield tuple(sorted((moved(server, None, phase), other))), start * lam * (1 + (load < sum(other)))
+                if server[phase]:
+                    yield tuple(sorted((moved(server, phase, following), other))), rate * server[phase] / load
+
+    return stationary_mean(((0,) * len(phases),) * 2, transitions, lambda state: sum(map(sum, state))) / (2 * lam)
+
+
+# Two phases with balanced means, and a coefficient of variation of 3.
+p = (1 + math.sqrt(8 / 10)) / 2
+laws = {"exponential": [(1, 1, None)], "erlang": [(1, 2, 1), (0, 2, None)],
+        "hyperexponential": [(p, 2 * p, None), (1 - p, 2 * (1 - p), None)]}
+write("shortest_queue_sharing.csv", ["case_id", "law", "lam", "mean_sojourn"],
+      [(f"jsq-ps-{law}-l{lam}", law, lam, f"{shortest_queue_sharing(lam, laws[law], most):.6g}")
+       for law, lam, most in [*((law, 0.5, 14) for law in laws), ("exponential", 0.9, 90)]])
+
+# 300 clients each connect to `size` of 300 servers. The connections of a server are binomial.
+rows, random = [], np.random.default_rng(1)
+for size in 30, 90:
+    subsets = np.tile(np.arange(300) < size, (300, 1))
+    highest = [random.permuted(subsets, axis=1).sum(0).max() / size for _ in range(1000)]
+    rows.append((f"subsets-size{size}", size, f"{math.sqrt((1 - size / 300) / size):.6g}",
+                 f"{np.mean(highest):.4f}", f"{np.std(highest) / math.sqrt(len(highest)):.4f}"))
+write("random_subsets.csv", ["case_id", "size", "connections_cv", "connections_max", "connections_max_se"], rows)
+
+
+def mmc_sojourn(c, rho):
+    """Returns the mean and the p99 of the sojourn time in an M/M/c queue."""
+    waits, rate = erlang_c(c, c * rho), c * (1 - rho)
+    tail = lambda t: (1 - waits) * math.exp(-t) + waits * (rate * math.exp(-t) - math.exp(-rate * t)) / (rate - 1)
+    return 1 + waits / rate, optimize.brentq(lambda t: tail(t) - 0.01, 0, 1e4)
+
+
+# The coverage of confidence intervals. `random` makes independent M/M/c queues, and `least_connections`
+# joins the shortest queue. Latencies include the default round trip of 1 ms.
+with open(os.path.join(here, "small_fleets.csv")) as f:
+    shortest = {row["case_id"]: (float(row["mean_sojourn"]), float(row["sojourn_p99"])) for row in csv.DictReader(f)}
+rows = []
+for row in [
+    ("random", 10, 1, 0.7, 10, 20, "", 150), ("random", 10, 1, 0.7, 60, 20, "", 150), ("random", 4, 12, 0.7, 60, 20, "", 100),
+    ("random", 4, 12, 0.95, 60, 20, "", 100), ("random", 10, 1, 0.95, 10, 20, "", 150),
+    ("random", 10, 1, 0.95, 10, 20, "warmup = 'auto'", 60), ("random", 10, 1, 0.95, 10, 20, "target.latency_ms_p99 = '5%'", 15),
+    ("random", 10, 1, 0.95, 60, 300, "warmup = '2s'", 70), ("random", 10, 1, 0.95, 60, 20, "", 150),
+    ("least_connections", 4, 1, 0.7, 1000, 2000, "", 150), ("least_connections", 3, 1, 0.9, 1000, 500, "", 150),
+    ("least_connections", 3, 1, 0.9, 1000, 2000, "", 150), ("least_connections", 3, 1, 0.9, 1000, 10000, "", 150),
+]:
+    policy, n, c, rho, service_ms = row[:5]
+    exact = mmc_sojourn(c, rho) if policy == "random" else shortest[f"small-jsq-n{n}-l{rho}"]
+    rows.append([*row, *(f"{service_ms * x + 1:.6g}" for x in exact)])
+write("coverage.csv", "policy servers concurrency load service_ms duration_s setting seeds mean_ms p99_ms".split(), rows)

@@ -1,5 +1,6 @@
 //! The screen of `bench-harness selftest`.
 
+use bench_harness::validate::coverage::Coverage;
 use bench_harness::validate::record::TargetResult;
 use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE};
 use lbsim_render::format::facts::Facts;
@@ -19,7 +20,48 @@ pub fn screen(selftest: &Selftest<'_>, only_failures: bool) -> String {
     } else {
         table(&listed)
     };
-    format!("{table}{}", summary(selftest))
+    let fleets = selftest.coverage.iter();
+    let fleets: Vec<&Coverage> = fleets.filter(|it| !only_failures || !it.passes()).collect();
+    format!("{table}{}{}", coverage_table(&fleets), summary(selftest))
+}
+
+fn coverage_table(fleets: &[&Coverage]) -> String {
+    if fleets.is_empty() {
+        return String::new();
+    }
+    let header = ["FLEET AND METRIC", "COVERED", "MARKED", "EITHER"];
+    let mut table = Table::new(header).numbers(1..4);
+    for coverage in fleets {
+        let fleet = &coverage.fleet;
+        let title = format!(
+            "{} {}, {} x {} workers, {} ms, {} load, {} s {}",
+            outcome(coverage.passes()),
+            fleet.policy,
+            fleet.servers,
+            fleet.concurrency,
+            fleet.service_ms,
+            percentage(fleet.load),
+            fleet.duration_s,
+            fleet.setting
+        );
+        table.push_line(title.trim_end());
+        for (i, metric) in ["  mean", "  p99"].into_iter().enumerate() {
+            let [covered, marked, either] =
+                [coverage.covered[i], coverage.marked, coverage.right[i]].map(percentage);
+            table.push([metric.to_owned(), covered, marked, either]);
+        }
+    }
+    let legend = "COVERED is the share of seeds whose 95% interval contains the exact latency.\n\
+                  MARKED is the share whose runs are marked as too short.";
+    format!("{table}{}\n\n", style::dim(legend))
+}
+
+fn outcome(has_passed: bool) -> String {
+    if has_passed {
+        style::pass("PASS")
+    } else {
+        style::fail("FAIL")
+    }
 }
 
 fn table(checks: &[&TargetResult]) -> String {
@@ -72,12 +114,10 @@ fn summary(selftest: &Selftest<'_>) -> Facts {
     let checks = selftest.checks.iter();
     let passed = checks.clone().filter(|it| it.verdict == Agreement::Pass);
     let repeated = checks.filter(|check| check.round > 1).count();
-    let status = if selftest.passed {
-        style::pass("PASS")
-    } else {
-        style::fail("FAIL")
-    };
-    let [passed, total] = [passed.count(), selftest.checks.len()].map(|n| count(n as f64));
+    let status = outcome(selftest.passed);
+    let passed = passed.count() + selftest.coverage.iter().filter(|it| it.passes()).count();
+    let total = selftest.checks.len() + selftest.coverage.len();
+    let [passed, total] = [passed, total].map(|n| count(n as f64));
     let result = format!("{status}: {passed} of {total} simulated values match the expected ones");
     let facts = Facts::new().row("Result", result);
     if repeated == 0 {

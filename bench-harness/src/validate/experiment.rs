@@ -92,7 +92,9 @@ impl RunView<'_> {
 
     /// Returns a metric exactly as lbsim reports it, or NaN if it is unknown.
     pub fn metric(&self, id: MetricId) -> f64 {
-        (id.metric().get)(self.scenario, self.result).unwrap_or(f64::NAN)
+        id.metric()
+            .compute(self.scenario, self.result)
+            .unwrap_or(f64::NAN)
     }
 
     /// Returns the fraction of the measured requests that had this outcome.

@@ -81,6 +81,14 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("survival", |run, _| {
         sum(run, |server| server.completed) / sum(run, |server| server.admitted)
     }),
+    // Subsets
+    ("connections_cv", |run, _| {
+        run.metric(MetricId::ConnectionsCv)
+    }),
+    ("connections_max", |run, _| {
+        let connections = run.result.servers.iter().map(|server| server.connections);
+        connections.max().unwrap_or(0) as f64
+    }),
     // Failure detection
     ("false_suspicions_per_s", |run, _| false_failures_per_s(run)),
     ("frac_time_suspected", |run, _| {

@@ -174,7 +174,7 @@ fn measure_cell(cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
             ..Options::default()
         };
         let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
-        let value = |name: &&str| (metric(name).expect(name).get)(&scenario, &result);
+        let value = |name: &&str| metric(name).expect(name).compute(&scenario, &result);
         metrics
             .iter()
             .map(|name| value(name).unwrap_or(0.0))

@@ -89,7 +89,12 @@ fn import_cell(file: &Table, cell: &Value, test: &Value) -> Model {
 /// Simulates one run and returns its [`METRICS`].
 fn simulate_run(scenario: &Model, replication: u32) -> [f64; 3] {
     let result = simulate(scenario, 0, replication, Options::default(), &|_| {}).expect("no trace");
-    let value = |name| (metric(name).expect(name).get)(scenario, &result).unwrap_or(0.0);
+    let value = |name| {
+        metric(name)
+            .expect(name)
+            .compute(scenario, &result)
+            .unwrap_or(0.0)
+    };
     // A hung server receives requests, but one that has exited does not.
     let changes = RunParams::new(&scenario.resolved_for(0), 0, 0).plan.servers;
     let exit = ServerChange::Crash(CrashMode::Exit);

@@ -61,8 +61,6 @@ pub struct Executor {
     pub stop: Arc<AtomicBool>,
     /// The counters for a progress display.
     pub progress: Progress,
-    /// Whether runs also record the load of each server over time.
-    pub record_server_series: bool,
 }
 
 /// Receives the frames of a run while it is being simulated.
@@ -107,6 +105,8 @@ pub struct Job {
     pub bytes: u64,
     /// The part of `bytes` that the result still occupies after the run.
     pub retained_bytes: u64,
+    /// The interval at which the load of each server is recorded, if it is.
+    pub server_series_ns: Option<Nanos>,
 }
 
 impl Progress {
@@ -176,6 +176,7 @@ impl Job {
             cost_ns,
             bytes,
             retained_bytes: 0,
+            server_series_ns: None,
         }
     }
 }
@@ -194,7 +195,6 @@ impl Executor {
                 .map_or(u64::MAX, |memory| memory.free_bytes / 5 * 4),
             stop: Arc::default(),
             progress: Progress::default(),
-            record_server_series: false,
         }
     }
 
@@ -285,13 +285,10 @@ impl Executor {
             Arrivals::Trace(config) => Some(traces(config).map_err(RunError::Trace)?),
             _ => None,
         };
-        let series_ns = self
-            .record_server_series
-            .then(|| series_interval_ns(scenario));
         let frame_ns = frames
             .as_ref()
             .map(|frames| frames.interval_ns)
-            .or(series_ns);
+            .or(job.server_series_ns);
         let options = Options {
             threads,
             trace,
@@ -331,12 +328,10 @@ impl Executor {
 }
 
 /// Returns the interval of `server_series.csv`: the smallest multiple of the sample interval that
-/// keeps the file to about a million rows.
-pub fn series_interval_ns(scenario: &Study) -> Nanos {
+/// keeps the file to about a million rows if it has this many `runs`.
+pub fn series_interval_ns(scenario: &Model, runs: u64) -> Nanos {
     let engine = &scenario.engine;
-    let rows_per_sample = u64::from(scenario.server_count())
-        .saturating_mul(scenario.most_replications().into())
-        .saturating_mul(scenario.policies.len() as u64);
+    let rows_per_sample = u64::from(scenario.server_count()).saturating_mul(runs);
     let rows = rows_per_sample.saturating_mul(scenario.duration_ns / engine.sample_interval_ns);
     engine
         .sample_interval_ns
@@ -367,6 +362,7 @@ mod tests {
             cost_ns,
             bytes,
             retained_bytes: 0,
+            server_series_ns: None,
         };
         (0..).zip(sizes).map(job).collect()
     }
@@ -485,6 +481,7 @@ mod tests {
             cost_ns: 400,
             bytes: 0,
             retained_bytes: 0,
+            server_series_ns: None,
         }]);
         let fractions = [(100, 100), (400, 0), (0, 150), (0, 250)].map(|(scheduled, done)| {
             progress.cost_ns.fetch_add(scheduled, Relaxed);

@@ -8,7 +8,7 @@
 //! 2. [`simulate`] executes the runs that have no result yet, on the threads of an
 //!    [`execute::Executor`].
 //! 3. [`journal`] records each finished run, so that an interrupted command can resume.
-//! 4. [`runs`] assembles the [`results`], and [`results_dir`] writes them as CSV files.
+//! 4. [`runs`] assembles the [`results`], and [`results_dir`] writes them as CSV [`tables`].
 //!
 //! [`animation`] streams the state of a run to the web page.
 
@@ -28,3 +28,4 @@ pub mod results_dir;
 pub mod runs;
 pub mod simulate;
 pub mod sweep;
+pub mod tables;

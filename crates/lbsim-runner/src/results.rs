@@ -1,24 +1,25 @@
 //! The results of a command. Everything that it prints or writes is derived from [`Results`].
 //!
-//! Only the metrics of the individual runs are stored. Means, confidence intervals and verdicts are
+//! Only the metrics and histograms of the individual runs are stored. Estimates and verdicts are
 //! computed from them on demand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use lbsim_study::Study;
 use serde::{Deserialize, Serialize};
 use sim_core::config::{CustomPolicy, Dependency, PolicyConfig};
+use sim_core::metrics::columns::Feature;
 use sim_core::metrics::edges::EdgeMetric;
 use sim_core::metrics::results::{KIND_METRICS, MetricIndex, RunMetrics};
+use sim_core::metrics::run_length::suggested_factor;
 use sim_core::metrics::stability::{Verdict, classify};
-use sim_core::metrics::{LowerBound, METRICS, Metric, MetricId, MetricRef};
+use sim_core::metrics::{LowerBound, METRICS, Metric, MetricId, MetricRef, metric};
 use sim_core::model::result::RunResult;
 use sim_core::util::format::unique;
 use sim_core::util::histogram::LatencyHistogram;
-use sim_core::util::statistics::{
-    CONFIDENCE, Interval, PairedDifference, mean_interval, pair_by_replication, paired_difference,
-};
+use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_interval};
+use sim_core::util::time::Nanos;
 
 /// The results of a scenario or a sweep.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +34,8 @@ pub struct Results {
     pub axes: Vec<String>,
     /// The metrics that the sweep file names. Empty if it names none.
     pub metrics: Vec<&'static Metric>,
+    /// Metrics that tables and JSON have in addition, such as those of `--metric`.
+    pub extra_metrics: Vec<&'static Metric>,
     /// One point for each policy in each setting. The points of one setting are adjacent.
     pub points: Vec<Point>,
 }
@@ -47,6 +50,8 @@ pub struct Inputs {
     pub scenario: String,
     /// The keys and values given with `--set`.
     pub overrides: Vec<(String, String)>,
+    /// Whether a sweep keeps the full result of each run, as a single scenario does.
+    pub details: bool,
     /// Contents of the small files that the scenario refers to, by file name.
     pub files: BTreeMap<String, String>,
     /// Digests of the traces that the scenario refers to, by file name.
@@ -56,8 +61,8 @@ pub struct Inputs {
 /// The runs of one policy in one setting, that is, for one combination of a sweep's axis values.
 #[derive(Clone, Debug)]
 pub struct Point {
-    /// The scenario as it was run, with an automatic warm-up filled in. It includes the other
-    /// policies of the setting.
+    /// The scenario as it was run, with an automatic warm-up filled in and lengthened for a
+    /// precision target. It includes the other policies of the setting.
     pub scenario: Arc<Study>,
     /// Index of the policy in the scenario.
     pub policy_index: usize,
@@ -83,8 +88,7 @@ pub struct Run {
     pub replication: u32,
     /// The metrics, or the error message if the run failed.
     pub outcome: Result<RunMetrics, String>,
-    /// The full result, with servers, time series and histograms. Sweeps have too many runs to keep
-    /// it.
+    /// The full result, with servers and time series. A sweep keeps it only with [`Inputs::details`].
     pub details: Option<Arc<RunResult>>,
 }
 
@@ -163,24 +167,22 @@ impl Point {
         self.runs.iter().filter_map(value).collect()
     }
 
-    /// Returns the mean of a metric with its 95% confidence interval, or `None` if no run has a
-    /// value.
+    /// Estimates a metric with its 95% confidence interval. A percentile is that of all runs
+    /// together, and any other metric is their mean. Returns `None` if no run has a value.
     pub fn estimate<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Interval> {
         MetricIndex::resolve(&self.scenario, metric.into())?.estimate(self.run_metrics())
     }
 
-    /// Returns the mean of a metric over the replications, or `None` if no run has a value.
+    /// Returns the value of [`Self::estimate`], or `None` if no run has a value.
     pub fn mean<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<f64> {
         self.estimate(metric).map(|estimate| estimate.mean)
     }
 
-    /// Returns the mean of an edge's metric with its 95% confidence interval, or `None` if no run
+    /// Returns the estimate of an edge's metric with its 95% confidence interval, or `None` if no run
     /// has a value. `edge` is an index into [`Model::edges`](sim_core::Model::edges).
     pub fn edge_estimate(&self, edge: usize, metric: EdgeMetric) -> Option<Interval> {
-        mean(
-            self.run_metrics()
-                .map(|run| run.edges.get(edge)?.value(metric)),
-        )
+        let runs = self.run_metrics().filter_map(|run| run.edges.get(edge));
+        metric.estimate(&runs.collect::<Vec<_>>())
     }
 
     /// Returns the mean of an edge's metric over the replications, or `None` if no run has a value.
@@ -191,17 +193,44 @@ impl Point {
 
     /// Returns the mean and confidence interval of a value that is computed from each full result.
     pub fn estimate_with(&self, value: impl Fn(&RunResult) -> Option<f64>) -> Option<Interval> {
-        mean(self.details().map(value))
+        let values: Vec<f64> = self.details().filter_map(value).collect();
+        mean_interval(&values, CONFIDENCE)
     }
 
     /// Returns this point's metric minus that of `other`. The values are paired by replication,
     /// because equal replications share their random draws.
     pub fn difference(&self, other: &Self, metric: &Metric) -> Option<PairedDifference> {
-        let (values, other_values) = pair_by_replication(
-            &self.values_by_replication(metric),
-            &other.values_by_replication(metric),
-        );
-        paired_difference(&values, &other_values, CONFIDENCE)
+        let index = |point: &Self| MetricIndex::resolve(&point.scenario, metric.into());
+        index(self)?.difference(index(other)?, &self.paired_runs(other))
+    }
+
+    /// Returns the runs of both points in each replication that succeeded in both.
+    pub(crate) fn paired_runs<'p>(
+        &'p self,
+        other: &'p Self,
+    ) -> Vec<(&'p RunMetrics, &'p RunMetrics)> {
+        let pair = |run: &'p Run| {
+            let index = (other.runs).binary_search_by_key(&run.replication, |run| run.replication);
+            let other = &other.runs[index.ok()?];
+            run.outcome.as_ref().ok().zip(other.outcome.as_ref().ok())
+        };
+        self.runs.iter().filter_map(pair).collect()
+    }
+
+    /// Returns whether unfinished requests make the estimate of a metric a lower bound.
+    pub(crate) fn is_censored(&self, metric: &Metric) -> bool {
+        metric.id.is_latency() && self.estimate(metric).is_some_and(|it| it.is_lower_bound)
+    }
+
+    /// Returns whether the runs are too short for their confidence intervals to hold.
+    pub fn too_short(&self) -> bool {
+        self.suggested_duration_ns().is_some()
+    }
+
+    /// Returns the `duration` to try next, or `None` if the runs are not too short.
+    pub fn suggested_duration_ns(&self) -> Option<Nanos> {
+        let factor = suggested_factor(&self.run_metrics().collect::<Vec<_>>())?;
+        Some(self.scenario.duration_ns.saturating_mul(factor))
     }
 
     /// Returns the verdict over all replications, or `None` if every run failed.
@@ -222,10 +251,12 @@ impl Point {
         self.verdict().is_some_and(Verdict::is_steady)
     }
 
-    /// Merges the latency histograms of all runs that have kept their full results.
+    /// Merges the latency histograms of all runs.
     pub fn latency(&self) -> LatencyHistogram {
         let mut latency = LatencyHistogram::default();
-        self.details().for_each(|run| latency.merge(&run.latency));
+        for run in self.run_metrics() {
+            latency.merge(&run.latency().unpack());
+        }
         latency
     }
 
@@ -249,8 +280,10 @@ impl Point {
     }
 }
 
-fn mean(values: impl Iterator<Item = Option<f64>>) -> Option<Interval> {
-    mean_interval(&values.flatten().collect::<Vec<_>>(), CONFIDENCE)
+/// Keeps the first metric of each name.
+fn distinct(metrics: impl Iterator<Item = &'static Metric>) -> Vec<&'static Metric> {
+    let mut names = BTreeSet::new();
+    metrics.filter(|metric| names.insert(metric.name)).collect()
 }
 
 impl Results {
@@ -277,28 +310,73 @@ impl Results {
         fleets.iter().enumerate().map(results).collect()
     }
 
-    /// Returns the metrics for tables and JSON.
-    ///
-    /// These are the metrics that the sweep names, with the scoped ones last. If it names none,
-    /// they are all metrics, followed by those of each request kind.
+    /// Returns the metrics for `points.csv` and JSON: the requested ones if the sweep file names
+    /// any, and otherwise all.
     pub fn reported_metrics(&self) -> Vec<&'static Metric> {
-        let named = |metric: &&Metric| self.metrics.iter().any(|other| other.name == metric.name);
-        let unscoped = METRICS
-            .iter()
-            .filter(|metric| self.metrics.is_empty() || named(metric));
-        let first = self.points.first().filter(|_| self.metrics.is_empty());
-        let kinds = first
-            .into_iter()
-            .flat_map(|first| first.scenario.kind_names());
-        let per_kind = kinds.flat_map(|kind| {
+        if self.metrics.is_empty() {
+            self.all_metrics()
+        } else {
+            distinct(self.requested_metrics())
+        }
+    }
+
+    /// Returns the declared metrics, those of each request kind, and any others that are requested.
+    pub(crate) fn all_metrics(&self) -> Vec<&'static Metric> {
+        let kinds = unique(
+            self.points
+                .iter()
+                .flat_map(|point| point.scenario.kind_names()),
+        );
+        let per_kind = kinds.into_iter().flat_map(|kind| {
             METRICS[..KIND_METRICS]
                 .iter()
                 .map(move |metric| metric.id.in_scope(kind).metric())
         });
-        unscoped
-            .chain(self.metrics.iter().copied().filter(|m| m.scope.is_some()))
-            .chain(per_kind)
-            .collect()
+        distinct(
+            METRICS
+                .iter()
+                .chain(per_kind)
+                .chain(self.requested_metrics()),
+        )
+    }
+
+    /// Returns the metrics that the sweep file, the command line or a precision target names.
+    fn requested_metrics(&self) -> impl Iterator<Item = &'static Metric> {
+        let targets = self
+            .points
+            .iter()
+            .take(1)
+            .flat_map(|point| &point.scenario.target);
+        let named = self.metrics.iter().chain(&self.extra_metrics).copied();
+        named.chain(targets.filter_map(|target| metric(&target.metric)))
+    }
+
+    /// Removes the metrics of features that no point uses, unless they are requested.
+    pub(crate) fn without_unused(&self, mut metrics: Vec<&'static Metric>) -> Vec<&'static Metric> {
+        metrics.retain(|metric| {
+            let runs = self.points.iter().flat_map(Point::run_metrics);
+            self.requested_metrics()
+                .any(|requested| requested.name == metric.name)
+                || self.needs_column(metric.feature, runs.map(|run| run.value(metric.id)))
+        });
+        metrics
+    }
+
+    /// Returns whether tables have a column of this feature. One service can cause events in
+    /// another, so a column is also kept if any of its `values` is not zero.
+    pub(crate) fn needs_column(
+        &self,
+        feature: Option<Feature>,
+        values: impl Iterator<Item = Option<f64>>,
+    ) -> bool {
+        feature.is_none_or(|feature| self.uses(feature))
+            || values.flatten().any(|value| value != 0.0)
+    }
+
+    /// Returns whether the settings of any point use a feature.
+    pub(crate) fn uses(&self, feature: Feature) -> bool {
+        (self.points.iter())
+            .any(|point| feature.is_used_by(&point.scenario.resolved_for(point.policy_index)))
     }
 
     /// Returns the runs of all points. A run that several points share appears once for each.

@@ -5,47 +5,26 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, Write};
 use std::path::{Component, Path};
-use std::time::Duration;
 
-use hdrhistogram::serialization::V2DeflateSerializer;
-use hdrhistogram::serialization::interval_log::{IntervalLogWriterBuilder, Tag};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sim_core::UserError;
-use sim_core::config::{CustomPolicy, Model};
-use sim_core::metrics::LowerBound;
-use sim_core::metrics::columns::tables::{
-    BASELINE_KEY, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS,
-    POINT_SUFFIXES, RUN_KEYS,
-};
-use sim_core::metrics::columns::{
-    DETAIL_KEYS, KeyColumn, METRICS, Metric, NODE_COLUMNS, PartColumn, SERIES_COLUMNS,
-    SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
-};
-use sim_core::metrics::edges::EdgeMetric;
-use sim_core::model::result::RunResult;
-use sim_core::settings::{RawRate, parse_rate};
-use sim_core::util::format::disambiguate;
-use sim_core::util::statistics::Interval;
-use sim_core::util::time::{MILLISECOND, seconds};
+use sim_core::config::CustomPolicy;
 
 use crate::error::{StoreError, io_error};
 use crate::files::{self, is_temporary, remove_abandoned, write_atomically};
 use crate::journal::JOURNAL_DIR;
-use crate::results::{Inputs, Point, Results, Run};
+use crate::results::{Inputs, Results};
 use crate::runs::Runs;
 use crate::sweep::identity::{COMMIT, ENGINE};
 use crate::sweep::plan::Plan;
-use crate::{json, memory};
+use crate::{json, memory, tables};
 
 /// The file that records which inputs and which build produced the results.
 const MANIFEST: &str = "manifest.json";
 /// The value of `tool` in a manifest.
 const TOOL: &str = "lbsim";
-/// The number of columns at the start of [`POINT_KEYS`] that [`point_cells`] fills.
-const IDENTIFYING_KEYS: usize = 4;
 
 /// The manifest of a directory whose runs have not all finished.
 #[derive(Serialize)]
@@ -77,63 +56,6 @@ struct Manifest<'a, E> {
     files: &'a [String],
     #[serde(flatten)]
     extra: E,
-}
-
-/// A CSV file with one row per part of a run. A part is a server, a load balancer or an interval.
-#[derive(Clone, Copy)]
-struct PartTable {
-    file: &'static str,
-    columns: &'static [PartColumn],
-    /// Whether [`SERVER_NAME_KEYS`] follow the columns.
-    has_server_names: bool,
-    row_count: fn(&RunResult) -> usize,
-}
-
-/// The last columns of `servers.csv`.
-pub const SERVER_NAME_KEYS: [KeyColumn; 2] = [
-    KeyColumn {
-        name: "group_name",
-        meaning: "The `name` of the server's group; empty if it has none.",
-    },
-    KeyColumn {
-        name: "zone_name",
-        meaning: "Name of the server's zone; empty without zones.",
-    },
-];
-
-/// The detailed tables, which are written for a single scenario but not for a sweep.
-const PART_TABLES: [PartTable; 4] = [
-    PartTable {
-        file: "servers.csv",
-        columns: SERVER_COLUMNS,
-        has_server_names: true,
-        row_count: |run| run.servers.len(),
-    },
-    PartTable {
-        file: "nodes.csv",
-        columns: NODE_COLUMNS,
-        has_server_names: false,
-        row_count: |run| run.nodes.len(),
-    },
-    PartTable {
-        file: "timeseries.csv",
-        columns: SERIES_COLUMNS,
-        has_server_names: false,
-        row_count: |run| run.series.len(),
-    },
-    PartTable {
-        file: "server_series.csv",
-        columns: SERVER_SERIES_COLUMNS,
-        has_server_names: false,
-        row_count: |run| run.frames.len() * run.servers.len(),
-    },
-];
-
-/// The CSV column of a sweep axis.
-struct AxisColumn {
-    name: String,
-    /// One cell per point.
-    cells: Vec<String>,
 }
 
 /// Creates the results directory for a plan, or checks that an existing one can be reused.
@@ -322,354 +244,11 @@ fn write_tables(directory: &Path, results: &Results) -> Result<Vec<String>, Stor
         let tables = write_tables(&directory, &results)?;
         names.extend(tables.into_iter().map(|name| format!("{fleet}/{name}")));
     }
-    let mut file = |name: &str, content: &dyn Fn(&mut dyn Write) -> io::Result<()>| {
+    for (name, write) in tables::files(results) {
+        write_atomically(&directory.join(name), |out| write(results, out))?;
         names.push(name.to_owned());
-        write_atomically(&directory.join(name), content)
-    };
-    file("runs.csv", &|out| write_runs_csv(results, out))?;
-    file("points.csv", &|out| write_points_csv(results, out))?;
-    if results.points.iter().any(|point| point.baseline.is_some()) {
-        file("paired.csv", &|out| write_paired_csv(results, out))?;
-    }
-    if (results.points.iter()).any(|point| !point.scenario.dependencies.is_empty()) {
-        file("edges.csv", &|out| write_edges_csv(results, out))?;
-    }
-    if results.scenario().is_none() {
-        return Ok(names);
-    }
-    for table in PART_TABLES {
-        file(table.file, &|out| write_parts_csv(results, table, out))?;
-    }
-    let latency = directory.join("latency");
-    fs::create_dir_all(&latency).map_err(io_error("create", &latency))?;
-    let tags: Vec<String> = results
-        .points
-        .iter()
-        .map(|point| tag(&point.policy))
-        .collect();
-    for (point, tag) in results
-        .points
-        .iter()
-        .zip(disambiguate(tags.iter().map(String::as_str)))
-    {
-        for run in point.details() {
-            let name = format!("latency/{tag}-r{}.hlog", run.replication);
-            file(&name, &|out| write_latencies(point, run, out))?;
-        }
     }
     Ok(names)
-}
-
-/// Makes a policy label safe for file names and histogram tags.
-fn tag(policy: &str) -> String {
-    policy.replace(
-        |c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c),
-        "_",
-    )
-}
-
-/// Builds the column of an axis. If all values are rates in the same unit, the cells are plain
-/// numbers and the unit is appended to the name.
-fn axis_column(key: &str, texts: Vec<String>) -> AxisColumn {
-    let number = |text: &String| match parse_rate(text).ok()? {
-        RawRate::Percent(percent) => Some(("_percent", percent.to_string())),
-        RawRate::PerSecond(rate) => Some(("_per_s", rate.to_string())),
-    };
-    let rates: Option<(Vec<&str>, Vec<String>)> = texts.iter().map(number).collect();
-    match rates {
-        Some((units, numbers)) if units.iter().all(|unit| *unit == units[0]) => AxisColumn {
-            name: key.to_owned() + units[0],
-            cells: numbers,
-        },
-        _ => AxisColumn {
-            name: key.to_owned(),
-            cells: texts,
-        },
-    }
-}
-
-/// Builds the columns of all axes except `seed`, which always has a column.
-fn axis_columns(results: &Results) -> Vec<AxisColumn> {
-    let texts = |number: usize| {
-        results
-            .points
-            .iter()
-            .map(|p| p.axis_values[number].clone())
-            .collect()
-    };
-    let columns = results
-        .axes
-        .iter()
-        .enumerate()
-        .filter(|(_, key)| *key != "seed");
-    columns
-        .map(|(number, key)| axis_column(key, texts(number)))
-        .collect()
-}
-
-/// Returns the column names of a table: `start`, the axes, `keys`, and then each metric with each
-/// suffix in `parts`.
-fn header<'a>(
-    start: &'a [KeyColumn],
-    axes: &'a [AxisColumn],
-    keys: &'a [KeyColumn],
-    metrics: impl Iterator<Item = &'static Metric> + 'a,
-    parts: &'a [KeyColumn],
-) -> impl Iterator<Item = String> + 'a {
-    let names = |keys: &'a [KeyColumn]| keys.iter().map(|key| key.name.to_owned());
-    let columns = metrics.flat_map(|metric| {
-        parts
-            .iter()
-            .map(|part| format!("{}{}", metric.name, part.name))
-    });
-    let axes = axes.iter().map(|axis| axis.name.clone());
-    names(start).chain(axes).chain(names(keys)).chain(columns)
-}
-
-/// Returns the first cells of a point's rows, which identify the point.
-fn point_cells(number: usize, axes: &[AxisColumn], point: &Point) -> Vec<String> {
-    let axes = axes.iter().map(|axis| axis.cells[number].clone());
-    let (name, seed) = (&point.scenario.name, point.scenario.seed);
-    let keys: [String; IDENTIFYING_KEYS] = [
-        name.clone(),
-        point.policy.clone(),
-        point.params(),
-        seed.to_string(),
-    ];
-    [number.to_string()]
-        .into_iter()
-        .chain(axes)
-        .chain(keys)
-        .collect()
-}
-
-/// Writes `runs.csv`: one row per run, with all metrics.
-pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
-    csv.write_record(header(
-        &[POINT_KEY],
-        &axes,
-        &RUN_KEYS,
-        METRICS.iter(),
-        &POINT_SUFFIXES[..1],
-    ))?;
-    for (number, point) in results.points.iter().enumerate() {
-        let start = point_cells(number, &axes, point);
-        let verdict = point.verdict_name();
-        for Run {
-            replication,
-            outcome,
-            ..
-        } in &point.runs
-        {
-            let metrics = outcome.as_ref().ok();
-            let if_succeeded = |text: String| metrics.map_or_else(String::new, |_| text);
-            let keys = [
-                replication.to_string(),
-                if metrics.is_some() { "ok" } else { "failed" }.to_owned(),
-                outcome.as_ref().err().cloned().unwrap_or_default(),
-                if_succeeded(seconds(point.scenario.warmup_ns).to_string()),
-                verdict.clone(),
-                if_succeeded((point.is_settled == Some(false)).to_string()),
-            ];
-            let values = (0..METRICS.len()).map(|i| cell(metrics.and_then(|f| f.metrics[i])));
-            csv.write_record(start.iter().cloned().chain(keys).chain(values))?;
-        }
-    }
-    csv.flush()
-}
-
-/// Writes `points.csv`: one row per point, with means and confidence intervals.
-pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
-    let metrics = results.reported_metrics();
-    let columns = metrics.iter().copied();
-    csv.write_record(header(
-        &[POINT_KEY],
-        &axes,
-        &[&POINT_KEYS[..], &LOWER_BOUND_KEYS].concat(),
-        columns,
-        &POINT_SUFFIXES,
-    ))?;
-    for (number, point) in results.points.iter().enumerate() {
-        let counts = [point.runs.len(), point.failed_runs()].map(|count| count.to_string());
-        let verdict = point.verdict_name();
-        let values = metrics
-            .iter()
-            .flat_map(|m| interval_cells(point.estimate(*m).as_ref()));
-        let bound = point.lower_bound();
-        let bounds =
-            LowerBound::metrics().map(|metric| cell(bound.and_then(|it| it.value_ms(metric))));
-        let start = point_cells(number, &axes, point).into_iter().chain(counts);
-        csv.write_record(start.chain([verdict]).chain(bounds).chain(values))?;
-    }
-    csv.flush()
-}
-
-/// Writes `edges.csv`: one row per point and edge, with means and confidence intervals.
-fn write_edges_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
-    let keys = &POINT_KEYS[..IDENTIFYING_KEYS];
-    let keys = header(&[POINT_KEY], &axes, keys, std::iter::empty(), &[]);
-    let keys = keys.chain(["caller", "callee"].map(str::to_owned));
-    let columns = EdgeMetric::ALL.into_iter().flat_map(|metric| {
-        POINT_SUFFIXES.map(|suffix| format!("{}{}", metric.name(), suffix.name))
-    });
-    csv.write_record(keys.chain(columns))?;
-    for (number, point) in results.points.iter().enumerate() {
-        for (index, edge) in point.scenario.edges().iter().enumerate() {
-            let name = |service| point.scenario.service_name(service).to_owned();
-            let values = (EdgeMetric::ALL.into_iter())
-                .flat_map(|metric| interval_cells(point.edge_estimate(index, metric).as_ref()));
-            let start = point_cells(number, &axes, point).into_iter();
-            csv.write_record(
-                start
-                    .chain([edge.caller, edge.callee].map(name))
-                    .chain(values),
-            )?;
-        }
-    }
-    csv.flush()
-}
-
-/// Writes `paired.csv`: one row per point that has a baseline, with the paired differences.
-fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
-    let (mut csv, axes) = (csv::Writer::from_writer(out), axis_columns(results));
-    let metrics = results.reported_metrics();
-    let keys = [POINT_KEY, BASELINE_KEY];
-    csv.write_record(header(
-        &keys,
-        &axes,
-        &PAIRED_KEYS,
-        metrics.iter().copied(),
-        &PAIRED_SUFFIXES,
-    ))?;
-    for (number, point) in results.points.iter().enumerate() {
-        let Some(other) = point.baseline.filter(|other| *other != number) else {
-            continue;
-        };
-        let baseline = &results.points[other];
-        let finished = |point: &Point| -> BTreeSet<u32> {
-            point
-                .runs
-                .iter()
-                .filter(|run| run.outcome.is_ok())
-                .map(|run| run.replication)
-                .collect()
-        };
-        let pairs = finished(point).intersection(&finished(baseline)).count();
-        let start = [number.to_string(), other.to_string()].into_iter();
-        let start = start.chain(axes.iter().map(|axis| axis.cells[number].clone()));
-        let values = metrics.iter().flat_map(|metric| {
-            let difference = point.difference(baseline, metric);
-            let [mean, low, high] = interval_cells(difference.as_ref().map(|d| &d.interval));
-            [
-                mean,
-                low,
-                high,
-                cell(difference.and_then(|difference| difference.variance_reduction)),
-            ]
-        });
-        csv.write_record(
-            start
-                .chain([point.policy.clone(), pairs.to_string()])
-                .chain(values),
-        )?;
-    }
-    csv.flush()
-}
-
-fn write_parts_csv(results: &Results, table: PartTable, out: &mut dyn Write) -> io::Result<()> {
-    let PartTable {
-        columns,
-        has_server_names,
-        row_count,
-        ..
-    } = table;
-    let mut csv = csv::Writer::from_writer(out);
-    let keys = DETAIL_KEYS.iter().map(|key| key.name);
-    let mut header: Vec<_> = keys
-        .chain(columns.iter().map(|column| column.name))
-        .collect();
-    if has_server_names {
-        header.extend(SERVER_NAME_KEYS.map(|key| key.name));
-    }
-    csv.write_record(header)?;
-    for (point, run) in results
-        .points
-        .iter()
-        .flat_map(|p| p.details().map(move |run| (p, run)))
-    {
-        let keys = [point.policy.clone(), run.replication.to_string()];
-        for part in 0..row_count(run) {
-            let values = columns
-                .iter()
-                .map(|column| cell((column.get)(&point.scenario, run, part)));
-            let names = has_server_names.then(|| server_names(&point.scenario, run, part));
-            csv.write_record(
-                keys.iter()
-                    .cloned()
-                    .chain(values)
-                    .chain(names.into_iter().flatten()),
-            )?;
-        }
-    }
-    csv.flush()
-}
-
-/// Returns the cells of [`SERVER_NAME_KEYS`] for a server.
-fn server_names(scenario: &Model, run: &RunResult, server: usize) -> [String; 2] {
-    let mut groups = scenario.groups_by_id();
-    let group = groups.find(|(ids, _)| ids.contains(&(server as u32)));
-    let zone_column = SERVER_COLUMNS.iter().find(|column| column.name == "zone");
-    let zone = zone_column.and_then(|column| (column.get)(scenario, run, server));
-    [
-        group.and_then(|(_, group)| group.name.clone()),
-        zone.map(|zone| scenario.zone_names()[zone as usize].to_owned()),
-    ]
-    .map(Option::unwrap_or_default)
-}
-
-/// Writes the latencies of a run, in nanoseconds, as an `HdrHistogram` interval log. Its only
-/// interval is the measurement window, in simulated time.
-fn write_latencies(point: &Point, run: &RunResult, mut out: &mut dyn Write) -> io::Result<()> {
-    let mut serializer = V2DeflateSerializer::new();
-    let mut log = IntervalLogWriterBuilder::new()
-        .add_comment("[Histogram log format version 1.3]")
-        // Readers of the log take the start of the clock from this line.
-        .add_comment("[StartTime: 0.000 (seconds since epoch), simulated time]")
-        .add_comment(
-            "[Latency of measured requests in ns, as in runs.csv; the interval's maximum in ms]",
-        )
-        .with_max_value_divisor(MILLISECOND as f64)
-        .begin_log_with(&mut out, &mut serializer)?;
-    let window = point.scenario.window();
-    let [start, length] = [window.start, window.end - window.start].map(Duration::from_nanos);
-    let written = log.write_histogram(
-        &run.latency.to_hdr(),
-        start,
-        length,
-        Tag::new(&tag(&point.policy)),
-    );
-    written.map_err(|error| io::Error::other(format!("{error:?}")))
-}
-
-/// Returns the cells for the mean and for the lower and upper bounds of a confidence interval.
-fn interval_cells(interval: Option<&Interval>) -> [String; 3] {
-    let mean = interval.map(|interval| interval.mean);
-    [
-        mean,
-        interval.and_then(Interval::low),
-        interval.and_then(Interval::high),
-    ]
-    .map(cell)
-}
-
-/// Formats a number as the shortest text that parses back to it. An unknown value is empty.
-fn cell(value: Option<f64>) -> String {
-    value
-        .filter(|value| value.is_finite())
-        .map_or_else(String::new, |value| value.to_string())
 }
 
 #[cfg(test)]
@@ -695,20 +274,5 @@ mod tests {
                 });
             }
         });
-    }
-
-    #[test]
-    fn rates_in_one_unit_are_numbers_in_tables() {
-        for (values, suffix, cells) in [
-            (&["50%", "55%"][..], "_percent", "50 55"),
-            (&["600/s", "1_500/s", "0.1/ms"], "_per_s", "600 1500 100"),
-            (&["50%", "600/s"], "", "50% 600/s"),
-            (&["20ms", "1s"], "", "20ms 1s"),
-            (&["10", "0"], "", "10 0"),
-        ] {
-            let column = axis_column("a.b", values.iter().map(ToString::to_string).collect());
-            assert_eq!(column.name, format!("a.b{suffix}"));
-            assert_eq!(column.cells.join(" "), cells);
-        }
     }
 }

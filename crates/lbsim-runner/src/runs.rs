@@ -28,6 +28,8 @@ const PILOT: &str = "pilot";
 pub struct RunId {
     /// The index of the run spec.
     pub spec: u32,
+    /// The length of the run as a multiple of `duration`. Only a precision target raises it above 1.
+    pub length: u32,
     /// The number of the replication, from 0.
     pub replication: u32,
 }
@@ -105,9 +107,14 @@ impl Runs {
                         let warmup = pilots.get(id).zip(serde_json::from_str(value).ok());
                         runs.warmups
                             .extend(warmup.map(|(spec, warmup)| (*spec, Ok(warmup))));
-                    } else if let Some((&spec, replication)) =
-                        specs.get(id).zip(replication.parse().ok())
-                        && let id = (RunId { spec, replication })
+                    } else if let Some(&spec) = specs.get(id)
+                        && let Some((replication, length)) = replication.split_once('x')
+                        && let (Ok(replication), Ok(length)) = (replication.parse(), length.parse())
+                        && let id = (RunId {
+                            spec,
+                            length,
+                            replication,
+                        })
                         && is_wanted(id)
                         && let Ok(entry) = serde_json::from_str::<StoredRun>(value)
                         && !runs.add(id, entry)
@@ -201,14 +208,12 @@ impl Runs {
         };
         let point = |point: &PlannedPoint| {
             let spec = &plan.specs[point.spec as usize];
-            let mut runs = Vec::new();
-            plan.replications.for_each_needed(|replication| {
-                let run = self.finished.get(&RunId {
+            let (length, runs) = plan.replications.select(|length, replication| {
+                self.finished.get(&RunId {
                     spec: point.spec,
+                    length,
                     replication,
-                });
-                runs.extend(run.cloned());
-                run
+                })
             });
             let coordinates = plan.file.coordinates(point.combination);
             let values = coordinates.filter(|(key, _)| *key != POLICY);
@@ -218,14 +223,14 @@ impl Runs {
                 .and_then(|warmup| warmup.as_ref().ok());
             Point {
                 scenario: self
-                    .scenario_with_warmup(spec)
+                    .scenario_to_run(spec, length)
                     .unwrap_or_else(|_| Arc::clone(&spec.scenario)),
                 policy_index: spec.policy,
                 policy: point.label.clone(),
                 axis_values: values.map(|(_, text)| text.to_owned()).collect(),
                 is_settled: warmup.map(|warmup| !warmup.too_short),
                 baseline: point.baseline.map(|number| number as usize),
-                runs,
+                runs: runs.into_iter().cloned().collect(),
                 is_dependency: false,
             }
         };
@@ -240,6 +245,7 @@ impl Runs {
                 .iter()
                 .map(|(metric, _)| *metric)
                 .collect(),
+            extra_metrics: Vec::new(),
             points: plan.points.iter().map(point).collect(),
         }
     }
@@ -257,6 +263,21 @@ impl Runs {
         }
         let model = warmup.applied_to(&spec.scenario);
         Ok(Arc::new(spec.scenario.with_model(model)))
+    }
+
+    /// Returns [`Self::scenario_with_warmup`], made `length` times as long.
+    pub(crate) fn scenario_to_run(
+        &self,
+        spec: &RunSpec,
+        length: u32,
+    ) -> Result<Arc<Study>, String> {
+        let scenario = self.scenario_with_warmup(spec)?;
+        if length == 1 {
+            return Ok(scenario);
+        }
+        Ok(Arc::new(
+            scenario.with_model(scenario.lengthened(length.into())),
+        ))
     }
 
     /// Returns the runs that ended with an error.
@@ -277,8 +298,12 @@ impl Runs {
     pub fn missing(&self, plan: &Plan) -> Vec<RunId> {
         let mut missing = Vec::new();
         for spec in 0..plan.specs.len() as u32 {
-            plan.replications.for_each_needed(|replication| {
-                let id = RunId { spec, replication };
+            plan.replications.select(|length, replication| {
+                let id = RunId {
+                    spec,
+                    length,
+                    replication,
+                };
                 let run = self.finished.get(&id);
                 missing.extend(run.is_none().then_some(id));
                 run

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use lbsim_study::Study;
+use sim_core::UserError;
 use sim_core::config::TraceConfig;
 use sim_core::metrics::memory;
 use sim_core::metrics::results::RunMetrics;
@@ -18,7 +19,7 @@ use sim_core::metrics::warmup::{self, PILOT_REPLICATION};
 use sim_core::model::result::RunResult;
 
 use crate::error::StoreError;
-use crate::execute::{Executor, Job, OpenTrace};
+use crate::execute::{Executor, Job, OpenTrace, series_interval_ns};
 use crate::journal::Journal;
 use crate::results::{Inputs, Results, Run};
 use crate::runs::{Effort, RunId, Runs, StoredRun, pilot_key};
@@ -97,7 +98,12 @@ impl<'a> Task<'a> {
         Ok(is_complete.then(|| runs.results(self.plan)))
     }
 
-    fn is_in_shard(&self, RunId { spec, replication }: RunId) -> bool {
+    fn is_in_shard(
+        &self,
+        RunId {
+            spec, replication, ..
+        }: RunId,
+    ) -> bool {
         self.plan
             .replications
             .shard_index(spec, replication, self.shard.count)
@@ -120,6 +126,7 @@ impl<'a> Task<'a> {
             executor,
             ..
         } = self;
+        self.check_details_fit()?;
         let folders = folder.iter().copied().collect::<Vec<_>>();
         let is_in_shard = |id| self.is_in_shard(id);
         let mut runs = Runs::read(plan, &folders, is_in_shard)?;
@@ -132,16 +139,23 @@ impl<'a> Task<'a> {
         let mut journal = None;
         // With precision targets, the results of one batch decide whether another is needed.
         while !runs.is_stopped {
-            let missing = runs.missing(plan).into_iter().filter(|id| is_in_shard(*id));
-            let jobs = missing.map(|RunId { spec, replication }| Job {
-                spec,
-                replication,
-                ..plan.specs[spec as usize].job
-            });
-            let jobs: Vec<Job> = jobs.collect();
-            if jobs.is_empty() {
+            let mut missing = runs.missing(plan);
+            missing.retain(|id| is_in_shard(*id));
+            // All runs of a batch have the same length.
+            let Some(length) = missing.iter().map(|id| id.length).min() else {
                 break;
-            }
+            };
+            missing.retain(|id| id.length == length);
+            let job = |id: RunId| {
+                let job = plan.specs[id.spec as usize].job;
+                Job {
+                    spec: id.spec,
+                    replication: id.replication,
+                    cost_ns: job.cost_ns.saturating_mul(length.into()),
+                    ..job
+                }
+            };
+            let jobs: Vec<Job> = missing.into_iter().map(job).collect();
             // Create the journal first, so that an unwritable directory fails before any
             // simulation.
             if let (Some(folder), None) = (folder, &journal) {
@@ -150,11 +164,33 @@ impl<'a> Task<'a> {
             executor.progress.announce(&jobs);
             let specs = jobs.iter().map(|job| job.spec);
             runs.is_stopped = !(self.find_warmups(specs, &mut runs, journal.as_ref())?
-                && self.execute_jobs(jobs, &mut runs, journal.as_ref())?);
+                && self.execute_jobs(jobs, length, &mut runs, journal.as_ref())?);
         }
         journal.iter().try_for_each(Journal::flush)?;
         self.store_in_cache(&runs);
         Ok(runs)
+    }
+
+    /// Refuses a sweep whose full results would not fit into memory. Writing the tables needs all
+    /// of them, even after shards.
+    fn check_details_fit(&self) -> Result<(), StoreError> {
+        if !self.plan.inputs.details {
+            return Ok(());
+        }
+        let specs = self.plan.specs.iter();
+        let bytes: u64 = specs
+            .map(|spec| memory::estimate(&spec.scenario).result_bytes)
+            .sum();
+        let bytes = bytes.saturating_mul(self.plan.replications.min.into());
+        if bytes <= self.executor.memory_bytes {
+            return Ok(());
+        }
+        let [needed, available] = [bytes, self.executor.memory_bytes].map(memory::format_bytes);
+        let problem = format!(
+            "--details needs about {needed} of memory for this sweep, and {available} is available"
+        );
+        let help = "use fewer points or replications, or omit --details";
+        Err(StoreError::Refused(UserError::new(problem).with_help(help)))
     }
 
     /// Adds the runs of the plan that the cache has, including those of other shards.
@@ -164,17 +200,18 @@ impl<'a> Task<'a> {
             return;
         };
         for (index, spec) in (0..).zip(&plan.specs) {
-            for replication in 0..plan.replications.max {
-                if let Some(run) = cache.get(&spec.run_key(replication)) {
-                    runs.finished.insert(
-                        RunId {
-                            spec: index,
-                            replication,
-                        },
-                        run.clone(),
-                    );
-                }
-            }
+            plan.replications.select(|length, replication| {
+                let run = cache.get(&spec.run_key(replication, length))?;
+                runs.finished.insert(
+                    RunId {
+                        spec: index,
+                        length,
+                        replication,
+                    },
+                    run.clone(),
+                );
+                Some(run)
+            });
         }
     }
 
@@ -186,7 +223,7 @@ impl<'a> Task<'a> {
         };
         for (id, run) in &runs.finished {
             let spec = &plan.specs[id.spec as usize];
-            cache.insert(spec.run_key(id.replication), run.clone());
+            cache.insert(spec.run_key(id.replication, id.length), run.clone());
         }
     }
 
@@ -251,25 +288,33 @@ impl<'a> Task<'a> {
         })
     }
 
-    /// Executes jobs and stores their results. Returns false if it was stopped.
+    /// Executes jobs for `length` times their duration, and stores their results.
+    /// Returns false if it was stopped.
     fn execute_jobs(
         &self,
         jobs: Vec<Job>,
+        length: u32,
         runs: &mut Runs,
         journal: Option<&Journal>,
     ) -> Result<bool, StoreError> {
         let is_sweep = self.plan.inputs.sweep.is_some();
-        let settled = |job: &Job| runs.scenario_with_warmup(&self.plan.specs[job.spec as usize]);
-        let scenarios: BTreeMap<u32, Result<Arc<Study>, String>> =
-            jobs.iter().map(|job| (job.spec, settled(job))).collect();
-        // A sweep keeps only the metrics of a run. A single scenario also keeps the full result.
-        let jobs = jobs.into_iter().map(|job| {
-            let scenario = scenarios[&job.spec].as_ref().ok().filter(|_| !is_sweep);
-            let kept_bytes = scenario.map_or(0, |scenario| memory::estimate(scenario).result_bytes);
-            Job {
-                retained_bytes: kept_bytes,
+        let keeps_details = self.plan.keeps_details();
+        let mut scenarios = BTreeMap::new();
+        for job in &jobs {
+            let spec = &self.plan.specs[job.spec as usize];
+            scenarios
+                .entry(job.spec)
+                .or_insert_with(|| runs.scenario_to_run(spec, length));
+        }
+        let jobs = jobs.into_iter().map(|job| match &scenarios[&job.spec] {
+            Ok(scenario) if keeps_details => Job {
+                retained_bytes: memory::estimate(scenario).result_bytes,
+                // The load of each server over time appears only in the results directory.
+                server_series_ns: (self.results_dir.is_some())
+                    .then(|| series_interval_ns(scenario, self.plan.max_run_count())),
                 ..job
-            }
+            },
+            _ => job,
         });
         let execute = |job: Job, threads| {
             let started = Instant::now();
@@ -289,7 +334,7 @@ impl<'a> Task<'a> {
                 .as_ref()
                 .map_or(0, |(_, result)| result.total.arrived);
             let (outcome, details) = match outcome {
-                Ok((metrics, result)) => (Ok(metrics), (!is_sweep).then(|| Arc::new(result))),
+                Ok((metrics, result)) => (Ok(metrics), keeps_details.then(|| Arc::new(result))),
                 Err(error) => (Err(error), None),
             };
             let run = Run {
@@ -302,7 +347,7 @@ impl<'a> Task<'a> {
                 requests,
             };
             if let Some(journal) = journal {
-                let key = self.plan.specs[job.spec as usize].run_key(run.replication);
+                let key = self.plan.specs[job.spec as usize].run_key(run.replication, length);
                 journal.append(&key, &StoredRun::new(&run, effort))?;
             }
             Ok(Some((run, effort)))
@@ -315,6 +360,7 @@ impl<'a> Task<'a> {
                 runs.finished.insert(
                     RunId {
                         spec: job.spec,
+                        length,
                         replication: job.replication,
                     },
                     run,

@@ -4,7 +4,7 @@
 //! are metric names.
 
 use sim_core::config::{Model, PolicyConfig};
-use sim_core::metrics::METRICS;
+use sim_core::metrics::{METRICS, MetricId};
 use sim_core::settings::prelude::*;
 use sim_core::settings::reader::enter;
 use sim_core::util::statistics::stopping_rule::{HalfWidth, PrecisionTarget};
@@ -91,7 +91,7 @@ fn split_metric_name<'n>(
 ) -> Option<(Option<&'n str>, &'n str)> {
     let (prefix, metric) = name.rsplit_once('.').unwrap_or(("", name));
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
-    if !metrics.contains(&metric) {
+    if MetricId::from_name(metric).is_none() {
         let problem = format!("unknown metric `{metric}`");
         let allowed = "a metric from `lbsim list metrics`".into();
         reject_name(reader, item, metric, &metrics, problem, allowed);

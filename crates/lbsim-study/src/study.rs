@@ -43,8 +43,9 @@ settings! {
         "evidence" => evidence: Option<Evidence> = None, optional(Table);
         /// Values in this scenario that are assumed rather than known.
         "assumptions" => assumptions: Vec<Assumption> = Vec::new(), Tables;
-        /// Target half-width of the 95% confidence interval of the metric's mean. Replications are
+        /// Target half-width of the 95% confidence interval of the metric. Replications are
         /// added until every policy reaches it. Halving the target takes about four times as many.
+        /// Runs that are too short are first lengthened, up to 16 times `duration`.
         "target" => target: Vec<PrecisionTarget> = Vec::new(), HalfWidths(model);
         // With fewer than 5 replications, a variance estimate that is low by chance could stop
         // the replications too early.

@@ -512,7 +512,7 @@ mod tests {
             Ok("slo.error_rate=\"<= 49.9%\" slo.latency_ms_p99=\"<= 500\"")
         );
         for invalid in [
-            "50%", "-1%", "0.1", "500ms", "p98=1s", "p99=500", "1%,2%", "",
+            "50%", "-1%", "0.1", "500ms", "p100=1s", "p99=500", "1%,2%", "",
         ] {
             assert!(invalid.parse::<Slo>().is_err(), "{invalid}");
         }

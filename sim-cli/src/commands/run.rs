@@ -106,12 +106,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     args.log.as_ref().map_or(Ok(()), |file| {
         files::check_replaceable(file, request_log::HEADER)
     })?;
-    // The load of each server over time appears only in the results directory.
-    let server_series = out.is_some();
-    let executor = Executor {
-        record_server_series: server_series,
-        ..Executor::new(args.threads)
-    };
+    let executor = Executor::new(args.threads);
     let (out, is_quiet) = (out.as_deref(), *quiet || *json);
     let open = |config: &TraceConfig| input.open_trace(config);
     let task = Task {
@@ -119,7 +114,8 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         ..Task::new(&plan, &executor, &open)
     };
     let runs = simulate(&task, is_quiet)?;
-    let (results, skipped) = (runs.results(&plan), input.traces.skipped());
+    let (mut results, skipped) = (runs.results(&plan), input.traces.skipped());
+    results.extra_metrics.clone_from(&requested_metrics);
     if let Some(log) = &args.log {
         request_log::write(log, &results.points[0].scenario, input)?;
     }

@@ -107,7 +107,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
         let manifest = files.remove(&out.join("manifest.json").display().to_string());
         (files, manifest.expect("a manifest"))
     });
-    assert_eq!(first.len(), 6 + 4);
+    assert_eq!(first.len(), 8);
     assert!(first == second, "the files differ");
     let manifest: Value = serde_json::from_slice(&manifest).expect("JSON");
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
@@ -116,8 +116,15 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
         serde_json::json!([["nodes.count", "3"]])
     );
     // The latency log has as many requests as the first row of the table.
-    let log = fs::read_to_string(out.join("latency/lowest_latency-r0.hlog")).expect("text");
-    let encoded = log.trim().rsplit(',').next().expect("a histogram");
+    let log = fs::read_to_string(out.join("latency.hlog")).expect("text");
+    let line = log
+        .lines()
+        .find(|line| line.starts_with("Tag=point0-replication0,"));
+    let encoded = line
+        .expect("the first run")
+        .rsplit(',')
+        .next()
+        .expect("a histogram");
     let bytes = base64::engine::general_purpose::STANDARD
         .decode(encoded)
         .expect("base64");
@@ -171,19 +178,6 @@ fn the_exit_code_identifies_the_kind_of_failure() {
         "one line for each policy"
     );
     insta::assert_snapshot!("failed_expectations", stdout);
-}
-
-/// Policy names may contain characters that file names cannot.
-#[test]
-fn each_policy_gets_separate_files() {
-    let policies = "policy = { 'a b' = { of = 'random' }, a_b = { of = 'random' }, 'a/b' = { of = 'random' } }\n";
-    let scenario = "name = 'x'\nduration = '1s'\nreplications = 2\n\
-                    servers = [{ concurrency = 1, service_time.constant.mean = '9ms' }]\n\
-                    workload.arrivals.poisson.rate = '50%'\n";
-    let sandbox = Sandbox::with_files(&[("named.toml", &(policies.to_owned() + scenario))]);
-    let (code, _, errors) = sandbox.lbsim("run named.toml --out out");
-    assert_eq!(code, 0, "{errors}");
-    assert_eq!(files(&sandbox.path("out/latency")).len(), 6);
 }
 
 #[test]

@@ -103,6 +103,14 @@ pub fn repository_paths() -> Vec<String> {
     paths
 }
 
+/// The cells of a row of a CSV file, by column.
+pub type Row = BTreeMap<String, String>;
+
+/// Returns the number in a column of a row.
+pub fn number(row: &Row, column: &str) -> f64 {
+    row[column].parse().expect(column)
+}
+
 /// A temporary directory in which to run `lbsim`. It is removed on drop.
 pub struct Sandbox {
     folder: tempfile::TempDir,
@@ -229,10 +237,26 @@ impl Sandbox {
             .collect()
     }
 
-    /// Returns the CSV files of a finished sweep, keyed by file name.
+    /// Reads a CSV file, and asserts that its columns have distinct names.
+    pub fn table(&self, name: &str) -> Vec<Row> {
+        let mut reader = csv::Reader::from_path(self.path(name)).expect(name);
+        let columns = reader.headers().expect("a header").len();
+        let rows = reader.deserialize().map(|row| row.expect("equal lengths"));
+        let rows: Vec<Row> = rows.collect();
+        assert!(
+            rows.iter().all(|row| row.len() == columns),
+            "{name} has a column twice"
+        );
+        rows
+    }
+
+    /// Returns the tables and histograms of a finished sweep, keyed by file name.
     pub fn results(&self, out: &str) -> BTreeMap<String, Vec<u8>> {
         let mut paths = files(&self.path(out));
-        paths.retain(|path| path.extension().is_some_and(|end| end == "csv"));
+        paths.retain(|path| {
+            path.extension()
+                .is_some_and(|end| end == "csv" || end == "hlog")
+        });
         let name = |path: &Path| path.file_name().expect("a name").display().to_string();
         paths
             .iter()

@@ -1,8 +1,6 @@
 //! End-to-end tests of sweeps. Their output is byte-identical for any number of threads and shards,
 //! run in any order.
 
-use std::collections::BTreeMap;
-
 use crate::sandbox::{SWEEP, Sandbox, files};
 
 /// Compares a single-threaded sweep with parallel and sharded ones, in shared and separate
@@ -12,7 +10,7 @@ fn threads_and_shards_change_nothing() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("whole --threads 1");
     let whole = sandbox.results("whole");
-    assert_eq!((whole.len(), sandbox.journal("whole").len()), (3, 18));
+    assert_eq!((whole.len(), sandbox.journal("whole").len()), (5, 18));
     sandbox.sweep("two --threads 2");
     assert!(sandbox.results("two") == whole, "--threads 2");
     for shard in ["2/20", "0/3", "2/3"] {
@@ -114,18 +112,7 @@ fn the_sweep_file_selects_the_metrics() {
 fn tables_agree_with_each_other() {
     let sandbox = Sandbox::new(SWEEP);
     sandbox.sweep("out");
-    let table = |name: &str| -> Vec<BTreeMap<String, String>> {
-        let text = sandbox.read(&format!("out/{name}"));
-        let mut reader = csv::Reader::from_reader(text.as_bytes());
-        let columns = reader.headers().expect("a header").len();
-        let rows = reader.deserialize().map(|row| row.expect("equal lengths"));
-        let rows: Vec<BTreeMap<String, String>> = rows.collect();
-        assert!(
-            rows.iter().all(|row| row.len() == columns),
-            "{name} has a column twice"
-        );
-        rows
-    };
+    let table = |name: &str| sandbox.table(&format!("out/{name}"));
     let (runs, points, paired) = (table("runs.csv"), table("points.csv"), table("paired.csv"));
     assert_eq!((runs.len(), points.len(), paired.len()), (18, 6, 4));
     let number = |text: &str| -> f64 { text.parse().unwrap_or_else(|_| panic!("`{text}`")) };

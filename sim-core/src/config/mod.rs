@@ -21,6 +21,7 @@ mod calls;
 pub(crate) mod faults;
 mod fleet;
 mod scenario;
+mod timing;
 mod traffic;
 
 pub mod keys;
@@ -49,6 +50,7 @@ pub use fleet::server_behavior::*;
 pub use fleet::topology::*;
 pub use fleet::zones::{ByZone, TrafficShift, TrafficWeights};
 pub use scenario::*;
+pub use timing::MIN_DEFAULT_DRAIN_NS;
 pub use traffic::requests::{DEFAULT_KIND, RequestKind};
 pub use traffic::sessions::*;
 pub use traffic::workload::*;

@@ -77,8 +77,9 @@ settings! {
         /// scenario can run. If so, `warmup_ns` is a placeholder.
         "warmup" => warmup_auto: bool = false, IsAuto;
         /// Maximum time to wait after `duration` for measured requests to finish. Unfinished
-        /// requests count as `in_flight`, and their latencies are lower bounds.
-        "drain" => drain_ns: Nanos = 10 * SECOND, TIME;
+        /// requests count as `in_flight`, and their latencies are lower bounds. The default is 200
+        /// mean service times, or more with a heavy tail, up to 10 times `duration`.
+        "drain" => drain_ns: Nanos = MIN_DEFAULT_DRAIN_NS, TIME, "from the service times, at least 10s";
         /// Seed for all random numbers. A different seed gives another sample of the same scenario.
         "seed" => seed: u64 = 1, WithRangeText("0 to 2^64 - 1", count(..));
         /// Network delays.
@@ -239,6 +240,9 @@ impl Model {
         ));
         if errors.is_empty() {
             model.update_dependency_load();
+            if !root.has("drain") {
+                model.set_default_drain();
+            }
         }
         model
     }

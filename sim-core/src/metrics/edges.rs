@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Model;
 use crate::model::result::{CallResult, RunResult};
+use crate::util::packed_histogram::PackedHistogram;
+use crate::util::statistics::pooled::PooledRuns;
+use crate::util::statistics::{CONFIDENCE, Interval, mean_interval};
 use crate::util::time::MILLISECOND;
 
 /// A metric of one edge of the call graph. It covers the calls that start in the measurement
@@ -52,6 +55,18 @@ impl EdgeMetric {
         Self::RetryLoadShare,
     ];
 
+    /// Estimates the metric with its 95% confidence interval. The percentile is that of all `runs`
+    /// together, and any other metric is their mean. Returns `None` if no run has a value.
+    pub fn estimate(self, runs: &[&EdgeMetrics]) -> Option<Interval> {
+        if self == Self::LatencyMsP99
+            && let Some(pooled) = PooledRuns::new(runs.iter().map(|run| &run.latency))
+        {
+            return Some(pooled.quantile(0.99).interval());
+        }
+        let values: Vec<f64> = runs.iter().filter_map(|run| run.value(self)).collect();
+        mean_interval(&values, CONFIDENCE)
+    }
+
     /// Returns the metric's name in JSON and CSV output.
     pub const fn name(self) -> &'static str {
         match self {
@@ -72,7 +87,10 @@ impl EdgeMetric {
 
 /// The metrics of one edge in one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct EdgeMetrics([Option<f64>; EdgeMetric::ALL.len()]);
+pub struct EdgeMetrics {
+    values: [Option<f64>; EdgeMetric::ALL.len()],
+    latency: PackedHistogram,
+}
 
 impl EdgeMetrics {
     /// Computes the metrics of each edge, in the order of [`Model::edges`].
@@ -97,7 +115,7 @@ impl EdgeMetrics {
         let mean_ms = |sum_ns| (calls.calls > 0).then(|| milliseconds(sum_ns) / calls.calls as f64);
         let sent = callee.callers.get(position).copied().unwrap_or_default();
         let all_attempts = callee.callers.iter().map(|caller| caller.attempts).sum();
-        Self(EdgeMetric::ALL.map(|metric| match metric {
+        let values = EdgeMetric::ALL.map(|metric| match metric {
             EdgeMetric::Calls => Some(calls.calls as f64),
             EdgeMetric::CallsPerRequest => ratio(calls.calls, caller.measured.arrived),
             EdgeMetric::ErrorRate => ratio(calls.calls - calls.succeeded, calls.calls),
@@ -112,20 +130,24 @@ impl EdgeMetrics {
             EdgeMetric::AttemptsPerCall => ratio(sent.attempts, sent.first_attempts),
             EdgeMetric::LoadShare => ratio(sent.attempts, all_attempts),
             EdgeMetric::RetryLoadShare => ratio(sent.attempts - sent.first_attempts, all_attempts),
-        }))
+        });
+        Self {
+            values,
+            latency: (&calls.latency).into(),
+        }
     }
 
     /// Creates the metrics of an invented edge, for tests. All other metrics are unknown.
     pub fn from_values(values: impl IntoIterator<Item = (EdgeMetric, f64)>) -> Self {
         let mut metrics = Self::default();
         for (metric, value) in values {
-            metrics.0[metric as usize] = Some(value);
+            metrics.values[metric as usize] = Some(value);
         }
         metrics
     }
 
     /// Returns the value of a metric, or `None` if it is unknown, as it is without any call.
     pub const fn value(&self, metric: EdgeMetric) -> Option<f64> {
-        self.0[metric as usize]
+        self.values[metric as usize]
     }
 }

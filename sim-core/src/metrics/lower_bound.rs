@@ -4,9 +4,9 @@
 //! of requests that take longer than `t` is therefore at least what it would be if no request waited,
 //! and if the servers that are most likely to respond within `t` were filled first.
 //!
-//! Waiting is added only where one central queue has an exact solution: identical FIFO servers with
-//! exponential service times and Poisson arrivals (M/M/c). That queue minimizes the mean. A policy
-//! could beat one of its percentiles by starving a few requests.
+//! Waiting is added to the mean where one central queue has an exact solution: identical FIFO servers
+//! with exponential service times and Poisson arrivals (M/M/c). That queue minimizes the mean. It
+//! does not bound a percentile, which a policy can lower by making a few requests wait longer.
 //!
 //! The bound holds in the long run, for policies that serve every request.
 
@@ -15,20 +15,20 @@ use crate::config::{Arrivals, Model, ServerBehavior, ServerGroup};
 use crate::model::distribution::{DelayDistribution, ServiceDistribution, ServiceSampler};
 use crate::util::time::{MILLISECOND, Nanos};
 
-/// The metrics that have a bound, each with its quantile. The mean has none.
-const BOUNDED: [(MetricId, Option<f64>); 5] = [
-    (MetricId::LatencyMsMean, None),
-    (MetricId::LatencyMsP50, Some(0.5)),
-    (MetricId::LatencyMsP90, Some(0.9)),
-    (MetricId::LatencyMsP99, Some(0.99)),
-    (MetricId::LatencyMsP999, Some(0.999)),
+/// The metrics that have a bound.
+const BOUNDED: [MetricId; 5] = [
+    MetricId::LatencyMsMean,
+    MetricId::LatencyMsP50,
+    MetricId::LatencyMsP90,
+    MetricId::LatencyMsP99,
+    MetricId::LatencyMsP999,
 ];
 
-/// The central queue counts only if a smaller share of requests finds all backlogs full. This is a
-/// tenth of the share above the highest bounded quantile, so rejections hardly move that.
+/// The central queue counts only if a smaller share of requests finds all backlogs full or times
+/// out. So few failures hardly lower the mean.
 const MAX_OVERFLOW_SHARE: f64 = 1e-4;
 /// The central queue counts only if the run lasts this many of its relaxation times. A shorter run
-/// rarely sees the long queues that set the high percentiles.
+/// rarely sees the long queues that raise the mean.
 const RELAXATION_TIMES: f64 = 20.0;
 /// The mean ignores the latencies of this share of the requests at either end.
 const NEGLIGIBLE_SHARE: f64 = 1e-9;
@@ -38,7 +38,7 @@ const INTEGRATION_STEP: f64 = 1.005;
 /// The lowest mean and percentiles of the latency that a policy can reach in one setting.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LowerBound {
-    /// Whether it includes the wait in one central queue. Otherwise no request waits.
+    /// Whether the mean includes the wait in one central queue. The percentiles never do.
     pub includes_waiting: bool,
     /// The values in the order of [`BOUNDED`].
     values_ms: [f64; BOUNDED.len()],
@@ -54,12 +54,15 @@ impl LowerBound {
         let mut fleet = IdealFleet::new(scenario)?;
         let deadline_ns = scenario.workload.attempts.deadline_ns();
         let longest_ns = deadline_ns.unwrap_or(Nanos::MAX) as f64;
-        let values_ns = BOUNDED.map(|(_, quantile)| match quantile {
-            Some(quantile) => fleet.quantile_ns(quantile).min(longest_ns),
-            None => fleet.mean_ns(longest_ns),
+        let wait_ns = central_wait_ns(scenario, longest_ns);
+        let values_ns = BOUNDED.map(|id| {
+            if let Some(rank) = id.latency_percentile() {
+                return fleet.quantile_ns(rank.quantile()).min(longest_ns);
+            }
+            fleet.mean_ns(longest_ns) + wait_ns.unwrap_or(0.0)
         });
         Some(Self {
-            includes_waiting: fleet.queue.is_some(),
+            includes_waiting: wait_ns.is_some(),
             values_ms: values_ns.map(|ns| ns / MILLISECOND as f64),
         })
     }
@@ -79,12 +82,12 @@ impl LowerBound {
 
     /// Returns the metrics that have a bound: the mean, p50, p90, p99 and p99.9 of the latency.
     pub fn metrics() -> [&'static Metric; BOUNDED.len()] {
-        BOUNDED.map(|(id, _)| id.metric())
+        BOUNDED.map(MetricId::metric)
     }
 
     /// Returns the bound of `metric` in milliseconds, or `None` if it has none.
     pub fn value_ms(&self, metric: &Metric) -> Option<f64> {
-        let is_metric = |(id, _): &(MetricId, _)| *id == metric.id && metric.scope.is_none();
+        let is_metric = |id: &MetricId| *id == metric.id && metric.scope.is_none();
         Some(self.values_ms[BOUNDED.iter().position(is_metric)?])
     }
 }
@@ -107,7 +110,6 @@ fn is_bounded(scenario: &Model) -> bool {
 /// The servers of a scenario under the best possible routing.
 struct IdealFleet {
     groups: Vec<Group>,
-    queue: Option<CentralQueue>,
     /// The shortest round trip.
     network_ns: f64,
 }
@@ -152,7 +154,6 @@ impl IdealFleet {
         };
         (rate_per_s > 0.0 && total_share > 1.0 + NEGLIGIBLE_SHARE).then(|| Self {
             groups,
-            queue: CentralQueue::new(scenario),
             network_ns: shortest_ns(&network.node_server) + shortest_ns(&network.server_node),
         })
     }
@@ -162,9 +163,6 @@ impl IdealFleet {
         let at_server_ns = latency_ns - self.network_ns;
         if at_server_ns <= 0.0 {
             return 1.0;
-        }
-        if let Some(queue) = &self.queue {
-            return queue.slower_share(at_server_ns);
         }
         for group in &mut self.groups {
             let work_ns = at_server_ns * group.speed;
@@ -219,63 +217,39 @@ fn measured_rate_per_s(scenario: &Model) -> f64 {
     (total(window.end) - total(window.start)) / (window.end - window.start) as f64
 }
 
-/// An M/M/c queue with all slots of the fleet.
-struct CentralQueue {
-    service_ns: f64,
-    /// The share of requests that wait (Erlang's C formula).
-    waiting_share: f64,
-    /// The mean wait of those requests, which is exponentially distributed.
-    wait_ns: f64,
-}
-
-impl CentralQueue {
-    /// Returns `None` if the fleet is not such a queue. It must not be overloaded.
-    fn new(scenario: &Model) -> Option<Self> {
-        let Arrivals::Poisson { rate } = scenario.workload.arrivals else {
-            return None;
-        };
-        let exponential_ns = |group: &ServerGroup| match group.service_time {
-            ServiceDistribution::Exponential { mean_ns }
-                if group.behavior == ServerBehavior::default() =>
-            {
-                Some(mean_ns / group.speed)
-            }
-            _ => None,
-        };
-        let service_ns = exponential_ns(scenario.servers.first()?)?;
-        let is_identical = |group| exponential_ns(group) == Some(service_ns);
-        if !scenario.requests.is_empty() || !scenario.servers.iter().all(is_identical) {
-            return None;
+/// Returns the mean wait in an M/M/c queue with all slots of the fleet, which must not be overloaded.
+/// Returns `None` if the fleet is not such a queue, or if the timeout `longest_ns` cuts waits short.
+fn central_wait_ns(scenario: &Model, longest_ns: f64) -> Option<f64> {
+    let Arrivals::Poisson { rate } = scenario.workload.arrivals else {
+        return None;
+    };
+    let exponential_ns = |group: &ServerGroup| match group.service_time {
+        ServiceDistribution::Exponential { mean_ns }
+            if group.behavior == ServerBehavior::default() =>
+        {
+            Some(mean_ns / group.speed)
         }
-        let (slots, busy_slots) = (scenario.slots(), rate * service_ns / 1e9);
-        let utilization = busy_slots / slots as f64;
-        let blocked_share = erlang_b(slots, busy_slots);
-        let waiting_share = blocked_share / (1.0 - utilization * (1.0 - blocked_share));
-        let overflow_share = waiting_share * libm::pow(utilization, scenario.total_backlog());
-        // A run starts empty, and a queue near saturation takes this long to reach its usual length.
-        let gap = 1.0 - utilization.sqrt();
-        let relaxation_ns = service_ns / (slots as f64 * gap * gap);
-        let is_settled = RELAXATION_TIMES * relaxation_ns < scenario.duration_ns as f64;
-        (overflow_share < MAX_OVERFLOW_SHARE && is_settled).then_some(Self {
-            service_ns,
-            waiting_share,
-            wait_ns: service_ns / (slots as f64 - busy_slots),
-        })
+        _ => None,
+    };
+    let service_ns = exponential_ns(scenario.servers.first()?)?;
+    let is_identical = |group| exponential_ns(group) == Some(service_ns);
+    if !scenario.requests.is_empty() || !scenario.servers.iter().all(is_identical) {
+        return None;
     }
-
-    /// Returns the share of requests whose wait and service take longer than `time_ns`.
-    fn slower_share(&self, time_ns: f64) -> f64 {
-        let (service, wait) = (time_ns / self.service_ns, time_ns / self.wait_ns);
-        // The sum of two exponential times, in a form that is also accurate for equal means.
-        let (slower, gap) = (service.min(wait), (service - wait).abs());
-        let factor = if gap > 0.0 {
-            -libm::expm1(-gap) / gap
-        } else {
-            1.0
-        };
-        let after_waiting = libm::exp(-slower) * (1.0 + slower * factor);
-        (1.0 - self.waiting_share) * libm::exp(-service) + self.waiting_share * after_waiting
-    }
+    let (slots, busy_slots) = (scenario.slots(), rate * service_ns / 1e9);
+    let utilization = busy_slots / slots as f64;
+    let blocked_share = erlang_b(slots, busy_slots);
+    let waiting_share = blocked_share / (1.0 - utilization * (1.0 - blocked_share));
+    let overflow_share = waiting_share * libm::pow(utilization, scenario.total_backlog());
+    // A run starts empty, and a queue near saturation takes this long to reach its usual length.
+    let gap = 1.0 - utilization.sqrt();
+    let relaxation_ns = service_ns / (slots as f64 * gap * gap);
+    let is_settled = RELAXATION_TIMES * relaxation_ns < scenario.duration_ns as f64;
+    // The wait of those requests that wait is exponentially distributed, with this mean.
+    let wait_ns = service_ns / (slots as f64 - busy_slots);
+    let timed_out_share = libm::exp(-longest_ns / (wait_ns + service_ns));
+    let serves_all = overflow_share.max(timed_out_share) < MAX_OVERFLOW_SHARE;
+    (serves_all && is_settled).then_some(waiting_share * wait_ns)
 }
 
 /// Returns the share of requests that find all `slots` busy if there is no queue. The terms of its

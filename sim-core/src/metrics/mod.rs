@@ -10,6 +10,7 @@ mod lower_bound;
 pub mod memory;
 mod mser;
 pub mod results;
+pub mod run_length;
 pub mod stability;
 pub mod warmup;
 pub mod worst_period;

@@ -1,21 +1,29 @@
 //! The metrics of one run, and the position of a named metric among them.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use super::columns::{METRICS, Metric, MetricId, MetricRef};
+use super::columns::{Distribution, METRICS, Metric, MetricId, MetricRef};
 use super::edges::EdgeMetrics;
+use super::run_length::BatchMeans;
 use super::stability::QueueGrowth;
 use crate::config::Model;
 use crate::model::result::{KindResult, Outcome, RunResult};
-use crate::util::statistics::{CONFIDENCE, Interval, mean_interval};
+use crate::util::packed_histogram::PackedHistogram;
+use crate::util::statistics::pooled::PooledRuns;
+use crate::util::statistics::{
+    CONFIDENCE, Interval, PairedDifference, mean_interval, paired_difference,
+};
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
 /// outcomes and latencies.
-pub const KIND_METRICS: usize = MetricId::UnfinishedMsMin as usize + 1;
+pub const KIND_METRICS: usize = MetricId::UnfinishedMsMin.index().unwrap() + 1;
 /// The mean latency is a lower bound if unfinished requests contribute more than this share of it.
 const MAX_UNFINISHED_CONTRIBUTION: f64 = 0.01;
 
-/// The metrics of one run. This is what is kept of every run, even in a sweep.
+/// The metrics of one run. This is what is kept of every run, even in a sweep. Clones share
+/// the values and the histograms.
 ///
 /// # Example
 ///
@@ -37,7 +45,12 @@ const MAX_UNFINISHED_CONTRIBUTION: f64 = 0.01;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RunMetrics {
     /// The values in the order of [`METRICS`]. An unknown value is `None`.
-    pub metrics: Vec<Option<f64>>,
+    pub metrics: Arc<[Option<f64>]>,
+    /// The histogram of each kind of duration that has percentiles. See [`Self::latency`].
+    pub histograms: [PackedHistogram; Distribution::ALL.len()],
+    /// How the latency of the front tier varied during the run, which shows whether the run is too
+    /// short. `None` if that does not apply.
+    pub batches: Option<BatchMeans>,
     /// How the queues grew during the run, which the verdict needs.
     pub growth: QueueGrowth,
     /// The metrics of each dependency in scenario order, followed by those of each request kind.
@@ -52,12 +65,17 @@ impl RunMetrics {
     /// Computes all metrics of a run, including those of its dependencies and request kinds.
     pub fn from_result(scenario: &Model, result: &RunResult) -> Self {
         let value = |metric: &Metric, result: &RunResult| {
-            (metric.get)(scenario, result).filter(|value| value.is_finite())
+            metric
+                .compute(scenario, result)
+                .filter(|value| value.is_finite())
         };
         let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
         let dependencies = result.dependencies.iter().enumerate();
-        let dependencies = dependencies
-            .map(|(index, result)| Self::from_result(&scenario.dependency_scenario(index), result));
+        let batches = BatchMeans::from_result(scenario, result);
+        let dependencies = dependencies.map(|(index, result)| Self {
+            batches,
+            ..Self::from_result(&scenario.dependency_scenario(index), result)
+        });
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
             let KindResult {
                 measured,
@@ -80,12 +98,15 @@ impl RunMetrics {
                 .collect();
             metrics.resize(METRICS.len(), None);
             Self {
-                metrics,
+                metrics: metrics.into(),
+                histograms: Distribution::ALL.map(|kind| kind.pack(&kind_result)),
                 ..Self::default()
             }
         });
         Self {
             metrics,
+            histograms: Distribution::ALL.map(|kind| kind.pack(result)),
+            batches,
             growth: QueueGrowth::from_result(scenario, result),
             scoped: dependencies.chain(kinds).collect(),
             edges: EdgeMetrics::from_result(scenario, result),
@@ -93,21 +114,36 @@ impl RunMetrics {
     }
 
     /// Creates the metrics of an invented run, for tests. All other metrics are unknown. If a
-    /// metric is given twice, the last value counts.
+    /// metric is given twice, the last value counts. The run has no histograms, so its percentiles
+    /// are averaged like other metrics, and each must be in [`METRICS`].
     pub fn from_values(values: impl IntoIterator<Item = (MetricId, f64)>) -> Self {
         let mut metrics = vec![None; METRICS.len()];
         for (id, value) in values {
-            metrics[id as usize] = Some(value);
+            metrics[id.index().expect("a declared metric")] = Some(value);
         }
         Self {
-            metrics,
+            metrics: metrics.into(),
             ..Self::default()
         }
     }
 
     /// Returns the value of a metric of the front tier, or `None` if it is unknown.
     pub fn value(&self, id: MetricId) -> Option<f64> {
-        self.metrics[id as usize]
+        if let Some(index) = id.index() {
+            return self.metrics[index];
+        }
+        let quantile = id.latency_percentile()?.quantile();
+        Some(
+            PooledRuns::new([self.latency()])?
+                .quantile(quantile)
+                .interval()
+                .mean,
+        )
+    }
+
+    /// Returns the latencies of the requests of the measurement window.
+    pub const fn latency(&self) -> &PackedHistogram {
+        &self.histograms[Distribution::Latency as usize]
     }
 
     /// Returns the value at a resolved position, or `None` if it is unknown.
@@ -117,6 +153,11 @@ impl RunMetrics {
 
     fn scope(&self, scope: Option<usize>) -> &Self {
         scope.map_or(self, |index| &self.scoped[index])
+    }
+
+    fn is_censored(&self, id: MetricId) -> bool {
+        self.value(id)
+            .is_some_and(|value| self.is_lower_bound(id, value))
     }
 
     /// Returns whether `value` is only a lower bound of the metric, because some requests were
@@ -162,31 +203,97 @@ impl MetricIndex {
                 metric: id,
             });
         };
-        let kind = scenario
-            .kind_names()
-            .position(|kind| kind == scope)
-            .filter(|_| (id as usize) < KIND_METRICS)
-            .map(|kind| scenario.dependencies.len() + kind);
+        let kind = scenario.kind_names().position(|kind| kind == scope);
+        let is_per_kind = id.index().is_none_or(|index| index < KIND_METRICS);
+        let scope = match scenario.dependency_index(scope) {
+            Some(dependency) => dependency,
+            None if is_per_kind => scenario.dependencies.len() + kind?,
+            None => return None,
+        };
         Some(Self {
-            scope: Some(scenario.dependency_index(scope).or(kind)?),
+            scope: Some(scope),
             metric: id,
         })
     }
 
-    /// Returns the mean of the metric over `runs` with its 95% confidence interval, or `None` if no
-    /// run has a value.
+    /// Estimates the metric with its 95% confidence interval. A percentile is that of all `runs`
+    /// together, and any other metric is their mean. Returns `None` if no run has a value.
     pub fn estimate<'r>(self, runs: impl Iterator<Item = &'r RunMetrics>) -> Option<Interval> {
-        let (mut values, mut is_lower_bound) = (Vec::new(), false);
-        for run in runs.map(|run| run.scope(self.scope)) {
-            if let Some(value) = run.value(self.metric) {
-                values.push(value);
-                is_lower_bound |= run.is_lower_bound(self.metric, value);
-            }
+        let runs: Vec<&RunMetrics> = runs.map(|run| run.scope(self.scope)).collect();
+        if let Some((distribution, rank)) = self.metric.percentile()
+            && let Some(pooled) = pool(&runs, distribution)
+        {
+            return Some(pooled_estimate(
+                &pooled,
+                &runs,
+                self.metric,
+                rank.quantile(),
+            ));
         }
+        let values: Vec<f64> = runs
+            .iter()
+            .filter_map(|run| run.value(self.metric))
+            .collect();
         Some(Interval {
-            is_lower_bound,
+            is_lower_bound: runs.iter().any(|run| run.is_censored(self.metric)),
             ..mean_interval(&values, CONFIDENCE)?
         })
+    }
+
+    /// Returns whether unfinished requests make the value in one run a lower bound.
+    pub fn is_censored(self, run: &RunMetrics) -> bool {
+        run.scope(self.scope).is_censored(self.metric)
+    }
+
+    /// Estimates the metric in the first runs of `pairs` minus that in the second runs, where it is
+    /// at `baseline`. Only pairs with two values count. Returns `None` if there is none.
+    pub fn difference(
+        self,
+        baseline: Self,
+        pairs: &[(&RunMetrics, &RunMetrics)],
+    ) -> Option<PairedDifference> {
+        let pairs = (pairs.iter()).map(|(a, b)| (a.scope(self.scope), b.scope(baseline.scope)));
+        if let Some((distribution, rank)) = self.metric.percentile() {
+            let has_values = |run: &RunMetrics| !run.histograms[distribution as usize].is_empty();
+            let complete = pairs
+                .clone()
+                .filter(|(a, b)| has_values(a) && has_values(b));
+            let (runs, baselines): (Vec<_>, Vec<_>) = complete.unzip();
+            let quantile = |runs| Some(pool(runs, distribution)?.quantile(rank.quantile()));
+            if let (Some(value), Some(baseline)) = (quantile(&runs), quantile(&baselines)) {
+                return Some(value.difference(&baseline));
+            }
+        }
+        let (values, baselines): (Vec<f64>, Vec<f64>) = pairs
+            .filter_map(|(a, b)| a.value(self.metric).zip(b.value(self.metric)))
+            .unzip();
+        paired_difference(&values, &baselines, CONFIDENCE)
+    }
+}
+
+/// Estimates the latency of all `runs` together at each of `quantiles`, which must be in `(0, 1]`.
+/// The estimates are in milliseconds. There are none if no request has a latency.
+pub fn latency_quantiles(runs: &[&RunMetrics], quantiles: &[f64]) -> Vec<Interval> {
+    let Some(pooled) = pool(runs, Distribution::Latency) else {
+        return Vec::new();
+    };
+    // All percentiles of the latency are censored by the same rule.
+    let estimate = |q: &f64| pooled_estimate(&pooled, runs, MetricId::LatencyMsP99, *q);
+    quantiles.iter().map(estimate).collect()
+}
+
+fn pool(runs: &[&RunMetrics], distribution: Distribution) -> Option<PooledRuns> {
+    PooledRuns::new(
+        runs.iter()
+            .map(|run| &run.histograms[distribution as usize]),
+    )
+}
+
+fn pooled_estimate(pooled: &PooledRuns, runs: &[&RunMetrics], id: MetricId, q: f64) -> Interval {
+    let interval = pooled.quantile(q).interval();
+    Interval {
+        is_lower_bound: runs.iter().any(|run| run.is_lower_bound(id, interval.mean)),
+        ..interval
     }
 }
 

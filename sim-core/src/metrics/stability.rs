@@ -7,7 +7,8 @@
 //!    additional work saturated the servers (`utilization > 0.95`).
 //! 2. `backlogged`: work piled up, so the latencies depend on the length of the run. One of three
 //!    quantities is more than 1.5 times as high in the last tenth of the measurement window as in
-//!    the first tenth, and the increase exceeds an allowance for noise:
+//!    the first tenth. It is still rising, unlike a queue that has leveled off, oscillates or
+//!    drains. The increase also exceeds an allowance for noise:
 //!    * All requests in service or waiting. The allowance is 2% of the arrivals between the two
 //!      tenths but at least their square root, or zero if `offered_load >= 1`.
 //!    * Only the waiting requests, so that many long requests in service cannot hide a queue. The
@@ -43,6 +44,12 @@ const MIN_SUCCESS_RATE: f64 = 0.99;
 pub const MAX_STABLE_ERROR_RATE: f64 = 1e-3;
 /// Work piles up only if a queue grows by more than this factor.
 const MIN_GROWTH_FACTOR: f64 = 1.5;
+/// A queue is still rising only if this share of its growth lies above its peak in the first
+/// [`EARLY_TENTHS`]. The share is 44% for a linear growth, and 30% at a load of exactly 1.
+const MIN_LATE_GROWTH: f64 = 0.2;
+const EARLY_TENTHS: usize = 6;
+/// A queue drains if it ends below its peak by more than this share of its growth.
+const MAX_DECLINE: f64 = 0.1;
 /// Allowance for noise in the growth of all queues together, as a share of the arrivals.
 const TOTAL_NOISE_SHARE: f64 = 0.02;
 /// Allowance for noise in the growth of the longest queue, in square roots of the attempts per
@@ -92,19 +99,18 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Compares the queues at the start and at the end of a run's measurement window.
+/// The queues in each tenth of a run's measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueGrowth {
     /// Number of sample intervals in a tenth of the window, or 0 if there are too few to show
     /// growth.
     tenth: u64,
-    /// Requests at servers and load balancers, summed over the first tenth and over the last tenth.
-    present: [u64; 2],
-    /// Waiting requests, summed over the first tenth and over the last tenth.
-    #[serde(default)]
-    waiting: [u64; 2],
-    /// Length of the longest server queue, summed over the first tenth and over the last tenth.
-    longest: [u64; 2],
+    /// Requests at servers and load balancers, summed over each tenth.
+    present: [u64; 10],
+    /// Waiting requests, summed over each tenth.
+    waiting: [u64; 10],
+    /// Length of the longest server queue, summed over each tenth.
+    longest: [u64; 10],
     /// Requests that arrived between the middle of the first tenth and the middle of the last.
     arrived: u64,
     /// Mean number of attempts that a server received in the window.
@@ -121,16 +127,16 @@ impl QueueGrowth {
             return Self::default();
         }
         let last = bins.len() - tenth;
-        let ends = |get: fn(&SeriesBin) -> u64| {
-            [&bins[..tenth], &bins[last..]].map(|part| part.iter().map(get).sum())
+        let by_tenth = |get: fn(&SeriesBin) -> u64| {
+            std::array::from_fn(|part| bins[part * last / 9..][..tenth].iter().map(get).sum())
         };
         let received: u64 = result.servers.iter().map(|server| server.picks).sum();
         let between = &bins[tenth / 2..bins.len() - tenth / 2];
         Self {
             tenth: tenth as u64,
-            present: ends(|bin| bin.active + bin.waiting + bin.queued),
-            waiting: ends(|bin| bin.waiting + bin.queued),
-            longest: ends(|bin| bin.waiting_max),
+            present: by_tenth(|bin| bin.active + bin.waiting + bin.queued),
+            waiting: by_tenth(|bin| bin.waiting + bin.queued),
+            longest: by_tenth(|bin| bin.waiting_max),
             arrived: between.iter().map(|bin| bin.counts.arrived).sum(),
             received: received / result.servers.len().max(1) as u64,
         }
@@ -174,9 +180,11 @@ fn has_piled_up(replications: &[&RunMetrics], is_overfull: bool) -> bool {
     let growths = || replications.iter().map(|run| &run.growth);
     // All replications have the same length.
     let tenth = growths().map(|growth| growth.tenth).min().unwrap_or(0) as f64;
-    let grew = |ends: fn(&QueueGrowth) -> [u64; 2], noise: f64| {
-        let [first, last] = [0, 1].map(|end| growths().map(|g| ends(g)[end]).sum::<u64>() as f64);
-        last > MIN_GROWTH_FACTOR * first && (last - first) / tenth > noise
+    let grew = |by_tenth: fn(&QueueGrowth) -> [u64; 10], noise: f64| {
+        let sums: [f64; 10] =
+            std::array::from_fn(|part| growths().map(|g| by_tenth(g)[part]).sum::<u64>() as f64);
+        let [first, .., last] = sums;
+        last > MIN_GROWTH_FACTOR * first && (last - first) / tenth > noise && is_still_rising(&sums)
     };
     let sum = |get: fn(&QueueGrowth) -> u64| growths().map(get).sum::<u64>() as f64;
     let arrived = sum(|growth| growth.arrived);
@@ -191,6 +199,14 @@ fn has_piled_up(replications: &[&RunMetrics], is_overfull: bool) -> bool {
                 |growth| growth.longest,
                 LONGEST_QUEUE_NOISE_FACTOR * sum(|growth| growth.received.max(1)).sqrt(),
             ))
+}
+
+/// Returns whether a queue that has grown over the tenths of a run has kept growing until the end.
+fn is_still_rising(lengths: &[f64; 10]) -> bool {
+    let [first, .., last] = *lengths;
+    let peak = |lengths: &[f64]| lengths.iter().copied().fold(0.0, f64::max);
+    last - peak(&lengths[..EARLY_TENTHS]) > MIN_LATE_GROWTH * (last - first)
+        && peak(lengths) - last < MAX_DECLINE * (last - first)
 }
 
 #[cfg(test)]
@@ -224,12 +240,13 @@ mod tests {
     }
 
     /// A growing queue is detected even if it is one of many or is at a load balancer. A queue that
-    /// comes and goes is not.
+    /// levels off, or comes and goes, is not.
     #[test]
     fn a_single_growing_queue_means_backlogged() {
         type Queue = fn(u64) -> u64;
-        let queues: [(Queue, Verdict); 2] = [
+        let queues: [(Queue, Verdict); 3] = [
             (|i| 2 * i, Verdict::Backlogged),
+            (|i| 10 * i.min(30), Verdict::Stable),
             (|i| 200 * (i % 2), Verdict::Stable),
         ];
         let waits = |bin: &mut SeriesBin, queue| (bin.waiting, bin.waiting_max) = (queue, queue);
@@ -252,6 +269,24 @@ mod tests {
                 .iter_mut()
                 .for_each(|bin| bin.active = 100_000);
             assert_eq!(classify(&scenario, &[result]), expected);
+        }
+    }
+
+    #[test]
+    fn a_queue_that_levels_off_oscillates_or_drains_is_not_rising() {
+        for (lengths, expected) in [
+            ([0, 0, 0, 0, 0, 0, 0, 0, 0, 100], true),
+            ([0, 30, 50, 60, 70, 79, 90, 95, 98, 100], true),
+            ([0, 30, 50, 60, 70, 81, 90, 95, 98, 100], false),
+            ([0, 50, 100, 50, 0, 0, 0, 0, 50, 100], false),
+            ([0, 0, 0, 0, 0, 0, 50, 90, 109, 100], true),
+            ([0, 0, 0, 0, 0, 0, 50, 90, 111, 100], false),
+        ] {
+            assert_eq!(
+                is_still_rising(&lengths.map(f64::from)),
+                expected,
+                "{lengths:?}"
+            );
         }
     }
 

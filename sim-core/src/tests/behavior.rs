@@ -138,9 +138,9 @@ pub(crate) fn value(scenario: &Model, result: &RunResult, name: &str) -> Option<
         if let Some(place) = MetricIndex::from_name(scenario, name).filter(|_| name.contains('.')) {
             return RunMetrics::from_result(scenario, result).value_at(place);
         }
-        return (metric(name)
+        return metric(name)
             .unwrap_or_else(|| panic!("no metric {name}"))
-            .get)(scenario, result);
+            .compute(scenario, result);
     };
     let (kind, ids) = part.split_once('[').expect("a part");
     let columns = match kind {

@@ -58,7 +58,7 @@ fn confidence_intervals_have_their_nominal_coverage() {
         let mut values = Vec::new();
         for count in checkpoints(5, 50) {
             values.extend(means(experiment, values.len() as u32..count));
-            if target.is_met(&values) {
+            if target.is_met(mean_interval(&values, CONFIDENCE)) {
                 break;
             }
         }

@@ -42,7 +42,32 @@ pub const fn bucket_upper_bound(bucket: usize) -> Nanos {
     (kept << dropped_bits) + ((1 << dropped_bits) - 1)
 }
 
+impl FromIterator<Nanos> for LatencyHistogram {
+    fn from_iter<I: IntoIterator<Item = Nanos>>(durations: I) -> Self {
+        let mut histogram = Self::default();
+        for ns in durations {
+            histogram.record(ns);
+        }
+        histogram
+    }
+}
+
 impl LatencyHistogram {
+    /// Restores a histogram that is not empty from its [`Self::buckets`] and its longest duration.
+    pub(super) fn from_buckets(buckets: impl Iterator<Item = (usize, u64)>, max_ns: Nanos) -> Self {
+        let mut histogram = Self::from_iter([max_ns]);
+        for (bucket, count) in buckets {
+            histogram.counts[bucket] = count;
+        }
+        histogram
+    }
+
+    /// Returns the index and the count of each bucket that is not empty, in ascending order.
+    pub(super) fn buckets(&self) -> impl Iterator<Item = (usize, u64)> {
+        let buckets = self.counts.iter().copied().enumerate();
+        buckets.filter(|(_, count)| *count > 0)
+    }
+
     /// Records one duration and returns its bucket index.
     #[inline]
     pub fn record(&mut self, ns: Nanos) -> usize {
@@ -145,12 +170,7 @@ impl LatencyHistogram {
     pub fn to_hdr(&self) -> Histogram<u64> {
         let mut histogram =
             Histogram::new_with_max(self.max_ns.max(2), 3).expect("3 digits and 2 are in range");
-        for (bucket, &count) in self
-            .counts
-            .iter()
-            .enumerate()
-            .filter(|&(_, &count)| count > 0)
-        {
+        for (bucket, count) in self.buckets() {
             let ns = bucket_upper_bound(bucket).min(self.max_ns);
             histogram
                 .record_n(ns, count)

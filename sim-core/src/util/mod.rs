@@ -13,6 +13,7 @@ pub mod ids;
 pub(crate) mod key_map;
 pub(crate) mod lru;
 pub(crate) mod min_set;
+pub mod packed_histogram;
 pub mod rng;
 pub(crate) mod sequence_map;
 pub(crate) mod server_columns;

@@ -62,6 +62,8 @@ pub enum Remedy {
     SetTimeout,
     /// Raise the timeout.
     RaiseTimeout,
+    /// Let the run wait longer for its last requests.
+    RaiseDrain,
 
     /// Raise the servers' backlog.
     RaiseBacklog,
@@ -172,6 +174,7 @@ impl Remedy {
             Self::LowerRetryBudget => retries.budget_ppm.is_some(),
             Self::LowerHedgeBudget => attempts.hedge.is_some(),
             Self::SetTimeout => run.timeout_ns().is_none(),
+            Self::RaiseDrain => run.mean(MetricId::InFlight) > 0.0,
             Self::RaiseTimeout => run.timeout_ns().is_some(),
 
             Self::RaiseBacklog => is_set("servers.N.backlog"),

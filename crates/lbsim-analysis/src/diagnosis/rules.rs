@@ -38,6 +38,7 @@ const BROKEN_SERVER_RULES: &[Rule] = &[
 /// Rules for requests that are slow, time out or find no room. A specific reason for the lack of
 /// capacity comes before the lack itself.
 const CAPACITY_RULES: &[Rule] = &[
+    capacity::check_short_drain,
     capacity::check_retry_storm,
     capacity::check_hedging,
     capacity::check_autoscaler,

@@ -9,8 +9,8 @@
 use lbsim_runner::error::ConfigResult;
 use lbsim_study::{Assignment, Document, FailureTest, Study, assign};
 use sim_core::config::{
-    Arrivals, BALANCER_KEYS, ConfigError, FRONT, FaultKind, Model, SHARED_KEYS, SystemId,
-    is_in_tables,
+    Arrivals, BALANCER_KEYS, ConfigError, FRONT, FaultKind, MIN_DEFAULT_DRAIN_NS, Model,
+    SHARED_KEYS, SystemId, is_in_tables,
 };
 use sim_core::settings::Value;
 use sim_core::settings::toml_tree::format_key;
@@ -232,6 +232,12 @@ impl<'a> ScenarioBuilder<'a> {
             (true, Some(_)) => (fault_end_ns, 3 * DEFAULT_TEST_NS),
         };
         let end_ns = fault_end_ns.saturating_add(recovery_ns * self.time_scale);
+        // Many tests leave requests hanging, and each would run for all of a long default drain.
+        let min_drain_ns = if self.base.drain_ns == self.base.default_drain_ns() {
+            MIN_DEFAULT_DRAIN_NS
+        } else {
+            self.base.drain_ns
+        };
         let drain_ns = (DRAIN_SERVICE_TIMES * self.base.mean_service_ns()) as Nanos;
         let arrivals = self
             .base
@@ -240,7 +246,7 @@ impl<'a> ScenarioBuilder<'a> {
             assign("workload.arrivals", arrivals),
             assign("duration", format_duration(end_ns)),
             assign("warmup", format_duration(window_start_ns)),
-            assign("drain", format_duration(drain_ns.max(self.base.drain_ns))),
+            assign("drain", format_duration(drain_ns.max(min_drain_ns))),
             assign("target", Value::default()),
         ]
     }

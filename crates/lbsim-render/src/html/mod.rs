@@ -20,7 +20,7 @@ use lbsim_analysis::comparison::{
 use lbsim_runner::error::{StoreError, io_error};
 use lbsim_runner::files::{check_replaceable, create_temporary, write_atomically};
 use lbsim_runner::results::Results;
-use lbsim_runner::results_dir::{write_points_csv, write_runs_csv};
+use lbsim_runner::tables::{write_points_csv, write_runs_csv};
 use lbsim_study::Study;
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};

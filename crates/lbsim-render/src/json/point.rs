@@ -11,6 +11,7 @@ use sim_core::metrics::edges::EdgeMetric;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{LowerBound, METRICS, Metric};
 use sim_core::util::statistics::Interval;
+use sim_core::util::time::seconds;
 
 use crate::text::{diagnosis, tiers};
 
@@ -19,6 +20,13 @@ use crate::text::{diagnosis, tiers};
 pub struct PointJson {
     /// `null` if all runs failed.
     verdict: Option<Verdict>,
+    /// Whether the runs are too short for the confidence intervals to hold.
+    too_short: bool,
+    /// The length of each run. A precision target can raise it above the scenario's `duration`.
+    duration_s: f64,
+    /// The `duration` to try next. Absent unless the runs are too short.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suggested_duration_s: Option<f64>,
     /// The verdict with its cause, in words.
     status: String,
     /// The cause, with the counters and settings on which it rests. Absent if the verdict is stable
@@ -73,7 +81,7 @@ impl EdgeJson {
     }
 }
 
-/// A mean with its 95% confidence interval. Unknown values, such as the interval of a single
+/// An estimate with its 95% confidence interval. Unknown values, such as the interval of a single
 /// replication, are `null`.
 #[derive(Clone, Debug, Serialize)]
 struct MetricJson {
@@ -81,6 +89,9 @@ struct MetricJson {
     mean: Option<f64>,
     ci_low: Option<f64>,
     ci_high: Option<f64>,
+    /// Present if unfinished requests make `mean` a lower bound. There is then no interval.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    censored: bool,
 }
 
 impl MetricJson {
@@ -90,6 +101,7 @@ impl MetricJson {
             mean: estimate.map(|estimate| estimate.mean),
             ci_low: estimate.as_ref().and_then(Interval::low),
             ci_high: estimate.as_ref().and_then(Interval::high),
+            censored: estimate.is_some_and(|estimate| estimate.is_lower_bound),
         }
     }
 }
@@ -110,6 +122,9 @@ impl PointJson {
                 .filter_map(bounded)
                 .collect(),
             verdict: point.verdict(),
+            too_short: point.too_short(),
+            duration_s: seconds(point.scenario.duration_ns),
+            suggested_duration_s: point.suggested_duration_ns().map(seconds),
             status: diagnosis::status(point),
             cause: match point.verdict() {
                 None | Some(Verdict::Stable) => None,

@@ -340,6 +340,7 @@ fn describe_remedy(remedy: &Remedy) -> String {
         Remedy::LowerRetryBudget => "Lower `workload.retries.budget`.",
         Remedy::LowerHedgeBudget => "Lower `workload.hedge.budget`.",
         Remedy::SetTimeout => "Set a timeout.",
+        Remedy::RaiseDrain => "Raise `drain`, or remove it.",
         Remedy::RaiseTimeout => "Raise the timeout.",
         Remedy::RaiseBacklog => "Raise the servers' `backlog`.",
         Remedy::RaiseServerLimit => {

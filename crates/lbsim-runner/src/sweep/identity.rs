@@ -12,7 +12,7 @@ use sim_core::metrics::columns::METRICS;
 use crate::digest::{file_digest, value_digest};
 
 /// The version of the format of journal entries. It is part of every ID.
-const SCHEMA: u32 = 6;
+const SCHEMA: u32 = 7;
 
 /// The version of lbsim and a digest of the engine's source. It is part of every ID, so results of
 /// different engines are never mixed.

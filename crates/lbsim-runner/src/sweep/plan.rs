@@ -54,7 +54,7 @@ pub struct Plan {
 /// A scenario and one of its policies. Each replication of it is a run.
 #[derive(Clone, Debug)]
 pub struct RunSpec {
-    /// A digest of everything that the results depend on. The runs are called `ID-0`, `ID-1`, ...
+    /// A digest of everything that the results depend on.
     pub id: String,
     /// A digest of the scenario and the policy alone, regardless of `warmup_group`. It identifies
     /// the pilot run.
@@ -85,9 +85,10 @@ pub struct PlanErrors {
 }
 
 impl RunSpec {
-    /// Returns the key under which a replication is stored in journals and in the run cache.
-    pub fn run_key(&self, replication: u32) -> String {
-        format!("{}-{replication}", self.id)
+    /// Returns the key under which a run is stored in journals and in the run cache. `length` is a
+    /// multiple of `duration`.
+    pub fn run_key(&self, replication: u32, length: u32) -> String {
+        format!("{}-{replication}x{length}", self.id)
     }
 }
 
@@ -102,14 +103,8 @@ impl Plan {
         let mut builder = PlanBuilder::new(inputs, path, &[]);
         let trace = builder.trace(&scenario)?;
         let labels = policy_labels(&scenario).into_iter().enumerate().collect();
-        let interval_ns = series_interval_ns(&scenario);
         builder.add_scenario(0, scenario, trace.as_deref(), labels);
-        let mut plan = builder.finish(file);
-        for spec in &mut plan.specs {
-            // The interval of the per-server time series depends on the number of runs.
-            spec.id = value_digest(&(&spec.id, interval_ns));
-        }
-        Ok(plan)
+        Ok(builder.finish(file).with_details_in_ids())
     }
 
     /// Plans a list of named scenarios as if their names were the values of an axis called `key`.
@@ -149,7 +144,7 @@ impl Plan {
     ) -> Result<Self, PlanErrors> {
         let mut builder = PlanBuilder::new(inputs, Path::new(""), custom);
         match builder.add_points(directory) {
-            Ok(file) => Ok(builder.finish(file)),
+            Ok(file) => Ok(builder.finish(file).with_details_in_ids()),
             Err(mut errors) => {
                 sort_by_location(&mut errors);
                 Err(PlanErrors {
@@ -168,6 +163,38 @@ impl Plan {
                 .map_err(|plan_errors| plan_errors.errors);
         }
         Self::for_scenario(parse_scenario(&inputs, custom)?, inputs, Path::new(""))
+    }
+
+    /// Makes each run of a sweep keep its full result, with time series and servers.
+    #[must_use]
+    pub fn with_details(mut self) -> Self {
+        if self.keeps_details() {
+            return self;
+        }
+        self.inputs.details = true;
+        self.with_details_in_ids()
+    }
+
+    /// Returns whether each run keeps its full result, with time series and servers.
+    pub const fn keeps_details(&self) -> bool {
+        self.inputs.sweep.is_none() || self.inputs.details
+    }
+
+    /// Returns the largest number of runs that the results can have.
+    pub(crate) fn max_run_count(&self) -> u64 {
+        self.points.len() as u64 * u64::from(self.replications.max)
+    }
+
+    /// Gives runs that keep their full results IDs of their own. These include the interval of the
+    /// per-server time series, which depends on the number of runs.
+    fn with_details_in_ids(mut self) -> Self {
+        if self.keeps_details() {
+            let runs = self.max_run_count();
+            for spec in &mut self.specs {
+                spec.id = value_digest(&(&spec.id, series_interval_ns(&spec.scenario, runs)));
+            }
+        }
+        self
     }
 
     /// Returns the number of runs. With precision targets, this is the minimum.

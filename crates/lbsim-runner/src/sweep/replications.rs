@@ -1,10 +1,15 @@
-//! Decides how many replications each run spec gets, and which shard executes them.
+//! Decides how many replications each run spec gets, how long they are, and which shard executes them.
 
 use lbsim_study::Study;
-use sim_core::metrics::results::MetricIndex;
+use sim_core::metrics::results::{MetricIndex, RunMetrics};
+use sim_core::metrics::run_length::suggested_factor;
 use sim_core::util::statistics::stopping_rule::{PrecisionTarget, checkpoints};
 
 use crate::results::Run;
+
+/// The lengths of runs that a precision target tries, as multiples of `duration`. The shorter runs
+/// are discarded, and these steps keep their cost to a third of that of the final ones.
+const LENGTHS: [u32; 3] = [1, 4, 16];
 
 /// The rule for the number of replications: a fixed number, or as many as the precision targets
 /// need. The number depends only on the results, never on the order in which runs finish.
@@ -65,29 +70,52 @@ impl Replications {
         (position % u64::from(count)) as u32
     }
 
-    /// Calls `read` for each replication of a run spec that is known to be needed.
+    /// Returns the lengths that runs can have, as multiples of `duration`.
+    fn lengths(&self) -> &'static [u32] {
+        if self.targets.is_empty() {
+            &LENGTHS[..1]
+        } else {
+            &LENGTHS
+        }
+    }
+
+    /// Calls `read` with the length and the replication of each run of a run spec that is known to
+    /// be needed. Returns the last length and its runs, which are the ones that count.
     ///
-    /// `read` returns the result of a replication, or `None` if it is missing. A missing result
-    /// ends the iteration after the current batch, because it is not yet known whether more are
-    /// needed.
-    pub fn for_each_needed<'r>(&self, mut read: impl FnMut(u32) -> Option<&'r Run>) {
-        let mut finished: Vec<&Run> = Vec::new();
-        for count in checkpoints(self.min, self.max) {
-            for replication in finished.len() as u32..count {
-                finished.extend(read(replication));
+    /// `read` returns the result of a run, or `None` if it is missing. A missing result ends the
+    /// search after the current batch, because it is not yet known what is needed next.
+    pub fn select<'r>(
+        &self,
+        mut read: impl FnMut(u32, u32) -> Option<&'r Run>,
+    ) -> (u32, Vec<&'r Run>) {
+        let mut lengths = self.lengths();
+        'lengthen: loop {
+            let mut runs: Vec<&Run> = Vec::new();
+            for count in checkpoints(self.min, self.max) {
+                for replication in runs.len() as u32..count {
+                    runs.extend(read(lengths[0], replication));
+                }
+                if runs.len() < count as usize {
+                    break;
+                }
+                let metrics: Vec<_> = runs.iter().flat_map(|run| &run.outcome).collect();
+                if lengths.len() > 1 && suggested_factor(&metrics).is_some() {
+                    lengths = &lengths[1..];
+                    continue 'lengthen;
+                }
+                if self.are_targets_met(runs.iter().copied()) {
+                    break;
+                }
             }
-            if finished.len() < count as usize || self.are_targets_met(finished.iter().copied()) {
-                break;
-            }
+            return (lengths[0], runs);
         }
     }
 
     /// Returns whether these runs of one run spec meet all targets. Failed runs are ignored.
-    pub fn are_targets_met<'r>(&self, runs: impl Iterator<Item = &'r Run> + Clone) -> bool {
-        self.targets.iter().all(|(location, target)| {
-            let value = |run: &Run| run.outcome.as_ref().ok()?.value_at(*location);
-            target.is_met(&runs.clone().filter_map(value).collect::<Vec<f64>>())
-        })
+    pub fn are_targets_met<'r>(&self, runs: impl Iterator<Item = &'r Run>) -> bool {
+        let runs: Vec<&RunMetrics> = runs.flat_map(|run| &run.outcome).collect();
+        (self.targets.iter())
+            .all(|(metric, target)| target.is_met(metric.estimate(runs.iter().copied())))
     }
 }
 
@@ -97,13 +125,17 @@ mod tests {
     use sim_core::util::statistics::stopping_rule::HalfWidth;
 
     use sim_core::metrics::columns::METRICS;
-    use sim_core::metrics::results::RunMetrics;
+    use sim_core::metrics::run_length::BatchMeans;
 
     use super::*;
 
-    /// Returns how many replications are requested if the first runs have these values and all
-    /// later ones are missing.
     fn needed(targets: usize, values: &[f64]) -> u32 {
+        last_requested(targets, values, 1).1
+    }
+
+    /// Returns the last length and its number of replications, if the first runs have these values
+    /// and all later ones are missing. Runs below `sufficient_length` are too short.
+    fn last_requested(targets: usize, values: &[f64], sufficient_length: u32) -> (u32, u32) {
         let metric = METRICS[0].name.to_owned();
         let location = MetricIndex::from_name(&Model::default(), &metric).expect("a metric");
         let target = (
@@ -119,24 +151,38 @@ mod tests {
             max,
             targets: vec![target; targets],
         };
-        let run = |(replication, value): (u32, &f64)| {
-            let figures = RunMetrics {
-                metrics: vec![Some(*value); METRICS.len()],
-                ..RunMetrics::default()
-            };
-            Run {
-                replication,
-                outcome: Ok(figures),
-                details: None,
-            }
+        let run = |(replication, value): (u32, &f64)| Run {
+            replication,
+            outcome: Ok(RunMetrics::from_values([(METRICS[0].id, *value)])),
+            details: None,
         };
         let runs: Vec<Run> = (0..).zip(values).map(run).collect();
+        let mut short_runs = runs.clone();
+        for run in short_runs.iter_mut().flat_map(|run| &mut run.outcome) {
+            run.batches = Some(BatchMeans {
+                variance: 1.0,
+                covariance: 0.9,
+            });
+        }
         let mut requested = 0;
-        rule.for_each_needed(|replication| {
+        let (length, _) = rule.select(|length, replication| {
             requested = replication + 1;
-            runs.get(replication as usize)
+            if length < sufficient_length {
+                &short_runs
+            } else {
+                &runs
+            }
+            .get(replication as usize)
         });
-        requested
+        (length, requested)
+    }
+
+    #[test]
+    fn a_target_lengthens_short_runs_up_to_a_limit_before_it_adds_more() {
+        assert_eq!(last_requested(0, &[5.0; 2], 4), (1, 2));
+        assert_eq!(last_requested(1, &[5.0; 2], 4), (4, 2));
+        assert_eq!(last_requested(1, &[5.0, 900.0], 4), (4, 3));
+        assert_eq!(last_requested(1, &[5.0, 900.0], 99), (16, 3));
     }
 
     #[test]

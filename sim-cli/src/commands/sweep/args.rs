@@ -8,6 +8,7 @@ use lbsim_runner::files::SWEEPS;
 use lbsim_runner::sweep::replications::Shard;
 
 #[derive(clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub struct SweepArgs {
     /// The sweep: a file, one of `lbsim list examples`, or - for standard input
     #[arg(value_name = "SWEEP",
@@ -25,6 +26,9 @@ pub struct SweepArgs {
     /// Directory for the results [default: out/NAME]. The same command resumes after an interruption
     #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
+    /// Also write time series, and tables of the servers and load balancers, for every run
+    #[arg(long)]
+    pub details: bool,
     /// Run only shard I of N, counted from 0; afterwards, run without --shard to write the tables
     #[arg(long, value_name = "I/N", value_parser = parse_shard, conflicts_with = "html")]
     pub shard: Option<Shard>,

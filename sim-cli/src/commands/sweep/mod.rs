@@ -46,7 +46,10 @@ pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     let overrides = args::overrides(&args.set, args.seed, args.replications);
     reject_results_file(file)?;
     let source = read(file)?;
-    let plan = plan_sweep(file, &source, &overrides, custom)?;
+    let mut plan = plan_sweep(file, &source, &overrides, custom)?;
+    if args.details {
+        plan = plan.with_details();
+    }
     let out = args
         .out
         .clone()

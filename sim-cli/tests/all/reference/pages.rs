@@ -4,11 +4,11 @@ use lbsim_drill::analysis::Rule;
 use lbsim_drill::json::{DrillJson, NamespaceJson, RegressionJson};
 use lbsim_drill::verification::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
-use lbsim_runner::results_dir::SERVER_NAME_KEYS;
+use lbsim_runner::tables::SERVER_NAME_KEYS;
 use lbsim_study::PLACEHOLDERS;
 use sim_core::metrics::columns::tables::{
-    BASELINE_KEY, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY, POINT_KEYS,
-    POINT_SUFFIXES, RUN_KEYS,
+    BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
+    POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
     DETAIL_KEYS, KeyColumn, NODE_COLUMNS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
@@ -91,8 +91,7 @@ pub fn json() -> String {
 pub fn metrics() -> String {
     const AXES: KeyColumn = KeyColumn {
         name: "<axis>",
-        meaning: "One column per axis of the sweep, named after its key. Rates are written as \
-                  numbers: `60%` is 60 in `<axis>_percent`, and `600/s` is 600 in `<axis>_per_s`.",
+        meaning: "The value of each [axis](#axes) of a sweep.",
     };
     const METRICS: KeyColumn = KeyColumn {
         name: "<metric>",
@@ -126,35 +125,51 @@ pub fn metrics() -> String {
     add_file(
         "points.csv",
         &[&[POINT_KEY, AXES], &POINT_KEYS, &LOWER_BOUND_KEYS],
-        &POINT_SUFFIXES,
+        &[&POINT_SUFFIXES[..], &[CENSORED_SUFFIX]].concat(),
         &[],
     );
     add_file(
         "runs.csv",
         &[&[POINT_KEY, AXES], &RUN_KEYS, &[METRICS]],
-        &[],
+        &[CENSORED_SUFFIX],
         &[],
     );
     add_file(
         "paired.csv",
-        &[&[POINT_KEY, BASELINE_KEY, AXES], &PAIRED_KEYS],
-        &PAIRED_SUFFIXES,
+        &[&[POINT_KEY, AXES, BASELINE_KEY], &PAIRED_KEYS],
+        &[&PAIRED_SUFFIXES[..], &[CENSORED_SUFFIX]].concat(),
         &[],
     );
-    add_file("timeseries.csv", &[&DETAIL_KEYS], &[], SERIES_COLUMNS);
+    add_file(
+        "quantiles.csv",
+        &[&[POINT_KEY, AXES], &QUANTILE_KEYS],
+        &[],
+        &[],
+    );
+    add_file(
+        "timeseries.csv",
+        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
+        &[],
+        SERIES_COLUMNS,
+    );
     add_file(
         "servers.csv",
-        &[&DETAIL_KEYS, &SERVER_NAME_KEYS],
+        &[&[POINT_KEY, AXES], &DETAIL_KEYS, &SERVER_NAME_KEYS],
         &[],
         SERVER_COLUMNS,
     );
     add_file(
         "server_series.csv",
-        &[&DETAIL_KEYS],
+        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
         &[],
         SERVER_SERIES_COLUMNS,
     );
-    add_file("nodes.csv", &[&DETAIL_KEYS], &[], NODE_COLUMNS);
+    add_file(
+        "nodes.csv",
+        &[&[POINT_KEY, AXES], &DETAIL_KEYS],
+        &[],
+        NODE_COLUMNS,
+    );
     page
 }
 

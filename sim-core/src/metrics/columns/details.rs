@@ -1,8 +1,8 @@
 //! The columns of the tables that have one row per server, node or sample interval.
 
 use super::{
-    HEARTBEAT_BYTES, MetricValue, PartColumn, columns, group, mean_ms, milliseconds, ratio,
-    window_ns,
+    Feature, HEARTBEAT_BYTES, MetricValue, PartColumn, columns, group, is_integer, mean_ms,
+    milliseconds, ratio, window_ns,
 };
 use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
 use crate::model::result::Outcome;
@@ -18,7 +18,7 @@ columns! {
     /// Number of the server's `[[servers]]` group, from 0. Groups that faults add come last.
     group: "id" = group(s, i)?.0;
     /// Number of the server's zone, from 0 in file order; unknown without zones.
-    zone: "id" = s.zone_of_server(i as u32);
+    zone: "id" [Zones] = s.zone_of_server(i as u32);
     /// Number of requests that the server can serve concurrently.
     concurrency: "requests" = group(s, i)?.1.concurrency;
     /// Speed of the server.
@@ -27,17 +27,17 @@ columns! {
     /// utilization of its `cores` if that is higher.
     utilization: "share" = utilization([server]);
     /// Share of the window in which an antagonist slowed the server.
-    slowed_share: "share" = ratio(server.slowed_ns, window_ns(s));
+    slowed_share: "share" [Antagonist] = ratio(server.slowed_ns, window_ns(s));
     /// Share of the window that the server spent in pauses.
-    paused_share: "share" = ratio(server.paused_ns, window_ns(s));
+    paused_share: "share" [Pauses] = ratio(server.paused_ns, window_ns(s));
     /// Attempts that arrived in the window, whether admitted or not.
     picks: "attempts" = server.picks;
     /// The server's share of the `picks` of all servers.
     picks_share: "share" = ratio(server.picks, r.picks);
     /// Share of what requests needed that the server had cached.
-    cache_hit_ratio: "share" = ratio(server.cache_hits, server.cache_requested);
+    cache_hit_ratio: "share" [Cache] = ratio(server.cache_hits, server.cache_requested);
     /// Nodes that have the server in their subset when the run ends; unknown without `[subset]`.
-    connections: "nodes" = s.subset.map(|_| server.connections);
+    connections: "nodes" [Subset] = s.subset.map(|_| server.connections);
     /// Attempts admitted in the whole run.
     admitted_total: "attempts" = server.admitted;
     /// Attempts rejected because the server was full.
@@ -45,15 +45,15 @@ columns! {
     /// Attempts served to the end.
     completed_total: "attempts" = server.completed;
     /// Admitted attempts that were lost in a crash.
-    lost_total: "attempts" = server.lost;
+    lost_total: "attempts" [Faults] = server.lost;
     /// Attempts that the server admitted and then shed.
-    shed_total: "attempts" = server.shed;
+    shed_total: "attempts" [Shedding] = server.shed;
     /// Attempts that were canceled at the server.
-    cancelled_total: "attempts" = server.cancelled;
+    cancelled_total: "attempts" [AbandonedAttempts] = server.cancelled;
     /// Attempts that found the server down.
-    arrived_dead_total: "attempts" = server.arrived_dead;
+    arrived_dead_total: "attempts" [Faults] = server.arrived_dead;
     /// Attempts to which the server immediately returned an error.
-    failed_total: "attempts" = server.failed;
+    failed_total: "attempts" [Faults] = server.failed;
     /// Attempts in service when the run ended.
     active_end: "attempts" = server.active;
     /// Attempts waiting when the run ended.
@@ -67,7 +67,7 @@ columns! {
     /// Number of the node, from 0.
     node: "id" = i;
     /// Number of the node's zone, as in `servers.csv`.
-    zone: "id" = s.zone_of_node(i as u32);
+    zone: "id" [Zones] = s.zone_of_node(i as u32);
     /// Requests that arrived at the node in the window.
     arrived: "requests" = node.measured.arrived;
     /// The node's requests of the window that got a successful response in time.
@@ -93,17 +93,17 @@ columns! {
     /// Attempts that the node sent in the whole run.
     dispatched_total: "attempts" = node.dispatched;
     /// Attempts that the node sent to servers in other zones.
-    crossed_total: "attempts" = s.zone_of_node(i as u32).map(|_| node.cross_zone);
+    crossed_total: "attempts" [Zones] = s.zone_of_node(i as u32).map(|_| node.cross_zone);
     /// Attempts after the first one of their request.
-    retried_total: "attempts" = node.retried;
+    retried_total: "attempts" [Retries] = node.retried;
     /// Retries that the node's budget denied.
-    retries_denied_total: "attempts" = node.retries_denied;
+    retries_denied_total: "attempts" [Retries] = node.retries_denied;
     /// Heartbeats that the node received.
-    reports_total: "heartbeats" = node.reports;
+    reports_total: "heartbeats" [Heartbeats] = node.reports;
     /// Packets that the node sent to other nodes.
-    peer_messages_total: "packets" = node.peer_messages;
+    peer_messages_total: "packets" [PeerMessages] = node.peer_messages;
     /// Bytes that the node sent to other nodes, including headers.
-    peer_bytes_total: "bytes" = node.peer_bytes;
+    peer_bytes_total: "bytes" [PeerMessages] = node.peer_bytes;
 }
 
 columns! {
@@ -174,7 +174,7 @@ columns! {
     /// Largest share of one server in the picks of a heartbeat interval that ended in this one.
     herd_share: "share" = (bin.herd_max_ppm > 0).then(|| bin.herd_max_ppm as f64 / 1e6);
     /// Share of the servers for which two nodes hold different reports.
-    view_divergence: "share" = ratio(bin.view_divergent, bin.view_compared);
+    view_divergence: "share" [Heartbeats] = ratio(bin.view_divergent, bin.view_compared);
     /// Heartbeats received, probes, load signals and packets between nodes.
     control_messages: "packets" = bin.reports + bin.notes + bin.peer_messages;
     /// Size of the `control_messages`, including headers, and of the load reports in responses.
@@ -184,7 +184,7 @@ columns! {
     /// Nodes that are up at the end of the interval.
     nodes_up: "nodes" = bin.nodes_up;
     /// Mean number of live members that a live node knows, including itself.
-    members_known: "nodes" = ratio(bin.members_known, bin.nodes_up);
+    members_known: "nodes" [Membership] = ratio(bin.members_known, bin.nodes_up);
     /// Smallest number of live members that a live node knows.
-    members_known_min: "nodes" = (bin.nodes_up > 0).then_some(bin.members_known_min);
+    members_known_min: "nodes" [Membership] = (bin.nodes_up > 0).then_some(bin.members_known_min);
 }

@@ -5,16 +5,20 @@
 //! the mean of no samples, is `None` and becomes an empty cell rather than 0.
 
 mod details;
+mod feature;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod percentile;
 mod runs;
 pub mod tables;
 #[cfg(test)]
 mod tests;
 mod zones;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::iter::Sum;
+use std::sync::{Mutex, PoisonError};
 
 use crate::config::{Model, PolicyConfig, ServerGroup};
 use crate::model::result::{RunResult, SeriesBin, ServerResult};
@@ -23,6 +27,9 @@ use crate::util::statistics::ranking::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
 pub use details::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};
+pub use feature::Feature;
+pub(crate) use percentile::Distribution;
+pub use percentile::Percentile;
 pub use runs::{METRICS, MetricId};
 pub use zones::{ZoneMetrics, zones};
 
@@ -59,20 +66,43 @@ pub struct Metric {
     pub meaning: &'static str,
     /// Whether higher or lower values are better, or `None` if the metric cannot rank policies.
     pub better: Option<Direction>,
-    /// Computes the value for a run. Returns `None` if it is unknown.
-    pub get: fn(&Model, &RunResult) -> Option<f64>,
+    /// The feature that is measured, or `None` if the metric applies to every scenario.
+    pub feature: Option<Feature>,
+    /// Whether the value of a single run is always a whole number.
+    pub is_integer: bool,
+    /// The formula of a metric in [`METRICS`].
+    get: fn(&Model, &RunResult) -> Option<f64>,
 }
 
+impl Metric {
+    /// Computes the value for a run. Returns `None` if it is unknown.
+    pub fn compute(&self, scenario: &Model, result: &RunResult) -> Option<f64> {
+        match self.id {
+            MetricId::LatencyMsAt(rank) => runs::quantile_ms(&result.latency, rank.quantile()),
+            _ => (self.get)(scenario, result),
+        }
+    }
+}
+
+/// The start of the name of a percentile of the latency.
+const PERCENTILE_PREFIX: &str = "latency_ms_p";
+
 impl MetricId {
-    /// Returns the metric with this name, which must not have a scope.
+    /// Returns the metric with this name, which must not have a scope. Besides those in
+    /// [`METRICS`], any percentile of the latency is a metric, such as `latency_ms_p95`.
     pub fn from_name(name: &str) -> Option<Self> {
-        let metric = METRICS.iter().find(|metric| metric.name == name)?;
-        Some(metric.id)
+        let mut declared = METRICS.iter().map(|metric| metric.id);
+        let Some(digits) = name.strip_prefix(PERCENTILE_PREFIX) else {
+            return declared.find(|id| id.name() == name);
+        };
+        let rank = Percentile::parse(digits)?;
+        let id = declared.find(|id| id.latency_percentile() == Some(rank));
+        Some(id.unwrap_or(Self::LatencyMsAt(rank)))
     }
 
     /// Returns the definition of the metric.
     pub fn metric(self) -> &'static Metric {
-        &METRICS[self as usize]
+        MetricRef::from(self).metric()
     }
 
     /// Returns the name that users type and see.
@@ -82,19 +112,37 @@ impl MetricId {
 
     /// Returns whether this is the mean, a percentile or the maximum of the request latency.
     pub fn is_latency(self) -> bool {
-        matches!(self, Self::LatencyMsMean | Self::LatencyMsMax) || self.is_latency_percentile()
+        matches!(self, Self::LatencyMsMean | Self::LatencyMsMax)
+            || self.latency_percentile().is_some()
     }
 
-    /// Returns whether this is a percentile of the request latency.
-    pub fn is_latency_percentile(self) -> bool {
-        matches!(
-            self,
-            Self::LatencyMsP50
-                | Self::LatencyMsP90
-                | Self::LatencyMsP99
-                | Self::LatencyMsP999
-                | Self::LatencyMsP9999
-        )
+    /// Returns which percentile of the request latency this is, or `None` for any other metric.
+    pub const fn latency_percentile(self) -> Option<Percentile> {
+        match self.percentile() {
+            Some((Distribution::Latency, rank)) => Some(rank),
+            _ => None,
+        }
+    }
+
+    /// Returns the distribution and the rank of a percentile, or `None` for any other metric.
+    pub(crate) const fn percentile(self) -> Option<(Distribution, Percentile)> {
+        let (distribution, ppm) = match self {
+            Self::LatencyMsAt(rank) => (Distribution::Latency, rank.ppm),
+            Self::LatencyMsP50 => (Distribution::Latency, 500_000),
+            Self::LatencyMsP90 => (Distribution::Latency, 900_000),
+            Self::LatencyMsP99 => (Distribution::Latency, 990_000),
+            Self::LatencyMsP999 => (Distribution::Latency, 999_000),
+            Self::LatencyMsP9999 => (Distribution::Latency, 999_900),
+            Self::ViewAgeMsP50 => (Distribution::ViewAge, 500_000),
+            Self::ViewAgeMsP99 => (Distribution::ViewAge, 990_000),
+            Self::ConvergenceMsP50 => (Distribution::Convergence, 500_000),
+            Self::ConvergenceMsP99 => (Distribution::Convergence, 990_000),
+            Self::DetectionMsP99 => (Distribution::Detection, 990_000),
+            Self::RecoveryMsP99 => (Distribution::Recovery, 990_000),
+            Self::DiscoveryMsP99 => (Distribution::Discovery, 990_000),
+            _ => return None,
+        };
+        Some((distribution, Percentile { ppm }))
     }
 
     /// Returns whether the value depends on the length of a run that has no steady state.
@@ -131,25 +179,36 @@ impl<'a> MetricRef<'a> {
     /// Parses a name that a user typed, such as `utilization` or `database.utilization`. Returns
     /// `None` if there is no such metric. The scope is not checked.
     pub fn parse(name: &'a str) -> Option<Self> {
-        match name.rsplit_once('.') {
-            Some((scope, name)) => Some(MetricId::from_name(name)?.in_scope(scope)),
-            None => MetricId::from_name(name).map(Self::from),
+        if let Some(id) = MetricId::from_name(name) {
+            return Some(id.into());
         }
+        // Both a scope and a percentile can contain a dot.
+        name.match_indices('.').find_map(|(dot, _)| {
+            Some(MetricId::from_name(&name[dot + 1..])?.in_scope(&name[..dot]))
+        })
     }
 
     /// Returns the definition of the metric, named with its scope.
-    ///
-    /// A scoped definition is leaked, so call this once for each table column, not for each value.
     pub fn metric(self) -> &'static Metric {
-        let unscoped = self.id.metric();
-        let Some(scope) = self.scope else {
-            return unscoped;
+        /// The definitions that are not in [`METRICS`], by name. Each is allocated once.
+        static DERIVED: Mutex<BTreeMap<String, &Metric>> = Mutex::new(BTreeMap::new());
+        let template = match (self.id.index(), self.scope) {
+            (Some(index), None) => return &METRICS[index],
+            (Some(index), Some(_)) => METRICS[index],
+            (None, _) => Metric {
+                meaning: "A percentile of the latency, as defined for `latency_ms_mean`.",
+                ..*MetricId::LatencyMsP99.metric()
+            },
         };
-        Box::leak(Box::new(Metric {
-            scope: Some(scope.to_owned().leak()),
-            name: self.to_string().leak(),
-            ..*unscoped
-        }))
+        let mut derived = DERIVED.lock().unwrap_or_else(PoisonError::into_inner);
+        derived.entry(self.to_string()).or_insert_with_key(|name| {
+            Box::leak(Box::new(Metric {
+                id: self.id,
+                scope: self.scope.map(|scope| &*scope.to_owned().leak()),
+                name: name.clone().leak(),
+                ..template
+            }))
+        })
     }
 }
 
@@ -173,7 +232,10 @@ impl fmt::Display for MetricRef<'_> {
         if let Some(scope) = self.scope {
             write!(f, "{scope}.")?;
         }
-        f.write_str(self.id.name())
+        match self.id {
+            MetricId::LatencyMsAt(rank) => write!(f, "{PERCENTILE_PREFIX}{}", rank.digits()),
+            declared => f.write_str(declared.name()),
+        }
     }
 }
 
@@ -186,6 +248,10 @@ pub struct PartColumn {
     pub unit: &'static str,
     /// The description that users see.
     pub meaning: &'static str,
+    /// The feature that is measured, or `None` if the column applies to every scenario.
+    pub feature: Option<Feature>,
+    /// Whether the value is always a whole number.
+    pub is_integer: bool,
     /// Computes the value in the row with the given index. Returns `None` if the value is unknown
     /// or the row does not exist.
     pub get: fn(&Model, &RunResult, usize) -> Option<f64>,
@@ -194,17 +260,30 @@ pub struct PartColumn {
 /// Declares [`MetricId`] and [`METRICS`].
 ///
 /// The input starts with the names by which the expressions refer to the scenario and the result.
-/// Each entry is a doc comment followed by `"name" => Id: "unit", better = expression;`. The
-/// optional `better` is `less` or `more`.
+/// Each entry is a doc comment followed by `"name" => Id: "unit", better [Feature] = expression;`.
+/// The optional `better` is `less` or `more`. The [`Feature`] is optional too.
 macro_rules! metrics {
     (
         ($scenario:ident, $result:ident)
-        $($(#[doc = $meaning:literal])+ $name:literal => $id:ident: $unit:literal $(, $better:ident)? = $get:expr;)+
+        $($(#[doc = $meaning:literal])+ $name:literal => $id:ident: $unit:literal $(, $better:ident)? $([$feature:ident])? = $get:expr;)+
     ) => {
-        /// Identifies a metric of a whole run. The discriminant is its index in [`METRICS`].
+        /// Identifies a metric of a whole run.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum MetricId {
-            $($(#[doc = $meaning])+ $id),+
+            $($(#[doc = $meaning])+ $id,)+
+            /// A percentile of the latency that has no variant of its own.
+            LatencyMsAt(Percentile),
+        }
+
+        impl MetricId {
+            /// Returns the index in [`METRICS`], or `None` for [`Self::LatencyMsAt`].
+            pub(crate) const fn index(self) -> Option<usize> {
+                enum Index { $($id),+ }
+                match self {
+                    $(Self::$id => Some(Index::$id as usize),)+
+                    Self::LatencyMsAt(_) => None,
+                }
+            }
         }
 
         /// All metrics of a whole run, in column order.
@@ -216,6 +295,8 @@ macro_rules! metrics {
             unit: $unit,
             meaning: concat!($($meaning),+).trim_ascii_start(),
             better: metrics!(@better $($better)?),
+            feature: [$(Feature::$feature)?].first().copied(),
+            is_integer: is_integer(|$scenario, $result, _| Some($get)),
             get: |$scenario, $result| MetricValue::value($get),
         }),+];
     };
@@ -229,12 +310,12 @@ use metrics;
 ///
 /// The input starts with `TABLE = (scenario, result, index) { statements }`. The statements run
 /// before each column's expression. Each entry is a doc comment followed by
-/// `name: "unit" = expression;`.
+/// `name: "unit" [Feature] = expression;`. The [`Feature`] is optional.
 macro_rules! columns {
     (
         $(#[$attribute:meta])*
         $table:ident = $arguments:tt $before:tt
-        $($(#[doc = $meaning:literal])+ $name:ident: $unit:literal = $get:expr;)+
+        $($(#[doc = $meaning:literal])+ $name:ident: $unit:literal $([$feature:ident])? = $get:expr;)+
     ) => {
         $(#[$attribute])*
         #[allow(unused_variables, reason = "each column uses what it needs")]
@@ -242,13 +323,15 @@ macro_rules! columns {
             name: stringify!($name),
             unit: $unit,
             meaning: concat!($($meaning),+).trim_ascii_start(),
-            get: columns!(@get $arguments $before $get),
+            feature: [$(Feature::$feature)?].first().copied(),
+            is_integer: is_integer(columns!(@get $arguments $before Some($get))),
+            get: columns!(@get $arguments $before MetricValue::value($get)),
         }),+];
     };
     (@get ($($argument:ident),+) { $($before:tt)* } $get:expr) => {
         |$($argument),+| {
             $($before)*
-            MetricValue::value($get)
+            $get
         }
     };
 }
@@ -257,18 +340,24 @@ use columns;
 /// Converts any number, or an optional number, to an optional `f64`. It saves casts in the
 /// formulas.
 trait MetricValue {
+    const IS_INTEGER: bool;
+
     fn value(self) -> Option<f64>;
 }
 
 impl<Number: MetricValue> MetricValue for Option<Number> {
+    const IS_INTEGER: bool = Number::IS_INTEGER;
+
     fn value(self) -> Option<f64> {
         self.and_then(MetricValue::value)
     }
 }
 
 macro_rules! numbers {
-    ($($number:ty),+) => {
+    ($($number:ty: $is_integer:literal),+) => {
         $(impl MetricValue for $number {
+            const IS_INTEGER: bool = $is_integer;
+
             #[allow(clippy::cast_lossless, reason = "not all of them can be exact")]
             fn value(self) -> Option<f64> {
                 Some(self as f64)
@@ -276,7 +365,14 @@ macro_rules! numbers {
         })+
     };
 }
-numbers!(u32, u64, u128, usize, f64);
+numbers!(u32: true, u64: true, u128: true, usize: true, f64: false);
+
+/// Returns whether a formula has an integer type.
+const fn is_integer<Number: MetricValue>(
+    _: fn(&Model, &RunResult, usize) -> Option<Number>,
+) -> bool {
+    Number::IS_INTEGER
+}
 
 /// Sums a value over all servers.
 fn servers<Number: Sum>(result: &RunResult, get: impl Fn(&ServerResult) -> Number) -> Number {
@@ -324,7 +420,7 @@ fn group(scenario: &Model, index: usize) -> Option<(usize, &ServerGroup)> {
     Some((number, group))
 }
 
-/// The first columns of `servers.csv`, `nodes.csv`, `timeseries.csv` and `server_series.csv`.
+/// The columns that follow the axes in `servers.csv`, `nodes.csv` and the time series.
 pub const DETAIL_KEYS: [KeyColumn; 2] = [POLICY_KEY, REPLICATION_KEY];
 
 const POLICY_KEY: KeyColumn = key(

@@ -3,8 +3,8 @@
 use std::iter::Sum;
 
 use super::{
-    Direction, HEARTBEAT_BYTES, Metric, MetricValue, mean_ms, metrics, milliseconds, ratio,
-    servers, window_bins, window_ns, zones,
+    Direction, Feature, HEARTBEAT_BYTES, Metric, MetricValue, Percentile, is_integer, mean_ms,
+    metrics, milliseconds, ratio, servers, window_bins, window_ns, zones,
 };
 use crate::config::Model;
 use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
@@ -57,7 +57,8 @@ metrics! {
     "latency_ms_p50" => LatencyMsP50: "ms", less = quantile_ms(&r.latency, 0.5);
     /// 90th percentile of the latency, as defined for `latency_ms_mean`.
     "latency_ms_p90" => LatencyMsP90: "ms", less = quantile_ms(&r.latency, 0.9);
-    /// 99th percentile of the latency, as defined for `latency_ms_mean`.
+    /// 99th percentile of the latency, as defined for `latency_ms_mean`. Any other percentile is a
+    /// metric too, such as `latency_ms_p95`, or `latency_ms_p995` for 99.5.
     "latency_ms_p99" => LatencyMsP99: "ms", less = quantile_ms(&r.latency, 0.99);
     /// 99.9th percentile of the latency, as defined for `latency_ms_mean`.
     "latency_ms_p999" => LatencyMsP999: "ms", less = quantile_ms(&r.latency, 0.999);
@@ -80,7 +81,7 @@ metrics! {
     /// Mean service time of the served attempts of the window.
     "service_ms_mean" => ServiceMsMean: "ms" = mean_ms(r.service_sum_ns, r.served);
     /// Mean wait of `ok` requests in the load balancer's own queue, before the first attempt.
-    "balancer_wait_ms_mean" => BalancerWaitMsMean: "ms", less = balancer_wait_ms(r);
+    "balancer_wait_ms_mean" => BalancerWaitMsMean: "ms", less [Admission] = balancer_wait_ms(r);
     /// Check of Little's law: the sampled number of requests at the servers, divided by the product
     /// of the attempt rate and the mean time at the server. It is near 1 in a steady state.
     "little_ratio" => LittleRatio: "ratio" = little_ratio(s, r);
@@ -94,10 +95,10 @@ metrics! {
     "utilization" => Utilization: "share" = utilization(&r.servers);
     /// Used CPU time divided by the available CPU time in the window. Known only if servers have
     /// `cores`.
-    "cpu_utilization" => CpuUtilization: "share" = resource_utilizations(&r.servers)[1];
+    "cpu_utilization" => CpuUtilization: "share" [Cores] = resource_utilizations(&r.servers)[1];
     /// Busy worker time divided by the available worker time in the window. A worker that waits for
     /// a core is busy. Known only if servers have `cores`, because it is otherwise `utilization`.
-    "worker_utilization" => WorkerUtilization: "share" = {
+    "worker_utilization" => WorkerUtilization: "share" [Cores] = {
         let [workers, cores] = resource_utilizations(&r.servers);
         cores.and(workers)
     };
@@ -120,7 +121,7 @@ metrics! {
         r.servers.iter().filter(|server| server.slot_ns > 0 && server.picks == 0).count();
     /// Cache hit ratio: the share of what requests needed that their server had cached. Known only
     /// if servers have a `cache`.
-    "cache_hit_ratio" => CacheHitRatio: "share", more = ratio(servers(r, |server| server.cache_hits), servers(r, |server| server.cache_requested));
+    "cache_hit_ratio" => CacheHitRatio: "share", more [Cache] = ratio(servers(r, |server| server.cache_hits), servers(r, |server| server.cache_requested));
     /// Requests at the most loaded server divided by the mean of all servers, averaged over the
     /// samples of the window; 1 is perfect balance at every moment.
     "load_max_over_mean" => LoadMaxOverMean: "ratio", less =
@@ -140,68 +141,68 @@ metrics! {
     "view_error_mean" => ViewErrorMean: "requests", less = ratio(r.view_error_sum, r.view_samples);
     /// Share of the servers for which two nodes hold different reports, averaged over sampled pairs
     /// of nodes.
-    "view_divergence_mean" => ViewDivergenceMean: "share", less = ratio(r.consistency.divergent, r.consistency.compared);
+    "view_divergence_mean" => ViewDivergenceMean: "share", less [Heartbeats] = ratio(r.consistency.divergent, r.consistency.compared);
     /// Largest share of the servers for which one pair of nodes held different reports in one
     /// sample.
-    "view_divergence_max" => ViewDivergenceMax: "share", less =
+    "view_divergence_max" => ViewDivergenceMax: "share", less [Heartbeats] =
         (r.consistency.compared > 0).then(|| r.consistency.divergence_max_ppm as f64 / 1e6);
     /// Median time from when a node first holds a new report until all live nodes hold it or a
     /// newer one, over sampled servers.
-    "convergence_ms_p50" => ConvergenceMsP50: "ms", less = quantile_ms(&r.consistency.convergence, 0.5);
+    "convergence_ms_p50" => ConvergenceMsP50: "ms", less [Heartbeats] = quantile_ms(&r.consistency.convergence, 0.5);
     /// 99th percentile of the convergence time, as defined for `convergence_ms_p50`.
-    "convergence_ms_p99" => ConvergenceMsP99: "ms", less = quantile_ms(&r.consistency.convergence, 0.99);
+    "convergence_ms_p99" => ConvergenceMsP99: "ms", less [Heartbeats] = quantile_ms(&r.consistency.convergence, 0.99);
     /// Maximum of the convergence time, as defined for `convergence_ms_p50`.
-    "convergence_ms_max" => ConvergenceMsMax: "ms", less = max_ms(&r.consistency.convergence);
+    "convergence_ms_max" => ConvergenceMsMax: "ms", less [Heartbeats] = max_ms(&r.consistency.convergence);
     /// Sampled reports that had not reached all live nodes by the end of the run.
-    "convergence_unfinished_total" => ConvergenceUnfinishedTotal: "reports", less = r.consistency.unfinished;
+    "convergence_unfinished_total" => ConvergenceUnfinishedTotal: "reports", less [Heartbeats] = r.consistency.unfinished;
     /// Attempts sent to servers in the whole run, warm-up and drain included.
     "dispatched_total" => DispatchedTotal: "attempts" = nodes(r, |node| node.dispatched);
     /// Share of the attempts that went to a server in another zone. Zone metrics are known only if
     /// there are zones.
-    "cross_zone_share" => CrossZoneShare: "share", less = {
+    "cross_zone_share" => CrossZoneShare: "share", less [Zones] = {
         let crossed = zones(s, r).first().map(|_| nodes(r, |node| node.cross_zone))?;
         ratio(crossed, nodes(r, |node| node.dispatched))
     };
     /// Cost of the cross-zone attempts per 30 days. Known only if `network.zone_price` is set.
-    "cross_zone_price_month" => CrossZonePriceMonth: "price", less = {
+    "cross_zone_price_month" => CrossZonePriceMonth: "price", less [Zones] = {
         let price = s.network.zone_price?;
         Some(price / 1e6 * 30.0 * 86_400.0 * per_s(r, |node| node.cross_zone)?)
     };
     /// Utilization of the servers in the busiest zone.
-    "zone_utilization_max" => ZoneUtilizationMax: "share", less =
+    "zone_utilization_max" => ZoneUtilizationMax: "share", less [Zones] =
         zones(s, r).iter().filter_map(|zone| zone.utilization).reduce(f64::max);
     /// Highest mean latency of any zone, counting each request in the zone where it entered.
-    "zone_latency_ms_max" => ZoneLatencyMsMax: "ms", less =
+    "zone_latency_ms_max" => ZoneLatencyMsMax: "ms", less [Zones] =
         zones(s, r).iter().filter_map(|zone| zone.latency_ms_mean).reduce(f64::max);
     /// Connections that clients opened in the whole run. Known only if connections are persistent
     /// or cost a `handshake`.
-    "connections_opened_total" => ConnectionsOpenedTotal: "connections" = (s.has_handshakes() || s.balancer(r.policy).attempts.connections.is_some())
+    "connections_opened_total" => ConnectionsOpenedTotal: "connections" [Connections] = (s.has_handshakes() || s.balancer(r.policy).attempts.connections.is_some())
         .then(|| nodes(r, |node| node.connections));
     /// Attempts after the first one of their request, in the whole run.
-    "retried_total" => RetriedTotal: "attempts", less = nodes(r, |node| node.retried);
+    "retried_total" => RetriedTotal: "attempts", less [Retries] = nodes(r, |node| node.retried);
     /// Retries not made in the whole run because the retry budget was spent.
-    "retries_denied_total" => RetriesDeniedTotal: "attempts" = nodes(r, |node| node.retries_denied);
+    "retries_denied_total" => RetriesDeniedTotal: "attempts" [Retries] = nodes(r, |node| node.retries_denied);
     /// Retries after a full server.
-    "retried_full_total" => RetriedFullTotal: "attempts" = retried_for(r, FailureKind::Full);
+    "retried_full_total" => RetriedFullTotal: "attempts" [Retries] = retried_for(r, FailureKind::Full);
     /// Retries after a refused connection.
-    "retried_refused_total" => RetriedRefusedTotal: "attempts" = retried_for(r, FailureKind::Refused);
+    "retried_refused_total" => RetriedRefusedTotal: "attempts" [Retries] = retried_for(r, FailureKind::Refused);
     /// Retries of attempts that were lost in a server that crashed.
-    "retried_lost_total" => RetriedLostTotal: "attempts" = retried_for(r, FailureKind::Lost);
+    "retried_lost_total" => RetriedLostTotal: "attempts" [Retries] = retried_for(r, FailureKind::Lost);
     /// Retries after an application error or a gateway error.
-    "retried_failed_total" => RetriedFailedTotal: "attempts" = retried_for(r, FailureKind::Failed);
+    "retried_failed_total" => RetriedFailedTotal: "attempts" [Retries] = retried_for(r, FailureKind::Failed);
     /// Retries after a timeout.
-    "retried_timed_out_total" => RetriedTimedOutTotal: "attempts" = retried_for(r, FailureKind::TimedOut);
+    "retried_timed_out_total" => RetriedTimedOutTotal: "attempts" [Retries] = retried_for(r, FailureKind::TimedOut);
     /// Non-idempotent requests of the measurement window that servers may have processed more than
     /// once, because of a retry or a hedge. Every attempt counts unless its connection was refused
     /// or its server was full.
-    "duplicates" => Duplicates: "requests", less = nodes(r, |node| node.extra_attempts.duplicates);
+    "duplicates" => Duplicates: "requests", less [AbandonedAttempts] = nodes(r, |node| node.extra_attempts.duplicates);
     /// `duplicates` divided by `arrived`.
-    "duplicate_rate" => DuplicateRate: "share", less =
+    "duplicate_rate" => DuplicateRate: "share", less [AbandonedAttempts] =
         ratio(nodes(r, |node| node.extra_attempts.duplicates), r.measured.arrived);
     /// Fraction of the non-idempotent requests that ended with an error response. Their number is
     /// taken from `workload.idempotent`. Without retries, it is the fraction among all requests.
     /// Unknown if all requests are idempotent.
-    "non_idempotent_failed_rate" => NonIdempotentFailedRate: "share", less = {
+    "non_idempotent_failed_rate" => NonIdempotentFailedRate: "share", less [Faults] = {
         let share = Some(1.0 - f64::from(s.workload.idempotent_ppm) / 1e6).filter(|share| *share > 0.0)?;
         let of_all = if s.balancer(r.policy).attempts.retries.max > 0 {
             ratio(nodes(r, |node| node.non_idempotent_failed), r.measured.arrived)?
@@ -211,60 +212,60 @@ metrics! {
         Some((of_all / share).min(1.0))
     };
     /// Attempts that timed out.
-    "attempts_timed_out_total" => AttemptsTimedOutTotal: "attempts", less = nodes(r, |node| node.extra_attempts.attempts_timed_out);
+    "attempts_timed_out_total" => AttemptsTimedOutTotal: "attempts", less [AbandonedAttempts] = nodes(r, |node| node.extra_attempts.attempts_timed_out);
     /// Hedges: additional attempts sent while an earlier one was slow to respond.
-    "hedged_total" => HedgedTotal: "attempts" = nodes(r, |node| node.extra_attempts.hedges);
+    "hedged_total" => HedgedTotal: "attempts" [Hedging] = nodes(r, |node| node.extra_attempts.hedges);
     /// Hedges not sent because the hedge budget was spent.
-    "hedges_denied_total" => HedgesDeniedTotal: "attempts" = nodes(r, |node| node.extra_attempts.hedges_denied);
+    "hedges_denied_total" => HedgesDeniedTotal: "attempts" [Hedging] = nodes(r, |node| node.extra_attempts.hedges_denied);
     /// Requests whose response came from a hedge.
-    "hedges_won_total" => HedgesWonTotal: "requests" = nodes(r, |node| node.extra_attempts.hedges_won);
+    "hedges_won_total" => HedgesWonTotal: "requests" [Hedging] = nodes(r, |node| node.extra_attempts.hedges_won);
     /// Share of the responses in sessions that came from a different server than the session's
     /// previous response.
-    "moved_share" => MovedShare: "share", less = {
+    "moved_share" => MovedShare: "share", less [Sessions] = {
         ratio(nodes(r, |node| node.affinity.moved), nodes(r, |node| node.affinity.returned))
     };
     /// Mean number of times that a session of the window moved to another server. Each move loses
     /// the state on the old server.
-    "moves_per_session" => MovesPerSession: "ratio", less =
+    "moves_per_session" => MovesPerSession: "ratio", less [Sessions] =
         ratio(nodes(r, |node| node.affinity.moved), s.expected_sessions(r.measured.arrived));
     /// Cancellations sent to servers.
-    "cancels_total" => CancelsTotal: "messages" = nodes(r, |node| node.extra_attempts.cancels);
+    "cancels_total" => CancelsTotal: "messages" [AbandonedAttempts] = nodes(r, |node| node.extra_attempts.cancels);
     /// Attempts sent per request that arrived.
     "amplification" => Amplification: "ratio", less = ratio(nodes(r, |node| node.dispatched), r.total.arrived);
     /// Successful responses in the whole run that arrived when they were no longer needed. Known
     /// only if clients do more than wait and retry immediately.
-    "late_responses_total" => LateResponsesTotal: "responses", less =
+    "late_responses_total" => LateResponsesTotal: "responses", less [AbandonedAttempts] =
         tracks_waste(s, r).then(|| nodes(r, |node| node.extra_attempts.late_responses));
     /// Share of the window's service time that was spent on responses that were no longer needed,
     /// or on canceled attempts. Known whenever `late_responses_total` is.
-    "wasted_share" => WastedShare: "share", less = {
+    "wasted_share" => WastedShare: "share", less [AbandonedAttempts] = {
         let late_responses = nodes(r, |node| node.extra_attempts.wasted_ns);
         let cancelled = servers(r, |server| u128::from(server.cancelled_ns));
         let busy = servers(r, |server| server.busy_ns);
         tracks_waste(s, r).then(|| ratio(late_responses + cancelled, busy))?
     };
     /// Attempts of the whole run that found their server down.
-    "dispatched_dead_total" => DispatchedDeadTotal: "attempts", less = servers(r, |server| server.arrived_dead);
+    "dispatched_dead_total" => DispatchedDeadTotal: "attempts", less [Faults] = servers(r, |server| server.arrived_dead);
     /// Attempts of the whole run that found all workers busy and the backlog full.
     "dispatched_full_total" => DispatchedFullTotal: "attempts", less = servers(r, |server| server.full);
     /// Attempts of the whole run for which their server returned an error.
-    "dispatched_failed_total" => DispatchedFailedTotal: "attempts", less = servers(r, |server| server.failed);
+    "dispatched_failed_total" => DispatchedFailedTotal: "attempts", less [Faults] = servers(r, |server| server.failed);
     /// Attempts of the whole run that a partition kept from reaching their server.
-    "dispatched_cut_total" => DispatchedCutTotal: "attempts" = r.cut_off;
+    "dispatched_cut_total" => DispatchedCutTotal: "attempts" [Faults] = r.cut_off;
     /// Awaited responses of the whole run that a partition kept from reaching their node.
-    "responses_cut_total" => ResponsesCutTotal: "responses" = nodes(r, |node| node.responses_cut);
+    "responses_cut_total" => ResponsesCutTotal: "responses" [Faults] = nodes(r, |node| node.responses_cut);
     /// Server crashes caused by too many requests.
-    "overload_crashes_total" => OverloadCrashesTotal: "crashes", less = servers(r, |server| server.overload_crashes);
+    "overload_crashes_total" => OverloadCrashesTotal: "crashes", less [Faults] = servers(r, |server| server.overload_crashes);
     /// Restarts by liveness probes. Those of busy or paused servers also count as overload crashes.
-    "liveness_restarts_total" => LivenessRestartsTotal: "restarts", less = servers(r, |server| server.liveness_restarts);
+    "liveness_restarts_total" => LivenessRestartsTotal: "restarts", less [Faults] = servers(r, |server| server.liveness_restarts);
     /// Attempts of the whole run that a server admitted and then shed.
-    "shed_total" => ShedTotal: "attempts", less = servers(r, |server| server.shed);
+    "shed_total" => ShedTotal: "attempts", less [Shedding] = servers(r, |server| server.shed);
     /// Attempts of the whole run that were canceled at their server.
-    "cancelled_total" => CancelledTotal: "attempts" = servers(r, |server| server.cancelled);
+    "cancelled_total" => CancelledTotal: "attempts" [AbandonedAttempts] = servers(r, |server| server.cancelled);
     /// Share of the time in which an antagonist slowed a server, averaged over servers.
-    "slowed_share" => SlowedShare: "share" = time_share(s, r, |server| server.slowed_ns);
+    "slowed_share" => SlowedShare: "share" [Antagonist] = time_share(s, r, |server| server.slowed_ns);
     /// Share of the time that a server spent in pauses, averaged over servers.
-    "paused_share" => PausedShare: "share" = time_share(s, r, |server| server.paused_ns);
+    "paused_share" => PausedShare: "share" [Pauses] = time_share(s, r, |server| server.paused_ns);
     /// Share of all attempts that found their server down or full.
     "misroute_share" => MisrouteShare: "share", less = {
         let misrouted = servers(r, |server| server.arrived_dead + server.full);
@@ -272,25 +273,25 @@ metrics! {
     };
     /// Mean time from a server's crash until a node marks it as unavailable, over nodes and
     /// crashes. Nodes that had already done so are left out.
-    "detection_ms_mean" => DetectionMsMean: "ms", less = mean_ms_of(&detection_times(r, |times| &times.detection_ns));
+    "detection_ms_mean" => DetectionMsMean: "ms", less [Faults] = mean_ms_of(&detection_times(r, |times| &times.detection_ns));
     /// 99th percentile of the time from a server's crash until a node marks it as unavailable.
-    "detection_ms_p99" => DetectionMsP99: "ms", less = p99_ms_of(&detection_times(r, |times| &times.detection_ns));
+    "detection_ms_p99" => DetectionMsP99: "ms", less [Faults] = p99_ms_of(&detection_times(r, |times| &times.detection_ns));
     /// Maximum of the time from a server's crash until a node marks it as unavailable.
-    "detection_ms_max" => DetectionMsMax: "ms", less = max_ms_of(&detection_times(r, |times| &times.detection_ns));
+    "detection_ms_max" => DetectionMsMax: "ms", less [Faults] = max_ms_of(&detection_times(r, |times| &times.detection_ns));
     /// Mean time from a server's return until a node marks it as available again.
-    "recovery_ms_mean" => RecoveryMsMean: "ms", less = mean_ms_of(&detection_times(r, |times| &times.recovery_ns));
+    "recovery_ms_mean" => RecoveryMsMean: "ms", less [Faults] = mean_ms_of(&detection_times(r, |times| &times.recovery_ns));
     /// 99th percentile of the time from a server's return until a node marks it as available again.
-    "recovery_ms_p99" => RecoveryMsP99: "ms", less = p99_ms_of(&detection_times(r, |times| &times.recovery_ns));
+    "recovery_ms_p99" => RecoveryMsP99: "ms", less [Faults] = p99_ms_of(&detection_times(r, |times| &times.recovery_ns));
     /// Maximum of the time from a server's return until a node marks it as available again.
-    "recovery_ms_max" => RecoveryMsMax: "ms", less = max_ms_of(&detection_times(r, |times| &times.recovery_ns));
+    "recovery_ms_max" => RecoveryMsMax: "ms", less [Faults] = max_ms_of(&detection_times(r, |times| &times.recovery_ns));
     /// Mean time from a server's start until a node first learns of it.
-    "discovery_ms_mean" => DiscoveryMsMean: "ms", less = mean_ms_of(&detection_times(r, |times| &times.discovery_ns));
+    "discovery_ms_mean" => DiscoveryMsMean: "ms", less [Faults] = mean_ms_of(&detection_times(r, |times| &times.discovery_ns));
     /// 99th percentile of the time from a server's start until a node first learns of it.
-    "discovery_ms_p99" => DiscoveryMsP99: "ms", less = p99_ms_of(&detection_times(r, |times| &times.discovery_ns));
+    "discovery_ms_p99" => DiscoveryMsP99: "ms", less [Faults] = p99_ms_of(&detection_times(r, |times| &times.discovery_ns));
     /// Maximum of the time from a server's start until a node first learns of it.
-    "discovery_ms_max" => DiscoveryMsMax: "ms", less = max_ms_of(&detection_times(r, |times| &times.discovery_ns));
+    "discovery_ms_max" => DiscoveryMsMax: "ms", less [Faults] = max_ms_of(&detection_times(r, |times| &times.discovery_ns));
     /// Crashes that were over before a node noticed them, summed over nodes.
-    "missed_failures_total" => MissedFailuresTotal: "failures", less = nodes(r, |node| node.detection.missed_failures);
+    "missed_failures_total" => MissedFailuresTotal: "failures", less [Faults] = nodes(r, |node| node.detection.missed_failures);
     /// Times that a node marked a healthy server as failed, because of missing or irregular
     /// heartbeats or failed health checks.
     "false_failures_total" => FalseFailuresTotal: "failures", less = nodes(r, |node| node.detection.false_failures);
@@ -301,82 +302,82 @@ metrics! {
         ratio(nodes(r, |node| node.detection.false_failure_ns), pairs * r.end_ns as f64)
     };
     /// Health checks per second, summed over nodes.
-    "health_checks_per_s" => HealthChecksPerS: "1/s", less = per_s(r, |node| node.detection.checks);
+    "health_checks_per_s" => HealthChecksPerS: "1/s", less [HealthChecks] = per_s(r, |node| node.detection.checks);
     /// Health check traffic, at 160 bytes per round trip. It is not part of `control_bytes_per_s`.
-    "health_check_bytes_per_s" => HealthCheckBytesPerS: "bytes/s", less =
+    "health_check_bytes_per_s" => HealthCheckBytesPerS: "bytes/s", less [HealthChecks] =
         per_s(r, |node| node.detection.checks * CHECK_BYTES);
     /// Times that a node ejected a server because of its responses.
-    "ejections_total" => EjectionsTotal: "ejections" = nodes(r, |node| node.detection.ejections);
+    "ejections_total" => EjectionsTotal: "ejections" [OutlierDetection] = nodes(r, |node| node.detection.ejections);
     /// Times that a node entered panic mode and ignored server health, because too few servers were
     /// left.
-    "panics_total" => PanicsTotal: "panics" = nodes(r, |node| node.detection.panics);
+    "panics_total" => PanicsTotal: "panics" [Panic] = nodes(r, |node| node.detection.panics);
     /// Reports that were rejected for stating a concurrency of 0. Flawed reports are counted
     /// only if `[trust]` is set.
-    "reports_zero_concurrency_total" => ReportsZeroConcurrencyTotal: "reports" = nodes(r, |node| node.detection.flaws[0]);
+    "reports_zero_concurrency_total" => ReportsZeroConcurrencyTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[0]);
     /// Reports with an impossible latency. The node keeps the previous latency.
-    "reports_bad_latency_total" => ReportsBadLatencyTotal: "reports" = nodes(r, |node| node.detection.flaws[1]);
+    "reports_bad_latency_total" => ReportsBadLatencyTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[1]);
     /// Reports with more requests in service than the server's concurrency.
-    "reports_too_active_total" => ReportsTooActiveTotal: "reports" = nodes(r, |node| node.detection.flaws[2]);
+    "reports_too_active_total" => ReportsTooActiveTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[2]);
     /// Reports with more load than concurrency and backlog together. The node clamps the load.
-    "reports_too_loaded_total" => ReportsTooLoadedTotal: "reports" = nodes(r, |node| node.detection.flaws[3]);
+    "reports_too_loaded_total" => ReportsTooLoadedTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[3]);
     /// Reports older than the one that the node held.
-    "reports_late_total" => ReportsLateTotal: "reports" = nodes(r, |node| node.detection.flaws[4]);
+    "reports_late_total" => ReportsLateTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[4]);
     /// Reports with the same version as the one that the node held, but different contents.
-    "reports_conflicting_total" => ReportsConflictingTotal: "reports" = nodes(r, |node| node.detection.flaws[5]);
+    "reports_conflicting_total" => ReportsConflictingTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[5]);
     /// Reports with a latency far from what the node measured.
-    "reports_implausible_total" => ReportsImplausibleTotal: "reports" = nodes(r, |node| node.detection.flaws[6]);
+    "reports_implausible_total" => ReportsImplausibleTotal: "reports" [Trust] = nodes(r, |node| node.detection.flaws[6]);
     /// Times that a node began to trust its own measurement instead of a server's reports.
-    "quarantines_total" => QuarantinesTotal: "quarantines" = nodes(r, |node| node.detection.quarantines);
+    "quarantines_total" => QuarantinesTotal: "quarantines" [Trust] = nodes(r, |node| node.detection.quarantines);
     /// Requests of the whole run that waited at a node for an eligible server, or for a connection.
-    "queued_total" => QueuedTotal: "requests" = nodes(r, |node| node.detection.queued);
+    "queued_total" => QueuedTotal: "requests" [Admission] = nodes(r, |node| node.detection.queued);
     /// Requests of the whole run that were sent to the fallback server because no server was
     /// eligible.
-    "least_bad_total" => LeastBadTotal: "requests" = nodes(r, |node| node.least_bad);
+    "least_bad_total" => LeastBadTotal: "requests" [Admission] = nodes(r, |node| node.least_bad);
     /// Requests of the whole run that a node rejected because of `max_requests` or `max_pending`.
-    "over_limit_total" => OverLimitTotal: "requests" = nodes(r, |node| node.over_limit);
+    "over_limit_total" => OverLimitTotal: "requests" [Admission] = nodes(r, |node| node.over_limit);
     /// Time from the start until every node knew all initial nodes. Membership metrics are known
     /// only if `[membership]` is set.
-    "members_formed_ms" => MembersFormedMs: "ms", less = membership(s, r)?.formed_ns.map(milliseconds);
+    "members_formed_ms" => MembersFormedMs: "ms", less [Membership] = membership(s, r)?.formed_ns.map(milliseconds);
     /// Mean time from a node's joining or leaving until all live nodes knew of it.
-    "members_known_ms_mean" => MembersKnownMsMean: "ms", less =
+    "members_known_ms_mean" => MembersKnownMsMean: "ms", less [Membership] =
         mean_ms(membership(s, r)?.known_sum_ns, r.membership.changes_known);
     /// Longest time from a node's joining or leaving until all live nodes knew of it.
-    "members_known_ms_max" => MembersKnownMsMax: "ms", less = {
+    "members_known_ms_max" => MembersKnownMsMax: "ms", less [Membership] = {
         let stats = membership(s, r)?;
         (stats.changes_known > 0).then(|| milliseconds(stats.known_max_ns))
     };
     /// Joins and leaves that had not reached all live nodes before the same node's next change or
     /// the end of the run.
-    "members_missed_total" => MembersMissedTotal: "changes", less = membership(s, r)?.changes_missed;
+    "members_missed_total" => MembersMissedTotal: "changes", less [Membership] = membership(s, r)?.changes_missed;
     /// Mean time from a node's crash until the first member suspected it because of its own probes.
-    "first_suspicion_ms_mean" => FirstSuspicionMsMean: "ms", less = mean_ms_of(&membership(s, r)?.first_suspicion_ns);
+    "first_suspicion_ms_mean" => FirstSuspicionMsMean: "ms", less [Membership] = mean_ms_of(&membership(s, r)?.first_suspicion_ns);
     /// Longest time from a node's crash until the first member suspected it because of its own
     /// probes.
-    "first_suspicion_ms_max" => FirstSuspicionMsMax: "ms", less = max_ms_of(&membership(s, r)?.first_suspicion_ns);
+    "first_suspicion_ms_max" => FirstSuspicionMsMax: "ms", less [Membership] = max_ms_of(&membership(s, r)?.first_suspicion_ns);
     /// Times that a node suspected a live node because of its own probes.
-    "false_suspicions_total" => FalseSuspicionsTotal: "suspicions", less =
+    "false_suspicions_total" => FalseSuspicionsTotal: "suspicions", less [Membership] =
         membership(s, r).map(|_| nodes(r, |node| node.members.false_suspicions));
     /// Times that a node marked a live node as dead.
-    "false_deaths_total" => FalseDeathsTotal: "deaths", less =
+    "false_deaths_total" => FalseDeathsTotal: "deaths", less [Membership] =
         membership(s, r).map(|_| nodes(r, |node| node.members.false_deaths));
     /// Membership packets per second, summed over nodes. They are part of `peer_messages_per_s`.
-    "member_messages_per_s" => MemberMessagesPerS: "1/s", less =
+    "member_messages_per_s" => MemberMessagesPerS: "1/s", less [Membership] =
         membership(s, r).and_then(|_| per_s(r, |node| node.members.messages));
     /// Membership traffic of all nodes, including headers.
-    "member_bytes_per_s" => MemberBytesPerS: "bytes/s", less =
+    "member_bytes_per_s" => MemberBytesPerS: "bytes/s", less [Membership] =
         membership(s, r).and_then(|_| per_s(r, |node| node.members.bytes));
     /// Number of nodes that have a server in their subset when the run ends, averaged over the
     /// configured servers; unknown without `[subset]`.
-    "connections_mean" => ConnectionsMean: "nodes" = connections(s, r).map(|(mean, _)| mean);
+    "connections_mean" => ConnectionsMean: "nodes" [Subset] = connections(s, r).map(|(mean, _)| mean);
     /// Coefficient of variation, over servers, of the number of nodes that have a server in their
     /// subset.
-    "connections_cv" => ConnectionsCv: "ratio", less = connections(s, r)?.1;
+    "connections_cv" => ConnectionsCv: "ratio", less [Subset] = connections(s, r)?.1;
     /// Heartbeats received per second, summed over nodes.
-    "reports_per_s" => ReportsPerS: "1/s" = per_s(r, |node| node.reports);
+    "reports_per_s" => ReportsPerS: "1/s" [Heartbeats] = per_s(r, |node| node.reports);
     /// Packets per second that nodes sent to each other, including lost ones.
-    "peer_messages_per_s" => PeerMessagesPerS: "1/s", less = per_s(r, |node| node.peer_messages);
+    "peer_messages_per_s" => PeerMessagesPerS: "1/s", less [PeerMessages] = per_s(r, |node| node.peer_messages);
     /// Traffic between nodes, including headers and the subscriptions of monitors.
-    "peer_bytes_per_s" => PeerBytesPerS: "bytes/s", less = per_s(r, |node| node.peer_bytes);
+    "peer_bytes_per_s" => PeerBytesPerS: "bytes/s", less [PeerMessages] = per_s(r, |node| node.peer_bytes);
     /// Probes sent by nodes plus unsolicited load signals from servers, per second.
     "load_signals_per_s" => LoadSignalsPerS: "1/s", less = load_signals_per_s(r);
     /// Sum of `reports_per_s`, `load_signals_per_s` and `peer_messages_per_s`.
@@ -429,7 +430,7 @@ fn membership<'a>(scenario: &Model, result: &'a RunResult) -> Option<&'a Members
     scenario.membership.is_some().then_some(&result.membership)
 }
 
-fn quantile_ms(table: &LatencyHistogram, q: f64) -> Option<f64> {
+pub(super) fn quantile_ms(table: &LatencyHistogram, q: f64) -> Option<f64> {
     table.quantile_ns(q).map(milliseconds)
 }
 
@@ -438,7 +439,10 @@ fn max_ms(table: &LatencyHistogram) -> Option<f64> {
 }
 
 /// Collects one kind of detection time from all nodes.
-fn detection_times(result: &RunResult, get: impl Fn(&DetectionTimes) -> &Vec<Nanos>) -> Vec<Nanos> {
+pub(super) fn detection_times(
+    result: &RunResult,
+    get: impl Fn(&DetectionTimes) -> &Vec<Nanos>,
+) -> Vec<Nanos> {
     result
         .nodes
         .iter()
@@ -455,11 +459,7 @@ fn mean_ms_of(times_ns: &[Nanos]) -> Option<f64> {
 }
 
 fn p99_ms_of(times_ns: &[Nanos]) -> Option<f64> {
-    let mut table = LatencyHistogram::default();
-    for &ns in times_ns {
-        table.record(ns);
-    }
-    quantile_ms(&table, 0.99)
+    quantile_ms(&times_ns.iter().copied().collect(), 0.99)
 }
 
 fn max_ms_of(times_ns: &[Nanos]) -> Option<f64> {

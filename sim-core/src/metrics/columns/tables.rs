@@ -1,9 +1,8 @@
-//! The columns of `runs.csv`, `points.csv` and `paired.csv` that are not metrics.
+//! The columns of `runs.csv`, `points.csv`, `paired.csv` and `quantiles.csv` that are not metrics.
 
 use super::{KeyColumn, POLICY_KEY, REPLICATION_KEY, key};
 
-/// The first column. It is followed by one column per axis, named after the axis's dotted key and,
-/// for rates, the unit. Axes that already have a column (`policy`, `seed`) get no second one.
+/// The first column of every table. The columns of the axes follow it.
 pub const POINT_KEY: KeyColumn = key(
     "point",
     "Number of the point, from 0: a combination of the axes and one policy.",
@@ -15,9 +14,46 @@ const PARAMS_KEY: KeyColumn = key(
     "Parameters of the policy, as `key=value` joined by `;`.",
 );
 const SEED_KEY: KeyColumn = key("seed", "Seed of all randomness.");
+const DURATION_KEY: KeyColumn = key(
+    "duration_s",
+    "Length of each run [s]: the scenario's `duration`, or more if a `target` has lengthened the runs.",
+);
+const TOO_SHORT_KEY: KeyColumn = key(
+    "too_short",
+    "`true` if the runs of the point are too short for its load. The true latencies may then lie outside their intervals.",
+);
+
+/// The suffix of a further column for the mean, each percentile and the maximum of the latency.
+pub const CENSORED_SUFFIX: KeyColumn = key(
+    "_censored",
+    "Only for latencies: `true` if requests that had not finished after `drain` affect the value. \
+     The true latency is higher, and there is no interval.",
+);
+
+/// The columns of `quantiles.csv` that follow the axes.
+pub const QUANTILE_KEYS: [KeyColumn; 6] = [
+    POLICY_KEY,
+    key(
+        "quantile",
+        "A fraction of the requests, from 0.001 to 0.9999.",
+    ),
+    key(
+        "latency_ms",
+        "The latency that this fraction of the requests of all replications does not exceed.",
+    ),
+    key(
+        "latency_ms_ci_low",
+        "Lower end of its 95% confidence interval.",
+    ),
+    key(
+        "latency_ms_ci_high",
+        "Upper end of its 95% confidence interval.",
+    ),
+    key("latency_ms_censored", "As in `points.csv`."),
+];
 
 /// The columns of `runs.csv` that follow the axes.
-pub const RUN_KEYS: [KeyColumn; 10] = [
+pub const RUN_KEYS: [KeyColumn; 12] = [
     NAME_KEY,
     POLICY_KEY,
     PARAMS_KEY,
@@ -25,6 +61,7 @@ pub const RUN_KEYS: [KeyColumn; 10] = [
     REPLICATION_KEY,
     key("status", "`ok`, or `failed`: then no metric is known."),
     key("error", "Why the run failed."),
+    DURATION_KEY,
     key(
         "warmup_s",
         "Warm-up [s]: given, or found by pilot runs with `warmup = \"auto\"`.",
@@ -34,6 +71,7 @@ pub const RUN_KEYS: [KeyColumn; 10] = [
         "`stable`; `failing` (more than 1 request in 1000 failed); `refusing` (requests are refused or rejected though workers \
          are free); or no steady state: `backlogged` (work piles up), `overloaded`. From all replications together.",
     ),
+    TOO_SHORT_KEY,
     key(
         "warmup_too_short",
         "`true` if `warmup = \"auto\"` found no steady state in the first half of the run.",
@@ -41,7 +79,7 @@ pub const RUN_KEYS: [KeyColumn; 10] = [
 ];
 
 /// The columns of `points.csv` that follow the axes.
-pub const POINT_KEYS: [KeyColumn; 7] = [
+pub const POINT_KEYS: [KeyColumn; 10] = [
     NAME_KEY,
     POLICY_KEY,
     PARAMS_KEY,
@@ -54,9 +92,15 @@ pub const POINT_KEYS: [KeyColumn; 7] = [
         "replications_failed",
         "Replications that failed; the metrics come from the others.",
     ),
+    DURATION_KEY,
     key(
         "verdict",
         "As in `runs.csv`; empty if every replication failed.",
+    ),
+    TOO_SHORT_KEY,
+    key(
+        "suggested_duration_s",
+        "The `duration` to try next if the runs are too short, and otherwise `duration_s`.",
     ),
 ];
 
@@ -65,7 +109,7 @@ pub const POINT_KEYS: [KeyColumn; 7] = [
 pub const LOWER_BOUND_KEYS: [KeyColumn; 5] = [
     key(
         "lower_bound_ms_mean",
-        "The lowest `latency_ms_mean` that a policy can reach without failing requests; empty if no bound is known.",
+        "The lowest `latency_ms_mean` that a policy can reach in the long run without failing requests; empty if no bound is known. A result can be below it by chance.",
     ),
     key("lower_bound_ms_p50", "The same for `latency_ms_p50`."),
     key("lower_bound_ms_p90", "The same for `latency_ms_p90`."),
@@ -75,26 +119,30 @@ pub const LOWER_BOUND_KEYS: [KeyColumn; 5] = [
 
 /// The columns that `points.csv` has for each metric, as suffixes of its name.
 pub const POINT_SUFFIXES: [KeyColumn; 3] = [
-    key("", "Mean over the replications."),
     key(
-        "_ci_low",
-        "Lower end of its 95 % confidence interval (Student's t).",
+        "",
+        "Mean over the replications. A percentile is that of all replications together.",
     ),
-    key("_ci_high", "Upper end of its 95 % confidence interval."),
+    key("_ci_low", "Lower end of its 95% confidence interval."),
+    key("_ci_high", "Upper end of its 95% confidence interval."),
 ];
 
-/// The column of `paired.csv` that follows `point`.
+/// The column of `paired.csv` that follows the axes.
 pub const BASELINE_KEY: KeyColumn = key(
     "baseline_point",
     "The point it is compared with: equal in all that `baseline` does not name.",
 );
 
-/// The columns of `paired.csv` that follow the axes.
-pub const PAIRED_KEYS: [KeyColumn; 2] = [
+/// The columns of `paired.csv` that follow [`BASELINE_KEY`].
+pub const PAIRED_KEYS: [KeyColumn; 3] = [
     POLICY_KEY,
     key(
         "replications",
         "Pairs: replications that both points finished.",
+    ),
+    key(
+        "too_short",
+        "`true` if the runs of either point are too short.",
     ),
 ];
 
@@ -102,13 +150,10 @@ pub const PAIRED_KEYS: [KeyColumn; 2] = [
 pub const PAIRED_SUFFIXES: [KeyColumn; 4] = [
     key(
         "_diff",
-        "Mean difference to the baseline, replication by replication.",
+        "Difference from the baseline, over the replications that both have.",
     ),
-    key("_diff_ci_low", "Lower end of its 95 % confidence interval."),
-    key(
-        "_diff_ci_high",
-        "Upper end of its 95 % confidence interval.",
-    ),
+    key("_diff_ci_low", "Lower end of its 95% confidence interval."),
+    key("_diff_ci_high", "Upper end of its 95% confidence interval."),
     key(
         "_variance_reduction",
         "Variance of the difference had the two sides been independent, over that of the \

@@ -38,8 +38,13 @@ fn identical_servers_form_one_queue() {
              workload.arrivals.poisson.rate = '{load}%'"
         )
     };
-    // M/M/1 has an exponential latency with a mean of service / (1 - load).
-    assert_bound(&fleet(1, 80), true, &[(MEAN, 51.0), (P99, 231.26)]);
+    // M/M/1 has an exponential latency with a mean of service / (1 - load). The p99 has no wait.
+    assert_bound(&fleet(1, 80), true, &[(MEAN, 51.0), (P99, 47.05)]);
+    // A request that waits takes 60 ms on average, and ln(10,000) times that is 553 ms.
+    for (timeout_ms, includes_waiting) in [(560, true), (540, false)] {
+        let changes = format!("{}\nworkload.timeout = '{timeout_ms}ms'", fleet(1, 80));
+        assert_bound(&changes, includes_waiting, &[]);
+    }
     // M/M/2 has a mean of service / (1 - load^2). At 50%, wait and service have equal means.
     assert_bound(&fleet(2, 50), true, &[(MEAN, 14.333)]);
     assert_bound(&fleet(100_000, 90), true, &[(MEAN, 11.0), (P99, 47.05)]);

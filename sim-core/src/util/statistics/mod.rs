@@ -1,15 +1,16 @@
 //! Statistics over replications: confidence intervals, paired differences and imbalance.
 
+pub(crate) mod pooled;
 pub mod ranking;
 pub mod stopping_rule;
 
 /// Confidence level of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
 
-/// A sample mean with its confidence interval.
+/// An estimate with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
 pub struct Interval {
-    /// The sample mean.
+    /// The estimate: a sample mean, or a percentile of several runs together.
     pub mean: f64,
     /// Half the width of the interval. `None` for a single value, whose spread is unknown.
     pub half_width: Option<f64>,
@@ -18,14 +19,16 @@ pub struct Interval {
 }
 
 impl Interval {
-    /// Returns the lower end of the interval, or `None` if its width is unknown.
+    /// Returns the lower end of the interval, or `None` if its width is unknown or the estimate is only
+    /// a lower bound.
     pub fn low(&self) -> Option<f64> {
-        self.half_width.map(|half| self.mean - half)
+        (!self.is_lower_bound).then_some(self.mean - self.half_width?)
     }
 
-    /// Returns the upper end of the interval, or `None` if its width is unknown.
+    /// Returns the upper end of the interval, or `None` if its width is unknown or the estimate is only
+    /// a lower bound.
     pub fn high(&self) -> Option<f64> {
-        self.half_width.map(|half| self.mean + half)
+        (!self.is_lower_bound).then_some(self.mean + self.half_width?)
     }
 }
 
@@ -55,6 +58,22 @@ pub struct PairedDifference {
     pub variance_reduction: Option<f64>,
 }
 
+impl PairedDifference {
+    /// Takes the variances of the value, of the baseline and of their difference.
+    fn new(interval: Interval, variances: [Option<f64>; 3]) -> Self {
+        let variance_reduction = match variances {
+            [Some(value), Some(baseline), Some(paired)] if paired > 0.0 => {
+                Some((value + baseline) / paired)
+            }
+            _ => None,
+        };
+        Self {
+            interval,
+            variance_reduction,
+        }
+    }
+}
+
 /// Returns the mean of `values[i] - baseline[i]` with its interval, or `None` if there are no
 /// pairs.
 ///
@@ -68,14 +87,8 @@ pub fn paired_difference(
     assert_eq!(values.len(), baseline.len(), "pairs need two sides");
     let differences: Vec<f64> = values.iter().zip(baseline).map(|(v, b)| v - b).collect();
     let interval = mean_interval(&differences, confidence)?;
-    let reduction = || {
-        let paired = variance(&differences)?;
-        (paired > 0.0).then_some((variance(values)? + variance(baseline)?) / paired)
-    };
-    Some(PairedDifference {
-        interval,
-        variance_reduction: reduction(),
-    })
+    let variances = [values, baseline, &differences].map(variance);
+    Some(PairedDifference::new(interval, variances))
 }
 
 /// Returns the values and baseline values of the replications that both inputs contain.

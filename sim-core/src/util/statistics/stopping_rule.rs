@@ -12,7 +12,7 @@
 
 use std::fmt;
 
-use super::{CONFIDENCE, Interval, mean_interval};
+use super::Interval;
 
 /// The precision that a metric must reach before replications stop.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,9 +63,8 @@ impl fmt::Display for HalfWidth {
 }
 
 impl PrecisionTarget {
-    /// Returns whether `values`, one per replication, reach the target. Fewer than two never do.
-    pub fn is_met(&self, values: &[f64]) -> bool {
-        let interval = mean_interval(values, CONFIDENCE);
+    /// Returns whether an estimate reaches the target. One without an interval never does.
+    pub fn is_met(&self, interval: Option<Interval>) -> bool {
         let Some(Interval {
             mean,
             half_width: Some(half_width),
@@ -93,6 +92,7 @@ pub fn checkpoints(min: u32, max: u32) -> impl Iterator<Item = u32> {
 #[cfg(test)]
 mod tests {
     use crate::util::statistics::stopping_rule::*;
+    use crate::util::statistics::{CONFIDENCE, mean_interval};
 
     /// The half-width of 9, 10, 11 is t / sqrt(3) = 2.484, with t = 4.303 for 2 degrees of freedom.
     #[test]
@@ -111,7 +111,11 @@ mod tests {
                 metric: String::new(),
                 half_width,
             };
-            assert_eq!(target.is_met(values), met, "{half_width} {values:?}");
+            assert_eq!(
+                target.is_met(mean_interval(values, CONFIDENCE)),
+                met,
+                "{half_width} {values:?}"
+            );
         }
     }
 

@@ -4,6 +4,7 @@ use sim_core::config::{
     Arrivals, BadResponse, Discipline, FaultKind, PolicyConfig, ServerGroup, ZoneRule,
 };
 use sim_core::metrics::MetricId;
+use sim_core::metrics::run_length::is_fixed_period;
 use sim_core::metrics::stability::SATURATED_UTILIZATION;
 use sim_core::model::result::Outcome::{Full, InFlight, Rejected, TimedOut};
 use sim_core::model::result::utilization;
@@ -547,6 +548,23 @@ pub(super) fn check_lifo(run: &Observations<'_>) -> Option<Diagnosis> {
 pub(super) fn check_near_saturation(run: &Observations<'_>) -> Option<Diagnosis> {
     let utilization = run.metric_above(MetricId::Utilization, MIN_CRITICAL_UTILIZATION)?;
     Some(Diagnosis::new(Cause::NearSaturation, utilization).suggest(MORE_SERVERS))
+}
+
+/// Finds requests that would have succeeded if the run had waited for them.
+pub(super) fn check_short_drain(run: &Observations<'_>) -> Option<Diagnosis> {
+    if !run.fails_with(&[InFlight])
+        || !run.point.is_steady()
+        || is_fixed_period(run.scenario)
+        || run.scenario.drain_ns >= run.scenario.default_drain_ns()
+    {
+        return None;
+    }
+    let diagnosis = Diagnosis::new(Cause::Unfinished, run.metric(MetricId::InFlight)?);
+    Some(
+        diagnosis
+            .with(run.setting("drain"))
+            .suggest([Remedy::RaiseDrain]),
+    )
 }
 
 pub(super) fn check_short_queues(run: &Observations<'_>) -> Option<Diagnosis> {

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use lbsim_redact::AllowList;
 use sim_core::config::CustomPolicy;
-use sim_core::metrics::METRICS;
+use sim_core::metrics::{METRICS, MetricId};
 use sim_core::settings::prelude::Shape;
 
 use crate::reference::{self, Key};
@@ -120,7 +120,7 @@ impl Vocabulary {
             path = match path {
                 _ if self.paths.contains(path) => return true,
                 ["expect" | "slo" | "target", .., last] => {
-                    return METRICS.iter().any(|metric| metric.name == *last);
+                    return MetricId::from_name(last).is_some();
                 }
                 ["policy", _, key] if self.paths.contains(&["policy", *key][..]) => return true,
                 // These tables contain the keys of a scenario.

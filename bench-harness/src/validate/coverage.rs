@@ -1,0 +1,199 @@
+//! Measures how often lbsim's 95% confidence intervals contain the exact latency.
+//!
+//! Each row of `data/oracles/coverage.csv` is run as a user would run it, once per seed. A result is
+//! **right** if its interval contains the exact value, or if its runs are marked as too short.
+
+use lbsim_runner::execute::Executor;
+use lbsim_runner::files;
+use lbsim_runner::simulate::simulate;
+use lbsim_study::Study;
+use rayon::prelude::*;
+use serde::{Deserialize, Serialize};
+use sim_core::metrics::MetricId;
+
+/// The name of the study in `--only`.
+pub const GROUP: &str = "coverage";
+/// The highest acceptable share of results that are not right. Five replications of a skewed
+/// distribution do not reach the nominal 5%.
+const MAX_WRONG_SHARE: f64 = 0.15;
+/// Up to this load, a mark is a false alarm.
+const MODERATE_LOAD: f64 = 0.7;
+/// The highest acceptable share of false alarms.
+const MAX_MARKED_SHARE: f64 = 0.1;
+/// A share fails only if it exceeds its limit by this many standard errors, so that the outcome
+/// rarely depends on the seeds.
+const STANDARD_ERRORS: f64 = 2.0;
+
+/// A fleet with exponential service times, and its exact latency.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Fleet {
+    /// The name of the policy.
+    pub policy: String,
+    /// The number of servers.
+    pub servers: u32,
+    /// The workers per server.
+    pub concurrency: u32,
+    /// The offered load, from 0 to 1.
+    pub load: f64,
+    /// The mean service time.
+    pub service_ms: u32,
+    /// The length of a run.
+    pub duration_s: u32,
+    /// A further line of the scenario, or nothing.
+    pub setting: String,
+    /// The number of independent experiments.
+    pub seeds: u32,
+    mean_ms: f64,
+    p99_ms: f64,
+}
+
+/// The outcome for one fleet. Shares are of its seeds, and each pair is for the mean and the p99.
+#[derive(Clone, Debug, Serialize)]
+pub struct Coverage {
+    /// What was simulated.
+    pub fleet: Fleet,
+    /// The share of intervals that contain the exact value.
+    pub covered: [f64; 2],
+    /// The share of results that are marked as too short.
+    pub marked: f64,
+    /// The share of results that are covered or marked.
+    pub right: [f64; 2],
+}
+
+/// Returns the fleets of the study. `quick` keeps those with the fewest requests, with 30 seeds each.
+pub fn fleets(quick: bool) -> Vec<Fleet> {
+    let text = files::embedded_text("oracles/coverage.csv");
+    let rows = csv::Reader::from_reader(text.as_bytes()).into_deserialize();
+    let mut fleets: Vec<Fleet> = rows.map(|row| row.expect("a whole row")).collect();
+    if quick {
+        fleets.retain(|it| {
+            it.servers * it.concurrency * it.duration_s * 1_000 / it.service_ms < 5_000
+        });
+        for fleet in &mut fleets {
+            fleet.seeds = 30;
+        }
+    }
+    fleets
+}
+
+impl Fleet {
+    /// Runs the experiments. Each `sample` has other seeds, and sample 1 has the seeds from 1.
+    pub fn measure(self, sample: u64) -> Coverage {
+        let seeds = u64::from(self.seeds);
+        let offset = sample.wrapping_sub(1).wrapping_mul(seeds);
+        let run = |seed| self.run(offset.wrapping_add(seed));
+        let outcomes: Vec<Outcome> = (1..=seeds).into_par_iter().map(run).collect();
+        let share = |is_counted: &dyn Fn(&Outcome) -> bool| {
+            outcomes
+                .iter()
+                .filter(|outcome| is_counted(outcome))
+                .count() as f64
+                / seeds as f64
+        };
+        Coverage {
+            covered: [0, 1].map(|i| share(&|it| it.is_covered[i])),
+            marked: share(&|it| it.is_marked),
+            right: [0, 1].map(|i| share(&|it| it.is_covered[i] || it.is_marked)),
+            fleet: self,
+        }
+    }
+
+    fn run(&self, seed: u64) -> Outcome {
+        let Self {
+            policy,
+            servers,
+            concurrency,
+            service_ms,
+            duration_s,
+            setting,
+            ..
+        } = self;
+        let text = format!(
+            "name = 'coverage'
+            duration = '{duration_s}s'
+            policy = '{policy}'
+            heartbeat = 'off'
+            workload.arrivals.poisson.rate = '{:.0}%'
+            {setting}
+            [[servers]]
+            count = {servers}
+            concurrency = {concurrency}
+            backlog = 'unbounded'
+            service_time.exponential.mean = '{service_ms}ms'",
+            100.0 * self.load
+        );
+        let mut scenario = Study::parse(&text, &[], &|_| Err(String::new())).expect("a valid row");
+        scenario.seed = seed;
+        let results = simulate(scenario, &Executor::new(Some(1))).expect("no trace");
+        let point = &results.expect("nothing stops it").points[0];
+        let exact = [
+            (MetricId::LatencyMsMean, self.mean_ms),
+            (MetricId::LatencyMsP99, self.p99_ms),
+        ];
+        Outcome {
+            is_covered: exact.map(|(metric, exact_ms)| {
+                let estimate = point.estimate(metric).expect("some responses");
+                (estimate.low()..=estimate.high()).contains(&Some(exact_ms))
+            }),
+            is_marked: point.too_short(),
+        }
+    }
+}
+
+/// The outcome of one experiment.
+struct Outcome {
+    is_covered: [bool; 2],
+    is_marked: bool,
+}
+
+impl Coverage {
+    /// Returns whether enough results are right, and few enough are marked at a moderate load.
+    pub fn passes(&self) -> bool {
+        let is_within = |share: f64, limit: f64| {
+            let error = (limit * (1.0 - limit) / f64::from(self.fleet.seeds)).sqrt();
+            share <= limit + STANDARD_ERRORS * error
+        };
+        self.right
+            .iter()
+            .all(|right| is_within(1.0 - right, MAX_WRONG_SHARE))
+            && (self.fleet.load > MODERATE_LOAD || is_within(self.marked, MAX_MARKED_SHARE))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn intervals_contain_the_exact_value_or_the_runs_are_marked() {
+        let fleets = fleets(std::env::var_os("LBSIM_CAMPAIGN").is_none());
+        assert!(fleets.len() >= 3);
+        for fleet in fleets {
+            let coverage = fleet.measure(1);
+            assert!(coverage.passes(), "{coverage:?}");
+        }
+    }
+
+    #[test]
+    fn misses_and_false_alarms_fail_the_study() {
+        for (load, marked, right, expected) in [
+            (0.7, 0.15, 0.78, true),
+            (0.7, 0.17, 0.78, false),
+            (0.7, 0.15, 0.77, false),
+            (0.9, 1.0, 1.0, true),
+        ] {
+            let fleet = Fleet {
+                load,
+                seeds: 100,
+                ..fleets(true).remove(0)
+            };
+            let coverage = Coverage {
+                fleet,
+                covered: [0.0; 2],
+                marked,
+                right: [1.0, right],
+            };
+            assert_eq!(coverage.passes(), expected, "{coverage:?}");
+        }
+    }
+}

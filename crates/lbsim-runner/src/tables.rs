@@ -1,0 +1,437 @@
+//! Formats results as CSV tables and as a histogram log. A scenario and a sweep have the same files.
+//!
+//! pandas, polars and `DuckDB` guess the type of a column from its first rows. A column that can hold
+//! a fraction therefore has a decimal point in every row.
+
+mod axes;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use hdrhistogram::serialization::V2DeflateSerializer;
+use hdrhistogram::serialization::interval_log::{
+    IntervalLogWriterBuilder, IntervalLogWriterError, Tag,
+};
+use sim_core::config::Model;
+use sim_core::metrics::LowerBound;
+use sim_core::metrics::columns::tables::{
+    BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
+    POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
+};
+use sim_core::metrics::columns::{
+    DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PartColumn, SERIES_COLUMNS,
+    SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
+};
+use sim_core::metrics::edges::EdgeMetric;
+use sim_core::metrics::results::{MetricIndex, latency_quantiles};
+use sim_core::model::result::RunResult;
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
+
+use self::axes::AxisColumn;
+use crate::results::{Point, Results};
+
+/// The number of columns at the start of [`POINT_KEYS`] that [`identifying_cells`] fills.
+const IDENTIFYING_KEYS: usize = 4;
+
+/// The rows of a point in `quantiles.csv`. They get denser toward the tail, for a logarithmic axis.
+const QUANTILES: &[f64] = &[
+    0.001, 0.01, 0.02, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3, 0.35, 0.4, 0.45, 0.5, 0.55, 0.6, 0.65, 0.7,
+    0.75, 0.8, 0.85, 0.9, 0.93, 0.95, 0.97, 0.98, 0.99, 0.993, 0.995, 0.997, 0.998, 0.999, 0.9995,
+    0.9998, 0.9999,
+];
+
+/// A CSV file with one row per part of a run. A part is a server, a load balancer or an interval.
+#[derive(Clone, Copy)]
+struct PartTable {
+    file: &'static str,
+    columns: &'static [PartColumn],
+    /// Whether [`SERVER_NAME_KEYS`] follow the columns.
+    has_server_names: bool,
+    row_count: fn(&RunResult) -> usize,
+}
+
+/// The last columns of `servers.csv`.
+pub const SERVER_NAME_KEYS: [KeyColumn; 2] = [
+    KeyColumn {
+        name: "group_name",
+        meaning: "The `name` of the server's group; empty if it has none.",
+    },
+    KeyColumn {
+        name: "zone_name",
+        meaning: "Name of the server's zone.",
+    },
+];
+
+/// The tables that need the full results of the runs.
+const PART_TABLES: [PartTable; 4] = [
+    PartTable {
+        file: "servers.csv",
+        columns: SERVER_COLUMNS,
+        has_server_names: true,
+        row_count: |run| run.servers.len(),
+    },
+    PartTable {
+        file: "nodes.csv",
+        columns: NODE_COLUMNS,
+        has_server_names: false,
+        row_count: |run| run.nodes.len(),
+    },
+    PartTable {
+        file: "timeseries.csv",
+        columns: SERIES_COLUMNS,
+        has_server_names: false,
+        row_count: |run| run.series.len(),
+    },
+    PartTable {
+        file: "server_series.csv",
+        columns: SERVER_SERIES_COLUMNS,
+        has_server_names: false,
+        row_count: |run| run.frames.len() * run.servers.len(),
+    },
+];
+
+/// A function that writes the content of one file.
+pub(crate) type WriteFile = Box<dyn Fn(&Results, &mut dyn Write) -> io::Result<()>>;
+
+/// Lists the files that these results have, by name.
+pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
+    let mut files: Vec<(_, WriteFile)> = vec![
+        ("runs.csv", Box::new(write_runs_csv)),
+        ("points.csv", Box::new(write_points_csv)),
+        ("quantiles.csv", Box::new(write_quantiles_csv)),
+        ("latency.hlog", Box::new(write_histogram_log)),
+    ];
+    if results.points.iter().any(|point| point.baseline.is_some()) {
+        files.push(("paired.csv", Box::new(write_paired_csv)));
+    }
+    if (results.points.iter()).any(|point| !point.scenario.dependencies.is_empty()) {
+        files.push(("edges.csv", Box::new(write_edges_csv)));
+    }
+    if results.runs().any(|run| run.details.is_some()) {
+        for table in PART_TABLES {
+            files.push((
+                table.file,
+                Box::new(move |results, out| write_parts_csv(results, table, out)),
+            ));
+        }
+    }
+    files
+}
+
+/// A CSV table whose rows start with the number of a point and its values of the axes.
+struct Table<'w> {
+    csv: csv::Writer<&'w mut dyn Write>,
+    axes: Vec<AxisColumn>,
+}
+
+impl<'w> Table<'w> {
+    /// Writes the header. `names` are the columns after the axes.
+    fn new(results: &Results, names: &[String], out: &'w mut dyn Write) -> io::Result<Self> {
+        let mut axes = Vec::new();
+        for (index, key) in results.axes.iter().enumerate() {
+            let texts: Vec<&str> = results
+                .points
+                .iter()
+                .map(|point| &*point.axis_values[index])
+                .collect();
+            axes.extend(axes::columns(key, &texts));
+        }
+        // Some tables always have the column `seed`.
+        axes.retain(|axis| !names.contains(&axis.name));
+        let mut csv = csv::Writer::from_writer(out);
+        csv.write_field(POINT_KEY.name)?;
+        csv.write_record(axes.iter().map(|axis| &axis.name).chain(names))?;
+        Ok(Self { csv, axes })
+    }
+
+    fn write_row(&mut self, point: usize, cells: &[String]) -> io::Result<()> {
+        self.csv.write_field(point.to_string())?;
+        let axes = self.axes.iter().map(|axis| &axis.cells[point]);
+        Ok(self.csv.write_record(axes.chain(cells))?)
+    }
+}
+
+/// Returns the names of `keys`, followed by those of each metric with each suffix. A latency also
+/// gets [`CENSORED_SUFFIX`].
+fn column_names(keys: &[KeyColumn], metrics: &[&Metric], suffixes: &[KeyColumn]) -> Vec<String> {
+    let mut names: Vec<String> = keys.iter().map(|key| key.name.to_owned()).collect();
+    for metric in metrics {
+        let censored = metric.id.is_latency().then_some(&CENSORED_SUFFIX);
+        let suffixes = suffixes.iter().chain(censored);
+        names.extend(suffixes.map(|suffix| format!("{}{}", metric.name, suffix.name)));
+    }
+    names
+}
+
+fn identifying_cells(point: &Point) -> Vec<String> {
+    let (name, seed) = (&point.scenario.name, point.scenario.seed);
+    let cells: [String; IDENTIFYING_KEYS] = [
+        name.clone(),
+        point.policy.clone(),
+        point.params(),
+        seed.to_string(),
+    ];
+    cells.into()
+}
+
+/// Writes `runs.csv`: one row per run.
+pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let metrics = results.without_unused(results.all_metrics());
+    let names = column_names(&RUN_KEYS, &metrics, &POINT_SUFFIXES[..1]);
+    let mut table = Table::new(results, &names, out)?;
+    for (number, point) in results.points.iter().enumerate() {
+        let (start, verdict, too_short) = (
+            identifying_cells(point),
+            point.verdict_name(),
+            point.too_short(),
+        );
+        for run in &point.runs {
+            let values = run.outcome.as_ref().ok();
+            let mut cells = start.clone();
+            cells.extend([
+                run.replication.to_string(),
+                if values.is_some() { "ok" } else { "failed" }.to_owned(),
+                run.outcome.as_ref().err().cloned().unwrap_or_default(),
+                seconds_cell(point.scenario.duration_ns),
+                values.map_or_else(String::new, |_| seconds_cell(point.scenario.warmup_ns)),
+                verdict.clone(),
+                too_short.to_string(),
+                (point.is_settled == Some(false)).to_string(),
+            ]);
+            for &metric in &metrics {
+                let located = values.zip(MetricIndex::resolve(&point.scenario, metric.into()));
+                let value = located.and_then(|(run, index)| run.value_at(index));
+                cells.push(number_cell(value, metric.is_integer));
+                if metric.id.is_latency() {
+                    cells.push(
+                        located
+                            .is_some_and(|(run, index)| index.is_censored(run))
+                            .to_string(),
+                    );
+                }
+            }
+            table.write_row(number, &cells)?;
+        }
+    }
+    table.csv.flush()
+}
+
+/// Writes `points.csv`: one row per point, with estimates and their confidence intervals.
+pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let metrics = results.without_unused(results.reported_metrics());
+    let keys = [&POINT_KEYS[..], &LOWER_BOUND_KEYS].concat();
+    let mut table = Table::new(
+        results,
+        &column_names(&keys, &metrics, &POINT_SUFFIXES),
+        out,
+    )?;
+    for (number, point) in results.points.iter().enumerate() {
+        let duration_ns = point.scenario.duration_ns;
+        let mut cells = identifying_cells(point);
+        cells.extend([
+            point.runs.len().to_string(),
+            point.failed_runs().to_string(),
+            seconds_cell(duration_ns),
+            point.verdict_name(),
+            point.too_short().to_string(),
+            seconds_cell(point.suggested_duration_ns().unwrap_or(duration_ns)),
+        ]);
+        let bound = point.lower_bound();
+        cells.extend(
+            LowerBound::metrics()
+                .map(|metric| float_cell(bound.and_then(|it| it.value_ms(metric)))),
+        );
+        for &metric in &metrics {
+            let estimate = point.estimate(metric);
+            cells.extend(interval_cells(estimate));
+            if metric.id.is_latency() {
+                cells.push(estimate.is_some_and(|it| it.is_lower_bound).to_string());
+            }
+        }
+        table.write_row(number, &cells)?;
+    }
+    table.csv.flush()
+}
+
+/// Writes `quantiles.csv`: the distribution of each point's latency.
+fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let mut table = Table::new(results, &column_names(&QUANTILE_KEYS, &[], &[]), out)?;
+    for (number, point) in results.points.iter().enumerate() {
+        let estimates = latency_quantiles(&point.run_metrics().collect::<Vec<_>>(), QUANTILES);
+        for (quantile, estimate) in QUANTILES.iter().zip(estimates) {
+            let mut cells = vec![point.policy.clone(), quantile.to_string()];
+            cells.extend(interval_cells(Some(estimate)));
+            cells.push(estimate.is_lower_bound.to_string());
+            table.write_row(number, &cells)?;
+        }
+    }
+    table.csv.flush()
+}
+
+/// Writes `edges.csv`: one row per point and edge, with estimates and their confidence intervals.
+fn write_edges_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let mut names = column_names(&POINT_KEYS[..IDENTIFYING_KEYS], &[], &[]);
+    names.extend(["caller", "callee"].map(str::to_owned));
+    for metric in EdgeMetric::ALL {
+        names.extend(POINT_SUFFIXES.map(|suffix| format!("{}{}", metric.name(), suffix.name)));
+    }
+    let mut table = Table::new(results, &names, out)?;
+    for (number, point) in results.points.iter().enumerate() {
+        for (index, edge) in point.scenario.edges().iter().enumerate() {
+            let mut cells = identifying_cells(point);
+            let name = |service| point.scenario.service_name(service).to_owned();
+            cells.extend([edge.caller, edge.callee].map(name));
+            for metric in EdgeMetric::ALL {
+                cells.extend(interval_cells(point.edge_estimate(index, metric)));
+            }
+            table.write_row(number, &cells)?;
+        }
+    }
+    table.csv.flush()
+}
+
+/// Writes `paired.csv`: one row per point that has a baseline, with the paired differences.
+fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let metrics = results.without_unused(results.reported_metrics());
+    let keys = [&[BASELINE_KEY][..], &PAIRED_KEYS].concat();
+    let mut table = Table::new(
+        results,
+        &column_names(&keys, &metrics, &PAIRED_SUFFIXES),
+        out,
+    )?;
+    for (number, point) in results.points.iter().enumerate() {
+        let Some(other) = point.baseline.filter(|other| *other != number) else {
+            continue;
+        };
+        let baseline = &results.points[other];
+        let mut cells = vec![
+            other.to_string(),
+            point.policy.clone(),
+            point.paired_runs(baseline).len().to_string(),
+            (point.too_short() || baseline.too_short()).to_string(),
+        ];
+        for &metric in &metrics {
+            let is_censored = point.is_censored(metric) || baseline.is_censored(metric);
+            let difference = point.difference(baseline, metric);
+            cells.extend(interval_cells(difference.map(|difference| Interval {
+                is_lower_bound: is_censored,
+                ..difference.interval
+            })));
+            cells.push(float_cell(difference.and_then(|it| it.variance_reduction)));
+            if metric.id.is_latency() {
+                cells.push(is_censored.to_string());
+            }
+        }
+        table.write_row(number, &cells)?;
+    }
+    table.csv.flush()
+}
+
+fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> io::Result<()> {
+    let rows = || {
+        let points = results.points.iter().enumerate();
+        let runs =
+            points.flat_map(|(number, point)| point.details().map(move |run| (number, point, run)));
+        runs.flat_map(|(number, point, run)| {
+            (0..(parts.row_count)(run)).map(move |part| (number, point, run, part))
+        })
+    };
+    let is_used = |column: &&PartColumn| {
+        let values = rows().map(|(_, point, run, part)| (column.get)(&point.scenario, run, part));
+        results.needs_column(column.feature, values)
+    };
+    let columns: Vec<&PartColumn> = parts.columns.iter().filter(is_used).collect();
+    let name_count = match (parts.has_server_names, results.uses(Feature::Zones)) {
+        (false, _) => 0,
+        (true, false) => 1,
+        (true, true) => 2,
+    };
+    let mut names = column_names(&DETAIL_KEYS, &[], &[]);
+    names.extend(columns.iter().map(|column| column.name.to_owned()));
+    names.extend(column_names(&SERVER_NAME_KEYS[..name_count], &[], &[]));
+    let mut table = Table::new(results, &names, out)?;
+    for (number, point, run, part) in rows() {
+        let mut cells = vec![point.policy.clone(), run.replication.to_string()];
+        for column in &columns {
+            cells.push(number_cell(
+                (column.get)(&point.scenario, run, part),
+                column.is_integer,
+            ));
+        }
+        if parts.has_server_names {
+            cells.extend_from_slice(&server_names(&point.scenario, run, part)[..name_count]);
+        }
+        table.write_row(number, &cells)?;
+    }
+    table.csv.flush()
+}
+
+/// Returns the cells of [`SERVER_NAME_KEYS`] for a server.
+fn server_names(scenario: &Model, run: &RunResult, server: usize) -> [String; 2] {
+    let mut groups = scenario.groups_by_id();
+    let group = groups.find(|(ids, _)| ids.contains(&(server as u32)));
+    let zone_column = SERVER_COLUMNS.iter().find(|column| column.name == "zone");
+    let zone = zone_column.and_then(|column| (column.get)(scenario, run, server));
+    [
+        group.and_then(|(_, group)| group.name.clone()),
+        zone.map(|zone| scenario.zone_names()[zone as usize].to_owned()),
+    ]
+    .map(Option::unwrap_or_default)
+}
+
+/// Writes the latencies of all runs, in nanoseconds, as an `HdrHistogram` interval log. Each run is
+/// one interval with a tag such as `point3-replication0`.
+fn write_histogram_log(results: &Results, mut out: &mut dyn Write) -> io::Result<()> {
+    let mut serializer = V2DeflateSerializer::new();
+    let mut log = IntervalLogWriterBuilder::new()
+        .add_comment("[Histogram log format version 1.3]")
+        // Readers of the log take the start of the clock from this line.
+        .add_comment("[StartTime: 0.000 (seconds since epoch), simulated time]")
+        .add_comment(
+            "[Latency of measured requests in ns, as in runs.csv; the interval's maximum in ms]",
+        )
+        .with_max_value_divisor(MILLISECOND as f64)
+        .begin_log_with(&mut out, &mut serializer)?;
+    for (number, point) in results.points.iter().enumerate() {
+        let window = point.scenario.window();
+        let [start, length] = [window.start, window.end - window.start].map(Duration::from_nanos);
+        for run in &point.runs {
+            let Ok(metrics) = &run.outcome else { continue };
+            let tag = format!("point{number}-replication{}", run.replication);
+            let histogram = metrics.latency().unpack().to_hdr();
+            match log.write_histogram(&histogram, start, length, Tag::new(&tag)) {
+                Ok(()) => {}
+                // The kind tells a full disk from a permanent error.
+                Err(IntervalLogWriterError::IoError(error)) => return Err(error),
+                Err(error) => return Err(io::Error::other(format!("{error:?}"))),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the cells of an estimate and of the two ends of its confidence interval.
+fn interval_cells(estimate: Option<Interval>) -> [String; 3] {
+    estimate
+        .map_or([None; 3], |it| [Some(it.mean), it.low(), it.high()])
+        .map(float_cell)
+}
+
+fn seconds_cell(ns: Nanos) -> String {
+    float_cell(Some(seconds(ns)))
+}
+
+fn float_cell(value: Option<f64>) -> String {
+    number_cell(value, false)
+}
+
+/// Formats a number as the shortest text of its type that parses back to it. An unknown value is
+/// empty.
+fn number_cell(value: Option<f64>, is_integer: bool) -> String {
+    match value {
+        Some(value) if value.fract() == 0.0 && !is_integer => format!("{value:.1}"),
+        Some(value) if value.is_finite() => value.to_string(),
+        _ => String::new(),
+    }
+}

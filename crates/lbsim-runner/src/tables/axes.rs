@@ -1,0 +1,92 @@
+//! The CSV columns of the axes of a sweep.
+
+use sim_core::settings::units::parse_duration;
+use sim_core::settings::{RawRate, parse_rate};
+use sim_core::util::format::unique;
+use sim_core::util::time::MILLISECOND;
+
+use super::float_cell;
+
+/// A column with one cell per point.
+pub(super) struct AxisColumn {
+    pub name: String,
+    pub cells: Vec<String>,
+}
+
+/// Builds the columns of the axis `key`, whose value at each point is in `texts`.
+///
+/// The first column has the values as they were written. Each unit adds a numeric column. If only
+/// some values are plain numbers, the others move to `KEY_text`, so that each column has one type.
+pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
+    let column = |suffix: &str, cell: &dyn Fn(&str) -> String| AxisColumn {
+        name: format!("{key}{suffix}"),
+        cells: texts.iter().map(|text| cell(text)).collect(),
+    };
+    let is_number = |text: &str| text.parse().is_ok_and(f64::is_finite);
+    let numbers: Vec<&str> = texts
+        .iter()
+        .copied()
+        .filter(|text| is_number(text))
+        .collect();
+    let mut columns = Vec::new();
+    if numbers.is_empty() {
+        columns.push(column("", &str::to_owned));
+    } else {
+        let are_whole = numbers.iter().all(|text| text.parse::<i128>().is_ok());
+        columns.push(column("", &|text| {
+            if are_whole && is_number(text) {
+                text.to_owned()
+            } else {
+                float_cell(text.parse().ok())
+            }
+        }));
+        if numbers.len() < texts.len() {
+            columns.push(column("_text", &|text| {
+                if is_number(text) { "" } else { text }.to_owned()
+            }));
+        }
+    }
+    for unit in unique(texts.iter().filter_map(|text| Some(quantity(text)?.0))) {
+        columns.push(column(unit, &|text| match quantity(text) {
+            Some((other, number)) if other == unit => float_cell(Some(number)),
+            _ => String::new(),
+        }));
+    }
+    columns
+}
+
+/// Parses a duration, a rate or a percentage to the suffix of its column and its number.
+fn quantity(text: &str) -> Option<(&'static str, f64)> {
+    if let Ok(ns) = parse_duration(text) {
+        return Some(("_ms", ns as f64 / MILLISECOND as f64));
+    }
+    Some(match parse_rate(text).ok()? {
+        RawRate::Percent(percent) => ("_percent", percent),
+        RawRate::PerSecond(rate) => ("_per_s", rate),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_column_has_one_type_and_units_become_numbers() {
+        for (values, expected) in [
+            ("10,0", "a=10,0"),
+            ("1,1.5", "a=1.0,1.5"),
+            ("push,pull", "a=push,pull"),
+            ("1,unbounded", "a=1, a_text=,unbounded"),
+            ("500us,1s,never", "a=500us,1s,never a_ms=0.5,1000.0,"),
+            ("1_500/s,0.1/ms", "a=1_500/s,0.1/ms a_per_s=1500.0,100.0"),
+            ("50%,6/s", "a=50%,6/s a_percent=50.0, a_per_s=,6.0"),
+        ] {
+            let columns = columns("a", &values.split(',').collect::<Vec<_>>());
+            let format = |it: &AxisColumn| format!("{}={}", it.name, it.cells.join(","));
+            assert_eq!(
+                columns.iter().map(format).collect::<Vec<_>>().join(" "),
+                expected
+            );
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Estimates and verdicts on queues whose true behavior is known.
+
+use serde_json::Value;
+
+use crate::sandbox::{Row, Sandbox, number};
+
+/// Returns a sandbox with independent queues in `small.toml`.
+fn queues(count: u32, concurrency: u32, service_time: &str, load: &str, keys: &str) -> Sandbox {
+    Sandbox::with_scenario(&format!(
+        "name = 'queues'\npolicy = 'random'\nheartbeat = 'off'\n{keys}\n\
+         workload.arrivals.poisson.rate = '{load}'\n\
+         [[servers]]\ncount = {count}\nconcurrency = {concurrency}\nbacklog = 'unbounded'\n\
+         service_time.{service_time}"
+    ))
+}
+
+/// Runs the scenario, and returns its row of `points.csv` and the screen.
+fn run(sandbox: &Sandbox, options: &str) -> (Row, String) {
+    let screen = sandbox.stdout(format!("run small.toml --out out {options}").trim());
+    (sandbox.table("out/points.csv").remove(0), screen)
+}
+
+#[track_caller]
+fn assert_covers(point: &Row, metric: &str, exact: f64) {
+    let [low, high] = ["low", "high"].map(|end| number(point, &format!("{metric}_ci_{end}")));
+    assert!((low..=high).contains(&exact), "{metric}: {low} to {high}");
+}
+
+#[test]
+fn a_percentile_is_that_of_all_runs_together() {
+    let keys = "duration = '3s'\nwarmup = '2s'\nreplications = 60\nengine.sample_interval = '1s'";
+    let sandbox = queues(2, 1, "exponential.mean = '10ms'", "80%", keys);
+    let (point, _) = run(&sandbox, "");
+    assert_covers(&point, "latency_ms_p99", 231.3);
+    let runs = sandbox.table("out/runs.csv");
+    let sum: f64 = runs.iter().map(|run| number(run, "latency_ms_p99")).sum();
+    assert!(sum / 60.0 < number(&point, "latency_ms_p99_ci_low"));
+}
+
+#[test]
+fn an_interval_allows_for_the_width_of_a_bucket() {
+    let uniform = "uniform = { min = '90ms', max = '100ms' }";
+    let sandbox = queues(10, 100, uniform, "20%", "duration = '20s'");
+    assert_covers(&run(&sandbox, "").0, "latency_ms_p99", 100.9);
+}
+
+#[test]
+fn short_runs_are_marked_and_a_target_lengthens_them() {
+    let sandbox = queues(10, 1, "exponential.mean = '10ms'", "90%", "duration = '5s'");
+    let (point, _) = run(&sandbox, "");
+    assert_eq!([&point["verdict"], &point["too_short"]], ["stable", "true"]);
+    let json: Value = serde_json::from_str(&sandbox.stdout("run small.toml --json")).expect("JSON");
+    assert_eq!(json["too_short"], true);
+    assert!(json["suggested_duration_s"].as_f64() >= Some(25.0));
+
+    let (point, _) = run(&sandbox, "--set target.latency_ms_mean=50%");
+    assert_eq!(
+        [&point["too_short"], &point["replications"]],
+        ["false", "5"]
+    );
+    assert!(number(&point, "duration_s") >= 20.0);
+    assert_covers(&point, "latency_ms_mean", 101.0);
+}
+
+#[test]
+fn long_jobs_finish_unless_the_drain_is_cut_short() {
+    let sandbox = queues(10, 1, "exponential.mean = '30s'", "70%", "duration = '2h'");
+    let (point, _) = run(&sandbox, "");
+    let cells = ["verdict", "error_rate", "latency_ms_p99_censored"].map(|name| &point[name]);
+    assert_eq!(cells, ["stable", "0.0", "false"]);
+
+    let (point, screen) = run(&sandbox, "--set drain=10s");
+    let cells = ["latency_ms_p99_censored", "latency_ms_p99_ci_high"].map(|name| &point[name]);
+    assert_eq!(cells, ["true", ""]);
+    assert!(
+        screen.contains("drain") && !screen.contains("Add servers"),
+        "{screen}"
+    );
+    let quantiles = sandbox.table("out/quantiles.csv");
+    assert_eq!(
+        [0, 33].map(|row| &quantiles[row]["latency_ms_censored"]),
+        ["false", "true"]
+    );
+}
+
+/// The queues of this herd fill in the first 4 s, and then oscillate.
+#[test]
+fn only_queues_that_keep_growing_are_called_so() {
+    let sandbox = Sandbox::with_files(&[]);
+    let command = "run adaptive --balancers 32 --policy lowest_latency --replications 5";
+    for (options, expected) in [
+        ("", false),
+        (" --set workload.arrivals.poisson.rate=102%", true),
+    ] {
+        let (_, json, _) = sandbox.lbsim(&format!("{command} --json{options}"));
+        let json: Value = serde_json::from_str(&json).expect("JSON");
+        assert_eq!(json["verdict"] != "stable", expected, "{options}");
+    }
+}

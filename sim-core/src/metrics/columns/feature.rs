@@ -1,0 +1,100 @@
+//! The optional features of a scenario that have columns of their own.
+
+use crate::config::{Model, OnNoServer, ServerBehavior};
+
+/// A feature without which some columns are zero or unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Servers have `cores`.
+    Cores,
+    /// Servers have a `cache`.
+    Cache,
+    /// Servers have an `antagonist`.
+    Antagonist,
+    /// Servers have `pauses`.
+    Pauses,
+    /// Servers shed requests.
+    Shedding,
+    /// There are faults, or servers start or stop for another reason.
+    Faults,
+    /// There are zones.
+    Zones,
+    /// Connections are persistent or cost a handshake.
+    Connections,
+    /// Requests belong to sessions.
+    Sessions,
+    /// Failed attempts are retried.
+    Retries,
+    /// Slow attempts are hedged.
+    Hedging,
+    /// An attempt can be repeated or abandoned: there are retries, hedges or timeouts.
+    AbandonedAttempts,
+    /// Servers send heartbeats.
+    Heartbeats,
+    /// Load balancers run health checks.
+    HealthChecks,
+    /// Load balancers eject outliers.
+    OutlierDetection,
+    /// Load balancers have a panic threshold.
+    Panic,
+    /// Load balancers limit their requests, or do not reject those that find no server.
+    Admission,
+    /// Load balancers check whether reports are plausible.
+    Trust,
+    /// Load balancers send each other messages.
+    PeerMessages,
+    /// Load balancers run a membership protocol.
+    Membership,
+    /// Each load balancer uses a subset of the servers.
+    Subset,
+}
+
+impl Feature {
+    /// Returns whether a scenario whose load balancer settings are resolved uses this feature.
+    pub fn is_used_by(self, scenario: &Model) -> bool {
+        let (health, attempts) = (&scenario.health, &scenario.workload.attempts);
+        let any_server = |has: fn(&ServerBehavior) -> bool| {
+            scenario.all_groups().any(|group| has(&group.behavior))
+        };
+        match self {
+            Self::Cores => any_server(|server| server.cores.is_some()),
+            Self::Cache => scenario.has_cache(),
+            Self::Antagonist => any_server(|server| server.antagonist.is_some()),
+            Self::Pauses => any_server(|server| server.pauses.is_some()),
+            Self::Shedding => any_server(|server| server.shed != ServerBehavior::default().shed),
+            Self::Faults => {
+                !scenario.is_fault_free()
+                    || scenario.is_autoscaled()
+                    || !health.discovery.starts_configured
+                    || any_server(|server| server.crash.is_some() || server.liveness.is_some())
+            }
+            Self::Zones => !scenario.zone_names().is_empty(),
+            Self::Connections => scenario.has_handshakes() || attempts.connections.is_some(),
+            Self::Sessions => scenario.workload.sessions.is_some(),
+            Self::Retries => attempts.retries.max > 0,
+            Self::Hedging => attempts.hedge.is_some(),
+            Self::AbandonedAttempts => {
+                attempts.retries.max > 0
+                    || attempts.hedge.is_some()
+                    || attempts.retries.attempt_timeout_ns.is_some()
+                    || attempts.deadline_ns().is_some()
+            }
+            Self::Heartbeats => scenario.heartbeat.has_reports(),
+            Self::HealthChecks => health.health_checks.is_some(),
+            Self::OutlierDetection => health.outlier_detection.is_some(),
+            Self::Panic => health.panic_threshold.is_some() || health.outlier_detection.is_some(),
+            Self::Admission => {
+                let limits = [
+                    health.max_requests,
+                    health.max_connections,
+                    health.max_pending,
+                ];
+                limits.iter().any(Option::is_some) || health.on_no_server != OnNoServer::Reject
+            }
+            Self::Trust => scenario.reports.trust.is_some(),
+            Self::PeerMessages => scenario.has_peer_messages(),
+            Self::Membership => scenario.membership.is_some(),
+            Self::Subset => scenario.subset.is_some(),
+        }
+    }
+}

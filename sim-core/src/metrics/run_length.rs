@@ -1,0 +1,205 @@
+//! Decides whether runs are too short for their confidence intervals to hold.
+//!
+//! Near saturation, a queue takes long to forget its length. A short run then still reflects its
+//! empty start, and misses the rare long queues that set the p99. All replications err in the same
+//! direction, so more of them only narrow the interval around a wrong value.
+//!
+//! The diagnostic is the correlation of batch means, estimated by von Neumann's ratio (Fishman,
+//! "Grouping observations in digital simulation", Management Science 24, 1978). The measurement
+//! window is cut into 30 batches. If a run is long enough, the mean latency of one batch says
+//! little about the next. Each run is compared with its own mean, because a longer run does not
+//! remove a lasting difference between runs, such as their random subsets.
+//!
+//! The limits are calibrated on queues with exact solutions. `docs/explanation/accuracy.md` has the
+//! resulting coverage.
+
+use serde::{Deserialize, Serialize};
+
+use super::MetricId;
+use super::columns::window_bins;
+use super::results::RunMetrics;
+use crate::config::{Arrivals, Model};
+use crate::model::result::RunResult;
+
+/// The number of batches per run. The default time series has three intervals for each.
+const BATCHES: usize = 30;
+/// With fewer batches that have responses, the estimate of the correlation is mostly noise.
+const MIN_BATCHES: usize = 10;
+/// The highest acceptable correlation of adjacent batches. M/M/1 queues reach it in a run of about
+/// ten relaxation times.
+const MAX_CORRELATION: f64 = 0.6;
+/// The standard error of one run's correlation. The limit is raised by that of all runs together.
+const CORRELATION_ERROR: f64 = 0.15;
+/// The highest acceptable covariance of adjacent batches: a lasting swing of about 30%. A fleet that
+/// acts as one queue swings this much. Its p99 then rests on a few bursts, even at a low correlation.
+const MAX_COVARIANCE: f64 = 0.08;
+/// Batches with less variance differ by under 1%, so their correlation does not matter.
+const NEGLIGIBLE_VARIANCE: f64 = 1e-4;
+/// Above this correlation or covariance, runs that are five times as long are often still too short.
+const SEVERE: (f64, f64) = (0.78, 0.2);
+
+/// How the mean latency varies between the batches of one run. The statistics are of its logarithm,
+/// so that one burst does not dominate them.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BatchMeans {
+    /// The variance of the batches.
+    pub variance: f64,
+    /// The covariance of adjacent batches.
+    pub covariance: f64,
+}
+
+impl BatchMeans {
+    /// Returns `None` if the scenario describes a fixed period, or if there are too few batches.
+    pub(super) fn from_result(scenario: &Model, result: &RunResult) -> Option<Self> {
+        if is_fixed_period(scenario) {
+            return None;
+        }
+        let bins = window_bins(scenario, result);
+        let log_mean = |batch: usize| {
+            let bins = &bins[batch * bins.len() / BATCHES..(batch + 1) * bins.len() / BATCHES];
+            let responses: u64 = bins.iter().map(|bin| bin.counts.with_latency()).sum();
+            let sum_ns: u128 = bins.iter().map(|bin| bin.latency_sum_ns).sum();
+            (sum_ns > 0).then(|| libm::log(sum_ns as f64 / responses as f64))
+        };
+        Self::new(&(0..BATCHES).filter_map(log_mean).collect::<Vec<_>>())
+    }
+
+    fn new(batches: &[f64]) -> Option<Self> {
+        let n = batches.len() as f64;
+        let mean = batches.iter().sum::<f64>() / n;
+        let square = |value: f64| value * value;
+        let variance = batches
+            .iter()
+            .map(|batch| square(batch - mean))
+            .sum::<f64>()
+            / n;
+        let steps: f64 = batches
+            .windows(2)
+            .map(|pair| square(pair[1] - pair[0]))
+            .sum();
+        (batches.len() >= MIN_BATCHES).then_some(Self {
+            variance,
+            covariance: variance - steps / (2.0 * n),
+        })
+    }
+}
+
+/// Returns whether any service has faults or changing traffic. A longer run would then answer
+/// another question.
+pub fn is_fixed_period(scenario: &Model) -> bool {
+    let has_constant_rate = matches!(
+        scenario.workload.arrivals,
+        Arrivals::Poisson { .. } | Arrivals::Constant { .. } | Arrivals::Nothing
+    );
+    let mut dependencies = scenario.dependencies.iter();
+    !has_constant_rate
+        || !scenario.is_fault_free()
+        || scenario.nodes.shift.is_some()
+        || dependencies.any(|dependency| is_fixed_period(&dependency.scenario))
+}
+
+/// Returns how many times as long the replications of one policy should be, or `None` if they are
+/// long enough. The factor is a guess, because a short run cannot show how slow its queues are.
+///
+/// Runs with more load than capacity are not too short, because no length would be enough.
+pub fn suggested_factor(replications: &[&RunMetrics]) -> Option<u64> {
+    let loads = replications
+        .iter()
+        .filter_map(|run| run.value(MetricId::OfferedLoad));
+    let runs: Vec<BatchMeans> = replications.iter().filter_map(|run| run.batches).collect();
+    if runs.is_empty() || loads.sum::<f64>() >= replications.len() as f64 {
+        return None;
+    }
+    let n = runs.len() as f64;
+    let variance = runs.iter().map(|run| run.variance).sum::<f64>() / n;
+    let covariance = runs.iter().map(|run| run.covariance).sum::<f64>() / n;
+    let exceeds = |(max_correlation, max_covariance): (f64, f64)| {
+        covariance > max_covariance.min(max_correlation * variance)
+    };
+    if variance < NEGLIGIBLE_VARIANCE {
+        None
+    } else if exceeds(SEVERE) {
+        Some(20)
+    } else if exceeds((
+        MAX_CORRELATION + CORRELATION_ERROR / n.sqrt(),
+        MAX_COVARIANCE,
+    )) {
+        Some(5)
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::base_scenario_with;
+
+    #[test]
+    fn a_trend_is_correlated_and_an_alternation_is_not() {
+        let correlation = |count: u32, batch: fn(f64) -> f64| {
+            let batches: Vec<f64> = (0..count).map(f64::from).map(batch).collect();
+            BatchMeans::new(&batches).map(|it| (100.0 * it.covariance / it.variance).round())
+        };
+        assert_eq!(correlation(10, |i| i), Some(95.0));
+        assert_eq!(correlation(10, |i| i % 2.0), Some(-80.0));
+        assert_eq!(correlation(9, |i| i), None);
+    }
+
+    #[test]
+    fn each_limit_applies_at_its_boundary() {
+        for (runs, load, variance, correlation, expected) in [
+            (1, 0.9, 0.01, 0.74, None),
+            (1, 0.9, 0.01, 0.76, Some(5)),
+            (25, 0.9, 0.01, 0.62, None),
+            (25, 0.9, 0.01, 0.64, Some(5)),
+            (5, 0.9, 0.01, 0.77, Some(5)),
+            (5, 0.9, 0.01, 0.79, Some(20)),
+            (5, 0.9, 1.0, 0.079, None),
+            (5, 0.9, 1.0, 0.081, Some(5)),
+            (5, 0.9, 1.0, 0.19, Some(5)),
+            (5, 0.9, 1.0, 0.21, Some(20)),
+            (5, 0.9, 0.9e-4, 0.9, None),
+            (5, 0.99, 1.1e-4, 0.9, Some(20)),
+            (5, 1.0, 1.0, 0.9, None),
+            (0, 0.9, 1.0, 0.9, None),
+        ] {
+            let covariance = correlation * variance;
+            let run = RunMetrics {
+                batches: Some(BatchMeans {
+                    variance,
+                    covariance,
+                }),
+                ..RunMetrics::from_values([(MetricId::OfferedLoad, load)])
+            };
+            assert_eq!(
+                suggested_factor(&vec![&run; runs]),
+                expected,
+                "{runs} x {:?}",
+                run.batches
+            );
+        }
+    }
+
+    #[test]
+    fn faults_and_changing_traffic_describe_a_fixed_period() {
+        let crash = "faults = [{ at = '1s', crash.servers = '0..1' }]";
+        let database = "servers.0.calls = { to = 'db' }\n\
+            dependency.db.servers = [{ count = 2, concurrency = 9, service_time.constant.mean = '1ms' }]";
+        for (changes, expected) in [
+            (database, false),
+            (crash, true),
+            (&format!("{database}\ndependency.db.{crash}"), true),
+            (
+                "workload.arrivals = { ramp = { from = '9/s', to = '90/s', over = '1s' } }",
+                true,
+            ),
+        ] {
+            assert_eq!(
+                is_fixed_period(&base_scenario_with(changes)),
+                expected,
+                "{changes}"
+            );
+        }
+    }
+}
