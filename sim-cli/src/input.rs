@@ -17,15 +17,12 @@ use lbsim_runner::execute::Executor;
 use lbsim_runner::files::ReferencedFiles;
 use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
-use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::sweep::plan::{Plan, base_settings};
 use lbsim_study::{Document, Study};
 use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{ConfigError, CustomPolicy, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
-
-/// The example that `run` and `check` use if no file is given.
-pub const DEFAULT_SCENARIO: &str = "herd";
 
 /// The unparsed text of a scenario or sweep file, and access to its traces.
 pub struct ScenarioInput {
@@ -54,7 +51,7 @@ pub fn reject_results_file(path: &Path) -> Result<(), UserError> {
         UserError::new(format!("{} holds results, not a scenario", path.display()))
             .with_file(path.display())
             .with_help(format!(
-                "pass its directory: `lbsim compare {}`",
+                "pass its directory: `lbsim sweep {}`",
                 directory.display()
             )),
     )
@@ -82,6 +79,17 @@ impl ScenarioInput {
             traces: lbsim_analysis::traces(),
             custom_policies: custom.to_vec(),
         })
+    }
+
+    /// Returns the keys of the scenario, or those that all points of a sweep start from. Returns `None`
+    /// for an invalid file, whose errors the command reports later.
+    pub fn settings(&self) -> Option<toml::Table> {
+        let settings = if is_sweep(&self.text) {
+            base_settings(&self.text, self.file.parent()?)?
+        } else {
+            self.text.parse().ok()?
+        };
+        settings.contains_key("servers").then_some(settings)
     }
 
     /// Parses the text of the scenario, and applies the overrides to it.

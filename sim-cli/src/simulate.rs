@@ -2,19 +2,21 @@
 
 use std::path::Path;
 
-use lbsim_analysis::scenario::{Overrides, display_name, has_any_key, is_sweep};
+use lbsim_analysis::scenario::{Overrides, is_sweep};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::format::errors::option_error;
 use lbsim_runner::error::StoreError;
 use lbsim_runner::execute::Executor;
 use lbsim_runner::results::{Inputs, Results};
 use lbsim_runner::results_dir;
 use lbsim_runner::runs::Runs;
 use lbsim_runner::simulate::Task;
+use lbsim_runner::sweep::options::OptionAxis;
 use lbsim_runner::sweep::plan::{Plan, PlanErrors};
 use lbsim_study::Study;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, CustomPolicy, Origin};
 
+use crate::input::ScenarioInput;
 use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{print_status, signals};
 
@@ -27,55 +29,54 @@ pub fn store_error(error: StoreError) -> CliError {
     CliError::new(EXIT_TEMPORARY, UserError::from(error).with_help(help))
 }
 
-/// Plans a sweep file, and formats its errors for the terminal.
+/// Plans a sweep file or a scenario with the `axes` of a command line, and formats its errors for
+/// the terminal.
 pub fn plan_sweep(
-    file: &Path,
-    text: &str,
+    input: &ScenarioInput,
     overrides: &Overrides,
-    custom: &[CustomPolicy],
+    axes: &[OptionAxis],
 ) -> Result<Plan, CliError> {
-    parse_sweep(file, text, overrides, custom).map_err(|invalid| {
-        CliError::invalid_scenario(
-            (&invalid.base_path, &invalid.base),
-            (file, text),
-            &invalid.errors,
-            custom,
+    let ScenarioInput {
+        file,
+        text,
+        custom_policies: custom,
+        ..
+    } = input;
+    let (sweep, scenario) = if is_sweep(text) {
+        (text.clone(), String::new())
+    } else {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        (
+            format!("base = {}\n", toml::Value::from(&*name)),
+            text.clone(),
         )
-    })
-}
-
-/// Plans the sweep file at `file`, whose content is `text`. If it is in fact a scenario file, the
-/// error says so.
-fn parse_sweep(
-    file: &Path,
-    text: &str,
-    overrides: &Overrides,
-    custom: &[CustomPolicy],
-) -> Result<Plan, PlanErrors> {
-    let directory = file.parent().unwrap_or(Path::new(""));
-    let (sweep, overrides) = (Some(text.to_owned()), overrides.to_vec());
+    };
     let inputs = Inputs {
-        sweep,
-        overrides,
+        sweep: Some(sweep),
+        scenario,
+        axes: axes.to_vec(),
+        overrides: overrides.to_vec(),
         ..Inputs::default()
     };
-    Plan::for_sweep(inputs, directory, custom).map_err(|plan_errors| {
-        if is_sweep(text) || !has_any_key(text, &["servers"]) {
-            return plan_errors;
-        }
-        let file = display_name(file);
-        let fix = format!(
-            "simulate it with `lbsim run {file}`, or write a sweep file with base = \"{file}\""
-        );
-        let error = ConfigError::new("", "this is a scenario, not a sweep file").fix(fix);
-        PlanErrors {
-            errors: vec![ConfigError {
-                origin: Origin::Overlay,
-                ..error
-            }],
-            ..plan_errors
-        }
-    })
+    let directory = file.parent().unwrap_or(Path::new(""));
+    Plan::for_sweep(inputs, directory, custom).map_err(
+        |PlanErrors {
+             base_path,
+             base,
+             errors,
+         }| {
+            for error in &errors {
+                if let Some(axis) = axes.iter().find(|axis| axis.is_origin_of(error)) {
+                    return option_error(&axis.option, error, custom).into();
+                }
+            }
+            if is_sweep(text) {
+                CliError::invalid_scenario((&base_path, &base), (file, text), &errors, custom)
+            } else {
+                input.error(&errors)
+            }
+        },
+    )
 }
 
 /// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.

@@ -90,6 +90,8 @@ fleet = lbsim.fleet(servers=4, concurrency=2, service_time="10ms", rate=100, pol
 assert "\n1 | nodes.cuont = 2\n" in message(lbsim.run, {"nodes.cuont": 2, **fleet})
 table = lbsim.sweep("quickstart", {"replications": 1, "duration": "100ms", "warmup": "0s"})
 assert table.columns[:2] == ["heartbeat.interval", "policy"] and table.width == 7, table
+table = lbsim.sweep(servers=4, rate=[100, 200], by={"subset": ["off", {"random": {"size": 3}}]}, policy="random", duration="3s")
+assert table.columns[:2] == ["workload.arrivals.poisson.rate", "subset"] and table.height == 4, table
 
 # An interrupt that reaches only another thread of Python still stops the binary and leaves no files.
 threading.Timer(0.3, _thread.interrupt_main).start()

@@ -12,6 +12,7 @@ use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
 use sim_core::metrics::worst_period::find_worst_period;
 use sim_core::util::time::Nanos;
 
+use crate::comparison::error_rate;
 use crate::dependencies::has_faults;
 use crate::diagnosis::{Diagnosis, ScalingLimit, TierDiagnosis};
 
@@ -38,6 +39,11 @@ const LITTLE_RATIO_RANGE: RangeInclusive<f64> = 0.5..=1.5;
 const LITTLE_MIN_REQUESTS: u64 = 1_000;
 /// Little's law is only checked if the window is at least this many times a request's mean stay.
 const LITTLE_MIN_WINDOW_RATIO: f64 = 50.0;
+
+/// A policy is slow if its p99 is at least this multiple of the best policy's.
+const SLOW_FACTOR: f64 = 2.0;
+/// It is also slow at this multiple of the lower bound, which no real policy reaches.
+const SLOW_FACTOR_OVER_BOUND: f64 = 3.0;
 
 /// When and why a policy performs badly.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -68,12 +74,13 @@ pub struct BadPeriod {
 impl Problem {
     /// Returns the problem of a point, or `None` if there is none. `all` are the points of its
     /// scenario, one of which may show that another policy avoids the problem.
-    pub fn for_point(point: &Point, all: &[Point]) -> Option<Self> {
+    pub fn for_point(point: &Point, all: &[&Point]) -> Option<Self> {
         if let Some(diagnosis) = TierDiagnosis::for_point(point) {
             return Some(Self::InTier(diagnosis));
         }
         let period = find_worst_period(&point.scenario, &point.details().collect::<Vec<_>>());
-        let mut diagnosis = Diagnosis::for_point(point);
+        let mut diagnosis = Diagnosis::for_point(point)
+            .or_else(|| Diagnosis::for_poor_result(point, is_slow(point, all)));
         if let Some(diagnosis) = &mut diagnosis
             && let Some(rival) = find_best_rival(point, all)
         {
@@ -107,14 +114,34 @@ impl Problem {
 }
 
 /// Returns the fastest of the stable points in `all`, if it clearly performs better than `point`.
-fn find_best_rival<'p>(point: &Point, all: &'p [Point]) -> Option<&'p Point> {
+fn find_best_rival<'p>(point: &Point, all: &[&'p Point]) -> Option<&'p Point> {
     let is_better = |rival: &&Point| {
         rival.verdict() == Some(Verdict::Stable)
             && (point.verdict() != Some(Verdict::Stable)
-                || Diagnosis::for_point(rival).is_none() && !has_bad_period(rival))
+                || p99_ms(rival) < p99_ms(point)
+                    && error_rate(rival) <= error_rate(point)
+                    && Diagnosis::for_point(rival).is_none()
+                    && !has_bad_period(rival))
     };
-    let p99_ms = |rival: &Point| rival.mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY);
-    (all.iter().filter(is_better)).min_by(|a, b| p99_ms(a).total_cmp(&p99_ms(b)))
+
+    (all.iter().copied().filter(is_better)).min_by(|a, b| p99_ms(a).total_cmp(&p99_ms(b)))
+}
+
+fn p99_ms(point: &Point) -> f64 {
+    point.mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY)
+}
+
+/// Returns whether the p99 of `point` is far above that of one of `all`, or above the lower bound.
+fn is_slow(point: &Point, all: &[&Point]) -> bool {
+    let Some(point_ms) = point.mean(MetricId::LatencyMsP99) else {
+        return false;
+    };
+    let bound_ms = point
+        .lower_bound()
+        .and_then(|bound| bound.value_ms(MetricId::LatencyMsP99.metric()));
+    all.iter()
+        .any(|rival| point_ms >= SLOW_FACTOR * p99_ms(rival))
+        || bound_ms.is_some_and(|bound_ms| point_ms >= SLOW_FACTOR_OVER_BOUND * bound_ms)
 }
 
 fn has_bad_period(point: &Point) -> bool {

@@ -30,14 +30,6 @@ pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, UserError> {
         .iter()
         .find_map(|folder| files::sample_path(folder, name))
         .ok_or_else(|| {
-            if files::sample_path(files::SCENARIOS, name).is_some() {
-                return UserError::new("this example is a scenario, not a sweep").with_help(
-                    format!(
-                        "use `lbsim run {name}`, or vary a key with \
-                         `lbsim compare {name} --by KEY=A,B`"
-                    ),
-                );
-            }
             if files::sample_path(files::SWEEPS, name).is_some() {
                 return UserError::new("this example is a sweep, not a scenario")
                     .with_help(format!("use `lbsim sweep {name}`"));
@@ -74,7 +66,7 @@ pub fn read(file: &Path) -> Result<String, UserError> {
     let text = if is_stdin {
         files::read_text(io::stdin())
     } else {
-        files::read(file)
+        files::read_scenario(file)
     };
     text.map_err(|error| UserError::new(read_error_message(file, &error)).with_file(file.display()))
 }

@@ -3,6 +3,7 @@
 //!
 //! - [`text`] writes for the terminal, [`json`] writes the documents of `--json`, and [`html`]
 //!   writes the reports of `--html`.
+//! - [`figure`] draws the SVG figure of a sweep.
 //! - [`mod@format`] has the number formats and tables that they share.
 //! - [`mod@reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.
 //!
@@ -15,6 +16,7 @@
 )]
 
 pub mod error;
+pub mod figure;
 pub mod format;
 pub mod html;
 pub mod json;

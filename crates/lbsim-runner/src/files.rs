@@ -168,6 +168,31 @@ pub fn read(path: &Path) -> io::Result<String> {
     read_text(open(path)?)
 }
 
+/// Reads a scenario or sweep file. An example loses its `[expect]` tables: they are tests of lbsim,
+/// and hold only for its own seed and settings.
+pub fn read_scenario(path: &Path) -> io::Result<String> {
+    let text = read(path)?;
+    if !is_embedded(path) {
+        return Ok(text);
+    }
+    let (mut kept, mut is_expectation) = (Vec::new(), false);
+    for line in text.lines() {
+        if line.starts_with('[') {
+            is_expectation = line.starts_with("[expect");
+            // The comment above the table belongs to it.
+            while is_expectation
+                && kept
+                    .pop_if(|above: &mut &str| above.starts_with('#'))
+                    .is_some()
+            {}
+        }
+        if !is_expectation {
+            kept.push(line);
+        }
+    }
+    Ok(kept.join("\n").trim_end().to_owned() + "\n")
+}
+
 /// Reads a scenario, a sweep or another small text to its end.
 ///
 /// # Errors
@@ -337,6 +362,16 @@ pub fn remove_abandoned<'p>(paths: impl Iterator<Item = &'p PathBuf>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_example_loses_only_its_expectations() {
+        for Sample { name, text } in samples(SCENARIOS) {
+            let mut expected: toml::Table = text.parse().expect(name);
+            expected.remove("expect");
+            let actual = read_scenario(&sample_path(SCENARIOS, name).expect(name)).expect(name);
+            assert_eq!(actual.parse(), Ok(expected), "{name}");
+        }
+    }
 
     #[test]
     fn the_size_of_a_text_is_limited() {

@@ -21,6 +21,8 @@ use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_interval};
 use sim_core::util::time::Nanos;
 
+use crate::sweep::options::OptionAxis;
+
 /// The results of a scenario or a sweep.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
@@ -46,6 +48,8 @@ pub struct Results {
 pub struct Inputs {
     /// Text of the sweep file, if there is one.
     pub sweep: Option<String>,
+    /// The axes of the command line.
+    pub axes: Vec<OptionAxis>,
     /// Text of the scenario file.
     pub scenario: String,
     /// The keys and values given with `--set`.

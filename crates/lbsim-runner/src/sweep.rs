@@ -7,5 +7,8 @@
 pub mod file;
 pub mod grid;
 pub mod identity;
+pub mod options;
 pub mod plan;
 pub mod replications;
+pub mod shadowing;
+pub mod values;

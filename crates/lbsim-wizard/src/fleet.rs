@@ -100,7 +100,11 @@ impl Fleet {
             policy: policy.clone(),
             balancers: parse_value(balancers),
             servers: parse_value(servers),
-            rate: parse_value(rate),
+            rate: if rate.parse::<f64>().is_ok() {
+                format!("{rate}/s").into()
+            } else {
+                parse_value(rate)
+            },
             service_time: ServiceTime::parse(service_time),
             workers,
             utilization,

@@ -142,7 +142,7 @@ def fleet(*files, **arguments):
         return Scenario(tomllib.loads(file.read_text(encoding="utf-8")))
 
 
-def run(scenario="herd", settings={}, out=None, *, policy=None, columns=None):
+def run(scenario=None, settings={}, out=None, *, policy=None, columns=None, **arguments):
     """Simulates a scenario with each of its policies, and returns one row per policy.
 
     settings    overrides by dotted key: `{"duration": "30s", "servers.0.count": 20}`
@@ -152,12 +152,15 @@ def run(scenario="herd", settings={}, out=None, *, policy=None, columns=None):
                 scenario's settings for that policy (such as timeouts), a dictionary replaces them
     columns     "all", or a list of names from `lbsim list metrics`
 
+    Other arguments are options of `lbsim run`, such as `duration="60s"`. Without a scenario, they
+    describe the fleet: `run(servers=30, concurrency=4, service_time="50ms", rate=2000)`.
+
     Metrics are means over replications. Columns such as `latency_ms_p99_ci_low` and
     `latency_ms_p99_ci_high` give the 95% confidence interval. `verdict` is `stable`, `failing`,
     `refusing`, `backlogged` or `overloaded`. `table.animation()` animates the best and the worst policy
     side by side.
     """
-    changes = _override_options(settings, policy)
+    changes = _override_options(settings, policy) + _list_options(arguments)
     # Copy the dictionary, because the caller may modify it before calling `animation`.
     scenario = tomllib.loads(_to_toml_document(scenario)) if isinstance(scenario, dict) else scenario
 
@@ -171,12 +174,20 @@ def run(scenario="herd", settings={}, out=None, *, policy=None, columns=None):
     return _table(points, _RUN_COLUMNS, columns, animation)
 
 
-def sweep(sweep, settings={}, out=None, *, policy=None, columns=None):
+def sweep(sweep=None, settings={}, out=None, *, by={}, policy=None, columns=None, **arguments):
     """Simulates many variants of a scenario, and returns one row per point of the sweep.
 
-    The columns are the keys that vary and the sweep's metrics. Arguments are those of `run`.
+    sweep       a sweep or a scenario
+    by          a list or a range of values for any key: `{"heartbeat.interval": "10ms..1s:x10"}`
+    out         a directory in which to keep the CSV files, `figure.svg` and `report.html`
+
+    The other arguments are those of `run`, and a list is an axis: `balancers=[1, 4, 16]`. The
+    columns are the keys that vary and the sweep's metrics.
     """
-    points, axes = _simulate("sweep", sweep, _override_options(settings, policy), out)
+    changes = _override_options(settings, policy) + _list_options(arguments)
+    for key, values in by.items():
+        changes.append(f"--by={key}={values if isinstance(values, str) else ','.join(map(_to_toml_value, values))}")
+    points, axes = _simulate("sweep", sweep, changes, out)
     names = next(csv.reader(io.StringIO(points)))
     metrics = [name for name in names if f"{name}_ci_low" in names]
     default_columns = dict.fromkeys([*axes, *(name for name in _RUN_COLUMNS if name in names), *metrics])
@@ -305,7 +316,7 @@ def _follow(process, file):
 
 def _call(command, files, *options):
     """Runs a command and returns its stdout. Forwards progress to stderr and raises errors."""
-    errors = []
+    errors, files = [], [file for file in files if file is not None]
     with _temporary_directory() as folder:
         input_file, output, log, error_file = (Path(folder, name) for name in ["given", "output", "log", "error"])
         # A dictionary is passed on stdin, so that its paths resolve from the current directory.
@@ -341,6 +352,16 @@ def _options(arguments):
     option = lambda name, value: f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}")
     as_list = lambda value: value if isinstance(value, list) else [value]
     return [option(name, item) for name, value in arguments.items() for item in as_list(value) if item is not False]
+
+
+def _list_options(arguments):
+    """Like `_options`, but a list becomes one option whose values are separated by commas."""
+    options = []
+    for name, value in arguments.items():
+        each = _options({name: value}) if isinstance(value, str) or not hasattr(value, "__iter__") else [_options({name: item})[0] for item in value]
+        if each:
+            options.append(",".join([each[0], *(option.partition("=")[2] for option in each[1:])]))
+    return options
 
 
 def _override_options(settings, policy):

@@ -21,14 +21,14 @@ use sim_core::metrics::memory;
 use sim_core::util::time::seconds;
 
 use super::drill::DrillContext;
-use crate::input::{DEFAULT_SCENARIO, ScenarioInput};
+use crate::input::ScenarioInput;
 use crate::simulate::plan_sweep;
 use crate::terminal::print;
 
 #[derive(clap::Args)]
 pub struct CheckArgs {
     /// The scenario or sweep: a file, a name from `lbsim list examples`, or - for standard input
-    #[arg(value_name = "SCENARIO", default_value = DEFAULT_SCENARIO)]
+    #[arg(value_name = "SCENARIO")]
     file: PathBuf,
     /// Override a scenario key, such as nodes.count=16. See `lbsim list keys`
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
@@ -92,7 +92,7 @@ pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     let overrides = &args.set;
     let is_valid = style::pass("The file is valid. Nothing was simulated.");
     if is_sweep(&input.text) {
-        let plan = plan_sweep(&input.file, &input.text, overrides, custom)?;
+        let plan = plan_sweep(&input, overrides, &[])?;
         if args.json {
             return print(&sweep_json(&plan));
         }

@@ -203,10 +203,11 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
 
 /// Runs the kind of drill that the arguments ask for.
 fn run(args: &DrillArgs) -> Result<Outcome, CliError> {
-    if args.fleet.flags.policies().len() > 1 {
+    args.fleet.flags.reject_lists()?;
+    if args.fleet.flags.policies.len() > 1 {
         let error = UserError::new("a drill tests one policy, and --policy names several");
         return Err(error
-            .with_help("use `lbsim compare`, or run one drill for each")
+            .with_help("use `lbsim run`, or run one drill for each")
             .into());
     }
     args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
@@ -403,7 +404,7 @@ fn import_deployment(
 ) -> Result<Result<LoadedFleet, Failure>, CliError> {
     let known = ImportOptions {
         backend: Some(name.to_owned()),
-        ..args.fleet.flags.import_options()
+        ..args.fleet.flags.import_options()?
     };
     let files = cluster.files(name)?;
     Ok(files.and_then(|files| {
@@ -464,7 +465,7 @@ impl LoadedFleet {
     /// Returns the files that a recommendation edits.
     fn user_config(&self, args: &DrillArgs) -> Option<UserConfig> {
         // The files describe another policy, so an edit of them is not what would be simulated.
-        if !args.fleet.flags.policies().is_empty() {
+        if !args.fleet.flags.policies.is_empty() {
             return None;
         }
         let mut config = match &self.import {

@@ -1,22 +1,27 @@
-//! The options that describe a fleet, which `run`, `compare`, `drill`, `import` and `ui` share.
+//! The options that describe a fleet, which `run`, `sweep`, `drill`, `import` and `ui` share.
 //!
 //! For a scenario file, each option overrides a key. For configurations and logs, the options about
 //! the load and the size go to the importer, which fits the servers to them.
 
+use std::fmt::Display;
 use std::str::FromStr;
 
+use lbsim_analysis::comparison::DEFAULT_MAX_ERROR_RATE;
 use lbsim_analysis::scenario::POLICY_SEPARATOR;
-use lbsim_drill::analysis::DEFAULT_MAX_ERROR_RATE;
 use lbsim_import::settings::get;
 use lbsim_import::{
     ImportOptions, NamedField, Rate, StatedServiceTime, parse_concurrency, parse_utilization,
 };
+use lbsim_runner::sweep::options::{OptionAxis, OptionValue};
+use lbsim_runner::sweep::values::parse_list;
+use lbsim_study::Expectation;
 use sim_core::UserError;
 use sim_core::config::{System, TraceConfig};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::metric;
 use sim_core::settings;
 use sim_core::settings::units::parse_duration;
+use sim_core::settings::{RawRate, parse_rate, path_covers};
 use sim_core::util::time::MILLISECOND;
 use toml::{Table, Value};
 
@@ -29,42 +34,102 @@ const IMPORT_HEADING: &str = "Options for configurations and logs";
 /// An SLO that allows this error rate or more was meant as a success rate, such as 99.9%.
 const MAX_SLO_ERROR_PERCENT: f64 = 50.0;
 
-/// What the user knows about a fleet, or wants to change about it.
-#[derive(clap::Args)]
+/// The load of a fleet without a file or `--rate`. Unlike an absolute rate, it suits any size.
+const ASSUMED_RATE: &str = "70%";
+
+/// The one or more values of an option, each with its text.
+#[derive(Clone, Debug)]
+pub struct Values<T>(Vec<(String, T)>);
+
+impl<T: Clone> Values<T> {
+    /// Returns the texts of the values.
+    pub fn texts(&self) -> Vec<String> {
+        self.0.iter().map(|(text, _)| text.clone()).collect()
+    }
+
+    /// Iterates over the values.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().map(|(_, value)| value)
+    }
+
+    fn first(&self) -> T {
+        self.0[0].1.clone()
+    }
+
+    fn first_text(&self) -> String {
+        self.0[0].0.clone()
+    }
+
+    /// Returns the value, unless there are several.
+    fn single(&self) -> Option<T> {
+        (self.0.len() == 1).then(|| self.first())
+    }
+}
+
+/// Returns a parser for a value that `parse` accepts, or else for a list or a range of them.
+pub fn list_of<T, E: Display>(
+    parse: fn(&str) -> Result<T, E>,
+) -> impl Fn(&str) -> Result<Values<T>, String> + Clone {
+    move |text| {
+        // One value can have commas too: `mean=60ms,p99=300ms`.
+        let texts = if text.contains('=') {
+            vec![text.to_owned()]
+        } else {
+            parse_list(text)?
+        };
+        if texts.iter().skip(1).any(|part| part.starts_with("00")) {
+            return Err(THOUSANDS_HELP.to_owned());
+        }
+        let values = texts
+            .into_iter()
+            .map(|text| parse(&text).map(|value| (text, value)));
+        values
+            .collect::<Result<_, _>>()
+            .map(Values)
+            .map_err(|error| error.to_string())
+    }
+}
+
+const THOUSANDS_HELP: &str =
+    "a comma separates values; write thousands without one, and a unit after each value";
+
+/// What the user knows about a fleet, or wants to change about it. Only a sweep accepts several
+/// values for an option other than `--policy`.
+#[derive(Clone, Default, clap::Args)]
 pub struct FleetFlags {
-    /// Total request rate, such as 1200/s. A log has its own rate
-    #[arg(long, value_name = "RATE", help_heading = FLEET_HEADING)]
-    rate: Option<Rate>,
+    /// Total request rate, such as 1200/s, or 70% of the capacity. A log has its own rate
+    #[arg(long, value_name = "RATE", value_parser = parse_rates, help_heading = FLEET_HEADING)]
+    rate: Option<Values<RawRate>>,
     /// Processing time per request, such as 60ms. It excludes queueing, and applies to all servers.
     /// Give the mean, or two statistics: mean=60ms,p99=300ms. A log has its own times
-    #[arg(long, value_name = "TIME", help_heading = FLEET_HEADING)]
-    service_time: Option<StatedServiceTime>,
+    #[arg(long, value_name = "TIME", value_parser = list_of(StatedServiceTime::from_str), help_heading = FLEET_HEADING)]
+    service_time: Option<Values<StatedServiceTime>>,
     /// Number of servers. Use it with a scenario, or if the files do not list the servers
-    #[arg(long, value_name = "N", value_parser = parse_count, help_heading = FLEET_HEADING)]
-    servers: Option<u32>,
+    #[arg(long, value_name = "N", value_parser = list_of(parse_count), help_heading = FLEET_HEADING)]
+    servers: Option<Values<u32>>,
     /// Workers or threads per server. Omit it for an event loop, such as Node.js
-    #[arg(long, value_name = "N", value_parser = parse_concurrency, help_heading = FLEET_HEADING)]
-    concurrency: Option<u32>,
+    #[arg(long, value_name = "N", value_parser = list_of(parse_concurrency), help_heading = FLEET_HEADING)]
+    concurrency: Option<Values<u32>>,
     /// Number of load balancers
-    #[arg(long, value_name = "N", value_parser = parse_count, help_heading = FLEET_HEADING)]
-    balancers: Option<u32>,
+    #[arg(long, value_name = "N", value_parser = list_of(parse_count), help_heading = FLEET_HEADING)]
+    balancers: Option<Values<u32>>,
     /// Policies to simulate, such as round_robin,adaptive. See `lbsim list policies`
     #[arg(long = "policy", value_name = "NAMES", help_heading = FLEET_HEADING)]
     #[arg(value_delimiter = POLICY_SEPARATOR)]
-    policies: Vec<String>,
-    /// Limits for the failure tests, such as errors=0.1%,p99=500ms. A percentage alone is the error
-    /// rate, which is 1% unless stated. Latency counts only if it has a limit: mean, p50, p90, p99 or
-    /// p999
+    pub policies: Vec<String>,
+    /// Limits to meet, such as errors=0.1%,p99=500ms. A percentage alone is the error
+    /// rate, which is 1% unless stated. Latency counts only if it has a limit: the mean or
+    /// any percentile
     #[arg(long, value_name = "LIMITS", help_heading = FLEET_HEADING)]
-    slo: Option<Slo>,
+    pub slo: Option<Slo>,
     /// Seed of the random numbers
-    #[arg(long, value_name = "N", help_heading = FLEET_HEADING)]
-    seed: Option<u64>,
+    #[arg(long, value_name = "N", value_parser = list_of(u64::from_str), help_heading = FLEET_HEADING)]
+    seed: Option<Values<u64>>,
     /// Mean CPU utilization of the servers, such as 45%. With --concurrency, the tighter limit
-    /// decides
-    #[arg(long, value_name = "PERCENT", value_parser = parse_utilization)]
-    #[arg(help_heading = IMPORT_HEADING)]
-    utilization: Option<f64>,
+    /// decides. In a sweep, it refers to the first value of each other option
+    #[arg(long, value_name = "PERCENT", value_parser = list_of(parse_utilization))]
+    #[arg(help_heading = FLEET_HEADING)]
+    utilization: Option<Values<f64>>,
     /// The backend to use, if the files have several. It can be an upstream, a cluster, a service or
     /// a Deployment
     #[arg(long, value_name = "NAME", help_heading = IMPORT_HEADING)]
@@ -92,7 +157,12 @@ pub struct FlagOverride {
 }
 
 impl FlagOverride {
-    fn new(flag: &'static str, key: impl Into<String>, value: impl Into<settings::Value>) -> Self {
+    /// Creates the override of `key` by the option `flag`.
+    pub fn new(
+        flag: &'static str,
+        key: impl Into<String>,
+        value: impl Into<settings::Value>,
+    ) -> Self {
         Self {
             flag,
             key: key.into(),
@@ -102,19 +172,169 @@ impl FlagOverride {
 }
 
 impl FleetFlags {
-    /// Returns the options of the importer.
-    pub fn import_options(&self) -> ImportOptions {
-        ImportOptions {
+    /// Returns the options of the importer. It fits the servers to the first value of a list.
+    pub fn import_options(&self) -> Result<ImportOptions, UserError> {
+        let rate = match self.rate.as_ref().map(Values::first) {
+            Some(RawRate::PerSecond(rate)) => Some(Rate(rate)),
+            Some(RawRate::Percent(_)) => {
+                return Err(
+                    UserError::new("a configuration needs a rate such as --rate 1200/s")
+                        .with_help("state how busy the servers are with --utilization"),
+                );
+            }
+            None => None,
+        };
+        Ok(ImportOptions {
             fields: self.fields.clone(),
-            concurrency: self.concurrency,
-            utilization: self.utilization,
-            rate: self.rate,
-            service_time: self.service_time.clone(),
-            servers: self.servers,
-            balancers: self.balancers,
+            concurrency: self.concurrency.as_ref().map(Values::first),
+            utilization: self.utilization.as_ref().map(Values::first),
+            rate,
+            service_time: self.service_time.as_ref().map(Values::first),
+            // The files may state the current counts, which a list varies.
+            servers: self.servers.as_ref().and_then(Values::single),
+            balancers: self.balancers.as_ref().and_then(Values::single),
             bad_lines_max: (self.bad_lines_max).unwrap_or(TraceConfig::default().bad_lines_max),
             backend: self.backend.clone(),
+        })
+    }
+
+    /// Returns the options of `lbsim new` that describe a fleet, each with its key and first value.
+    fn wizard_options(&self) -> [(&'static str, &'static str, Option<String>); 5] {
+        let limits = [
+            self.concurrency.as_ref().map(Values::first_text),
+            self.utilization.as_ref().map(Values::first_text),
+        ];
+        [
+            (
+                "--balancers",
+                "nodes.count",
+                self.balancers.as_ref().map(Values::first_text),
+            ),
+            (
+                "--servers",
+                "servers.0.count",
+                self.servers.as_ref().map(Values::first_text),
+            ),
+            (
+                "--rate",
+                "workload.arrivals",
+                self.rate.as_ref().map(Values::first_text),
+            ),
+            (
+                "--service-time",
+                "servers.0.service_time",
+                self.service_time.as_ref().map(Values::first_text),
+            ),
+            (
+                "--concurrency",
+                "servers.0.concurrency",
+                limits
+                    .into_iter()
+                    .flatten()
+                    .reduce(|a, b| format!("{a},{b}")),
+            ),
+        ]
+    }
+
+    /// Answers the questions of `lbsim new` with the options, and with assumed values for the rest.
+    pub fn wizard_inputs(&self) -> Result<lbsim_wizard::Inputs, UserError> {
+        if let Some(flag) = self
+            .given_for_import()
+            .find(|flag| *flag != "--utilization")
+        {
+            return Err(
+                format!("{flag} applies to configurations and logs, and no file is given").into(),
+            );
         }
+        Ok(lbsim_wizard::questions().map(|question| {
+            let given = self
+                .wizard_options()
+                .into_iter()
+                .find(|(option, ..)| *option == question.option);
+            given
+                .and_then(|(.., value)| value)
+                .unwrap_or_else(|| assumed_value(&question.option))
+        }))
+    }
+
+    /// Lists the values that [`Self::wizard_inputs`] assumes and that none of `set_keys` replaces.
+    pub fn describe_assumed(&self, set_keys: &[&String]) -> String {
+        let is_set = |key| {
+            set_keys
+                .iter()
+                .any(|set| path_covers(set, key) || path_covers(key, set))
+        };
+        let missing = self
+            .wizard_options()
+            .into_iter()
+            .filter(|(_, key, value)| value.is_none() && !is_set(*key));
+        missing
+            .map(|(option, ..)| format!("`{option} {}`", assumed_value(option)))
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    /// If the option in `field` has several values, returns the text of each, and `base` with it.
+    fn split<T: Clone>(
+        &self,
+        base: &Self,
+        field: fn(&mut Self) -> &mut Option<Values<T>>,
+    ) -> Vec<(String, Self)> {
+        let with_value = |value: (String, T)| {
+            let (text, mut flags) = (value.0.clone(), base.clone());
+            *field(&mut flags) = Some(Values(vec![value]));
+            (text, flags)
+        };
+        match field(&mut self.clone()).take() {
+            Some(Values(values)) if values.len() > 1 => {
+                values.into_iter().map(with_value).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// For each option that sets scenario keys and has several values, returns each value alone.
+    fn lists(&self) -> impl Iterator<Item = Vec<(String, Self)>> {
+        let none = &Self::default();
+        let all = [
+            self.split(none, |it| &mut it.rate),
+            self.split(none, |it| &mut it.service_time),
+            self.split(none, |it| &mut it.servers),
+            self.split(none, |it| &mut it.concurrency),
+            self.split(none, |it| &mut it.balancers),
+            self.split(none, |it| &mut it.seed),
+        ];
+        all.into_iter().filter(|values| !values.is_empty())
+    }
+
+    /// If `--utilization` has several values, returns the text of each, and all options with it.
+    pub fn for_each_utilization(&self) -> Vec<(String, Self)> {
+        self.split(self, |it| &mut it.utilization)
+    }
+
+    /// Returns an axis for each option that sets keys of `scenario` and has several values.
+    pub fn axes(&self, scenario: &Table) -> Result<Vec<OptionAxis>, UserError> {
+        let mut axes = Vec::new();
+        for list in self.lists() {
+            let mut values = Vec::new();
+            for (label, flags) in &list {
+                let overrides = flags
+                    .overrides_for(scenario)?
+                    .into_iter()
+                    .map(|it| (it.key, it.value.to_string()));
+                values.push(OptionValue {
+                    label: label.clone(),
+                    overrides: overrides.collect(),
+                });
+            }
+            let first = list[0].1.overrides_for(scenario)?.into_iter().next();
+            axes.extend(first.map(|it| OptionAxis {
+                option: it.flag.to_owned(),
+                key: it.key,
+                values,
+            }));
+        }
+        Ok(axes)
     }
 
     /// Returns the names of the options that were given.
@@ -145,20 +365,17 @@ impl FleetFlags {
         given.map(|(flag, _)| flag)
     }
 
-    /// Fails if `--slo` was given, for a command that runs no failure tests.
-    pub fn reject_slo(&self, command: &str) -> Result<(), UserError> {
-        if self.slo.is_none() {
-            return Ok(());
+    /// Fails if an option has several values, for a command that handles one fleet.
+    pub fn reject_lists(&self) -> Result<(), UserError> {
+        let mut values = self
+            .lists()
+            .flatten()
+            .chain(self.split(&Self::default(), |it| &mut it.utilization));
+        match values.find_map(|(_, flags)| flags.given().next()) {
+            Some(flag) => Err(UserError::new(format!("{flag} has several values"))
+                .with_help("give one, or compare them with `lbsim sweep`")),
+            None => Ok(()),
         }
-        Err(UserError::new(format!(
-            "--slo sets the limits of failure tests, and `lbsim {command}` runs none"
-        ))
-        .with_help("use `lbsim drill`"))
-    }
-
-    /// Returns the names that `--policy` gives.
-    pub fn policies(&self) -> &[String] {
-        &self.policies
     }
 
     /// Warns if `--policy` replaces the proxy of the `imported` configuration with another system.
@@ -208,18 +425,23 @@ impl FleetFlags {
         let policy = self.policy_value(scenario);
         let mut overrides =
             Vec::from_iter(policy.map(|it| FlagOverride::new("--policy", "policy", it)));
-        let has_slo = scenario.contains_key("slo");
-        let mut limits = self.slo.clone().map_or_else(Vec::new, |slo| slo.0);
-        let errors = MetricId::ErrorRate.name();
-        // Any limit replaces the default SLO, and with a latency alone, an outage would pass.
-        if self.slo.is_some() && !has_slo && limits.iter().all(|(metric, _)| metric != errors) {
-            limits.insert(0, (errors.to_owned(), DEFAULT_MAX_ERROR_RATE.to_string()));
+        for (metric, limit) in self
+            .slo
+            .iter()
+            .flat_map(|slo| slo.limits(scenario.contains_key("slo")))
+        {
+            overrides.push(FlagOverride::new(
+                "--slo",
+                format!("slo.{metric}"),
+                format!("<= {limit}"),
+            ));
         }
-        for (metric, limit) in limits {
-            let bound = format!("<= {limit}");
-            overrides.push(FlagOverride::new("--slo", format!("slo.{metric}"), bound));
-        }
-        overrides.extend((self.seed).map(|seed| FlagOverride::new("--seed", "seed", seed)));
+        overrides.extend(
+            self.seed
+                .as_ref()
+                .and_then(Values::single)
+                .map(|seed| FlagOverride::new("--seed", "seed", seed)),
+        );
         overrides
     }
 
@@ -235,11 +457,11 @@ impl FleetFlags {
         let groups = scenario.get("servers").and_then(Value::as_array);
         let groups = groups.map_or(&[][..], Vec::as_slice);
         let mut overrides = Vec::new();
-        if let Some(Rate(rate)) = self.rate {
-            let rate = format!("{rate}/s");
+        if let Some(rate) = self.rate.as_ref().and_then(Values::single) {
+            let rate = format_rate(rate);
             overrides.push(FlagOverride::new("--rate", rate_key(scenario)?, rate));
         }
-        if let Some(time) = &self.service_time {
+        if let Some(time) = self.service_time.as_ref().and_then(Values::single) {
             check_has_one_service_time(scenario)?;
             let time = time.to_value();
             overrides.extend(for_all_groups(
@@ -249,7 +471,7 @@ impl FleetFlags {
                 groups,
             )?);
         }
-        if let Some(count) = self.servers {
+        if let Some(count) = self.servers.as_ref().and_then(Values::single) {
             let key = "servers.0.count";
             match groups {
                 [group] if !group.get("count").is_some_and(Value::is_table) => {}
@@ -258,7 +480,7 @@ impl FleetFlags {
             }
             overrides.push(FlagOverride::new("--servers", key, count));
         }
-        if let Some(workers) = self.concurrency {
+        if let Some(workers) = self.concurrency.as_ref().and_then(Values::single) {
             let workers = workers.into();
             overrides.extend(for_all_groups(
                 "--concurrency",
@@ -267,7 +489,7 @@ impl FleetFlags {
                 groups,
             )?);
         }
-        if let Some(count) = self.balancers {
+        if let Some(count) = self.balancers.as_ref().and_then(Values::single) {
             let key = "nodes.count";
             if get(scenario, key).is_some_and(Value::is_table) {
                 return Err(ambiguous(
@@ -316,7 +538,7 @@ fn rate_key(scenario: &Table) -> Result<&'static str, UserError> {
     keys.find(|key| get(scenario, key).is_some())
         .ok_or_else(|| {
             ambiguous("--rate", "no constant request rate", "workload.arrivals")
-                .with_help("to scale any traffic, use `lbsim compare --traffic 2x`")
+                .with_help("to scale any traffic, use `lbsim sweep --traffic 2x`")
         })
 }
 
@@ -354,7 +576,36 @@ fn for_all_groups(
 
 /// The value of `--slo`: metrics and their upper limits, as the table `[slo]` has them.
 #[derive(Clone, Debug, PartialEq)]
-struct Slo(Vec<(String, String)>);
+pub struct Slo(Vec<(String, String)>);
+
+impl Slo {
+    /// Returns the limits to add to a scenario.
+    fn limits(&self, has_slo: bool) -> Vec<(String, String)> {
+        let (mut limits, errors) = (self.0.clone(), MetricId::ErrorRate.name());
+        // Any limit replaces the default SLO, and with a latency alone, an outage would pass.
+        if !has_slo && limits.iter().all(|(metric, _)| metric != errors) {
+            limits.insert(0, (errors.to_owned(), DEFAULT_MAX_ERROR_RATE.to_string()));
+        }
+        limits
+    }
+
+    /// Adds the limits to the SLO of a scenario that was already simulated.
+    pub fn extend(&self, slo: &mut Vec<Expectation>) {
+        for (metric, limit) in self.limits(!slo.is_empty()) {
+            let (number, divisor) = limit
+                .strip_suffix('%')
+                .map_or((&*limit, 1.0), |percent| (percent, 100.0));
+            let bound = number.parse::<f64>().expect("the limit was checked") / divisor;
+            slo.retain(|other| other.metric != metric);
+            slo.push(Expectation {
+                policy: None,
+                metric,
+                comparison: "<=",
+                bound,
+            });
+        }
+    }
+}
 
 impl FromStr for Slo {
     type Err = String;
@@ -390,6 +641,52 @@ fn parse_limit(name: &str, limit: &str) -> Result<(String, String), String> {
             Err("give the allowed error rate: for 99.9% availability, that is 0.1%".to_owned())
         }
         _ => Err(EXPECTED.to_owned()),
+    }
+}
+
+/// Returns the value for an option of `lbsim new` that a fleet without a file lacks.
+fn assumed_value(option: &str) -> String {
+    if option == "--rate" {
+        return ASSUMED_RATE.to_owned();
+    }
+    let mut questions = lbsim_wizard::questions().into_iter();
+    questions
+        .find(|question| question.option == option)
+        .expect("an option of `lbsim new`")
+        .example
+}
+
+/// Parses the values of `--rate`. A number without a unit is per second.
+fn parse_rates(text: &str) -> Result<Values<RawRate>, String> {
+    // lbsim itself prints rates such as 4,200 req/s.
+    if let Some((thousands, rest)) = text.split_once(',')
+        && thousands.parse::<u16>().is_ok_and(|number| number < 1_000)
+        && rest.find('/') == Some(3)
+    {
+        return Err(THOUSANDS_HELP.to_owned());
+    }
+    let parse = |text: &str| {
+        parse_rate(text)
+            .or_else(|_| parse_rate(&format!("{text}/s")))
+            .map_err(|_| "expected a rate such as 1200/s or 50000/min")
+    };
+    let rates = list_of(parse)(text)?;
+    let is_percent = |rate: &RawRate| matches!(rate, RawRate::Percent(_));
+    if rates.iter().any(is_percent) && !rates.iter().all(is_percent) {
+        return Err("write % after each value or after none".to_owned());
+    }
+    Ok(Values(
+        rates
+            .iter()
+            .map(|rate| (format_rate(*rate), *rate))
+            .collect(),
+    ))
+}
+
+fn format_rate(rate: RawRate) -> String {
+    match rate {
+        RawRate::PerSecond(rate) => format!("{rate}/s"),
+        RawRate::Percent(percent) => format!("{percent}%"),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Loads the fleet that a command line names: a scenario, or configurations and logs to import.
 //!
-//! `run`, `compare`, `drill` and `ui` all detect their files here.
+//! `run`, `sweep`, `drill` and `ui` all detect their files here.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ use lbsim_analysis::scenario::{self, has_any_key, is_sweep, parse_override};
 use lbsim_drill::text;
 use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
 use lbsim_process::TempDir;
-use lbsim_runner::files::{SCENARIOS, SWEEPS, is_embedded, sample_path};
+use lbsim_render::format::errors::option_error;
+use lbsim_runner::files::{SCENARIOS, SWEEPS, sample_path};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, Origin};
 use sim_core::settings::reader::path_covers;
@@ -24,11 +25,13 @@ use crate::terminal::print_status;
 const MAX_SCENARIO_BYTES: u64 = 1 << 20;
 /// The name of an imported scenario in messages.
 pub const IMPORTED_NAME: &str = "imported scenario";
+/// The name of a scenario that only options describe.
+const GENERATED_NAME: &str = "fleet";
 /// The name of the temporary file with the requests of imported logs.
 const TRACE_FILE: &str = "requests.csv";
 
 /// The options of every command that simulates a fleet.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct FleetArgs {
     #[command(flatten)]
     pub flags: FleetFlags,
@@ -55,6 +58,15 @@ pub struct Fleet {
     pub overrides: Vec<(String, String)>,
     /// `None` if the user gave a scenario.
     pub import: Option<Import>,
+}
+
+impl Fleet {
+    /// Prints what the import assumed, if there was one.
+    pub fn report_import(&self) {
+        if let Some(import) = &self.import {
+            print_status(text::import::report(&import.imported.scenario, false));
+        }
+    }
 }
 
 impl FleetArgs {
@@ -91,11 +103,11 @@ impl FleetArgs {
         } else {
             import::open_inputs(&others)?
         };
-        let import = Import::new(inputs, &self.flags.import_options(), requests)?;
+        let import = Import::new(inputs, &self.flags.import_options()?, requests)?;
         Ok((self.apply_to_import(import, custom)?, Vec::new()))
     }
 
-    /// Loads a scenario, or imports configurations and logs and reports what that assumed.
+    /// Loads a scenario, or imports configurations and logs.
     pub fn load(
         &self,
         files: &[PathBuf],
@@ -110,41 +122,35 @@ impl FleetArgs {
             ))
             .with_help("pass either the scenario, or configurations and logs"));
         }
-        if let Some(import) = &fleet.import {
-            print_status(text::import::report(&import.imported.scenario, false));
-        }
         Ok(fleet)
     }
 
     /// Applies the options to a scenario or sweep file.
     pub fn apply_to_scenario(&self, given: ScenarioInput) -> Result<Fleet, UserError> {
-        let flags = if is_sweep(&given.text) {
-            if let Some(flag) = self.flags.given().find(|flag| *flag != "--seed") {
-                return Err(UserError::new(format!(
-                    "{flag} applies to a scenario, and {} is a sweep",
-                    scenario::display_name(&given.file)
-                ))
-                .with_help("override a key in all of its points with --set KEY=VALUE"));
-            }
-            self.flags.overrides_besides_load(&toml::Table::new())
-        } else {
-            match given.text.parse::<toml::Table>() {
-                Ok(settings) if settings.contains_key("servers") => {
-                    self.flags.overrides_for(&settings)?
-                }
-                // The command reports what is wrong with the file.
-                _ => Vec::new(),
-            }
+        let flags = match given.settings() {
+            Some(settings) => self.flags.overrides_for(&settings)?,
+            None => Vec::new(),
         };
-        let mut overrides = Vec::new();
-        // The expectations of an example hold only for the fleet that it describes.
-        if is_embedded(&given.file) && flags.iter().any(|it| it.key != "seed") {
-            overrides.push(("expect".to_owned(), "{}".to_owned()));
-        }
-        overrides.extend(combine(&flags, &self.set, &given)?);
         Ok(Fleet {
+            overrides: combine(&flags, &self.set, &given)?,
             given,
-            overrides,
+            import: None,
+        })
+    }
+
+    /// Builds the scenario that `lbsim new` would write for these options.
+    pub fn generate(&self, custom: &[CustomPolicy]) -> Result<Fleet, UserError> {
+        let given = ScenarioInput {
+            file: format!("{GENERATED_NAME}.toml").into(),
+            shown_path: "scenario from the options".into(),
+            text: super::new::scenario_text(GENERATED_NAME, &self.flags.wizard_inputs()?)?,
+            traces: lbsim_analysis::traces(),
+            custom_policies: custom.to_vec(),
+        };
+        let flags = self.flags.overrides_besides_load(&toml::Table::new());
+        Ok(Fleet {
+            overrides: combine(&flags, &self.set, &given)?,
+            given,
             import: None,
         })
     }
@@ -202,7 +208,7 @@ pub fn combine(
         .iter()
         .map(|it| (it.key.clone(), it.value.to_string()));
     let overrides: Vec<_> = pairs.chain(set.iter().cloned()).collect();
-    if flags.is_empty() {
+    if flags.is_empty() || is_sweep(&given.text) {
         return Ok(overrides);
     }
     // The command would report these errors as those of a `--set` that the user never typed.
@@ -211,10 +217,7 @@ pub fn combine(
             error.origin == Origin::Override(format!("{}={}", it.key, it.value))
         };
         if let Some(FlagOverride { flag, .. }) = flags.iter().find(is_cause) {
-            let problem = UserError::new(error.problem).context(flag);
-            let allowed = error.allowed.map(|allowed| format!("allowed: {allowed}"));
-            let problem = allowed.into_iter().fold(problem, UserError::with_note);
-            return Err(error.fix.into_iter().fold(problem, UserError::with_help));
+            return Err(option_error(flag, &error, &given.custom_policies));
         }
     }
     Ok(overrides)

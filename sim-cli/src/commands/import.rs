@@ -53,6 +53,7 @@ pub struct ImportArgs {
 
 /// Runs the command. The scenario goes to standard output and the report to standard error.
 pub fn import(args: &ImportArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
+    args.flags.reject_lists()?;
     if let Some(queries) = &args.queries {
         if let Some(flag) = args.flags.given().next() {
             return Err(format!("{flag} does not apply to --queries").into());
@@ -65,7 +66,7 @@ pub fn import(args: &ImportArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
         .map_or(Ok(()), check_requests_file)?;
     let mut imported = files
         .import(
-            &args.flags.import_options(),
+            &args.flags.import_options()?,
             Some(&mut |requests| save(requests, args.requests.clone())),
         )?
         .scenario;

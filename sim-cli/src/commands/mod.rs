@@ -1,9 +1,9 @@
 //! Parses the command line and dispatches to the commands, each of which has its own module.
 
 mod check;
-mod compare;
 mod completions;
 mod drill;
+mod experiment;
 mod flags;
 mod fleet;
 mod import;
@@ -21,24 +21,24 @@ use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
+use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser};
 use lbsim_render::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
+use lbsim_render::format::{max_width, set_terminal_width, wrap_after};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 
-use crate::terminal::report_error;
+use crate::terminal::{print_status, report_error};
 
 /// A simulator of distributed load balancers: compare policies, sweep parameters, test failures
 #[derive(Parser)]
 #[command(name = "lbsim", version, max_term_width = 100)]
 enum Command {
-    /// Simulate a scenario over a grid of parameters and write the results as CSV
-    Sweep(sweep::args::SweepArgs),
-    /// Simulate one scenario and print its metrics
+    /// Simulate a grid of settings, and write CSV and a figure
+    Sweep(sweep::SweepArgs),
+    /// Simulate one scenario and compare its policies
     Run(run::RunArgs),
-    /// Rank policies or parameter values, with confidence intervals
-    Compare(compare::CompareArgs),
     /// Explore a scenario in the browser: change the load, crash a server
     Ui(ui::UiArgs),
     /// Simulate failure tests and recommend a configuration change
@@ -65,7 +65,8 @@ pub fn run(custom: &[CustomPolicy]) -> ExitCode {
 }
 
 fn dispatch(custom: &[CustomPolicy]) -> ExitCode {
-    let matches = command().try_get_matches();
+    set_terminal_width(crate::terminal::width());
+    let matches = command().term_width(max_width()).try_get_matches();
     let args = matches.and_then(|matches| {
         Command::from_arg_matches(&matches).map_err(|usage| usage.format(&mut command()))
     });
@@ -85,7 +86,6 @@ fn dispatch(custom: &[CustomPolicy]) -> ExitCode {
         Command::Ui(args) => ui::ui(&args, custom),
         Command::Sweep(args) => sweep::sweep(&args, custom),
         Command::Check(args) => check::check(&args, custom),
-        Command::Compare(args) => compare::compare(&args, custom),
         Command::List(args) => list::list(&args, custom),
         Command::Completions(args) => completions::completions(&args),
     };
@@ -130,6 +130,8 @@ struct HelpTexts {
     examples: BTreeMap<String, String>,
     /// The options that `-h` shows, by the name of the command. Other commands show all.
     short: BTreeMap<String, String>,
+    /// What to use in place of a command or an option that does not exist, by its names.
+    tips: BTreeMap<String, String>,
 }
 
 /// Commands that `lbsim --help` lists under one heading.
@@ -139,9 +141,13 @@ struct CommandGroup {
     commands: Vec<String>,
 }
 
+fn help_texts() -> HelpTexts {
+    toml::from_str(include_str!("help.toml")).expect("help.toml is valid")
+}
+
 /// Builds the command-line parser, with a short help for `-h` and a complete one for `--help`.
 pub fn command() -> clap::Command {
-    let texts: HelpTexts = toml::from_str(include_str!("help.toml")).expect("help.toml is valid");
+    let texts = help_texts();
     let command = Command::command().mut_subcommands(|it| with_help(it, &texts));
     let examples = section(&command, "Examples", &texts.examples[command.get_name()]);
     let exit_codes = EXIT_CODES.map(|(code, meaning)| format!("{code:<5}{meaning}"));
@@ -165,11 +171,14 @@ fn grouped_help_template(command: &clap::Command, groups: &[CommandGroup]) -> St
                 .find_subcommand(name)
                 .and_then(clap::Command::get_about);
             let about = about.expect("help.toml lists only documented commands");
-            let _ = writeln!(template, "  {literal}{name:<13}{literal:#}{about}");
+            template += &wrap_after(
+                &format!("  {literal}{name:<13}{literal:#}"),
+                &about.to_string(),
+            );
         }
     }
     format!(
-        "{template}\nRun `lbsim COMMAND -h` for the main options of a command, and `--help` for all.\n\n\
+        "{template}\nRun `lbsim COMMAND -h` for the main options, and `--help` for all.\n\n\
          {header}Options:{header:#}\n{{options}}{{after-help}}"
     )
 }
@@ -203,10 +212,13 @@ fn with_help(command: clap::Command, texts: &HelpTexts) -> clap::Command {
     command.after_help(short).after_long_help(long)
 }
 
-/// If `usage` rejects an option that other commands have, names them. Clap would otherwise advise
+/// If `usage` rejects an unknown option or command, says what to use. Clap would otherwise advise
 /// passing the option as a file name.
 fn with_option_tip(mut usage: clap::Error) -> clap::Error {
-    let Some(ContextValue::String(option)) = usage.get(ContextKind::InvalidArg) else {
+    let Some(ContextValue::String(option)) = usage
+        .get(ContextKind::InvalidArg)
+        .or(usage.get(ContextKind::InvalidSubcommand))
+    else {
         return usage;
     };
     let has_option = |command: &&clap::Command| {
@@ -217,13 +229,33 @@ fn with_option_tip(mut usage: clap::Error) -> clap::Error {
     let lbsim = Command::command();
     let commands = lbsim.get_subcommands().filter(has_option);
     let names: Vec<&str> = commands.map(clap::Command::get_name).collect();
-    if usage.kind() == clap::error::ErrorKind::UnknownArgument && !names.is_empty() {
-        let tip = format!("{option} is an option of: {}", names.join(", "));
-        usage.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
-        );
-    }
+    let known = help_texts()
+        .tips
+        .into_iter()
+        .find(|(names, _)| names.split(' ').any(|name| name == option));
+    let tip = match (usage.kind(), known) {
+        (UnknownArgument, _) if !names.is_empty() => {
+            format!("{option} is an option of: {}", names.join(", "))
+        }
+        (UnknownArgument | InvalidSubcommand, Some((_, tip))) => tip,
+        (UnknownArgument, None)
+            if option.starts_with("--") && usage.get(ContextKind::SuggestedArg).is_none() =>
+        {
+            "a setting without an option is `--set KEY=VALUE`; `lbsim list keys WORD` finds its key"
+                .to_owned()
+        }
+        _ => {
+            usage.remove(ContextKind::Suggested);
+            return usage;
+        }
+    };
+    usage.remove(ContextKind::SuggestedArg);
+    usage.remove(ContextKind::SuggestedSubcommand);
+    usage.remove(ContextKind::Usage);
+    usage.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
     usage
 }
 
@@ -233,15 +265,15 @@ fn print_usage(usage: &clap::Error) -> ExitCode {
         print_json_error(&lbsim_render::json::errors::single(
             &usage.to_string().into(),
         ));
+        print_status(usage.render().ansi().to_string().trim_end());
+        return ExitCode::from(EXIT_BAD_INPUT);
     }
     match usage.print() {
-        Err(error) if !usage.use_stderr() && error.kind() != ErrorKind::BrokenPipe => {
-            report_error(CliError::new(
-                EXIT_TEMPORARY,
-                format!("cannot write to standard output: {error}"),
-            ))
-        }
-        _ => ExitCode::from(u8::try_from(usage.exit_code()).unwrap_or(EXIT_BAD_INPUT)),
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => report_error(CliError::new(
+            EXIT_TEMPORARY,
+            format!("cannot write to standard output: {error}"),
+        )),
+        _ => ExitCode::SUCCESS,
     }
 }
 

@@ -2,19 +2,34 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, IsTerminal, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use lbsim_import::{parse_concurrency, parse_utilization};
 use lbsim_render::error::CliError;
+use lbsim_render::format::facts::Facts;
 use lbsim_render::format::table::Table;
 use lbsim_render::format::{style, wrap};
+use lbsim_runner::files::{self, SCENARIOS, SWEEPS};
 use lbsim_study::Document;
 use lbsim_wizard::fleet::Fleet;
 use lbsim_wizard::{self as wizard, Inputs, OPTIONAL_KEYS, QUESTION_COUNT, Question};
 use sim_core::UserError;
 
+use crate::input::ScenarioInput;
 use crate::terminal::{print, print_status};
+
+/// The options that answer the questions.
+const FLEET_OPTIONS: [&str; 8] = [
+    "policy",
+    "balancers",
+    "servers",
+    "rate",
+    "service_time",
+    "concurrency",
+    "utilization",
+    "dependency",
+];
 
 /// The arguments of `lbsim new`.
 #[derive(clap::Args)]
@@ -22,6 +37,9 @@ pub struct NewArgs {
     /// The scenario file to write
     #[arg(value_name = "FILE", default_value = "fleet.toml")]
     file: PathBuf,
+    /// Copy a scenario or a sweep from `lbsim list examples`
+    #[arg(long, value_name = "EXAMPLE", conflicts_with_all = FLEET_OPTIONS)]
+    from: Option<PathBuf>,
     /// Your current load balancer: haproxy, nginx, istio, or another from `lbsim list policies`
     #[arg(long, value_name = "NAME")]
     policy: Option<String>,
@@ -64,6 +82,10 @@ fn checked<T>(
 
 /// Runs `lbsim new`.
 pub fn new(args: &NewArgs) -> Result<ExitCode, CliError> {
+    check_is_new(&args.file, args.force)?;
+    if let Some(example) = &args.from {
+        return copy_example(example, args);
+    }
     let NewArgs {
         policy,
         balancers,
@@ -95,12 +117,6 @@ fn write_scenario(
     options: [&Option<String>; QUESTION_COUNT],
 ) -> Result<ExitCode, CliError> {
     let (file, path) = (&args.file, args.file.display());
-    if file.exists() && !args.force {
-        let error = UserError::new(format!("{path} already exists")).with_file(path);
-        return Err(error
-            .with_help("choose another name, or replace the file with --force")
-            .into());
-    }
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     wizard::scenario(&name, &wizard::examples())?;
     let is_asked =
@@ -112,23 +128,83 @@ fn write_scenario(
         .collect();
     let inputs = collect_inputs(options, terminal)?;
     let scenario = wizard::scenario(&name, &inputs)?;
-    let text = Fleet::parse(&inputs)?.to_toml(&name, Some(scenario.arrivals_per_s()))?;
+    let text = scenario_text(&name, &inputs)?;
     let text = text.clone() + &assumption_tables(&text, &skipped);
-    let open = || {
-        if args.force {
-            File::create(file)
-        } else {
-            File::create_new(file)
-        }
-    };
-    let written = open().and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| format!("cannot write {path}: {error}"))?;
+    write_new(file, &text, args.force)?;
     print(&wizard::summary(
         &path.to_string(),
         &scenario,
         &inputs,
         &skipped,
     ))
+}
+
+/// Generates the scenario file for the answers to the questions.
+pub fn scenario_text(name: &str, inputs: &Inputs) -> Result<String, UserError> {
+    let rate = wizard::scenario(name, inputs)?.arrivals_per_s();
+    Fleet::parse(inputs)?.to_toml(name, Some(rate))
+}
+
+/// Writes a copy of an example, and beside it the trace that it replays.
+fn copy_example(example: &Path, args: &NewArgs) -> Result<ExitCode, CliError> {
+    let input = ScenarioInput::find(example, &[SCENARIOS, SWEEPS], &[])?;
+    if !files::is_embedded(&input.file) {
+        let error = UserError::new(format!("{} is a file, not an example", example.display()));
+        return Err(error
+            .with_help("to create a scenario from a configuration or a log, use `lbsim import`")
+            .into());
+    }
+    let document = Document::parse(&input.text, &[]).expect("an example is valid");
+    let reference = |key| document.root().at(key)?.as_str();
+    let (mut text, mut written, mut command) = (input.text.clone(), vec![args.file.clone()], "run");
+    if let Some(base) = reference("base") {
+        text = text.replace(
+            base,
+            &Path::new(base)
+                .file_stem()
+                .unwrap_or_default()
+                .to_string_lossy(),
+        );
+        command = "sweep";
+    }
+    if let Some(trace) = reference("workload.arrivals.trace.file") {
+        let name = Path::new(trace).file_name().unwrap_or_default();
+        let copy = args.file.with_file_name(name);
+        check_is_new(&copy, args.force)?;
+        write_new(
+            &copy,
+            &files::read(&input.file.with_file_name(trace))?,
+            args.force,
+        )?;
+        text = text.replace(trace, &name.to_string_lossy());
+        written.push(copy);
+    }
+    write_new(&args.file, &text, args.force)?;
+    let facts = Facts::new().rows("Wrote", written.iter().map(|path| path.display()));
+    print(
+        &facts
+            .row("Next", format!("`lbsim {command} {}`", args.file.display()))
+            .to_string(),
+    )
+}
+
+fn check_is_new(file: &Path, may_replace: bool) -> Result<(), UserError> {
+    if may_replace || !file.exists() {
+        return Ok(());
+    }
+    let error =
+        UserError::new(format!("{} already exists", file.display())).with_file(file.display());
+    Err(error.with_help("choose another name, or replace the file with --force"))
+}
+
+fn write_new(path: &Path, text: &str, may_replace: bool) -> Result<(), String> {
+    let file = if may_replace {
+        File::create(path)
+    } else {
+        File::create_new(path)
+    };
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
 /// Returns the `[[assumptions]]` tables that mark the values of skipped questions as assumptions.
@@ -289,7 +365,7 @@ mod tests {
             ]
         );
         assert!(collect_inputs(options.each_ref(), Some(&typed.as_bytes()[..9])).is_err());
-        let invalid = ["apache", "0", "0", "4200", "60", "1.5", "postgres"]
+        let invalid = ["apache", "0", "0", "fast", "60", "1.5", "postgres"]
             .into_iter()
             .enumerate();
         for (option, invalid) in invalid.chain([

@@ -6,72 +6,43 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_analysis::assertions;
-use lbsim_analysis::comparison::RankingMetric;
-use lbsim_analysis::dependencies::has_faults;
+use lbsim_analysis::scenario::is_sweep;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::facts::Facts;
-use lbsim_render::format::{metrics, style};
+use lbsim_render::format::{shell_quote, style};
 use lbsim_render::html;
 use lbsim_render::text::run::{MetricSelection, RunScreen};
 use lbsim_render::{json, text};
-use lbsim_runner::execute::Executor;
+use lbsim_runner::journal::JOURNAL_DIR;
 use lbsim_runner::simulate::Task;
 use lbsim_runner::{files, results_dir};
 use lbsim_study::Study;
 use lbsim_trace::SkippedLines;
 use serde::Serialize;
+use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
+use sim_core::metrics::{Metric, MetricId};
 
-use super::fleet::{FleetArgs, LoggedRequests};
-use super::sweep;
-use crate::input::DEFAULT_SCENARIO;
+use super::experiment::{Experiment, ExperimentArgs};
+use super::sweep::is_results_directory;
 use crate::simulate::{simulate, simulate_variant, store_error};
 use crate::terminal;
 
 /// Alternative versions of a scenario are simulated only if the scenario itself takes at most this
 /// many seconds on one core.
-pub const MAX_VARIANT_TIME_S: f64 = 60.0;
+const MAX_VARIANT_TIME_S: f64 = 60.0;
 
 #[derive(clap::Args)]
-#[command(mut_arg("slo", |slo| slo.hide(true)))]
-#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
+#[command(mut_arg("by", |by| by.hide(true)), mut_arg("traffic", |traffic| traffic.hide(true)))]
 pub struct RunArgs {
-    /// A scenario, or proxy configurations and logs. A scenario is a file or a name from `lbsim list
-    /// examples`. Use - for standard input
-    #[arg(value_name = "FILE", default_value = DEFAULT_SCENARIO)]
-    files: Vec<PathBuf>,
-    /// Override the number of replications
-    #[arg(long, value_name = "R")]
-    replications: Option<u32>,
-    /// Number of threads; it does not change the results [default: all cores]
-    #[arg(long, value_name = "T")]
-    threads: Option<usize>,
-    /// Directory for the CSV files. The same command resumes after an interruption
-    #[arg(short, long, value_name = "DIR")]
-    out: Option<PathBuf>,
+    #[command(flatten)]
+    shared: ExperimentArgs,
     /// Write an access log of the first run of the first policy, which `lbsim import` can read
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
-    /// Write the results as a self-contained HTML report
-    #[arg(long, value_name = "FILE")]
-    html: Option<PathBuf>,
-    /// Metric to show, from `lbsim list metrics`; repeatable. Policies are ranked on the first
-    #[arg(long, value_name = "NAME")]
-    metric: Vec<String>,
     /// Also show a table of all metrics
     #[arg(long, conflicts_with = "metric")]
     all: bool,
-    /// Also show the full setup, more metrics and the latency distributions
-    #[arg(short, long)]
-    verbose: bool,
-    /// Print the results as one JSON object
-    #[arg(long)]
-    json: bool,
-    /// Print only the expectations that failed
-    #[arg(short, long)]
-    quiet: bool,
-    #[command(flatten)]
-    fleet: FleetArgs,
 }
 
 /// The fields that `lbsim run` adds to the manifest of a results directory.
@@ -85,28 +56,23 @@ struct ManifestExtras<'a> {
 
 /// Runs `lbsim run`. Exits with 1 if an expectation of the scenario fails.
 pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    let RunArgs {
+    let shared = &args.shared;
+    let ExperimentArgs {
         out,
         html,
         json,
         quiet,
         ..
-    } = args;
-    args.fleet.flags.reject_slo("run")?;
-    let fleet = (args.fleet).load(&args.files, LoggedRequests::Replay, custom)?;
-    let overrides = sweep::args::overrides(&fleet.overrides, None, args.replications);
-    let input = &fleet.given;
-    let plan = input.plan(&overrides)?;
-    let requested_metrics = args
-        .metric
-        .iter()
-        .map(|name| metrics::resolve(name, &plan.specs[0].scenario));
-    let requested_metrics = requested_metrics.collect::<Result<Vec<_>, _>>()?;
+    } = shared;
+    let experiment = load_one_scenario(shared, custom)?;
+    let input = &experiment.fleet.given;
+    let plan = input.plan(&experiment.fleet.overrides)?;
+    let requested_metrics = shared.metrics(&plan.specs[0].scenario)?;
     html.as_deref().map_or(Ok(()), html::prepare_output)?;
     args.log.as_ref().map_or(Ok(()), |file| {
         files::check_replaceable(file, request_log::HEADER)
     })?;
-    let executor = Executor::new(args.threads);
+    let executor = shared.executor();
     let (out, is_quiet) = (out.as_deref(), *quiet || *json);
     let open = |config: &TraceConfig| input.open_trace(config);
     let task = Task {
@@ -120,7 +86,10 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         request_log::write(log, &results.points[0].scenario, input)?;
     }
     let checks = assertions::evaluate(&results);
-    let ranking_metric = RankingMetric::first_of(&requested_metrics);
+    let ranking_metric = requested_metrics
+        .first()
+        .copied()
+        .unwrap_or(MetricId::LatencyMsP99.metric());
     let variants = if is_quiet && html.is_none() {
         Facts::new()
     } else {
@@ -137,19 +106,13 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     }
     if let Some(html) = html {
         let notes = notes(true).append(variants.clone());
-        let animation = |scenario: &Study| input.record_animation(scenario, args.threads);
-        html::write_report(
-            html,
-            &results,
-            &notes,
-            ranking_metric,
-            None,
-            Some(&animation),
-        )?;
+        let animation = |scenario: &Study| input.record_animation(scenario, Some(executor.threads));
+        let report = html::run_report(&results, &notes, ranking_metric, &animation);
+        files::write_atomically(html, |file| file.write_all(report.as_bytes()))?;
     }
     let metrics = match &requested_metrics[..] {
         [] if args.all => Some(MetricSelection::All),
-        [] => args.verbose.then_some(MetricSelection::Relevant),
+        [] => shared.verbose.then_some(MetricSelection::Relevant),
         named => Some(MetricSelection::Named(named)),
     };
     let text = if *json {
@@ -164,45 +127,76 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         let screen = RunScreen {
             results: &results,
             ranked_on: ranking_metric,
-            notes: notes(args.verbose).append(variants),
+            notes: notes(shared.verbose).append(variants),
             assertions: &checks,
             metrics,
-            is_verbose: args.verbose,
-            footer: footer(args),
+            is_verbose: shared.verbose,
+            footer: Facts::new()
+                .row("Assumed", &experiment.assumed)
+                .append(footer(args)),
         };
-        screen.render()
+        experiment.introduction() + &screen.render()
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
     Ok(test_exit_code(checks.iter().all(|check| check.pass)))
 }
 
+/// Loads the scenario. If the arguments ask for a grid, the error has the `lbsim sweep` command.
+fn load_one_scenario(
+    args: &ExperimentArgs,
+    custom: &[CustomPolicy],
+) -> Result<Experiment, UserError> {
+    let problem = if args
+        .files
+        .iter()
+        .any(|path| is_results_directory(path) && path.join(JOURNAL_DIR).exists())
+    {
+        "this is a directory of results".to_owned()
+    } else {
+        let experiment = args.load(custom)?;
+        match experiment.axes.first() {
+            _ if is_sweep(&experiment.fleet.given.text) => "this is a sweep file".to_owned(),
+            Some(axis) => format!("`{}` is an axis", axis.key),
+            None if args.column_key().is_some() => "--by names an axis".to_owned(),
+            None => return Ok(experiment),
+        }
+    };
+    let arguments: Vec<_> = std::env::args_os()
+        .skip(2)
+        .map(|it| shell_quote(&it.to_string_lossy()))
+        .collect();
+    let error = UserError::new(format!("`lbsim run` simulates one scenario, and {problem}"));
+    Err(error.with_help(format!(
+        "use this command:\n    lbsim sweep {}",
+        arguments.join(" ")
+    )))
+}
+
 /// Names the files that were written, and the options that show more.
 fn footer(args: &RunArgs) -> Facts {
+    let shared = &args.shared;
     let files = [
-        (&args.out, "CSV files and latency histograms"),
-        (&args.html, "report with charts"),
+        (&shared.out, "CSV files and latency histograms"),
+        (&shared.html, "report with charts"),
         (&args.log, "access log"),
     ];
     let files = files
         .iter()
         .filter_map(|(path, content)| Some(format!("{} ({content})", path.as_ref()?.display())));
     let options = [
-        (!args.verbose).then_some("--verbose for details"),
-        args.out.is_none().then_some("--out DIR for CSV files"),
-        args.html.is_none().then_some("--html FILE for charts"),
+        (!shared.verbose).then_some("--verbose for details"),
+        shared.out.is_none().then_some("--out DIR for CSV files"),
+        shared.html.is_none().then_some("--html FILE for charts"),
     ];
     let options: Vec<&str> = options.into_iter().flatten().collect();
-    let next = (!options.is_empty()).then(|| format!("Run again with {}.", options.join(", ")));
+    let next = (!options.is_empty()).then(|| options.join(", "));
     Facts::new().rows("Wrote", files).rows("Next", next)
 }
 
 /// Simulates each variant of the scenario in which a fault behaves differently, and returns a row
 /// with the conclusion of each. The ranking may depend on such details.
-fn compare_fault_variants(task: &Task<'_>, ranked_on: RankingMetric) -> Result<Facts, CliError> {
+fn compare_fault_variants(task: &Task<'_>, ranked_on: &Metric) -> Result<Facts, CliError> {
     let scenario = &*task.plan.specs[0].scenario;
-    if scenario.policies.len() > 1 && !has_faults(scenario) {
-        return Ok(Facts::new().row("Note", text::run::NO_FAULTS_NOTE));
-    }
     let mut facts = Facts::new();
     for (condition, variant) in scenario.fault_variants() {
         let outcome = if task.plan.estimated_time_s() > MAX_VARIANT_TIME_S {

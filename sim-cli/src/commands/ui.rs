@@ -50,6 +50,7 @@ fn open_session(args: &UiArgs, custom: &[CustomPolicy]) -> Result<Session, UserE
     }
     // The user can save and share the scenario, so it must not name a temporary file.
     let fleet = (args.fleet).load(&args.files, LoggedRequests::MeanRate, custom)?;
+    fleet.report_import();
     let ScenarioInput { file, text, .. } = &fleet.given;
     if is_sweep(text) {
         let name = display_name(file);
@@ -69,6 +70,7 @@ fn open_session(args: &UiArgs, custom: &[CustomPolicy]) -> Result<Session, UserE
 
 /// Runs `lbsim ui` until the process is interrupted.
 pub fn ui(args: &UiArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
+    args.fleet.flags.reject_lists()?;
     let server = Server::new(open_session(args, custom)?, args.port)?;
     let address = server.address();
     let text = format!("{address}\n\nOnly this machine can open the page. Press Ctrl-C to stop.\n");

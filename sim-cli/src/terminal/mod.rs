@@ -8,11 +8,20 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_render::format::fit_lines;
 
-/// Writes a line to standard error, and ignores write errors. Color codes are removed unless the
+/// Returns the width of the terminal in columns, or `COLUMNS` if the output goes elsewhere.
+pub fn width() -> Option<usize> {
+    match terminal_size::terminal_size_of(io::stdout()) {
+        Some((terminal_size::Width(columns), _)) => Some(columns.into()),
+        None => std::env::var("COLUMNS").ok()?.parse().ok(),
+    }
+}
+
+/// Writes a wrapped line to standard error, and ignores write errors. Color codes are removed unless the
 /// terminal supports them.
 pub fn print_status(line: impl Display) {
-    let _ = writeln!(anstream::stderr(), "{line}");
+    let _ = writeln!(anstream::stderr(), "{}", fit_lines(&line.to_string()));
 }
 
 /// Prints a failure to standard error and returns its exit code.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use crate::sandbox::{Sandbox, assert_contains, run};
+use crate::sandbox::{ROOT, Sandbox, assert_contains, files, lbsim, run};
 
 #[derive(Deserialize)]
 struct Cases {
@@ -88,4 +88,33 @@ fn the_table_of_servers_names_groups_and_zones() {
         &table,
         &[",group_name,zone_name\n", ",web,east\n", ",web,west\n"],
     );
+}
+
+/// The header of each file has the `args` of its run, a pattern that the cause or the remedy `says`,
+/// and possibly one that they do `not`.
+#[test]
+fn the_causes_of_reported_incidents_are_named() {
+    let folder = std::path::Path::new(ROOT).join("sim-cli/tests/causes");
+    let rows = regex::Regex::new(r"(?m)^(Cause|Remedy) .*(\n +.*)*").expect("a pattern");
+    for path in files(&folder) {
+        let file = std::fs::read_to_string(&path).expect("readable");
+        let header = |name| {
+            file.lines()
+                .find_map(|line| line.strip_prefix(&format!("# {name}: ")))
+        };
+        let name = path.file_name().expect("a name").display();
+        let (_, stdout, stderr) = lbsim(
+            &folder,
+            &format!(
+                "run {name} --replications 1 {}",
+                header("args").unwrap_or_default()
+            ),
+        );
+        let text: String = rows.find_iter(&stdout).map(|row| row.as_str()).collect();
+        let has = |pattern| regex::Regex::new(pattern).expect(pattern).is_match(&text);
+        assert!(
+            header("says").is_some_and(has) && !header("not").is_some_and(has),
+            "{name}: {stdout}{stderr}"
+        );
+    }
 }

@@ -121,5 +121,5 @@ macro_rules! subcommands {
 }
 
 subcommands!(
-    check, compare, drill, help, import, list, new, run, sweep, ui, verify
+    check, drill, help, import, list, new, run, sweep, ui, verify
 );

@@ -23,6 +23,7 @@ const EXTERNAL: &[&str] = &[
     // Files that lbsim writes.
     "edges.csv",
     "quantiles.csv",
+    "figure.svg",
     "manifest.json",
     "nodes.csv",
     "paired.csv",

@@ -341,10 +341,6 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     )
     .mean_ms;
     assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
-    let compared = sandbox
-        .lbsim(&format!("compare new.toml --by servers.0.count=6,10 {slo}"))
-        .1;
-    assert_contains(&compared, &[&format!("{required} servers would be enough")]);
 }
 
 /// A fake `kubectl` with three Deployments. Only the pods of `cart` wait for the load balancers to

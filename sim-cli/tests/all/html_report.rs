@@ -18,7 +18,6 @@ fn between<'t>(text: &'t str, start: &str, end: &str) -> Vec<&'t str> {
         .collect()
 }
 
-/// Also checks that `lbsim compare` makes the same report from the saved results.
 #[test]
 fn a_report_matches_the_terminal_output() {
     let hostile = "# </pre></script><script>alert(1)</script><img src=x onerror=alert(1)>\n";
@@ -26,8 +25,7 @@ fn a_report_matches_the_terminal_output() {
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
     let sandbox = Sandbox::with_scenario(&(hostile.to_owned() + &zones));
     let text = sandbox.stdout("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
-    sandbox.stdout("compare out --html again.html");
-    let [page, again] = ["new/run.html", "again.html"].map(|name| sandbox.read(name));
+    let page = sandbox.read("new/run.html");
 
     // The report has the headline of the terminal, and the p99 with its confidence interval.
     let plain = |html: &str| {
@@ -61,13 +59,7 @@ fn a_report_matches_the_terminal_output() {
         "{policy}"
     );
 
-    let (body, animation) = {
-        let main = between(&page, "<main>", "</main>")[0];
-        let (before, rest) = main.split_once("<section hidden>").expect("an animation");
-        let (animation, after) = rest.split_once("</section>\n").expect("its end");
-        (before.to_owned() + after, animation)
-    };
-    assert_eq!(body, between(&again, "<main>", "</main>")[0]);
+    let animation = between(&page, "<section hidden>", "</section>")[0];
     let animation = STANDARD
         .decode(between(animation, "text/plain\">", "<")[0])
         .expect("base64");
@@ -89,7 +81,7 @@ fn a_report_matches_the_terminal_output() {
 }
 
 #[test]
-fn a_sweep_report_has_chart_data_for_each_metric() {
+fn a_sweep_report_has_a_figure_and_a_table_for_each_metric() {
     let sandbox = Sandbox::new(
         "name = \"small-sweep\"\nbase = \"base.toml\"\nreplications = 3\n\
          metrics = [\"latency_ms_mean\", \"utilization\", \"herd_index\"]\n[axes]\n\
@@ -97,26 +89,11 @@ fn a_sweep_report_has_chart_data_for_each_metric() {
     );
     sandbox.sweep("out --html sweep.html");
     let page = sandbox.read("sweep.html");
-    let lines = between(&page, "<script type=\"application/json\">", "</script>")[0];
-    let lines: Value = serde_json::from_str(lines).expect("JSON");
-    assert_eq!(lines["keys"], json!(["heartbeat.interval", "policy"]));
-    let metrics = [
-        ["latency_ms_mean", "ms"],
-        ["utilization", "share"],
-        ["herd_index", "share"],
-    ];
-    assert_eq!(lines["metrics"], json!(metrics));
-    let last = &lines["points"][3];
-    assert_eq!(
-        (&last["values"][0], &last["estimates"][2].is_array()),
-        (&json!("20ms"), &true)
-    );
-    assert_eq!(
-        between(&page, "<tbody>", "</tbody>")[0]
-            .matches("<tr>")
-            .count(),
-        2
-    );
+    assert_eq!(page, sandbox.read("out/report.html"));
+    let titles = ["mean latency", "utilization", "herd_index"]
+        .map(|it| format!("{it} by heartbeat interval"));
+    assert_eq!(between(&page, "<title>", "</title>")[1..], titles);
+    assert_eq!(page.matches("<th scope=\"row\">random<").count(), 3);
 }
 
 #[test]
@@ -127,11 +104,7 @@ fn an_unwritable_report_path_is_rejected_before_simulating() {
         ("small.toml", "would overwrite"),
         ("small.toml/page.html", "small.toml/page.html"),
     ] {
-        for command in [
-            "run small.toml",
-            "compare small.toml",
-            "sweep small.toml --out out",
-        ] {
+        for command in ["run small.toml", "sweep small.toml --out out"] {
             sandbox.assert_rejects(&format!("{command} --html {html}"), reason);
         }
     }

@@ -90,14 +90,14 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
     };
     assert!(import("").1);
     sandbox.assert_rejects(
-        "compare fleet.toml --by servers.0.count=15,20,40",
+        "sweep fleet.toml --by servers.0.count=15,20,40",
         "--utilization",
     );
     assert_eq!(import("--utilization 45%"), (Some(10_000), false));
     assert_eq!(import("--concurrency 8"), (Some(8), false));
     insta::assert_snapshot!(
         "concurrency_needed",
-        sandbox.stdout("compare fleet.toml --by servers.0.concurrency=3,5,8")
+        sandbox.stdout("sweep fleet.toml --by servers.0.concurrency=3,5,8")
     );
 }
 

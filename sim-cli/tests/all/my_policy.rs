@@ -39,15 +39,15 @@ fn every_command_knows_the_policy() {
             &["\"policies\":[\"memory\"]"],
         ),
         (
-            "compare base.toml --set policy=[\"random\",\"memory\"] --json",
-            &["\"leaders\":[\"memory\"]"],
+            "sweep base.toml --set policy=[\"random\",\"memory\"] --out both --json",
+            &["\"best\":\"memory\""],
         ),
         // The same policy with different parameters gets separate runs.
         (
             "sweep sweep.toml --out out --json",
             &["\"runs\":9", "\"memory(samples=3)\""],
         ),
-        ("compare out --json", &["\"name\":\"memory(samples=3)\""]),
+        ("sweep out --json", &["\"policy\":\"memory(samples=3)\""]),
     ] {
         let (code, stdout, stderr) = output(&program(), &sandbox.path(""), arguments);
         assert_eq!((code, stderr.as_str()), (0, ""), "{arguments}");
@@ -94,7 +94,7 @@ fn results_of_another_build_are_not_reused() {
         runs.push(sandbox.journal("out").len());
     }
     assert!(runs[0] == runs[1] && runs[2] == 2 * runs[0], "{runs:?}");
-    sandbox.assert_rejects("compare out", "incompatible build");
+    sandbox.assert_rejects("sweep out", "incompatible build");
 }
 
 #[test]

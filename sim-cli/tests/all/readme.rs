@@ -113,17 +113,17 @@ fn shorten(arguments: &str, sandbox: &Sandbox) -> Option<String> {
         ["sweep", "quickstart" | "my-sweep.toml", ..] => {
             Some(format!("{arguments} {SHORTEN} --replications 2"))
         }
-        ["compare", input, ..] if sandbox.path(input).is_dir() => Some(arguments.to_owned()),
-        // With `--json`, `compare` skips the drill.
-        ["compare", "fleet.toml", ..] => {
+        ["sweep", input, ..] if sandbox.path(input).is_dir() => Some(arguments.to_owned()),
+
+        ["sweep", "fleet.toml" | "shop.toml" | "--servers", ..] => {
             Some(format!("{arguments} {SHORTEN} --set replications=2 --json"))
         }
-        ["compare", input, ..] if input.starts_with("out/") => None,
+        ["sweep", input, ..] if input.starts_with("out/") => None,
         ["run", "herd", ..] => Some(format!(
             "{arguments} {SHORTEN} --replications 1 --set faults=[] --set expect={{}}"
         )),
         // The faults of other scenarios do not fit into a short run.
-        ["run" | "sweep" | "compare", input, ..] => Some(format!("check {input} {overrides}")),
+        ["run" | "sweep", input, ..] => Some(format!("check {input} {overrides}")),
         _ => None,
     }
 }

@@ -58,6 +58,7 @@ pub fn command_for(program: &Path, folder: impl AsRef<Path>, arguments: &str) ->
     command
         .current_dir(folder)
         .args(arguments.split_whitespace())
+        .env_remove("COLUMNS")
         .env("NO_COLOR", "1");
     command
 }

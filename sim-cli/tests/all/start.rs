@@ -37,7 +37,6 @@ fn samples_have_the_results_of_their_files_in_any_folder() {
     }
     sandbox.run_quietly(&format!("sweep quickstart --out out {SHORT}"));
     assert!(sandbox.path("out/points.csv").exists());
-    assert_eq!(sandbox.stdout("check"), sandbox.stdout("check herd"));
 }
 
 #[test]
@@ -51,7 +50,6 @@ fn a_file_takes_precedence_over_a_sample() {
     let summary: serde_json::Value =
         serde_json::from_str(&sandbox.stdout("check herd --json")).expect("JSON");
     assert_eq!(summary["name"], "lying");
-    sandbox.assert_rejects("sweep herd --out out", "this is a scenario");
 }
 
 #[test]

@@ -28,10 +28,10 @@ fn threads_and_shards_change_nothing() {
         sandbox.shard(&format!("{i}/3"), folder);
     }
     assert_eq!(
-        sandbox.stdout("compare a b c"),
-        sandbox.stdout("compare whole")
+        sandbox.stdout("sweep a b c").replace(" a: ", " whole: "),
+        sandbox.stdout("sweep whole")
     );
-    sandbox.assert_rejects("compare a b", "`a` is missing runs");
+    sandbox.assert_rejects("sweep a b", "`a` is missing runs");
 }
 
 /// The automatic warmup and the number of replications for a precision target must not depend on
@@ -93,7 +93,7 @@ fn the_summary_shows_results_and_their_location() {
 }
 
 /// The sweep file's metrics are shown, or at least named, in their given order. The first one
-/// decides the verdict, both here and in `lbsim compare`.
+/// decides the verdict, both here and in `lbsim sweep`.
 #[test]
 fn the_sweep_file_selects_the_metrics() {
     let requested = "view_error_mean latency_ms_p99 latency_ms_mean success_rate control_bytes_per_s goodput_per_s utilization";
@@ -102,9 +102,9 @@ fn the_sweep_file_selects_the_metrics() {
         Sandbox::new(&SWEEP.replace("replications = 3\n", &format!("replications = 3\n{names}")));
     let text = sandbox.stdout("sweep sweep.toml --out out --verbose");
     insta::assert_snapshot!("selected_metrics", text);
-    let comparison = sandbox.stdout("compare out --json");
+    let comparison = sandbox.stdout("sweep out --json");
     let comparison: serde_json::Value = serde_json::from_str(&comparison).expect("one object");
-    assert_eq!(comparison["metrics"][0]["metric"], "view_error_mean");
+    assert_eq!(comparison["metric"], "view_error_mean");
 }
 
 /// Recomputes the means in `points.csv` and the differences in `paired.csv` from `runs.csv`.

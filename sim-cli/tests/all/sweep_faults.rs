@@ -150,7 +150,7 @@ fn results_that_contradict_each_other_are_refused() {
     let other = text.replacen("\"tenth\":", "\"tenth\":1", 1);
     // The edited line has a wrong checksum, so it is ignored.
     fs::write(path, &other).expect("written");
-    assert_eq!(sandbox.lbsim("compare a b"), sandbox.lbsim("compare a"));
+    assert_eq!(sandbox.lbsim("sweep a b"), sandbox.lbsim("sweep a"));
     let (_, value) = other
         .lines()
         .next()
@@ -161,7 +161,7 @@ fn results_that_contradict_each_other_are_refused() {
     let valid_sum = lbsim_runner::digest::digest(value.as_bytes());
     fs::write(path, other.replacen(sum, &valid_sum, 1)).expect("written");
     let name = path.file_name().expect("a name").display();
-    sandbox.assert_rejects("compare a b", &format!("`b/journal/{name}`"));
+    sandbox.assert_rejects("sweep a b", &format!("`b/journal/{name}`"));
 }
 
 /// A trace with a bad line fails the runs that need it, but not the others.
@@ -235,7 +235,7 @@ fn a_read_only_folder_is_reported_and_can_be_read() {
         mount --bind out out && mount -o remount,ro,bind out || exit 9
         "$0" sweep sweep.toml --quiet --shard 1/2 --out out; echo "code $?"
         "$0" sweep sweep.toml --quiet --shard 1/2 --out rest; echo "code $?"
-        "$0" compare out rest --json > joined.json; echo "code $?"
+        "$0" sweep out rest --json > joined.json; echo "code $?"
     "#;
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script]);
@@ -252,8 +252,10 @@ fn a_read_only_folder_is_reported_and_can_be_read() {
     );
     assert!(stderr.contains("cannot write `out/journal"), "{stderr}");
     assert_eq!(
-        sandbox.read("joined.json"),
-        sandbox.lbsim("compare whole --json").1
+        sandbox
+            .read("joined.json")
+            .replace(":\"out\"", ":\"whole\""),
+        sandbox.lbsim("sweep whole --json").1
     );
 }
 

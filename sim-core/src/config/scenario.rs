@@ -107,26 +107,26 @@ settings! {
         /// Gossip between load balancers.
         "gossip" => gossip: Option<GossipConfig> = None, OrWord("off", Table);
         /// Restricts each load balancer to a subset of the servers.
-        "subset" => subset: Option<SubsetConfig> = None, optional(OneOf);
+        "subset" => subset: Option<SubsetConfig> = None, optional_table(OneOf);
         /// How traffic fails over between priority levels.
         "priorities" => priorities: PrioritiesConfig = PrioritiesConfig::default(), Table;
         /// Zones that a load balancer sends requests to. `all`: every zone alike. `own`: its own
         /// zone while that has a healthy server.
         "zones" => zones: ZoneRule = ZoneRule::All, OneOf;
         /// Session affinity, if enabled.
-        "sticky" => sticky: Option<StickyConfig> = None, optional(Table);
+        "sticky" => sticky: Option<StickyConfig> = None, optional_table(Table);
         /// Service discovery, health checks and circuit breakers.
         health: HealthConfig = HealthConfig::default();
         /// How load balancers treat the load reports that they receive.
         reports: ReportHandling = ReportHandling::default();
         /// The membership protocol among load balancers, if enabled.
-        "membership" => membership: Option<MembershipConfig> = None, optional(Table);
+        "membership" => membership: Option<MembershipConfig> = None, optional_table(Table);
         /// Time steps of the simulation engine.
         "engine" => engine: EngineConfig = EngineConfig::default(), Table;
         /// Scheduled faults.
         "faults" => faults: Vec<Fault> = Vec::new(), Tables;
         /// Random faults, if enabled.
-        "chaos" => chaos: Option<ChaosConfig> = None, optional(Table);
+        "chaos" => chaos: Option<ChaosConfig> = None, optional_table(Table);
         => Self::check;
     }
 }
@@ -307,11 +307,17 @@ impl Model {
     pub fn to_value(&self) -> Value {
         let mut file = to_value(self);
         for (name, system) in &self.systems {
+            let mut settings = to_value(system);
+            proxy_profiles::turn_off_missing_tables(&mut settings, &file);
+            let policy = self.policies.iter().find(|policy| policy.name() == *name);
+            if let Some((proxy, variant)) = policy.and_then(PolicyConfig::system) {
+                proxy_profiles::turn_off_missing_tables(&mut settings, &proxy.tree(variant));
+            }
             let policies = file
                 .entry_mut("policy")
                 .expect("a model writes its policies");
             if let Some(policy) = policies.node.entry_mut(name) {
-                policy.node.merge(&to_value(system));
+                policy.node.merge(&settings);
             }
         }
         if !self.dependencies.is_empty() {

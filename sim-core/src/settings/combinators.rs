@@ -18,26 +18,63 @@ pub const fn optional<K>(kind: K) -> OrWord<K> {
     OrWord("", kind)
 }
 
+/// The word that turns an optional table off.
+pub const OFF: &str = "off";
+
+/// A table that may be missing or [`OFF`]. Both give the default value, which turns its feature off.
+pub struct OrOff<K>(pub K);
+
+/// Returns the value type for an `Option` that is `None` when the table is missing or [`OFF`].
+pub const fn optional_table<K>(kind: K) -> OrOff<OrWord<K>> {
+    OrOff(optional(kind))
+}
+
+impl<T: Default, K: ValueType<T>> ValueType<T> for OrOff<K> {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<T> {
+        read_or_word(OFF, reader, item, |reader| self.0.read(reader, item))
+    }
+
+    fn write(&self, value: &mut T) -> Option<Value> {
+        self.0.write(value)
+    }
+
+    fn check(&self, value: &mut T, checker: &mut Checker) {
+        self.0.check(value, checker);
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let first = keys.len();
+        self.0.list(key, keys);
+        also_list(OFF, &mut keys[first]);
+    }
+}
+
+/// Returns the default value if `item` is `word`, and otherwise calls `read`.
+fn read_or_word<'r, T: Default>(
+    word: &str,
+    reader: &mut SettingsReader<'r>,
+    item: &Item<'_>,
+    read: impl FnOnce(&mut SettingsReader<'r>) -> Option<T>,
+) -> Option<T> {
+    if item.node.as_str() == Some(word) {
+        return Some(T::default());
+    }
+    let error_count = reader.errors.len();
+    let value = read(reader);
+    let error = reader.errors.get_mut(error_count);
+    also_allow(word, item, error.filter(|error| error.key == item.path));
+    value
+}
+
 impl<T, K: ValueType<T>> ValueType<Option<T>> for OrWord<K> {
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Option<T>> {
         let Self(word, kind) = self;
         if word.is_empty() {
             return kind.read(reader, item).map(Some);
         }
-        if matches!(&item.node.value, Value::Text(text) if text == word) {
-            return Some(None);
-        }
-        let error_count = reader.errors.len();
-        let read = kind.read(reader, item).map(Some);
-        also_allow(
-            word,
-            item,
-            reader
-                .errors
-                .get_mut(error_count)
-                .filter(|error| error.key == item.path),
-        );
-        read
+        read_or_word(word, reader, item, |reader| {
+            kind.read(reader, item).map(Some)
+        })
     }
 
     fn write(&self, value: &mut Option<T>) -> Option<Value> {

@@ -242,8 +242,8 @@ pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<
                     let list = segments[..depth].join(".");
                     let mut error = error(&format!("`{list}` has no element `{segment}`"));
                     if let Some(last) = last {
-                        let is_number = segment.parse::<usize>().is_ok();
-                        let rest = segments[depth + usize::from(is_number)..].join(".");
+                        let is_index = segment == "*" || segment.parse::<usize>().is_ok();
+                        let rest = segments[depth + usize::from(is_index)..].join(".");
                         error.allowed = Some(format!("an index from 0 to {last}"));
                         error.fix = Some(format!("write {}", join(&format!("{list}.0"), &rest)));
                     }

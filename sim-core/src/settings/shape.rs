@@ -51,8 +51,11 @@ impl Shape {
         Box::leak(Box::new(self))
     }
 
-    /// Returns whether the key only groups other keys.
+    /// Returns whether the key only groups other keys, or turns them off.
     pub const fn is_table(self) -> bool {
-        matches!(self, Self::Table | Self::Tables)
+        matches!(
+            self,
+            Self::Table | Self::Tables | Self::Either(Self::Words(_), Self::Table)
+        )
     }
 }

@@ -4,7 +4,8 @@
 use std::ops::{Bound, RangeBounds};
 
 pub use super::combinators::{
-    ByName, Like, ListOf, OrWord, Table, Tables, WithRangeText, WithShape, optional,
+    ByName, Like, ListOf, OFF, OrOff, OrWord, Table, Tables, WithRangeText, WithShape, optional,
+    optional_table,
 };
 pub use super::one_of::OneOf;
 

@@ -1,38 +1,21 @@
-//! Compares alternatives, such as policies, on the results of a scenario or a sweep.
+//! Arranges results as tables, and finds what a table shows.
 //!
-//! [`compare`] groups the points of the results into [`Setting`]s, within which they differ in one
-//! key only. It then ranks the [`Alternative`]s of each setting on a [`RankingMetric`]. The
-//! alternative with the best mean wins, unless it violates a [`Guardrail`], for example by failing
-//! more requests than the others. Each other alternative gets a [`Standing`], from which all output
-//! takes the words "best", "tied" and "uncertain".
-//!
-//! If the key is the load or the size of the fleet, there is no winner to find, because less load
-//! is always better. [`Setting::capacity_curve`] then tells how far the key can be pushed.
+//! A [`Grid`] has one [`Slice`] for each combination of the axes that do not fit into one table.
+//! There are only two kinds of conclusion, and both can be read off the table: the [`Leader`] of a
+//! column, and the [`Capacity`] of a row. The values of a numeric axis are never ranked.
 
-mod curve;
-mod effect;
+mod capacity;
 #[doc(hidden)]
 pub mod fixtures;
-mod metric;
-mod ranking;
-mod standings;
-mod winner;
+mod grid;
+mod leader;
 
-pub use curve::{CapacityAxis, CapacityCurve, PLATEAU_TOLERANCE};
-pub use effect::Effect;
-pub use metric::{RankingMetric, TIE_MARGIN};
-pub use ranking::{
-    Alternative, ArrivalRate, CompareError, Comparison, Setting, Standing, compare, comparison_key,
-    rank_all_settings,
+pub use capacity::{
+    Capacity, CapacityAxis, DEFAULT_MAX_ERROR_RATE, DEFAULT_MAX_P99_FACTOR, Limit, default_slo,
+    meets_slo,
 };
-pub use standings::{Grade, Wins};
-pub use winner::{Guardrail, GuardrailViolation};
-
-/// The key that is compared by default.
-pub const POLICY_KEY: &str = "policy";
-
-/// The axis of `lbsim compare --traffic`. Its values are multiples of the scenario's load.
-pub const TRAFFIC_KEY: &str = "traffic";
+pub use grid::{Dimension, Grid, Slice};
+pub use leader::{Leader, Margin, best_first, error_rate};
 
 #[cfg(test)]
 mod tests;

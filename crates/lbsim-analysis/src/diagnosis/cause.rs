@@ -19,6 +19,8 @@ pub enum Cause {
     Underscaled(ScalingLimit),
     /// The requests alone would fit, but their retries overload the servers.
     RetryStorm,
+    /// The requests alone would fit, but attempts time out, keep their servers busy and are retried.
+    RetriedTimeouts,
     /// The requests alone would fit, but their hedges overload the servers.
     Hedging,
     /// Servers spend a significant part of their time on the handshakes of new connections.
@@ -34,6 +36,10 @@ pub enum Cause {
     FullZone,
     /// Some servers are busy while others have spare capacity.
     UnevenLoad,
+    /// The backup servers of one priority get all requests, while those of later ones are idle.
+    IdleBackups,
+    /// A hash ring has so few points that the servers own unequal parts of it.
+    SmallRing,
     /// Load balancers select the same servers because they act on the same stale heartbeats.
     Herding,
     /// Load balancers select the same servers because they follow the same round robin order.
@@ -95,6 +101,10 @@ pub enum Cause {
     NoFailureDetection,
     /// Servers that are down get requests until the load balancers detect the failure.
     DetectionDelay,
+    /// A failure is detected, but takes effect only at the end of a merge window.
+    MergeWindow,
+    /// The retry of a failed attempt often goes to a failed server again.
+    RetriesHitFailedServers,
     /// Servers stop before the load balancers learn of it.
     StoppedBeforeDiscovery,
     /// A new server gets requests before it accepts connections.
@@ -111,6 +121,8 @@ pub enum Cause {
     /// Requests wait at a paused load balancer.
     BalancerPaused,
 
+    /// Requests queue while other servers have free workers. No more specific cause is known.
+    QueuesBesideIdleServers,
     /// Servers are full at times. No more specific cause is known.
     FullServers,
     /// Load balancers find no eligible server. No more specific cause is known.

@@ -60,6 +60,18 @@ impl Diagnosis {
         Some(rules::diagnose(&run)?.without_useless_remedies(&run))
     }
 
+    /// Diagnoses a point that has errors or is much slower than it could be, whatever its verdict.
+    pub(crate) fn for_poor_result(point: &Point, is_slow: bool) -> Option<Self> {
+        let mut run = Observations::new(point);
+        if is_slow {
+            return Self::for_violation(point)
+                .or_else(|| rules::check_queues_beside_idle_servers(&run));
+        }
+        run.ignored_error_rate = 0.0;
+        run.failure()?;
+        Some(rules::diagnose(&run)?.without_useless_remedies(&run))
+    }
+
     /// Returns what goes wrong.
     pub const fn cause(&self) -> Cause {
         self.cause

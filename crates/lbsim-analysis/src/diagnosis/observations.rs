@@ -77,6 +77,8 @@ pub(crate) struct Observations<'p> {
     /// The faults that were in effect in the worst period or shortly before it. Without a worst
     /// period, the whole measurement window counts.
     pub(super) faults: Vec<ActiveFault>,
+    /// Up to this error rate in the window, latency is the problem to explain.
+    pub(super) ignored_error_rate: f64,
     /// The scenario with all defaults. Most rules do not get far enough to need it.
     settings: OnceCell<Value>,
 }
@@ -94,6 +96,7 @@ impl<'p> Observations<'p> {
             balancer: point.scenario.balancer(point.policy_index),
             worst_period,
             faults: Vec::new(),
+            ignored_error_rate: MAX_STABLE_ERROR_RATE,
             settings: OnceCell::new(),
         };
         run.faults = run.find_active_faults();
@@ -184,7 +187,9 @@ impl<'p> Observations<'p> {
             {
                 most_frequent(&|outcome, _| counts.count(outcome) as f64)
             }
-            _ if self.mean(MetricId::SuccessRate) < 1.0 - MAX_STABLE_ERROR_RATE => Some(in_window),
+            _ if self.mean(MetricId::SuccessRate) < 1.0 - self.ignored_error_rate => {
+                Some(in_window)
+            }
             _ => None,
         }
     }

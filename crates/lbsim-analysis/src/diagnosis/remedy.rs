@@ -37,6 +37,10 @@ pub enum Remedy {
     SetWeights,
     /// Bound the load of a hash policy.
     BoundLoad,
+    /// Give a hash ring more points.
+    EnlargeRing,
+    /// Give all backup servers the same priority.
+    UseAllBackups,
     /// Let more traffic cross zones.
     CrossZones,
     /// Enable slow start.
@@ -50,6 +54,8 @@ pub enum Remedy {
     Retry(#[serde(skip)] FailureKind),
     /// Send retries to another server.
     RetryOnAnotherServer,
+    /// Repeat the selection more often until it avoids the servers that were tried.
+    RedrawMoreOften,
     /// Allow more retries.
     RaiseRetryLimit,
     /// Set a retry budget.
@@ -76,6 +82,8 @@ pub enum Remedy {
     /// Spread reconnects over a longer time.
     SpreadReconnects,
 
+    /// Apply changes of health without a merge window.
+    DisableMergeWindow,
     /// Add active health checks.
     AddHealthChecks,
     /// Let health checks send a request, instead of only connecting.
@@ -149,6 +157,10 @@ impl Remedy {
                 matches!(policy, PolicyConfig::RingHash(_) | PolicyConfig::Maglev(_))
                     && !is_set("hash_balance_factor")
             }
+            Self::EnlargeRing => matches!(policy, PolicyConfig::RingHash(_)),
+            Self::UseAllBackups => scenario.has_priorities(),
+            Self::DisableMergeWindow => health.discovery.merge_window_ns.is_some(),
+            Self::RedrawMoreOften => matches!(retries.avoid, Avoid::Redraw(_)) && has_headroom(),
             Self::CrossZones => run.balancer.zones != ZoneRule::All,
             Self::EnableSlowStart => health.discovery.slow_start.is_none(),
             Self::ShortenHeartbeats | Self::RelaxHeartbeatTimeout => run.balancer.has_heartbeats,
@@ -163,7 +175,7 @@ impl Remedy {
             }
             Self::RetryOnAnotherServer => {
                 retries.max > 0
-                    && retries.avoid == Avoid::Others
+                    && matches!(retries.avoid, Avoid::Others | Avoid::Nothing)
                     && scenario.planned_count() > 1
                     && has_headroom()
             }

@@ -7,7 +7,7 @@ mod failures;
 
 use sim_core::model::result::Outcome;
 
-pub(super) use self::capacity::check_cache_misses;
+pub(super) use self::capacity::{check_cache_misses, check_queues_beside_idle_servers};
 use super::{Cause, Diagnosis, Observations};
 
 type Rule = fn(&Observations<'_>) -> Option<Diagnosis>;
@@ -32,6 +32,8 @@ const BROKEN_SERVER_RULES: &[Rule] = &[
     failures::check_ejection_limit,
     failures::check_prefers_failed_servers,
     failures::check_hung_server,
+    failures::check_merge_window,
+    failures::check_retries_hit_failed_servers,
     failures::check_detection,
 ];
 
@@ -40,6 +42,7 @@ const BROKEN_SERVER_RULES: &[Rule] = &[
 const CAPACITY_RULES: &[Rule] = &[
     capacity::check_short_drain,
     capacity::check_retry_storm,
+    capacity::check_retried_timeouts,
     capacity::check_hedging,
     capacity::check_autoscaler,
     capacity::check_connection_limit,
@@ -57,6 +60,9 @@ const CAPACITY_RULES: &[Rule] = &[
     capacity::check_full_zone,
     capacity::check_short_timeout,
     capacity::check_lockstep,
+    capacity::check_idle_backups,
+    capacity::check_small_ring,
+    capacity::check_herding_under_constant_load,
     capacity::check_uneven_load,
     capacity::check_service_times,
     capacity::check_temporary_overload,
@@ -81,7 +87,7 @@ pub(super) fn diagnose(run: &Observations<'_>) -> Option<Diagnosis> {
         .or_else(|| name_failure(run))
 }
 
-/// Says only how requests fail.
+/// Says only how requests fail. Unless a fault shows why, there is no remedy.
 fn name_failure(run: &Observations<'_>) -> Option<Diagnosis> {
     let (outcome, id) = run.failure()?;
     let failed = run.metric(id)?;
@@ -91,9 +97,7 @@ fn name_failure(run: &Observations<'_>) -> Option<Diagnosis> {
         Outcome::Rejected => Diagnosis::new(Cause::NoServerAvailable, failed),
         Outcome::TimedOut => Diagnosis::new(Cause::Timeouts, failed).with(run.timeout()),
         Outcome::InFlight => Diagnosis::new(Cause::Unfinished, failed).with(run.setting("drain")),
-        Outcome::Refused => {
-            Diagnosis::new(Cause::ServersDown, failed).suggest(failures::retry_remedies(run))
-        }
+        Outcome::Refused => Diagnosis::new(Cause::ServersDown, failed),
         Outcome::Lost => failures::explain_losses(run, failed),
         Outcome::Failed => failures::explain_errors(run, failed),
     })

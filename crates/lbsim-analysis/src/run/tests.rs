@@ -186,3 +186,20 @@ fn ejected_servers_count_as_healthy_unless_a_fault_sets_them_apart() {
         );
     }
 }
+
+#[test]
+fn a_policy_is_slow_at_twice_the_best_or_three_times_the_bound() {
+    let with_p99 = |ms| point("", &[(MetricId::LatencyMsP99, ms)]);
+    let bound = with_p99(0.0).lower_bound().expect("a bound");
+    let bound_ms = bound
+        .value_ms(MetricId::LatencyMsP99.metric())
+        .expect("a p99");
+    assert_eq!(
+        [19.9, 20.0].map(|ms| is_slow(&with_p99(ms), &[&with_p99(10.0)])),
+        [false, true]
+    );
+    assert_eq!(
+        [2.99, 3.0].map(|factor| is_slow(&with_p99(factor * bound_ms), &[])),
+        [false, true]
+    );
+}

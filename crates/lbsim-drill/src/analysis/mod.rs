@@ -81,7 +81,7 @@ pub use scenario_builder::{ReadScenario, ScenarioBuilder};
 pub use sensitivity::{
     Assumption, FAST_FAILOVER_NS, FEWER_IDEMPOTENT, SHORT_DELAY_NS, Sensitivity, assumptions,
 };
-pub use slo::{DEFAULT_MAX_ERROR_RATE, Slo, SloSource, error_rate, p99_ms};
+pub use slo::{Slo, SloSource, error_rate, p99_ms};
 pub use suite::{Suite, TestId};
 pub use target::{DrillTarget, Simulate};
 pub use user_config::UserConfig;

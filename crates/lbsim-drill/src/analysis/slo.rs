@@ -1,6 +1,7 @@
 //! The service level objective (SLO) of a drill, and the evaluation of results against it.
 
 use lbsim_analysis::assertions::{self, meets};
+use lbsim_analysis::comparison::{DEFAULT_MAX_ERROR_RATE, DEFAULT_MAX_P99_FACTOR, default_slo};
 use lbsim_runner::results::Point;
 use lbsim_study::Expectation;
 use serde::Serialize;
@@ -14,10 +15,6 @@ use super::outcome::{Outcome, P99_TAIL, Violation};
 use super::stuck_calls::has_stuck_calls;
 use super::timeline::{pause_ms, unavoidable_error_rate};
 
-/// The error rate that the default SLO allows.
-pub const DEFAULT_MAX_ERROR_RATE: f64 = 0.01;
-/// The p99 latency that the default SLO allows, as a multiple of the baseline's.
-const DEFAULT_MAX_P99_FACTOR: f64 = 2.0;
 /// A test is an outage if its unavoidable error rate is higher than this.
 const OUTAGE_ERROR_RATE: f64 = 0.1;
 /// A single run has no confidence interval. It is inconclusive within this fraction of a bound.
@@ -55,22 +52,9 @@ impl Slo {
     /// Creates an SLO with the `configured` bounds. If there are none, derives default bounds from
     /// the result of the current configuration at `baseline`.
     pub(super) fn new(configured: &[Expectation], baseline: &Point) -> Self {
-        let default_bounds = |max_p99_ms: f64| {
-            let bound = |metric: MetricId, comparison, bound| Expectation {
-                policy: None,
-                metric: metric.name().to_owned(),
-                comparison,
-                bound,
-            };
-            vec![
-                bound(MetricId::ErrorRate, "<=", DEFAULT_MAX_ERROR_RATE),
-                bound(MetricId::LatencyMsP99, "<=", max_p99_ms),
-            ]
-        };
         let (source, bounds) = if configured.is_empty() {
             let baseline_ms = p99_ms(baseline).unwrap_or(f64::INFINITY);
-            let max_p99_ms = round_up_to_two_digits(DEFAULT_MAX_P99_FACTOR * baseline_ms);
-            (SloSource::Baseline, default_bounds(max_p99_ms))
+            (SloSource::Baseline, default_slo(baseline_ms))
         } else {
             (SloSource::Configured, configured.to_vec())
         };
@@ -268,11 +252,6 @@ fn is_near_bound(bound: &Expectation, point: &Point, unavoidable: f64) -> bool {
     };
     let width = estimate.half_width.unwrap_or(single_run_width);
     adjusted_mean(bound, point, unavoidable).is_some_and(|mean| (mean - bound.bound).abs() < width)
-}
-
-fn round_up_to_two_digits(value: f64) -> f64 {
-    let step = 10_f64.powi(value.max(1e-3).log10().floor() as i32 - 1);
-    (value / step).ceil() * step
 }
 
 #[cfg(test)]

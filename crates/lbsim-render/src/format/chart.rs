@@ -7,8 +7,10 @@ use hdrhistogram::Histogram;
 
 use super::number;
 
-/// Width of the chart, in characters.
-const WIDTH: usize = 60;
+/// The range of the width of the chart, in characters.
+const WIDTHS: [usize; 2] = [20, 60];
+/// The room for the gap before the chart, and for the last label of its axis.
+const MARGINS: usize = 9;
 /// The bars, from empty to full height.
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// Marks the p50 and the p99.
@@ -105,28 +107,31 @@ pub fn latencies(distributions: &[(&str, Histogram<u64>)]) -> String {
     let Some(axis) = axis(distributions.iter().map(|(_, histogram)| histogram)) else {
         return String::new();
     };
-    let shares = |(_, histogram): &(&str, Histogram<u64>)| shares(histogram, &axis, WIDTH);
-    let all: Vec<Vec<f64>> = distributions.iter().map(shares).collect();
-    let highest = full_height_share(&all);
     let label_width = distributions
         .iter()
         .map(|(label, _)| label.len())
         .max()
         .unwrap_or(0);
+    let width = super::max_width()
+        .saturating_sub(label_width + MARGINS)
+        .clamp(WIDTHS[0], WIDTHS[1]);
+    let shares = |(_, histogram): &(&str, Histogram<u64>)| shares(histogram, &axis, width);
+    let all: Vec<Vec<f64>> = distributions.iter().map(shares).collect();
+    let highest = full_height_share(&all);
     let mut text = format!("Latency distribution (logarithmic scale; {MARK} marks p50 and p99)\n");
     for ((label, histogram), shares) in distributions.iter().zip(all) {
         let block = |share: f64| BLOCKS[(8.0 * (share / highest).min(1.0)).ceil() as usize];
         let mut blocks: Vec<char> = shares.into_iter().map(block).collect();
         for quantile in [0.5, 0.99].into_iter().filter(|_| !histogram.is_empty()) {
             let position = axis.position(histogram.value_at_quantile(quantile) as f64);
-            blocks[((position * WIDTH as f64) as usize).min(WIDTH - 1)] = MARK;
+            blocks[((position * width as f64) as usize).min(width - 1)] = MARK;
         }
         let blocks: String = blocks.into_iter().collect();
         let _ = writeln!(text, "{label:label_width$}  {}", blocks.trim_end());
     }
     let mut marks = String::new();
     for mark in axis.labeled_marks() {
-        let column = (axis.position(mark) * WIDTH as f64) as usize;
+        let column = (axis.position(mark) * width as f64) as usize;
         let missing = column.checked_sub(marks.chars().count());
         if let Some(missing) = missing.filter(|missing| *missing > 0 || marks.is_empty()) {
             let _ = write!(marks, "{:missing$}|{}", "", number::duration(mark as u64));

@@ -7,6 +7,7 @@
 use lbsim_study::KEYS;
 use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::error::{ErrorKind, QuickFix};
+use sim_core::settings::prelude::Shape;
 use sim_core::settings::reader::{join, path_covers};
 use sim_core::settings::units::parse_duration;
 
@@ -86,7 +87,23 @@ fn is_duration_for_distribution(error: &ConfigError) -> bool {
         && KEYS.iter().any(|key| key.path.ends_with(&mean))
 }
 
-fn with_hint(error: &ConfigError) -> ConfigError {
+/// Returns a key of the table that `error` is about, with a value, if the table can be `"off"` and
+/// was given as something other than a table.
+fn key_that_turns_on(error: &ConfigError) -> Option<(&'static str, &'static str)> {
+    let index = KEYS.iter().position(|key| key.path == error.key)?;
+    let can_be_off = matches!(
+        KEYS[index].shape,
+        Shape::Either(Shape::Words(_), Shape::Table)
+    );
+    if !can_be_off || error.kind != ErrorKind::WrongType {
+        return None;
+    }
+    let first = KEYS.get(index + 1)?;
+    Some((first.path, first.default_toml.unwrap_or("VALUE")))
+}
+
+/// Adds a fix if `error` is a common mistake.
+pub fn with_hint(error: &ConfigError) -> ConfigError {
     let is_override = matches!(error.origin, Origin::Override(_));
     let fix = if let Some((key, example)) = intended_key(error) {
         if is_override {
@@ -94,6 +111,13 @@ fn with_hint(error: &ConfigError) -> ConfigError {
         } else {
             format!("the key is `{key}`")
         }
+    } else if let Some((key, value)) = key_that_turns_on(error) {
+        format!(
+            "write \"off\", or turn it on with a table or one of its keys, such as {key}={value}; see `lbsim list keys {}`",
+            error.key
+        )
+    } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {
+        return error.clone().fix("change it here, or with --warmup TIME");
     } else if is_duration_for_distribution(error) {
         let name = error.key.rsplit('.').next().unwrap_or_default();
         let value = error.value_text.as_deref().unwrap_or_default();

@@ -6,12 +6,13 @@ use std::path::Path;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use lbsim_redact::HIDDEN;
+use sim_core::UserError;
 use sim_core::config::{ConfigError, CustomPolicy, Origin};
 
-use super::error_hints::clarify;
+use super::error_hints::{clarify, with_hint};
 use super::excerpt::{Excerpt, Vocabulary, redact_error};
 use super::wrap::break_line;
-use super::{MAX_WIDTH, number};
+use super::{max_width, number};
 
 /// What precedes a note or a help text, in a file with up to 9,999 lines.
 const NOTE_PREFIX: &str = "     = note: ";
@@ -34,6 +35,23 @@ pub fn render_all(
         .collect();
     let count = number::pluralize(errors.len() as u64, "error");
     format!("{texts}{}: {count}\n", sweep.0.display())
+}
+
+/// Converts an error in the value of a command-line option, which has no file to quote.
+pub fn option_error(option: &str, error: &ConfigError, custom: &[CustomPolicy]) -> UserError {
+    let no_file = (Path::new(""), "");
+    let (_, text) = source_of(no_file, no_file, error);
+    let error = redact_error(text, &with_hint(error), &Vocabulary::with(custom));
+    let is_named = option.strip_prefix("--") == Some(&error.key);
+    let problem = UserError::new(if is_named {
+        error.problem.clone()
+    } else {
+        error.to_string()
+    })
+    .context(option);
+    let allowed = error.allowed.map(|allowed| format!("allowed: {allowed}"));
+    let problem = allowed.into_iter().fold(problem, UserError::with_note);
+    error.fix.into_iter().fold(problem, UserError::with_help)
 }
 
 /// Returns the file or `--set` argument that contains an error.
@@ -85,12 +103,12 @@ fn render(base: Source, sweep: Source, error: &ConfigError, vocabulary: &Vocabul
     if let Some(fix) = fix {
         group = group.element(Level::HELP.message(wrap_beside(NOTE_PREFIX, fix)));
     }
-    Renderer::styled().term_width(MAX_WIDTH).render(&[group])
+    Renderer::styled().term_width(max_width()).render(&[group])
 }
 
 /// Wraps `text` so that it fits to the right of `prefix`, which the renderer adds.
 fn wrap_beside(prefix: &str, text: &str) -> String {
-    break_line(text, MAX_WIDTH - prefix.len()).join("\n")
+    break_line(text, max_width() - prefix.len()).join("\n")
 }
 
 /// Extends an empty span to the next character, so that there is something to underline.

@@ -154,48 +154,52 @@ pub fn secondary(scenario: &Model) -> Vec<&'static Metric> {
 }
 
 /// Returns the name in a sentence and the column header of a common metric.
-const fn display_names(id: MetricId) -> Option<(&'static str, &'static str)> {
-    Some(match id {
+fn display_names(metric: &Metric) -> Option<(String, String)> {
+    if metric.scope.is_some() {
+        return None;
+    }
+    let (label, header) = match metric.id {
         MetricId::ErrorRate => ("error rate", "ERRORS"),
         MetricId::SuccessRate => ("success rate", "SUCCESS"),
         MetricId::LatencyMsMean => ("mean latency", "MEAN"),
         MetricId::LatencyMsP50 => ("median latency", "P50"),
-        MetricId::LatencyMsP90 => ("p90 latency", "P90"),
-        MetricId::LatencyMsP99 => ("p99 latency", "P99"),
-        MetricId::LatencyMsP999 => ("p99.9 latency", "P99.9"),
         MetricId::Utilization => ("utilization", "UTILIZATION"),
         MetricId::CacheHitRatio => ("cache hit ratio", "CACHE HITS"),
         MetricId::CrossZoneShare => ("cross-zone traffic", "CROSS-ZONE"),
         MetricId::ZoneUtilizationMax => ("highest zone utilization", "MAX ZONE UTILIZATION"),
-        _ => return None,
-    })
+        MetricId::DetectionMsMean => ("mean detection time", "DETECTION"),
+        id => {
+            let rank = id.latency_percentile()?.to_string();
+            return Some((format!("{rank} latency"), rank.to_uppercase()));
+        }
+    };
+    Some((label.to_owned(), header.to_owned()))
 }
 
 /// Names a metric in a sentence: `p99 latency`. An uncommon metric keeps its identifier.
-pub fn label(metric: &Metric) -> &'static str {
-    let names = display_names(metric.id).filter(|_| metric.scope.is_none());
-    names.map_or(metric.name, |(label, _)| label)
+pub fn label(metric: &Metric) -> String {
+    display_names(metric).map_or_else(|| metric.name.to_owned(), |(label, _)| label)
 }
 
 /// Returns the [`label`] with the unit of the metric's cells: `p99 latency in ms`.
 pub fn label_with_unit(metric: &Metric) -> String {
     match label(metric) {
         label if label != metric.name && metric.unit == "ms" => format!("{label} in ms"),
-        label => label.to_owned(),
+        label => label,
     }
 }
 
 /// Returns the header of a metric's column: `P99 (ms)`. An uncommon metric keeps its identifier.
 pub fn header(metric: &Metric) -> String {
-    match display_names(metric.id).filter(|_| metric.scope.is_none()) {
+    match display_names(metric) {
         Some((_, header)) if metric.unit == "ms" => format!("{header} (ms)"),
-        Some((_, header)) => header.to_owned(),
+        Some((_, header)) => header,
         None => metric.name.to_owned(),
     }
 }
 
 /// Returns whether the values of a metric are fractions, which are shown as percentages.
-fn is_fraction(metric: &Metric) -> bool {
+pub fn is_fraction(metric: &Metric) -> bool {
     metric.unit == MetricId::ErrorRate.metric().unit
 }
 
@@ -266,10 +270,21 @@ const fn without_interval(estimate: Interval) -> Interval {
     }
 }
 
-/// Resolves a metric name that a user typed. The error message suggests similar names.
+/// Resolves a metric name that a user typed, or a short one as in `--slo`, such as `p99` or `errors`.
+/// The error message suggests similar names.
 pub fn resolve(name: &str, scenario: &Model) -> Result<&'static Metric, UserError> {
     let is_known = |name: &str| MetricIndex::from_name(scenario, name).is_some();
-    if let Some(metric) = metric(name).filter(|metric| is_known(metric.name)) {
+    let short = || {
+        if name == "errors" {
+            Some(MetricId::ErrorRate.metric())
+        } else {
+            metric(&format!("latency_ms_{name}"))
+        }
+    };
+    if let Some(metric) = metric(name)
+        .or_else(short)
+        .filter(|metric| is_known(metric.name))
+    {
         return Ok(metric);
     }
     let similar: Vec<String> = if let Some((_, unscoped)) = name.rsplit_once('.') {

@@ -11,12 +11,29 @@ pub mod style;
 pub mod table;
 mod wrap;
 
+use std::sync::OnceLock;
+
 use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
-pub use wrap::{wrap, wrap_after};
+pub(crate) use wrap::break_line;
+pub use wrap::{fit_lines, wrap, wrap_after};
 
-/// The width that terminal output must fit in, in columns.
+/// The widest output, in columns. Longer lines are hard to read.
 pub const MAX_WIDTH: usize = 100;
+/// In a narrower terminal, a label would leave no room for its text.
+const MIN_WIDTH: usize = 40;
+
+static TERMINAL_WIDTH: OnceLock<usize> = OnceLock::new();
+
+/// Makes all further text fit a terminal with this many columns. Only the first call counts.
+pub fn set_terminal_width(columns: Option<usize>) {
+    TERMINAL_WIDTH.get_or_init(|| columns.unwrap_or(MAX_WIDTH).clamp(MIN_WIDTH, MAX_WIDTH));
+}
+
+/// Returns the width that text must fit in, in columns.
+pub fn max_width() -> usize {
+    TERMINAL_WIDTH.get().copied().unwrap_or(MAX_WIDTH)
+}
 
 /// Formats the notes below a table, after an empty line. Returns an empty string if there are none.
 pub fn footnotes(lines: &[String]) -> String {

@@ -75,6 +75,14 @@ pub fn plain(value: f64) -> String {
     fixed(value, decimals)
 }
 
+/// Formats a round value with all of its digits: `2,500`, `0.25`.
+pub fn exact(value: f64) -> String {
+    fixed(value, decimals(value, 6).max(1))
+        .trim_end_matches('0')
+        .trim_end_matches('.')
+        .to_owned()
+}
+
 /// Formats a value with this many decimals, and with commas between the thousands.
 fn fixed(value: f64, decimals: usize) -> String {
     let digits = format!("{:.decimals$}", value.abs());

@@ -4,18 +4,18 @@ use std::fmt::{self, Display};
 use std::ops::RangeBounds;
 
 use super::wrap::break_line;
-use super::{MAX_WIDTH, style};
+use super::{max_width, style};
 
 /// The space between two columns.
 const GAP: &str = "  ";
-/// The last column is not wrapped to less than this width, even if the table becomes too wide.
+/// A column is not wrapped to less than this width.
 const MIN_WRAPPED_WIDTH: usize = 20;
 
 /// A table whose cells may be styled and may have several lines.
 ///
-/// Write headers in capitals, except for units and for names that the user chose: `P99 (ms)`. A
-/// left-aligned last column is wrapped so that the table fits in [`MAX_WIDTH`] columns. A column
-/// without any text takes no space.
+/// Write headers in capitals, except for units and for names that the user chose: `P99 (ms)`. To fit
+/// in [`max_width`], left-aligned columns are wrapped. If that is not enough, the table continues
+/// below, with its first column repeated. A column without any text takes no space.
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Table {
@@ -81,10 +81,15 @@ impl Column {
 }
 
 impl Table {
-    /// Creates a table from its columns. While it is wider than [`MAX_WIDTH`], optional columns are
+    /// Creates a table from its columns. While it is wider than [`max_width`], optional columns are
     /// left out, starting from the right.
-    pub fn from_columns(mut columns: Vec<Column>) -> Self {
-        while Column::total_width(&columns) > MAX_WIDTH
+    pub fn from_columns(columns: Vec<Column>) -> Self {
+        Self::fitting(columns, max_width())
+    }
+
+    /// Like [`Self::from_columns`], for another width.
+    pub fn fitting(mut columns: Vec<Column>, width: usize) -> Self {
+        while Column::total_width(&columns) > width
             && let Some(index) = columns.iter().rposition(|column| column.is_optional)
         {
             drop(columns.remove(index));
@@ -152,38 +157,89 @@ impl Table {
         self.rows.push(Row::Line(line.to_string()));
     }
 
-    /// Returns the width of the widest line.
+    /// Returns the width that the table needs in one piece.
     pub fn width(&self) -> usize {
-        self.to_string()
-            .lines()
-            .map(style::width)
-            .max()
-            .unwrap_or(0)
+        self.width_with(&self.column_widths())
     }
 
-    fn column_widths(&self) -> Vec<usize> {
+    fn width_with(&self, widths: &[usize]) -> usize {
+        self.indent + total_width(widths).saturating_sub(GAP.len())
+    }
+
+    /// Renders the cells as an HTML table.
+    pub fn to_html(&self) -> String {
+        let mut html = "<table>".to_owned();
+        for (row, cells) in self.cell_rows().enumerate() {
+            html += "<tr>";
+            for (column, cell) in cells.iter().enumerate() {
+                let (start, end) = match (row, column) {
+                    (0, _) => ("<th scope=\"col\">", "</th>"),
+                    (_, 0) => ("<th scope=\"row\">", "</th>"),
+                    _ => ("<td>", "</td>"),
+                };
+                html.extend([start, &crate::html::escape(style::plain(cell).trim()), end]);
+            }
+            html += "</tr>\n";
+        }
+        html + "</table>"
+    }
+
+    /// Returns the header and the rows that have cells.
+    fn cell_rows(&self) -> impl Iterator<Item = &Vec<String>> {
         let rows = self.rows.iter().filter_map(|row| match row {
             Row::Cells(cells) => Some(cells),
             Row::Line(_) => None,
         });
-        let mut widths = vec![0; self.header.len()];
-        for cells in rows.chain([&self.header]) {
-            for (width, cell) in widths.iter_mut().zip(cells) {
-                *width = cell.lines().map(style::width).fold(*width, usize::max);
-            }
-        }
-        if let (Some((last, others)), Some(false)) =
-            (widths.split_last_mut(), self.is_right_aligned.last())
+        [&self.header].into_iter().chain(rows)
+    }
+
+    fn column_widths(&self) -> Vec<usize> {
+        let widest = |column: usize, separators: &[char]| {
+            let parts = self
+                .cell_rows()
+                .flat_map(|cells| cells[column].split(separators));
+            parts.map(style::width).max().unwrap_or(0)
+        };
+        let mut widths: Vec<usize> = (0..self.header.len())
+            .map(|column| widest(column, &['\n']))
+            .collect();
+        for column in (0..widths.len())
+            .rev()
+            .filter(|column| !self.is_right_aligned[*column])
         {
-            let available = MAX_WIDTH.saturating_sub(self.indent + total_width(others));
-            *last = available.max(MIN_WRAPPED_WIDTH).min(*last);
+            let excess = self.width_with(&widths).saturating_sub(max_width());
+            let narrowest = widest(column, &['\n', ' ']).max(MIN_WRAPPED_WIDTH);
+            widths[column] = widths[column]
+                .saturating_sub(excess)
+                .max(narrowest)
+                .min(widths[column]);
         }
         widths
     }
 
+    /// Returns the widths of the columns in each piece of the table. A piece omits those of width 0.
+    fn pieces(&self) -> Vec<Vec<usize>> {
+        let widths = self.column_widths();
+        let start: Vec<usize> = (widths.iter().enumerate())
+            .map(|(column, width)| if column == 0 { *width } else { 0 })
+            .collect();
+        let (mut pieces, mut piece) = (Vec::new(), start.clone());
+        for (column, width) in widths.into_iter().enumerate().skip(1) {
+            if width > 0
+                && piece != start
+                && self.indent + total_width(&piece) + width > max_width()
+            {
+                pieces.push(std::mem::replace(&mut piece, start.clone()));
+            }
+            piece[column] = width;
+        }
+        pieces.push(piece);
+        pieces
+    }
+
     fn group_line(&self, widths: &[usize]) -> String {
         let mut line = String::new();
-        for (column, title) in &self.groups {
+        for (column, title) in self.groups.iter().filter(|(column, _)| widths[*column] > 0) {
             let padding = total_width(&widths[..*column]).saturating_sub(style::width(&line));
             line.extend([&" ".repeat(padding), title, GAP]);
         }
@@ -193,8 +249,12 @@ impl Table {
     /// Lays out one row, which takes as many lines as its tallest cell.
     fn row_lines(&self, cells: &[String], widths: &[usize]) -> Vec<String> {
         let cell_lines = |(cell, width): (&String, &usize)| -> Vec<String> {
-            let lines = cell.lines();
-            lines.flat_map(|line| break_line(line, *width)).collect()
+            if *width == 0 {
+                return Vec::new();
+            }
+            cell.lines()
+                .flat_map(|line| break_line(line, *width))
+                .collect()
         };
         let cells: Vec<Vec<String>> = cells.iter().zip(widths).map(cell_lines).collect();
         let line = |index: usize| {
@@ -223,16 +283,23 @@ fn total_width(widths: &[usize]) -> usize {
 
 impl Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let widths = self.column_widths();
         let mut lines = Vec::new();
-        if !self.groups.is_empty() {
-            lines.push(self.group_line(&widths));
-        }
-        lines.extend(self.row_lines(&self.header, &widths));
-        for row in &self.rows {
-            match row {
-                Row::Cells(cells) => lines.extend(self.row_lines(cells, &widths)),
-                Row::Line(line) => lines.push(line.clone()),
+        for widths in self.pieces() {
+            if !lines.is_empty() {
+                lines.push(String::new());
+            }
+            if !self.groups.is_empty() {
+                lines.push(self.group_line(&widths));
+            }
+            lines.extend(self.row_lines(&self.header, &widths));
+            for row in &self.rows {
+                match row {
+                    Row::Cells(cells) => lines.extend(self.row_lines(cells, &widths)),
+                    Row::Line(line) => lines.extend(
+                        line.split('\n')
+                            .flat_map(|line| break_line(line, max_width() - self.indent)),
+                    ),
+                }
             }
         }
         let indent = " ".repeat(self.indent);
@@ -244,6 +311,21 @@ impl Display for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_table_that_is_too_wide_continues_below() {
+        for (width, lines) in [(48, 2), (49, 5)] {
+            let headers = ["k".to_owned(), "a".repeat(47), "b".repeat(width)];
+            let text = Table::new(headers)
+                .numbers(1..)
+                .rows([["r", "1", "2"]])
+                .to_string();
+            assert_eq!(
+                (text.lines().count(), text.matches('r').count()),
+                (lines, lines / 2)
+            );
+        }
+    }
 
     #[test]
     fn styled_cells_are_aligned() {

@@ -1,11 +1,12 @@
 //! Wraps text to the width of a terminal.
 
-use super::{MAX_WIDTH, style};
+use super::{max_width, style};
 
-/// Wraps `text` at [`MAX_WIDTH`] columns and ends it with a newline.
+/// Wraps `text` at [`max_width`] columns and ends it with a newline.
 ///
 /// Existing line breaks are kept, and a continuation line is indented like the line that it
-/// continues. A line is never broken inside backticks, or between a number and the next word.
+/// continues. A line is broken inside backticks, or between a number and the next word, only if
+/// it would not fit otherwise.
 pub fn wrap(text: &str) -> String {
     wrap_after("", text)
 }
@@ -13,7 +14,7 @@ pub fn wrap(text: &str) -> String {
 /// Wraps like [`wrap`], but starts with `prefix` and aligns all further lines with its end.
 pub fn wrap_after(prefix: &str, text: &str) -> String {
     let margin = " ".repeat(style::width(prefix));
-    let width = MAX_WIDTH.saturating_sub(margin.len());
+    let width = max_width().saturating_sub(margin.len());
     let lines = text.trim_end().split('\n');
     let mut wrapped = String::new();
     for line in lines.flat_map(|line| break_line(line, width)) {
@@ -23,18 +24,51 @@ pub fn wrap_after(prefix: &str, text: &str) -> String {
     wrapped
 }
 
-/// Breaks one line into lines of at most `width` columns, unless a single word is wider.
+/// Wraps the lines of `text` that are too wide, and changes nothing else.
+pub fn fit_lines(text: &str) -> String {
+    text.split('\n')
+        .flat_map(|line| break_line(line, max_width()))
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+/// Breaks one line into lines of at most `width` columns, unless a single word is wider. An indented
+/// `lbsim` command gets backslashes, so that it can still be pasted into a shell.
 pub fn break_line(line: &str, width: usize) -> Vec<String> {
     let text = line.trim_start_matches(' ');
     let indent = &line[..line.len() - text.len()];
+    if style::width(line) <= width {
+        return vec![line.to_owned()];
+    }
+    let is_command = !indent.is_empty() && text.starts_with("lbsim ") && text.contains(" --");
+    let (continuation, mut is_quoted) = (if is_command { " \\" } else { "" }, false);
+    let width = width.saturating_sub(continuation.len());
+    let words: Vec<&str> = if is_command {
+        text.split(|character| {
+            is_quoted ^= character == '\'';
+            character == ' ' && !is_quoted
+        })
+        .collect()
+    } else {
+        let split_if_too_wide = |word| {
+            let is_too_wide = indent.len() + style::width(word) > width;
+            str::split(word, move |character| is_too_wide && character == ' ')
+        };
+        unbreakable_words(text)
+            .flat_map(split_if_too_wide)
+            .collect()
+    };
     let mut lines: Vec<String> = Vec::new();
-    for word in unbreakable_words(text) {
+    for word in words {
         match lines.last_mut() {
             Some(last) if style::width(last) + 1 + style::width(word) <= width => {
                 last.extend([" ", word]);
             }
             _ => lines.push(format!("{indent}{word}")),
         }
+    }
+    for line in lines.iter_mut().rev().skip(1) {
+        line.push_str(continuation);
     }
     lines
 }
@@ -55,8 +89,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_wrapped_command_can_be_pasted() {
+        assert_eq!(
+            break_line(" lbsim run --set 'a = 1'", 22),
+            [" lbsim run --set \\", " 'a = 1'"]
+        );
+    }
+
+    #[test]
     fn code_and_quantities_stay_on_one_line() {
-        let lines = break_line("  wait 54 ms, then run `lbsim run x` again", 14);
+        let lines = break_line("  wait 54 ms, then run `lbsim run x` again", 15);
         let expected = ["  wait 54 ms,", "  then run", "  `lbsim run x`", "  again"];
         assert_eq!(lines, expected);
     }

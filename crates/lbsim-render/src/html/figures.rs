@@ -1,21 +1,17 @@
 //! The data of the charts in an HTML report. It is embedded as JSON, and `report.js` draws it.
 
-use std::collections::BTreeMap;
-
-use lbsim_analysis::comparison::{Alternative, Comparison, POLICY_KEY};
 use lbsim_runner::results::Point;
 use serde::Serialize;
 use sim_core::config::Model;
-use sim_core::metrics::stability::Verdict;
+
+use sim_core::metrics::MetricId;
 use sim_core::metrics::worst_period::Period;
-use sim_core::metrics::{LowerBound, Metric, MetricId};
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use super::context::ReportContext;
+use crate::figure::strokes;
 use crate::format::{chart, number};
-
-/// The most estimates in a line chart. Further metrics are omitted to keep the file small.
-const MAX_ESTIMATES: usize = 10_000;
+use crate::text::lower_bound;
 
 /// The number of buckets of a latency distribution.
 const LATENCY_BUCKETS: usize = 94;
@@ -37,71 +33,6 @@ pub fn section(class: &str, data: &impl Serialize) -> String {
     )
 }
 
-#[derive(Serialize)]
-struct LineChart<'c> {
-    /// The keys that distinguish the settings, followed by the compared key.
-    keys: Vec<&'c str>,
-    /// The names of the alternatives.
-    best_first: Vec<&'c str>,
-    /// The name and unit of each metric.
-    metrics: Vec<(&'static str, &'static str)>,
-    points: Vec<LinePoint<'c>>,
-}
-
-#[derive(Serialize)]
-struct LinePoint<'c> {
-    /// The value of each key.
-    values: Vec<&'c str>,
-    /// The mean and half-width of each metric, if it is known.
-    estimates: Vec<Option<(f64, Option<f64>)>>,
-    /// The lower bound of each metric that has one, by name.
-    lower_bound: BTreeMap<&'static str, f64>,
-    is_stable: bool,
-}
-
-/// Renders a chart of metrics over the axes of a sweep, with one line per alternative. Returns an
-/// empty string if only the policy varies.
-pub(super) fn line_chart(context: &ReportContext<'_>, comparison: &Comparison<'_>) -> String {
-    let setting_keys = &comparison.settings[0].keys;
-    if setting_keys.is_empty() && comparison.by == POLICY_KEY {
-        return String::new();
-    }
-    let mut metrics = context.chart_metrics();
-    metrics.truncate((MAX_ESTIMATES / context.results.points.len()).max(1));
-    let mut points = Vec::new();
-    for setting in &comparison.settings {
-        for Alternative { name, point, .. } in &setting.alternatives {
-            let values = setting.keys.iter().map(|(_, value)| value).chain([name]);
-            let estimate = |metric: &&Metric| {
-                let estimate = point.estimate(*metric)?;
-                Some((estimate.mean, estimate.half_width))
-            };
-            let bound = point.lower_bound();
-            let bounded = |metric: &&Metric| Some((metric.name, bound?.value_ms(metric)?));
-            points.push(LinePoint {
-                lower_bound: metrics.iter().filter_map(bounded).collect(),
-                values: values.map(String::as_str).collect(),
-                estimates: metrics.iter().map(estimate).collect(),
-                is_stable: point.verdict() == Some(Verdict::Stable),
-            });
-        }
-    }
-    let keys = setting_keys
-        .iter()
-        .map(|(key, _)| key)
-        .chain([&comparison.by]);
-    let chart = LineChart {
-        keys: keys.map(String::as_str).collect(),
-        best_first: comparison.names_best_first(),
-        metrics: metrics
-            .iter()
-            .map(|metric| (metric.name, metric.unit))
-            .collect(),
-        points,
-    };
-    section("lines", &chart)
-}
-
 /// Positions on the latency axis run from 0 to 1.
 #[derive(Serialize)]
 struct Distributions {
@@ -114,6 +45,8 @@ struct Distributions {
 
 #[derive(Serialize)]
 struct Distribution {
+    /// The color of the policy.
+    color: &'static str,
     /// The height of each bucket, from 0 to 1.
     heights: Vec<f64>,
     /// The position of the median.
@@ -124,15 +57,12 @@ struct Distribution {
     failed: Option<f64>,
 }
 
-/// Renders the latency distribution of each alternative, all on the same scale. `alternatives` must
+/// Renders the latency distribution of each policy, all on the same scale. `points` must
 /// be in the order of the table's rows. Returns an empty string if no latency was recorded.
-pub(super) fn latency_distributions(
-    alternatives: &[&Alternative<'_>],
-    bound: Option<LowerBound>,
-) -> String {
-    let histograms: Vec<_> = alternatives
+pub(super) fn latency_distributions(context: &ReportContext<'_>, points: &[&Point]) -> String {
+    let histograms: Vec<_> = points
         .iter()
-        .map(|alternative| alternative.point.latency().to_hdr())
+        .map(|point| point.latency().to_hdr())
         .collect();
     let Some(axis) = chart::axis(histograms.iter()) else {
         return String::new();
@@ -141,13 +71,15 @@ pub(super) fn latency_distributions(
         .iter()
         .map(|histogram| chart::shares(histogram, &axis, LATENCY_BUCKETS))
         .collect();
+    let strokes = strokes(&context.results.policies());
     let highest = chart::full_height_share(&shares);
     // The square root keeps a bucket with 1% of the requests visible.
     let height = |share: &f64| (1e3 * (share / highest).min(1.0).sqrt()).round() / 1e3;
-    let row = |(Alternative { point, .. }, shares): (&Alternative<'_>, &Vec<f64>)| {
+    let row = |(point, shares): (&Point, &Vec<f64>)| {
         let position = |id: MetricId| Some(axis.position(point.mean(id)? * MILLISECOND as f64));
         let success_rate = point.mean(MetricId::SuccessRate);
         Distribution {
+            color: strokes[&*point.policy].color,
             heights: shares.iter().map(height).collect(),
             p50: position(MetricId::LatencyMsP50),
             p99: position(MetricId::LatencyMsP99),
@@ -155,11 +87,11 @@ pub(super) fn latency_distributions(
         }
     };
     let tick = |tick_ns| (axis.position(tick_ns), number::duration(tick_ns as Nanos));
-    let lowest_ms = bound.and_then(|bound| bound.value_ms(MetricId::LatencyMsP99.metric()));
+    let lowest_ms = lower_bound::value_ms(points, MetricId::LatencyMsP99.metric());
     let distributions = Distributions {
         lower_bound: lowest_ms.map(|ms| axis.position(ms * MILLISECOND as f64)),
         marks: axis.labeled_marks().map(tick).collect(),
-        rows: alternatives.iter().copied().zip(&shares).map(row).collect(),
+        rows: points.iter().copied().zip(&shares).map(row).collect(),
     };
     section("shapes", &distributions)
 }
@@ -207,24 +139,22 @@ enum FaultLabel {
 }
 
 /// Renders a timeline that shows when requests were slow or failed, with one row of tiles per
-/// alternative. Returns an empty string if the runs have no time series.
-pub(super) fn timeline(context: &ReportContext<'_>, alternatives: &[&Alternative<'_>]) -> String {
+/// policy. Returns an empty string if the runs have no time series.
+pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String {
     let Some(scenario) = context.scenario() else {
         return String::new();
     };
-    let runs = alternatives
-        .iter()
-        .flat_map(|alternative| alternative.point.details());
+    let runs = points.iter().flat_map(|point| point.details());
     let bins = runs.map(|run| run.series.len()).max().unwrap_or(0);
     if bins == 0 {
         return String::new();
     }
     let bins_per_tile = bins.div_ceil(MAX_TILES);
-    let rows = alternatives.iter().map(|alternative| TimelineRow {
-        policy: &alternative.name,
+    let rows = points.iter().map(|point| TimelineRow {
+        policy: &point.policy,
         tiles: (0..bins)
             .step_by(bins_per_tile)
-            .map(|first_bin| tile(alternative.point, first_bin, bins_per_tile))
+            .map(|first_bin| tile(point, first_bin, bins_per_tile))
             .collect(),
     });
     let bin_s = seconds(scenario.engine.sample_interval_ns);

@@ -1,14 +1,14 @@
 //! The table of an HTML report with a single setting: one row per alternative, best first.
 
 use lbsim_analysis::assertions::is_rounding_error;
-use lbsim_analysis::comparison::{Alternative, Grade};
+use lbsim_runner::results::Point;
+use sim_core::metrics::Metric;
 use sim_core::metrics::stability::Verdict;
-use sim_core::metrics::{LowerBound, Metric};
 use sim_core::util::statistics::Interval;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::context::ReportContext;
-use super::{escape, grade_class};
+use super::escape;
 use crate::format::metrics;
 use crate::format::number::{self, EstimateParts};
 use crate::text::{diagnosis, lower_bound};
@@ -21,22 +21,16 @@ const MAX_VISIBLE_ROWS: usize = 10;
 const TIMEOUT_FRACTION: f64 = 0.999;
 
 const NOTE: &str = "A request that timed out counts with the time that its client \
-    waited. Other failed requests have no latency. ± is the 95% confidence interval of the mean.";
+    waited. Other failed requests have no latency. ± is the 95% confidence interval.";
 
-/// Renders the table and the note below it. `by` is the compared key. `bound` gets a row below the
-/// visible ones.
-pub(super) fn table(
-    context: &ReportContext<'_>,
-    graded: &[(&Alternative<'_>, Grade)],
-    by: &str,
-    bound: Option<LowerBound>,
-) -> String {
+/// Renders the table and the note below it.
+pub(super) fn table(context: &ReportContext<'_>, points: &[&Point]) -> String {
     let mut columns = context.default_metrics();
-    let ranked_on = context.ranked_on.metric;
+    let ranked_on = context.ranked_on;
     if columns.iter().all(|metric| metric.name != ranked_on.name) {
         columns.push(ranked_on);
     }
-    let row = |(Alternative { name, point, .. }, grade): &(&Alternative<'_>, Grade)| {
+    let row = |point: &&Point| {
         let cells = columns.iter().map(|metric| {
             let Some(estimate) = point.estimate(*metric) else {
                 return "<td><small></small></td>".to_owned();
@@ -45,7 +39,7 @@ pub(super) fn table(
             let half_width = half_width.map_or_else(String::new, |text| format!("± {text}"));
             format!("<td>{}<small>{half_width}</small></td>", escape(&mean))
         });
-        let mut description = context.describe_policy(name);
+        let mut description = point.config().description().to_owned();
         if let Some(verdict) = point
             .verdict()
             .filter(|verdict| *verdict != Verdict::Stable)
@@ -56,14 +50,13 @@ pub(super) fn table(
             );
         }
         format!(
-            "<tr class=\"{}\"><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",
-            grade_class(*grade),
-            escape(name),
+            "<tr><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",
+            escape(&point.policy),
             escape(&description),
             cells.collect::<String>()
         )
     };
-    let rows: Vec<String> = graded.iter().map(row).collect();
+    let rows: Vec<String> = points.iter().map(row).collect();
     let header = |metric: &&Metric| {
         format!(
             "<th scope=\"col\" title=\"{}\">{}</th>",
@@ -74,9 +67,8 @@ pub(super) fn table(
     let headers = columns.iter().map(header).collect::<String>();
     let table = |rows: &[String], footer: &str| {
         format!(
-            "<table class=\"ranking\"><thead><tr><th scope=\"col\">{}</th>{headers}</tr></thead>\n\
+            "<table class=\"ranking\"><thead><tr><th scope=\"col\">policy</th>{headers}</tr></thead>\n\
              <tbody>{}</tbody>{footer}</table>\n",
-            escape(by),
             rows.concat()
         )
     };
@@ -88,8 +80,12 @@ pub(super) fn table(
             table(collapsed, "")
         )
     });
-    let footer = bound.map(|bound| lower_bound_row(bound, &columns));
-    let legend = lower_bound::legend(bound).map(|legend| format!(" {legend}"));
+    let footer = lower_bound::value_ms(points, ranked_on)
+        .is_some()
+        .then(|| lower_bound_row(points, &columns));
+    let legend = footer
+        .is_some()
+        .then(|| format!(" {}", lower_bound::LEGEND));
     format!(
         "{}{}<p class=\"note\">{NOTE}{}</p>\n",
         table(visible, &footer.unwrap_or_default()),
@@ -98,12 +94,9 @@ pub(super) fn table(
     )
 }
 
-fn lower_bound_row(bound: LowerBound, columns: &[&Metric]) -> String {
-    let cell = |metric: &&Metric| match bound.value_ms(metric) {
-        Some(_) => format!(
-            "<td>{} ms</td>",
-            lower_bound::cell(Some(bound), metric).mean
-        ),
+fn lower_bound_row(points: &[&Point], columns: &[&Metric]) -> String {
+    let cell = |metric: &&Metric| match lower_bound::cell(points, metric) {
+        Some(bound) => format!("<td>{bound} ms</td>"),
         None => "<td></td>".to_owned(),
     };
     format!(

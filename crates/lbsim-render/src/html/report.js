@@ -21,8 +21,6 @@
     new Markup(String.raw({ raw: parts }, ...values.map(toMarkup)));
   const append = (element, markup) => element.insertAdjacentHTML('beforeend', markup.text);
 
-  const distinct = values => [...new Set(values)];
-  const truncate = text => (text.length > 28 ? `${text.slice(0, 27)}…` : text);
   const formatNumber = number =>
     number.toLocaleString('en', { maximumSignificantDigits: 4 });
   function formatDuration(ms) {
@@ -38,9 +36,6 @@
 
   // ---- Axes, with ticks at 1, 2 or 5 times a power of ten -----------------------------------------
 
-  const powers = (from, to) =>
-    Array.from({ length: to - from + 1 }, (_, step) => 10 ** (from + step));
-
   function linearTicks(low, high, steps) {
     const rough = (high > low ? high - low : Math.max(1, Math.abs(high))) / steps;
     const power = 10 ** Math.floor(Math.log10(rough)),
@@ -48,222 +43,6 @@
     const first = Math.floor(low / step),
       last = Math.max(first + 1, Math.ceil(high / step));
     return Array.from({ length: last - first + 1 }, (_, count) => (first + count) * step);
-  }
-
-  function logarithmicTicks(low, high) {
-    const ends = [Math.floor(Math.log10(low)), Math.floor(Math.log10(high)) + 1];
-    const marks = powers(...ends).flatMap(power => [power, 2 * power, 5 * power]);
-    const first = marks.findLastIndex(mark => mark <= low);
-    return marks.slice(first, marks.findIndex((mark, index) => index > first && mark >= high) + 1);
-  }
-
-  /**
-   * Returns the ticks of an axis, and a function from a value to its position between 0 and 1. The
-   * axis is logarithmic if the values differ by more than a factor of five.
-   */
-  function fitScale(low, high, unit) {
-    if (low > 0 && high > 5 * low) {
-      const marks = logarithmicTicks(low, high),
-        [first, last] = [marks[0], marks.at(-1)].map(Math.log10);
-      const position = number => (Math.log10(Math.max(number, marks[0])) - first) / (last - first);
-      return {
-        marks: marks.length > 7 ? marks.filter(mark => Number.isInteger(Math.log10(mark))) : marks,
-        position,
-      };
-    }
-    // The axis spans at least 5% of the value, so that small differences look small.
-    const padding = Math.max(0, 0.05 * Math.abs(high) - (high - low));
-    const above = Math.min(padding / 2, unit === 'share' && high <= 1 ? 1 - high : Infinity);
-    const marks = linearTicks(low - (padding - above), high + above, 5);
-    return { marks, position: number => (number - marks[0]) / (marks.at(-1) - marks[0]) };
-  }
-
-  // ---- Line chart of a sweep ----------------------------------------------------------------------
-
-  /** The most lines with a color and a label. Further lines are gray. */
-  const MAX_COLORED_LINES = 7;
-  /** The most panels of a chart. There is one for each combination of the other axes. */
-  const MAX_PANELS = 12;
-  const HEIGHT = 300,
-    TOP = 10,
-    BASELINE = 276,
-    LINE_HEIGHT = 15;
-  const BOUND_LABEL = 'lower bound';
-  const CROSSES_CAPTION = '. A cross marks a result with errors or without a steady state.';
-
-  /**
-   * Returns the indices of the keys that can be the x axis, the one with the most values first. The
-   * policy is left out, and keys that vary together count as one.
-   */
-  function axesOf(keys, points) {
-    const pairs = (a, b) =>
-      new Set(points.map(({ values }) => JSON.stringify([values[a], values[b]]))).size;
-    // Each value of `a` occurs with only one value of `b`.
-    const determines = (a, b) => pairs(a, b) === pairs(a, a);
-    const all = keys.map((_, axis) => axis).filter(axis => keys[axis] !== 'policy');
-    const isDependent = b =>
-      all.some(a => a !== b && determines(a, b) && (a < b || !determines(b, a)));
-    return all.filter(axis => !isDependent(axis)).sort((a, b) => pairs(b, b) - pairs(a, a));
-  }
-
-  /**
-   * Returns the points with their estimates of a metric. A point without any response has no latency.
-   * It is kept, with a mean of `null`.
-   */
-  function pointsOf(points, name, metric) {
-    const known = points.filter(
-      ({ estimates, is_stable }) =>
-        estimates[metric] || (!is_stable && name.startsWith('latency_ms')),
-    );
-    return known.map(({ estimates, lower_bound, ...point }) => {
-      const [mean, half_width] = estimates[metric] ?? [null, null];
-      return { ...point, mean, half_width, bound: lower_bound[name] };
-    });
-  }
-
-  function drawLines(section, { keys, best_first, metrics, points: all }) {
-    const shown = metrics
-      .map(([name, unit], metric) => ({ name, unit, points: pointsOf(all, name, metric) }))
-      .filter(({ points }) => points.some(({ mean }) => mean !== null));
-    if (!shown.length) return section.remove();
-    const axes = axesOf(keys, all),
-      choice = (name, values) => html`
-    <label>${name} <select name="${name}">${values.map(value => html`<option>${value}</option>`)}</select></label>`;
-    append(
-      section,
-      html`<form>${choice(
-        'metric',
-        shown.map(({ name }) => name),
-      )}${choice(
-        'axis',
-        axes.map(axis => keys[axis]),
-      )}</form><figure></figure>`,
-    );
-    const [form, figure] = [section.querySelector('form'), section.querySelector('figure')];
-    const draw = () => {
-      const { name, unit, points } = shown[form.metric.selectedIndex],
-        x = axes[form.axis.selectedIndex];
-      const policy = keys.indexOf('policy'),
-        line = policy < 0 ? axes.find(axis => axis !== x) : policy;
-      const others = axes.filter(axis => axis !== x && axis !== line);
-      const title = ({ values }) =>
-        others.map(axis => `${keys[axis]} = ${truncate(values[axis])}`).join(', ');
-      const panels = [
-        ...Map.groupBy(points, ({ values }) =>
-          JSON.stringify(others.map(axis => values[axis])),
-        ).values(),
-      ];
-      // Lines that differ in more than the policy have different bounds.
-      const bounds = panels.map(panel =>
-        line === undefined || line === policy ? boundsOf(panel, x) : [],
-      );
-      const means = [...points, ...bounds.flat()].map(({ mean }) => mean).filter(mean => mean !== null),
-        labels = distinct(points.map(({ values }) => values[line] ?? '')).sort(
-          (a, b) => best_first.indexOf(a) - best_first.indexOf(b),
-        );
-      const scale = fitScale(Math.min(...means), Math.max(...means), unit);
-      const omitted =
-        panels.length > MAX_PANELS
-          ? `${panels.length - MAX_PANELS} more combinations are in the CSV data below. `
-          : '';
-      const crosses = points.every(({ is_stable }) => is_stable) ? '' : CROSSES_CAPTION;
-      figure.replaceChildren();
-      append(
-        figure,
-        html`${panels.slice(0, MAX_PANELS).map(panel => html`<div><p>${title(panel[0])}</p><svg role="img"></svg></div>`)}
-      <figcaption>${omitted}${name} (${unit}) by ${keys[x]}${crosses}</figcaption>`,
-      );
-      const xs = distinct(points.map(({ values }) => values[x]));
-      figure.querySelectorAll('svg').forEach((svg, index) => {
-        drawPanel(svg, panels[index], bounds[index], { x, xs, line, labels, scale });
-      });
-    };
-    form.oninput = draw;
-    return draw;
-  }
-
-  /** Returns the lower bound at each value of the axis `x` where all points have one. */
-  function boundsOf(points, x) {
-    return [...Map.groupBy(points, ({ values }) => values[x])]
-      .map(([value, group]) => ({ value, mean: Math.min(...group.map(({ bound }) => bound)) }))
-      .filter(({ mean }) => !Number.isNaN(mean));
-  }
-
-  function drawPanel(svg, points, bounds, { x, xs, line, labels, scale }) {
-    const chartWidth = svg.clientWidth,
-      named = labels.slice(0, MAX_COLORED_LINES),
-      marks = scale.marks.map(formatNumber);
-    const left = textWidth(marks) + 8,
-      right = chartWidth - textWidth(bounds.length ? [...named, BOUND_LABEL] : named, 600) - 14;
-    const toX = value =>
-      left + 8 + ((right - left - 16) * xs.indexOf(value)) / Math.max(1, xs.length - 1);
-    // A point without any response is drawn at the top.
-    const toY = number =>
-      number === null
-        ? TOP
-        : BASELINE - (BASELINE - TOP) * Math.max(0, Math.min(1, scale.position(number)));
-    const texts = xs.map(truncate),
-      stride = Math.max(1, Math.ceil(((textWidth(texts) + 8) * texts.length) / (right - left)));
-    const ends = [],
-      lines = labels.map((name, index) => {
-        const linePoints = points
-          .filter(({ values }) => line === undefined || values[line] === name)
-          .sort((a, b) => xs.indexOf(a.values[x]) - xs.indexOf(b.values[x]));
-        const at = (point, sign = 0) => {
-          const mean = point.mean === null ? null : point.mean + sign * point.half_width;
-          return `${toX(point.values[x]).toFixed(1)} ${toY(mean).toFixed(1)}`;
-        };
-        const band = [
-          ...linePoints.map(point => at(point, 1)),
-          ...linePoints.toReversed().map(point => at(point, -1)),
-        ];
-        const crosses = linePoints
-          .filter(({ is_stable }) => !is_stable)
-          .map(point => `M${at(point)}m-5-5l10 10m0-10l-10 10`);
-        if (linePoints.length && index < MAX_COLORED_LINES && name)
-          ends.push({ name, style: `c${index}`, y: toY(linePoints.at(-1).mean) });
-        return html`<g class="${index < MAX_COLORED_LINES ? `c${index}` : 'rest'}"><path class="band" d="M${band.join('L')}z"/>
-      <path d="M${linePoints.map(point => at(point)).join('L')}"/>
-      <path class="dots" d="${linePoints.map(point => `M${at(point)}h0`).join('')}"/>
-      <path class="crosses" d="${crosses.join('')}"/></g>`;
-      });
-    if (bounds.length) {
-      bounds.sort((a, b) => xs.indexOf(a.value) - xs.indexOf(b.value));
-      const corners = bounds.map(({ value, mean }) => html`${toX(value)} ${toY(mean)} `);
-      lines.push(html`<g class="bound"><path d="M${corners}h0"/></g>`);
-      ends.push({ name: BOUND_LABEL, style: 'bound', y: toY(bounds.at(-1).mean) });
-    }
-    svg.setAttribute('viewBox', `0 0 ${chartWidth} ${HEIGHT}`);
-    // The best line is drawn last, on top of the others.
-    append(
-      svg,
-      html`${scale.marks.map(
-        (mark, index) => html`<path class="grid" d="M${left} ${toY(mark)}H${right}"/>
-      <text x="${left - 6}" y="${toY(mark) + 4}" text-anchor="end">${marks[index]}</text>`,
-      )}
-    ${texts.map((text, index) =>
-      index % stride
-        ? ''
-        : html`
-      <text x="${toX(xs[index])}" y="${BASELINE + 17}" text-anchor="middle">${text}</text>`,
-    )}
-    ${lines.reverse()}
-    ${separateLabels(ends).map(({ name, style, y }) => html`<text class="${style}" x="${right + 6}" y="${y + 4}">${name}</text>`)}`,
-    );
-  }
-
-  /** Moves labels apart vertically so that they do not overlap. */
-  function separateLabels(labels) {
-    labels.sort((a, b) => a.y - b.y);
-    labels.reduceRight(
-      (lowest, label) => (label.y = Math.min(label.y, lowest - LINE_HEIGHT)),
-      BASELINE + LINE_HEIGHT,
-    );
-    labels.reduce(
-      (highest, label) => (label.y = Math.max(label.y, highest + LINE_HEIGHT)),
-      TOP - LINE_HEIGHT,
-    );
-    return labels;
   }
 
   // ---- Latency distributions in the ranking table -------------------------------------------------
@@ -303,7 +82,7 @@
   }
 
   /** Renders one distribution. It is hidden from screen readers, because the row has the numbers. */
-  function distributionCell(grid, bound, { heights, p50, p99, failed }) {
+  function distributionCell(grid, bound, { color, heights, p50, p99, failed }) {
     const points = heights.map(
       (height, bucket) =>
         `${(((bucket + 0.5) * AXIS_WIDTH) / heights.length).toFixed(1)},${(SHAPE_BASELINE - (SHAPE_BASELINE - 5) * height).toFixed(1)}`,
@@ -311,7 +90,7 @@
     const x = p99 * AXIS_WIDTH,
       [text, anchor] = p99 < 0.9 ? [x + 5, 'start'] : [x - 5, 'end'];
     return html`<td class="shape"><svg viewBox="0 0 ${SHAPE_WIDTH} 46" aria-hidden="true"><path class="grid" d="${grid}"/>
-    <polygon points="0,${SHAPE_BASELINE} ${points.join(' ')} ${AXIS_WIDTH},${SHAPE_BASELINE}"/>
+    <polygon fill="${color}" points="0,${SHAPE_BASELINE} ${points.join(' ')} ${AXIS_WIDTH},${SHAPE_BASELINE}"/>
     <path class="bound" d="${bound}"/>
     ${p50 === null ? '' : html`<path class="p50" d="M${p50 * AXIS_WIDTH} ${SHAPE_BASELINE}v-12"/>`}
     ${
@@ -365,7 +144,7 @@
       section,
       html`<h2>Latency and errors over time</h2>
     <p>Each tile covers ${formatNumber(+tile_s.toFixed(2))} s, and its color shows the p99 latency.${warmup}</p>
-    <div class="scroll"><svg role="img" aria-label="Latency of each policy over time"></svg></div>
+    <div class="scroll" tabindex="0"><svg role="img" aria-label="Latency of each policy over time"></svg></div>
     <ul class="levels">${levels.map(
       (text, level) => html`
       <li><svg viewBox="0 0 9 9"><path class="l${level}" d="M0 0h9v9h-9"/></svg>${text}</li>`,
@@ -429,6 +208,11 @@
 
   // ---- Backtest of a log --------------------------------------------------------------------------
 
+  const HEIGHT = 300,
+    TOP = 10,
+    BASELINE = 276,
+    LINE_HEIGHT = 15;
+
   function drawBacktest(section, { fit, periods }) {
     append(
       section,
@@ -482,7 +266,6 @@
   }
 
   for (const [name, prepare] of Object.entries({
-    lines: drawLines,
     shapes: drawDistributions,
     time: drawTimeline,
     backtest: drawBacktest,

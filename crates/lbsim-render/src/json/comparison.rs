@@ -1,123 +1,74 @@
-//! The output of `lbsim compare --json`. Unknown values are `null`.
+//! The conclusions in the output of `lbsim sweep --json`.
 
 use std::collections::BTreeMap;
 
-use lbsim_analysis::comparison::{Alternative, Comparison, Setting, Standing};
+use lbsim_analysis::comparison::{Capacity, Grid, Leader, Limit, Margin};
 use serde::Serialize;
-use sim_core::util::statistics::CONFIDENCE;
-use sim_core::util::statistics::ranking::Direction;
+use sim_core::metrics::Metric;
 
-use crate::text::comparison::{equal_load_flags, violations};
-
-/// Comparisons by the same key, one per metric.
+/// What the tables of all slices show.
 #[derive(Serialize)]
-pub struct ComparisonsJson<'c> {
-    by: &'c str,
-    confidence: f64,
-    metrics: Vec<ComparisonJson<'c>>,
-}
-
-#[derive(Serialize)]
-struct ComparisonJson<'c> {
+pub struct ConclusionsJson<'r> {
     metric: &'static str,
-    unit: &'static str,
-    better: Direction,
-    /// The flags that give all alternatives the same load, if they got different loads.
-    equal_load_flags: Option<String>,
-    settings: Vec<SettingJson<'c>>,
+    leaders: Vec<LeaderJson<'r>>,
+    limits: Vec<LimitJson<'r>>,
 }
 
 #[derive(Serialize)]
-struct SettingJson<'c> {
-    setting: BTreeMap<&'c str, &'c str>,
-    leaders: Vec<&'c str>,
-    alternatives: Vec<AlternativeJson<'c>>,
+struct LeaderJson<'r> {
+    /// The values of the keys that are not compared.
+    setting: BTreeMap<&'r str, &'r str>,
+    best: &'r str,
+    next: &'r str,
+    margin: Margin,
+    has_more_errors: bool,
 }
 
 #[derive(Serialize)]
-struct AlternativeJson<'c> {
-    name: &'c str,
-    /// The number of runs that finished.
-    replications: usize,
-    /// The number of runs that ended with an error.
-    failed: usize,
-    verdict: String,
-    mean: Option<f64>,
-    ci_low: Option<f64>,
-    ci_high: Option<f64>,
-    finding: Standing,
-    /// The guardrail violations, in words.
-    violations: String,
-    diff: Option<f64>,
-    diff_ci_low: Option<f64>,
-    diff_ci_high: Option<f64>,
-    diff_percent: Option<f64>,
-    variance_reduction: Option<f64>,
+struct LimitJson<'r> {
+    /// The values of the keys other than the load or the size.
+    setting: BTreeMap<&'r str, &'r str>,
+    limit: Limit<'r>,
 }
 
-impl<'c> ComparisonsJson<'c> {
-    /// Collects `comparisons`, which all compare the values of the key `by`.
-    pub fn new(by: &'c str, comparisons: &'c [Comparison<'c>]) -> Self {
-        Self {
-            by,
-            confidence: CONFIDENCE,
-            metrics: comparisons.iter().map(ComparisonJson::new).collect(),
+impl<'r> ConclusionsJson<'r> {
+    /// Collects the conclusions about `metric`.
+    pub fn new(grid: &Grid<'r>, metric: &Metric) -> Self {
+        let (mut leaders, mut limits) = (Vec::new(), Vec::new());
+        for slice in &grid.slices {
+            let rows = &slice.rows;
+            let setting = |last: Option<_>| slice.fixed.iter().copied().chain(last).collect();
+            if rows.is_categorical() {
+                let all = slice
+                    .points_by_column()
+                    .filter_map(|points| Leader::find(&points, metric));
+                leaders.extend(all.map(|leader| {
+                    LeaderJson {
+                        setting: setting(
+                            slice
+                                .columns
+                                .as_ref()
+                                .map(|it| (it.key, it.value_of(leader.point))),
+                        ),
+                        best: rows.value_of(leader.point),
+                        next: rows.value_of(leader.next),
+                        margin: leader.margin,
+                        has_more_errors: leader.fewer_errors.is_some(),
+                    }
+                }));
+            }
+            if let Some(capacity) = Capacity::find(slice, metric) {
+                let by_row = rows.values.iter().zip(capacity.limits);
+                limits.extend(by_row.map(|(row, limit)| LimitJson {
+                    setting: setting(Some((rows.key, *row))),
+                    limit,
+                }));
+            }
         }
-    }
-}
-
-impl<'c> ComparisonJson<'c> {
-    fn new(comparison: &'c Comparison<'c>) -> Self {
         Self {
-            metric: comparison.ranked_on.metric.name,
-            unit: comparison.ranked_on.metric.unit,
-            better: comparison.ranked_on.better,
-            equal_load_flags: comparison
-                .rates_for_equal_load
-                .as_deref()
-                .map(equal_load_flags),
-            settings: comparison.settings.iter().map(SettingJson::new).collect(),
-        }
-    }
-}
-
-impl<'c> SettingJson<'c> {
-    fn new(setting: &'c Setting<'c>) -> Self {
-        let keys = setting.keys.iter();
-        let leaders = setting.leaders().into_iter();
-        Self {
-            setting: keys
-                .map(|(key, value)| (key.as_str(), value.as_str()))
-                .collect(),
-            leaders: leaders.map(|leader| leader.name.as_str()).collect(),
-            alternatives: setting
-                .alternatives
-                .iter()
-                .map(AlternativeJson::new)
-                .collect(),
-        }
-    }
-}
-
-impl<'c> AlternativeJson<'c> {
-    fn new(alternative: &'c Alternative<'c>) -> Self {
-        let (point, estimate) = (alternative.point, alternative.estimate);
-        let difference = alternative.difference;
-        Self {
-            name: &alternative.name,
-            replications: point.run_metrics().count(),
-            failed: point.failed_runs(),
-            verdict: point.verdict_name(),
-            mean: estimate.map(|estimate| estimate.mean),
-            ci_low: estimate.and_then(|estimate| estimate.low()),
-            ci_high: estimate.and_then(|estimate| estimate.high()),
-            finding: alternative.standing,
-            violations: violations(alternative),
-            diff: difference.map(|difference| difference.interval.mean),
-            diff_ci_low: difference.and_then(|difference| difference.interval.low()),
-            diff_ci_high: difference.and_then(|difference| difference.interval.high()),
-            diff_percent: alternative.difference_percent,
-            variance_reduction: difference.and_then(|difference| difference.variance_reduction),
+            metric: metric.name,
+            leaders,
+            limits,
         }
     }
 }

@@ -39,7 +39,7 @@ pub struct Example {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExampleKind {
-    /// A file for `lbsim run`, `lbsim drill` and `lbsim compare`.
+    /// A file for `lbsim run`, `lbsim drill` and `lbsim sweep`.
     Scenario,
     /// A file for `lbsim sweep`.
     Sweep,
@@ -175,7 +175,9 @@ impl Key {
     /// tables.
     pub fn header(&self) -> Option<String> {
         match self.shape {
-            Shape::Table => Some(format!("[{}]", self.path)),
+            Shape::Table | Shape::Either(Shape::Words(_), Shape::Table) => {
+                Some(format!("[{}]", self.path))
+            }
             Shape::Tables => Some(format!("[[{}]]", self.path)),
             _ => None,
         }

@@ -106,6 +106,10 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
             "retry storm",
             "A retry storm overloads servers that could handle the requests alone",
         ),
+        Cause::RetriedTimeouts => (
+            "retried timeouts",
+            "Attempts that time out keep their servers busy, and their retries add more load",
+        ),
         Cause::Hedging => (
             "too many hedged requests",
             "Hedged requests overload servers that could handle the requests alone",
@@ -136,7 +140,19 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
         ),
         Cause::Herding => (
             "herding",
-            "Between heartbeats, the load balancers herd: they all select the same servers",
+            "Stale heartbeats cause herding: requests crowd onto the same servers",
+        ),
+        Cause::IdleBackups => (
+            "idle backup servers",
+            "Only the first backup gets requests, while those of a later priority are idle",
+        ),
+        Cause::SmallRing => (
+            "hash ring is too small",
+            "The hash ring has too few points per server to spread the keys evenly",
+        ),
+        Cause::QueuesBesideIdleServers => (
+            "queues beside idle servers",
+            "Requests queue at some servers while others have free workers",
         ),
         Cause::Lockstep => (
             "load balancers in lockstep",
@@ -248,6 +264,14 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
             "servers are down",
             "Servers that are down get requests until the load balancer detects the failure",
         ),
+        Cause::MergeWindow => (
+            "merge window",
+            "An ejected server gets requests until the merge window ends",
+        ),
+        Cause::RetriesHitFailedServers => (
+            "retries go to the same server",
+            "Retries can return to the same server that has just failed",
+        ),
         Cause::StoppedBeforeDiscovery => (
             "servers stop too early",
             "Servers stop while the load balancers still send them requests",
@@ -325,6 +349,16 @@ fn describe_remedy(remedy: &Remedy) -> String {
         Remedy::RouteByKey => "Try a policy that routes by key, or sticky sessions.",
         Remedy::SetWeights => "Set each server's `weight` in proportion to its capacity.",
         Remedy::BoundLoad => "Bound the load of each server with `hash_balance_factor`.",
+        Remedy::EnlargeRing => "Raise `minimum_ring_size` to several hundred points per server.",
+        Remedy::UseAllBackups => {
+            "Give all backups the same `priority` (`option allbackups` in HAProxy)."
+        }
+        Remedy::DisableMergeWindow => {
+            "Turn `discovery.merge_window` off (`update_merge_window: 0s` in Envoy)."
+        }
+        Remedy::RedrawMoreOften => {
+            "Raise `avoid.redraw` (`host_selection_retry_max_attempts` in Envoy)."
+        }
         Remedy::CrossZones => "Let more traffic cross zones; see docs/guides/zones.md.",
         Remedy::EnableSlowStart => "Enable slow start (`discovery.slow_start`).",
         Remedy::ShortenHeartbeats => "Shorten `heartbeat.interval`.",

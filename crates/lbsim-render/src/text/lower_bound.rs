@@ -1,51 +1,53 @@
-//! The wording of the lower bound of the latency, for text and HTML tables.
+//! The lower bound of the latency in tables and figures.
 
-use lbsim_analysis::comparison::{POLICY_KEY, Setting};
+use lbsim_analysis::comparison::Slice;
+use lbsim_runner::results::Point;
 use sim_core::metrics::{LowerBound, Metric};
 use sim_core::util::statistics::Interval;
 
-use crate::format::number::{self, EstimateParts};
+use crate::format::number;
 
-/// The name of its row or column.
+/// The name of its row or line.
 pub const LABEL: &str = "lower bound";
 
-/// Returns the bound of all policies in a setting, if it has a value for `metric`. `by` is the
-/// compared key. Other alternatives than policies may differ in their servers, so they have none.
-pub fn for_setting(setting: &Setting<'_>, by: &str, metric: &Metric) -> Option<LowerBound> {
-    if by != POLICY_KEY {
-        return None;
-    }
-    let bound = LowerBound::common(
-        setting
-            .alternatives
-            .iter()
-            .map(|row| row.point.lower_bound()),
-    )?;
-    bound.value_ms(metric).is_some().then_some(bound)
+/// Says what the bound is.
+pub const LEGEND: &str = "The lower bound is the latency of an ideal load balancer on the same \
+    servers. It is left out where noise or failed requests put a policy below it.";
+
+/// Returns the bound of `metric` for the policies of one scenario, in milliseconds. Returns `None`
+/// if none is known, or if a policy is below it.
+pub fn value_ms(points: &[&Point], metric: &Metric) -> Option<f64> {
+    let bound_ms =
+        LowerBound::common(points.iter().map(|point| point.lower_bound()))?.value_ms(metric)?;
+    let mut values = points.iter().filter_map(|point| point.mean(metric));
+    values
+        .all(|value_ms| value_ms >= bound_ms)
+        .then_some(bound_ms)
 }
 
-/// Formats the bound of `metric` in milliseconds. The cell is empty if there is none.
-pub fn cell(bound: Option<LowerBound>, metric: &Metric) -> EstimateParts {
-    let Some(mean) = bound.and_then(|bound| bound.value_ms(metric)) else {
-        return EstimateParts::default();
-    };
+/// Returns the bound of each column, if all have one. Other rows than policies may differ in their
+/// servers, so they have none.
+pub fn by_column(slice: &Slice<'_>, metric: &Metric) -> Option<Vec<f64>> {
+    if !slice.rows.is_policy() {
+        return None;
+    }
+    slice
+        .points_by_column()
+        .map(|points| value_ms(&points, metric))
+        .collect()
+}
+
+/// Formats [`value_ms`].
+pub fn cell(points: &[&Point], metric: &Metric) -> Option<String> {
+    value_ms(points, metric).map(format)
+}
+
+/// Formats a bound with the precision of the other cells.
+pub fn format(bound_ms: f64) -> String {
     number::estimate(Interval {
-        mean,
+        mean: bound_ms,
         half_width: None,
         is_lower_bound: false,
     })
-}
-
-/// Says what these bounds are. Returns `None` if there is none.
-pub fn legend(bounds: impl IntoIterator<Item = LowerBound>) -> Option<String> {
-    let waits: Vec<bool> = bounds.into_iter().map(|it| it.includes_waiting).collect();
-    let condition = match (waits.contains(&true), waits.contains(&false)) {
-        (false, false) => return None,
-        (true, false) => "with one central queue for the same servers",
-        (false, true) => "if no request waited and the fastest servers were filled first",
-        (true, true) => "with one central queue, or without waiting where that is unknown",
-    };
-    Some(format!(
-        "The {LABEL} is the latency {condition}. A policy beats it only by chance or by failing requests."
-    ))
+    .mean
 }

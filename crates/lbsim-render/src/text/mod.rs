@@ -1,12 +1,13 @@
 //! Describes scenarios, results and conclusions in English, for the terminal.
 
 pub mod assertions;
-pub mod comparison;
+mod conclusion;
 pub mod diagnosis;
+pub(crate) mod labels;
 mod limits;
 pub mod list;
 pub(crate) mod lower_bound;
-pub(crate) mod ranking;
+pub(crate) mod results_table;
 pub mod run;
 pub mod scenario;
 pub mod services;

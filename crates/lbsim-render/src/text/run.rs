@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use lbsim_analysis::assertions::Assertion;
-use lbsim_analysis::comparison::{POLICY_KEY, RankingMetric, compare, rank_all_settings};
+use lbsim_analysis::comparison::Grid;
 use lbsim_analysis::diagnosis::Evidence;
 use lbsim_analysis::limits::limits_hit;
 use lbsim_analysis::run::{
@@ -19,18 +19,15 @@ use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{METRICS, Metric, MetricId};
 use sim_core::model::result::RunResult;
 
-use super::comparison::{self, Conclusion};
+use super::conclusion::conclude;
 use super::diagnosis::{self, Explanation};
-use super::ranking::{self, Extras};
+use super::results_table::{ResultsTable, describe_short_runs};
 use super::{assertions, limits, lower_bound, scenario, tiers};
 use crate::format::facts::Facts;
 use crate::format::number::{self, format_rounded_duration, percentage};
 use crate::format::table::{Column, Table};
-use crate::format::{self, MAX_WIDTH, chart, join_with_and, metrics};
+use crate::format::{self, chart, join_with_and, max_width, metrics};
 
-/// Follows a comparison without faults, because the ranking may be different in an outage.
-pub const NO_FAULTS_NOTE: &str =
-    "This scenario has no faults. Use `lbsim drill` to see how a policy handles failures.";
 /// Maximum number of zones that get their own rows in the table of metrics.
 const MAX_ZONES: usize = 6;
 
@@ -50,7 +47,7 @@ pub struct RunScreen<'a> {
     /// The results of the scenario.
     pub results: &'a Results,
     /// The metric on which the policies are ranked.
-    pub ranked_on: RankingMetric,
+    pub ranked_on: &'static Metric,
     /// The rows of [`notes`], and any others that explain the results.
     pub notes: Facts,
     /// The results of the `[expect]` table.
@@ -73,26 +70,26 @@ impl RunScreen<'_> {
         } else {
             scenario::overview(scenario, results.replications())
         };
-        let head = setup.append(conclude(results, self.ranked_on).facts());
-        let ranking = rank_all_settings(results, POLICY_KEY, self.ranked_on);
-        let secondary = metrics::secondary(scenario);
-        let setting = &ranking.settings[0];
-        let bound = lower_bound::for_setting(setting, POLICY_KEY, self.ranked_on.metric);
-        let table = ranking::table(&ranking, setting, Extras::Means(&secondary), bound);
-        let mut text = format!("{head}\n{table}");
+        let slice = &Grid::new(results, None).slices[0];
+        let ResultsTable {
+            table,
+            footnotes: mut legend,
+            ..
+        } = ResultsTable::new(slice, &[self.ranked_on], max_width());
+        let mut text = format!("{setup}\n{table}");
         for table in tiers::tables(results) {
             let _ = write!(text, "\n{}", table.into_text());
         }
         if let Some(selection) = self.metrics {
-            for table in metric_tables(points, selection) {
-                let _ = write!(text, "\n{table}");
-            }
+            let _ = write!(text, "\n{}", metric_table(points, selection));
         }
-        let shown = [&[self.ranked_on.metric], &secondary[..]].concat();
-        let mut legend = ranking::legend(points.iter(), &shown);
-        legend.extend(lower_bound::legend(bound));
+        if self.is_verbose {
+            legend.extend(
+                ["± is the 95% confidence interval.", lower_bound::LEGEND].map(str::to_owned),
+            );
+        }
         legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
-        text += &format::footnotes(&legend);
+        text += format::footnotes(&legend).trim_start();
         if self.is_verbose {
             let latencies: Vec<_> = (points.iter())
                 .map(|point| (point.policy.as_str(), point.latency().to_hdr()))
@@ -100,22 +97,18 @@ impl RunScreen<'_> {
             let _ = write!(text, "\n{}", chart::latencies(&latencies));
         }
         let expectations = self.assertions.iter().map(assertions::describe);
-        let tail = (self.notes.rows("Expected", expectations)).append(self.footer);
+        let tail = Facts::new()
+            .rows("Result", conclude(slice, self.ranked_on))
+            .append(self.notes)
+            .rows("Expected", expectations)
+            .append(self.footer);
         format!("{text}\n{tail}")
     }
 }
 
-/// Says which policy is best, or how well the only one performs.
-pub fn conclude(results: &Results, ranked_on: RankingMetric) -> Conclusion {
-    match compare(results, POLICY_KEY, ranked_on) {
-        Ok(comparison) => comparison::conclude(&comparison),
-        Err(_) => Conclusion::new(describe_performance(&results.points[0], ranked_on.metric)),
-    }
-}
-
-/// Formats the conclusion, with one sentence per line.
-pub fn headline(results: &Results, ranked_on: RankingMetric) -> String {
-    conclude(results, ranked_on).to_string()
+/// Formats the conclusion about `metric`, with one sentence per line.
+pub fn headline(results: &Results, metric: &Metric) -> String {
+    conclude(&Grid::new(results, None).slices[0], metric).join("\n")
 }
 
 /// Lists the problems with their causes, the limits that were hit, and the warnings.
@@ -144,25 +137,8 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
         .rows("Warning", describe_warnings(results, skipped))
 }
 
-/// Summarizes one policy: `random has 1.8% errors; its p99 latency is 304 ms.`
-fn describe_performance(point: &Point, metric: &Metric) -> String {
-    let errors = point.mean(MetricId::ErrorRate).map(percentage);
-    let errors = errors.map_or("no finished requests".to_owned(), |rate| {
-        format!("{rate} errors")
-    });
-    let (policy, label) = (&point.policy, metrics::label(metric));
-    match point.estimate(metric) {
-        _ if !point.is_steady() => format!("{policy} has {errors} and reaches no steady state."),
-        Some(estimate) if metric.name != MetricId::ErrorRate.name() => {
-            let value = metrics::format_with_unit(metric, estimate);
-            format!("{policy} has {errors}; its {label} is {value}.")
-        }
-        _ => format!("{policy} has {errors}."),
-    }
-}
-
 /// Returns the explanation of a problem without its evidence, and the evidence.
-fn explain_problem(problem: &Problem) -> (Option<Explanation>, &[Evidence]) {
+pub(super) fn explain_problem(problem: &Problem) -> (Option<Explanation>, &[Evidence]) {
     match problem {
         Problem::InTier(diagnosis) => (Some(tiers::explain_tier(diagnosis)), &diagnosis.evidence),
         Problem::Local {
@@ -183,7 +159,7 @@ fn explain_problem(problem: &Problem) -> (Option<Explanation>, &[Evidence]) {
 /// the rows.
 fn describe_problems(points: &[Point]) -> Facts {
     let problems: Vec<_> = (points.iter())
-        .filter_map(|point| Some((point, Problem::for_point(point, points)?)))
+        .filter_map(|point| Some((point, Problem::for_point(point, &Vec::from_iter(points))?)))
         .collect();
     let mut facts = Facts::new();
     for (index, (_, first)) in problems.iter().enumerate() {
@@ -322,7 +298,7 @@ fn describe_scaling(point: &Point) -> Option<String> {
         ),
         ScalingOutcome::Shortage { duration_s, limit } => {
             let duration = format_rounded_duration(duration_s * 1e9);
-            let explanation = diagnosis::explain_scaling(limit);
+            let explanation = diagnosis::explain_scaling(limit).cause;
             format!("{peak} and is overloaded for {duration}. {explanation}")
         }
     })
@@ -349,6 +325,7 @@ fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String>
         .iter()
         .map(describe_warning)
         .collect();
+    lines.extend(describe_short_runs(results.points.iter()));
     if let Some(end_ns) = run::early_trace_end_ns(point) {
         let [end, duration] = [end_ns, point.scenario.duration_ns].map(number::duration);
         lines.push(format!(
@@ -395,9 +372,8 @@ fn describe_warning(warning: &Warning) -> String {
     }
 }
 
-/// Builds tables with one row per metric and one column per policy. Policies that do not fit into
-/// one table continue in the next.
-fn metric_tables(points: &[Point], selection: MetricSelection<'_>) -> Vec<Table> {
+/// Builds a table with one row per metric and one column per policy.
+fn metric_table(points: &[Point], selection: MetricSelection<'_>) -> Table {
     type ZoneValue = fn(&ZoneMetrics) -> Option<f64>;
     const ZONE_METRICS: [(MetricId, ZoneValue); 2] = [
         (MetricId::Utilization, |zone| zone.utilization),
@@ -420,16 +396,12 @@ fn metric_tables(points: &[Point], selection: MetricSelection<'_>) -> Vec<Table>
         let cells = selected.iter().map(|metric| metrics::cell(point, metric));
         Column::numbers(&point.policy, number::align(cells.chain(zone_cells)))
     };
-    let mut tables: Vec<Vec<Column>> = Vec::new();
-    for column in points.iter().map(column) {
-        match tables.last_mut() {
-            Some(last) if Column::total_width(last.iter().chain([&column])) <= MAX_WIDTH => {
-                last.push(column);
-            }
-            _ => tables.push(vec![names.clone(), column]),
-        }
-    }
-    tables.into_iter().map(Table::from_columns).collect()
+    Table::from_columns(
+        [names]
+            .into_iter()
+            .chain(points.iter().map(column))
+            .collect(),
+    )
 }
 
 fn select_metrics(points: &[Point], selection: MetricSelection<'_>) -> Vec<&'static Metric> {

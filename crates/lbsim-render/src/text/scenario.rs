@@ -27,12 +27,7 @@ const MAX_LINES: usize = 12;
 /// Describes a scenario that was simulated `replications` times in a few rows: its size, its load
 /// and its faults.
 pub fn overview(scenario: &Study, replications: usize) -> Facts {
-    let runs = format!(
-        "{} of {} per policy",
-        pluralize(replications as u64, "replication"),
-        duration(scenario.duration_ns)
-    );
-    let size = describe_size(&[scenario]).join(", ");
+    let size = common_setup(&[scenario], pluralize(replications as u64, "run"));
     Facts::new()
         .row("Scenario", format!("{}: {size}", scenario.name))
         .rows("Services", services::overview(scenario))
@@ -40,14 +35,14 @@ pub fn overview(scenario: &Study, replications: usize) -> Facts {
         .rows("Load", describe_load_peaks(scenario))
         .rows("Faults", truncate(tiers::describe_faults(scenario)))
         .rows("Warning", describe_mistakes(scenario))
-        .row("Runs", runs)
 }
 
-/// Describes in one line what the scenarios of a sweep have in common.
-pub fn common_setup(scenarios: &[&Model]) -> String {
+/// Describes in one line what the scenarios of a sweep have in common. `runs` counts the runs of each.
+pub fn common_setup(scenarios: &[&Model], mut runs: String) -> String {
     let mut parts = describe_size(scenarios);
     let duration_ns = common(scenarios, |scenario| scenario.duration_ns);
-    parts.extend(duration_ns.map(|ns| format!("{} per run", duration(ns))));
+    runs.extend(duration_ns.map(|ns| format!(" of {}", duration(ns))));
+    parts.push(runs);
     parts.join(", ")
 }
 
@@ -96,7 +91,12 @@ fn describe_size(scenarios: &[&Model]) -> Vec<String> {
             1 => Some("1 dependency".to_owned()),
             _ => Some(format!("{count} dependencies")),
         }),
-        load.map(|_| describe_mean_load(scenarios[0])),
+        match load {
+            Some(_) => Some(describe_mean_load(scenarios[0])),
+            None => common(scenarios, Model::offered_per_s)
+                .flatten()
+                .map(number::rate),
+        },
     ];
     parts.into_iter().flatten().collect()
 }

@@ -11,11 +11,13 @@ use sim_core::metrics::columns::{METRICS, Metric, metric};
 use sim_core::settings::schema::KeyDescription;
 use sim_core::settings::tables::built_in;
 use sim_core::settings::{
-    Entry, Item, Location, Section, SettingsReader, SourceLayer, SourceTexts, TomlNode, Value,
-    did_you_mean, join, list, parse_file, path_covers, split_key, text,
+    BUILT_IN, Entry, Item, Location, Section, SettingsReader, SourceLayer, SourceTexts, TomlNode,
+    Value, did_you_mean, join, list, parse_file, path_covers, split_key, text,
 };
 use sim_core::util::format::disambiguate;
 
+use super::options::OptionAxis;
+use super::values::{RANGE_SYNTAX, expand_range, parse_value};
 use crate::error::ConfigResult;
 
 /// The key of the policy axis. Rules can use it to select a policy even if there is no such axis.
@@ -24,10 +26,14 @@ pub const POLICY: &str = "policy";
 /// The key that names the values of a `[[zip]]`. It is not a scenario key.
 pub(super) const VARIANT: &str = "variant";
 
+/// The key of the axis that multiplies the load, with values such as `1.5x`. It is not a scenario key.
+pub const TRAFFIC: &str = "traffic";
+
 /// A parsed sweep file.
 #[derive(Clone, Debug, Default)]
 pub struct SweepFile {
-    /// The name of the sweep, which is also the default name of its results directory.
+    /// The name of the sweep, which is also the default name of its results directory. If the file
+    /// has none, the plan gives it that of the base scenario.
     pub name: String,
     /// The path of the base scenario, relative to the sweep file, and where the file states it.
     pub base: Option<(String, Location)>,
@@ -44,6 +50,8 @@ pub struct SweepFile {
     pub baseline: Option<PointRule>,
     /// The metrics for `points.csv` and `paired.csv`, in the order of the file. Empty means all.
     pub metrics: Vec<(&'static Metric, Location)>,
+    /// Whether the command line has replaced values of the file, so that a rule may match nothing.
+    pub is_narrowed: bool,
 }
 
 /// One dimension of a sweep.
@@ -53,6 +61,8 @@ pub struct Axis {
     pub keys: Vec<KeyValues>,
     /// For the policy axis, the labels of the policies in each value.
     pub policies: Option<Vec<Vec<String>>>,
+    /// The command-line option that defines the axis, or `None` if the file does.
+    pub option: Option<OptionAxis>,
 }
 
 /// A scenario key and the values that the sweep file lists for it.
@@ -101,6 +111,14 @@ const FORBIDDEN_KEYS: [(&str, &str); 6] = [
     ("engine.tick", "does not affect the results; remove it"),
 ];
 
+/// Returns why a sweep cannot set or vary a key, or `None` if it can.
+pub(super) fn forbidden_reason(key: &str) -> Option<&'static str> {
+    let (_, reason) = FORBIDDEN_KEYS
+        .iter()
+        .find(|(forbidden, _)| path_covers(forbidden, key))?;
+    Some(reason)
+}
+
 impl Axis {
     /// Returns the keys that identify a value of the axis in results. [`VARIANT`] stands for the
     /// other keys, except for the policy.
@@ -110,21 +128,31 @@ impl Axis {
         self.keys.iter().filter(is_shown)
     }
 
-    /// Creates an axis whose values are only labels, for scenarios that were built in code.
-    pub(super) fn from_labels(key: &str, names: impl Iterator<Item = String>) -> Self {
-        let place = Location {
-            layer: SourceLayer::BuiltIn,
-            span: 0..0,
-        };
-        let node = |name| TomlNode {
-            location: place.clone(),
-            value: Value::Text(name),
-        };
-        let values = names.map(node).collect();
-        let keys = vec![KeyValues::new(key.to_owned(), place.clone(), values)];
+    /// Creates an axis that is not in a file.
+    pub(super) fn from_values(key: &str, values: impl IntoIterator<Item = Value>) -> Self {
+        let values = values.into_iter().map(TomlNode::from).collect();
+        Self::new(vec![KeyValues::new(key.to_owned(), BUILT_IN, values)])
+    }
+
+    fn new(keys: Vec<KeyValues>) -> Self {
         Self {
+            policies: policy_labels(&keys),
             keys,
-            policies: None,
+            option: None,
+        }
+    }
+
+    /// Creates an error that points at the key with this index, in the file or on the command line.
+    pub(super) fn error(&self, index: usize, problem: String) -> ConfigError {
+        let KeyValues {
+            key, key_location, ..
+        } = &self.keys[index];
+        match &self.option {
+            Some(option) => ConfigError {
+                origin: option.origin(),
+                ..ConfigError::new(key, problem)
+            },
+            None => sweep_error(key, Some(key_location), ErrorMessage::new(problem)),
         }
     }
 }
@@ -206,9 +234,7 @@ pub(super) fn sweep_error(
 
 fn read_sweep(reader: &mut SettingsReader<'_>, root: &TomlNode, source: &str) -> SweepFile {
     let mut top = Section::root(root);
-    let name = top
-        .require(reader, "name", "\"my-sweep\"", read_name)
-        .unwrap_or_default();
+    let name = top.read(reader, "name", read_name).unwrap_or_default();
     let base = top.require(reader, "base", "\"scenario.toml\"", |reader, item| {
         Some((text(reader, item)?, item.node.location.clone()))
     });
@@ -254,13 +280,7 @@ fn read_sweep(reader: &mut SettingsReader<'_>, root: &TomlNode, source: &str) ->
         .unwrap_or_default();
     top.close(reader);
     check_axes(&mut reader.errors, &axes, &settings);
-    let axes = axes
-        .into_iter()
-        .map(|keys| Axis {
-            policies: policy_labels(&keys),
-            keys,
-        })
-        .collect();
+    let axes = axes.into_iter().map(Axis::new).collect();
     SweepFile {
         name,
         base,
@@ -270,6 +290,7 @@ fn read_sweep(reader: &mut SettingsReader<'_>, root: &TomlNode, source: &str) ->
         exclude,
         baseline,
         metrics,
+        is_narrowed: false,
     }
 }
 
@@ -353,52 +374,57 @@ fn read_settable_keys(
              key_location: key_place,
              ..
          }| {
-            let forbidden = FORBIDDEN_KEYS
-                .iter()
-                .find(|(forbidden, _)| path_covers(forbidden, key));
-            reader.errors.extend(forbidden.map(|(_, message)| {
-                sweep_error(key, Some(key_place), ErrorMessage::new(*message))
-            }));
+            let forbidden = forbidden_reason(key);
+            reader.errors.extend(
+                forbidden
+                    .map(|reason| sweep_error(key, Some(key_place), ErrorMessage::new(reason))),
+            );
             forbidden.is_none()
         },
     );
     entries
 }
 
-/// Reads a table of scenario keys, each of which must have a non-empty list of values.
+/// Reads a table of scenario keys, each of which must have a range or a non-empty list of values.
 fn read_axis_keys(
     reader: &mut SettingsReader<'_>,
     item: &Item<'_>,
     source: &str,
 ) -> Vec<KeyValues> {
-    let mut keys = read_settable_keys(reader, item, source);
-    keys.retain(
-        |KeyValues {
-             key, values, texts, ..
-         }| {
-            let item = Item {
-                path: key.clone(),
-                node: &values[0],
+    let mut axes = Vec::new();
+    for key in read_settable_keys(reader, item, source) {
+        match list_values(&key.values[0]) {
+            Ok(values) => axes.push(KeyValues::new(key.key, key.key_location, values)),
+            Err(message) => reader.errors.push(sweep_error(
+                &key.key,
+                Some(&key.values[0].location),
+                message,
+            )),
+        }
+    }
+    axes
+}
+
+fn list_values(node: &TomlNode) -> Result<Vec<TomlNode>, ErrorMessage> {
+    let message = match (&node.value, node.as_str().and_then(expand_range)) {
+        (Value::List(values), _) if values.is_empty() => {
+            return Err(ErrorMessage::new("has no values")
+                .help("add at least one value, or remove the axis"));
+        }
+        (Value::List(values), _) => return Ok(values.clone()),
+        (_, Some(Ok(texts))) => {
+            let to_node = |text: &String| TomlNode {
+                location: node.location.clone(),
+                value: parse_value(text),
             };
-            match &item.node.value {
-                Value::List(values) if values.is_empty() => {
-                    let message = ErrorMessage::new("has no values")
-                        .help("add at least one value, or remove the axis");
-                    reader
-                        .errors
-                        .push(sweep_error(key, Some(&item.node.location), message));
-                    false
-                }
-                Value::List(_) => true,
-                _ => {
-                    let fix = format!("write [{}]", texts[0]);
-                    reader.reject_type(&item, "a list of values").fix = Some(fix);
-                    false
-                }
-            }
-        },
-    );
-    keys.into_iter().map(KeyValues::expand_list).collect()
+            return Ok(texts.iter().map(to_node).collect());
+        }
+        (_, Some(Err(problem))) => ErrorMessage::new(problem),
+        (_, None) => {
+            ErrorMessage::new("is a single value").help("put it in brackets, or move it to [set]")
+        }
+    };
+    Err(message.allowed(format!("a list, or a string with {RANGE_SYNTAX}")))
 }
 
 /// Checks that the lists of a `[[zip]]` have the same length. Truncates them to the shortest one,

@@ -9,7 +9,7 @@ use sim_core::config::{ConfigError, ErrorMessage, Origin};
 use sim_core::settings::{TomlNode, did_you_mean};
 use sim_core::util::format::unique;
 
-use super::file::{KeyValues, POLICY, PointRule, SweepFile, overlap, sweep_error};
+use super::file::{KeyValues, POLICY, PointRule, SweepFile, sweep_error};
 use crate::error::ConfigResult;
 
 /// A sweep with more combinations than this is rejected as a likely mistake.
@@ -155,7 +155,7 @@ impl SweepFile {
                 return Err(vec![sweep_error("baseline", Some(&rule.location), message)]);
             }
         }
-        if baselines.is_empty() {
+        if baselines.is_empty() && !self.is_narrowed {
             let describe = |point: &PlannedPoint| {
                 let axes = self
                     .coordinates(point.combination)
@@ -178,28 +178,6 @@ impl SweepFile {
         }
         Ok(())
     }
-}
-
-/// Returns an error for each command-line override that an axis would replace.
-pub(super) fn check_overrides(
-    file: &SweepFile,
-    overrides: &[(String, String)],
-) -> Vec<ConfigError> {
-    let clash = |(key, value): &(String, String)| {
-        let axis = file.keys().find(|axis| overlap(&axis.key, key))?;
-        let problem = format!("conflicts with the axis `{}`", axis.key);
-        let (origin, span) = (
-            Origin::Override(format!("{key}={value}")),
-            Some(0..key.len()),
-        );
-        let error = ConfigError {
-            origin,
-            span,
-            ..ConfigError::new(key, problem)
-        };
-        Some(error.fix("remove it, or make it part of the values of the axis"))
-    };
-    overrides.iter().filter_map(clash).collect()
 }
 
 /// An error in the scenarios of one or more combinations.
@@ -295,7 +273,7 @@ impl<'f> ErrorList<'f> {
             let conditions = rule.conditions.iter();
             let condition_errors = conditions.flat_map(|c| self.check_condition(&rule.path, c));
             let condition_errors: Vec<ConfigError> = condition_errors.collect();
-            if condition_errors.is_empty() && !used {
+            if condition_errors.is_empty() && !used && !self.file.is_narrowed {
                 let message = ErrorMessage::new("matches no combination of the sweep")
                     .help("these values never occur together; remove the rule");
                 errors.push(sweep_error(&rule.path, Some(&rule.location), message));
@@ -356,7 +334,10 @@ impl<'f> ErrorList<'f> {
             culprit
                 .is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
         };
-        if repeated.count < self.visited.iter().filter(has_value).count() {
+        let mut options = self.file.axes.iter().flat_map(|axis| &axis.option);
+        if !options.any(|option| option.is_origin_of(&error))
+            && repeated.count < self.visited.iter().filter(has_value).count()
+        {
             let varied = axes()
                 .zip(self.file.value_indices(repeated.first_combination))
                 .filter(|((i, axis), _)| {
@@ -406,7 +387,8 @@ impl<'f> ErrorList<'f> {
         let known = axis.iter().flat_map(|axis| &axis.texts).chain(policies);
         let known = unique(known.map(String::as_str));
         // If no scenario could be parsed, the policies are unknown and cannot be checked.
-        let is_unknown = |text: &str| !known.is_empty() && !known.contains(&text);
+        let is_unknown =
+            |text: &str| !self.file.is_narrowed && !known.is_empty() && !known.contains(&text);
         let unknown = texts
             .iter()
             .zip(values)

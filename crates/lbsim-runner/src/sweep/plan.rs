@@ -8,6 +8,7 @@
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,10 +20,12 @@ use sim_core::metrics::columns::policy_labels;
 use sim_core::metrics::results::MetricIndex;
 use sim_core::settings::Overlay;
 
-use super::file::{Axis, POLICY, SweepFile, VARIANT, sweep_error};
-use super::grid::{ErrorList, PlannedPoint, check_overrides};
+use super::file::{Axis, POLICY, SweepFile, TRAFFIC, VARIANT, sweep_error};
+use super::grid::{ErrorList, PlannedPoint};
 use super::identity;
 use super::replications::Replications;
+use super::shadowing::ShadowedAxes;
+use super::values::{Quantity, Unit};
 use crate::digest::{file_digest, value_digest};
 use crate::error::ConfigResult;
 use crate::execute::{Job, series_interval_ns};
@@ -31,6 +34,9 @@ use crate::results::Inputs;
 
 /// The estimated time to read the scenario of a run and to write its result, in seconds.
 const RUN_OVERHEAD_S: f64 = 3e-3;
+
+/// The factors that the axis [`TRAFFIC`] accepts.
+const TRAFFIC_FACTORS: RangeInclusive<f64> = 1e-3..=1e3;
 
 /// The points of a scenario or sweep, and the run specs that produce their results.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +55,8 @@ pub struct Plan {
     pub points: Vec<PlannedPoint>,
     /// The path of the scenario. The files that it names are relative to its directory.
     pub path: PathBuf,
+    /// The axes that another key overrides in some of the points.
+    pub shadowed: ShadowedAxes,
 }
 
 /// A scenario and one of its policies. Each replication of it is a run.
@@ -118,7 +126,7 @@ impl Plan {
         path: &Path,
     ) -> ConfigResult<Self> {
         let names = scenarios.iter().map(|(name, _)| name.clone());
-        let axes = vec![Axis::from_labels(key, names)];
+        let axes = vec![Axis::from_values(key, names.map(Into::into))];
         let mut builder = PlanBuilder::new(inputs, path, &[]);
         for (combination, (_, scenario)) in (0..).zip(scenarios) {
             let trace = builder.trace(&scenario)?;
@@ -226,7 +234,7 @@ impl Plan {
 }
 
 /// Parses the scenario in `inputs`. For a sweep, this is the base scenario.
-pub fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Study> {
+fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Study> {
     let Inputs {
         scenario: text,
         overrides,
@@ -237,6 +245,56 @@ pub fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<
     Study::resolve(&Document::parse(text, overrides)?, &read, custom, &|_| None)
 }
 
+/// Returns the keys that all points of a sweep start from: its base scenario with `[set]` applied.
+/// Returns `None` if a file is unreadable, which [`Plan::for_sweep`] reports.
+pub fn base_settings(sweep: &str, directory: &Path) -> Option<toml::Table> {
+    let (file, _) = SweepFile::parse(sweep).ok()?;
+    let text = files::read_scenario(&find_base(directory, &file.base?.0)).ok()?;
+    let mut document = Document::parse(&text, &[]).ok()?;
+    document.set(
+        file.settings
+            .into_iter()
+            .map(|it| (it.key, it.values[0].value.clone())),
+    );
+    toml::Value::from(document.root()).as_table().cloned()
+}
+
+/// Returns the path of the `base` of a sweep in `directory`: a file, or else an example.
+fn find_base(directory: &Path, base: &str) -> PathBuf {
+    let path = directory.join(base);
+    match files::sample_path(files::SCENARIOS, base) {
+        Some(example) if !path.is_file() => example,
+        _ => path,
+    }
+}
+
+/// Applies the axis [`TRAFFIC`], if there is one. `values` has the index of each axis's value.
+fn scale_traffic(mut scenario: Study, file: &SweepFile, values: &[usize]) -> ConfigResult<Study> {
+    for (axis, value) in file.axes.iter().zip(values) {
+        let Some(index) = axis.keys.iter().position(|key| key.key == TRAFFIC) else {
+            continue;
+        };
+        match Quantity::parse(&axis.keys[index].texts[*value]) {
+            Some(Quantity {
+                number,
+                unit: Unit::Factor | Unit::None,
+            }) if TRAFFIC_FACTORS.contains(&number) => {
+                scenario.scale_load(number);
+                let describe = |errors: Vec<ConfigError>| {
+                    vec![axis.error(index, format!("at {number}x, {}", errors[0]))]
+                };
+                scenario.validate().map_err(describe)?;
+            }
+            _ => {
+                return Err(vec![
+                    axis.error(index, "expected factors such as 1.5x,2x".to_owned()),
+                ]);
+            }
+        }
+    }
+    Ok(scenario)
+}
+
 /// A [`Plan`] under construction.
 #[derive(Default)]
 struct PlanBuilder<'c> {
@@ -244,6 +302,7 @@ struct PlanBuilder<'c> {
     custom: &'c [CustomPolicy],
     inputs: Inputs,
     files: ReferencedFiles,
+    shadowed: ShadowedAxes,
     replications: Replications,
     points: Vec<PlannedPoint>,
     specs: Vec<RunSpec>,
@@ -270,14 +329,14 @@ impl<'c> PlanBuilder<'c> {
 
     /// Reads the sweep file and its base scenario, and adds all points.
     fn add_points(&mut self, directory: &Path) -> ConfigResult<SweepFile> {
-        let (file, mut errors) =
+        let (mut file, mut errors) =
             SweepFile::parse(self.inputs.sweep.as_deref().unwrap_or_default())?;
         let Some((name, place)) = &file.base else {
             return Err(errors);
         };
-        self.files.path = directory.join(name);
+        self.files.path = find_base(directory, name);
         if self.inputs.scenario.is_empty() {
-            let text = files::read(&self.files.path);
+            let text = files::read_scenario(&self.files.path);
             let read_error = |error| {
                 sweep_error(
                     "base",
@@ -289,7 +348,7 @@ impl<'c> PlanBuilder<'c> {
                 text.map_err(|error| [&errors[..], &[read_error(error)]].concat())?;
         }
         let base = Document::parse(&self.inputs.scenario, &[])?;
-        errors.extend(check_overrides(&file, &self.inputs.overrides));
+        errors.extend(file.apply_options(&self.inputs));
         let combinations = file.combination_count();
         let combinations = combinations.map_err(|error| [&errors[..], &error].concat())?;
         let mut error_list = ErrorList::new(&file);
@@ -314,6 +373,13 @@ impl<'c> PlanBuilder<'c> {
         }));
         if !errors.is_empty() {
             return Err(errors);
+        }
+        let errors = self.shadowed.errors(&file, self.points.len());
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        if file.name.is_empty() {
+            file.name.clone_from(&self.specs[0].scenario.name);
         }
         file.set_baselines(&mut self.points)?;
         Ok(file)
@@ -343,7 +409,10 @@ impl<'c> PlanBuilder<'c> {
         if !is_kept && axis_labels.is_none_or(|labels| !labels.is_empty()) {
             return;
         }
-        let scenario = self.scenario(file, base, combination);
+        let document = self.document(file, base, &values);
+        let read = |name: &str| self.files.read(name);
+        let scenario = Study::resolve(&document, &read, self.custom, &|_| None)
+            .and_then(|scenario| scale_traffic(scenario, file, &values));
         let traced = scenario.and_then(|scenario| Ok((self.trace(&scenario)?, scenario)));
         let (trace, scenario) = match traced {
             Ok(traced) => traced,
@@ -352,29 +421,38 @@ impl<'c> PlanBuilder<'c> {
         errors.visit(combination, Vec::new());
         let labels = axis_labels.map_or_else(|| policy_labels(&scenario), <[String]>::to_vec);
         let labels = labels.into_iter().enumerate();
-        let kept = labels
+        let kept: Vec<_> = labels
             .filter(|(_, label)| errors.keeps(&values, Some(label)))
             .collect();
+        for (index, _) in &kept {
+            self.shadowed
+                .record(file, document.root(), scenario.policies[*index].name());
+        }
         self.add_scenario(combination, scenario, trace.as_deref(), kept);
     }
 
-    /// Parses the base scenario with the sweep's settings, the values of a combination and the
-    /// command-line overrides applied, in that order.
-    fn scenario(&self, file: &SweepFile, base: &Document, combination: u64) -> ConfigResult<Study> {
-        let settings = file.settings.iter().map(|setting| (setting, 0));
-        let axes = file.axes.iter().zip(file.value_indices(combination));
-        let varied = axes.flat_map(|(axis, value)| axis.keys.iter().map(move |key| (key, value)));
-        let varied = varied.filter(|(key, _)| key.key != VARIANT);
-        let overlays = settings.chain(varied).map(|(key, value)| Overlay {
+    /// Returns the keys of the combination with these value indices. The file's settings and axes apply
+    /// first, and then the command line's.
+    fn document(&self, file: &SweepFile, base: &Document, values: &[usize]) -> Document {
+        let mut keys: Vec<_> = file.settings.iter().map(|setting| (setting, 0)).collect();
+        let mut overrides = self.inputs.overrides.clone();
+        for (axis, value) in file.axes.iter().zip(values) {
+            let is_scenario_key = |key: &str| ![VARIANT, TRAFFIC].contains(&key);
+            if let Some(option) = &axis.option {
+                let all = option.values[*value].overrides.iter();
+                overrides.extend(all.filter(|(key, _)| is_scenario_key(key)).cloned());
+            } else {
+                let varied = axis.keys.iter().filter(|key| is_scenario_key(&key.key));
+                keys.extend(varied.map(|key| (key, *value)));
+            }
+        }
+        let overlays = keys.into_iter().map(|(key, value)| Overlay {
             key: &key.key,
             key_location: &key.key_location,
             value: &key.values[value],
         });
-        let overlays: Vec<Overlay<'_>> = overlays.collect();
-        let read = |name: &str| self.files.read(name);
         let sweep = self.inputs.sweep.as_deref().unwrap_or_default();
-        let document = base.for_sweep(sweep, &overlays, &self.inputs.overrides);
-        Study::resolve(&document, &read, self.custom, &|_| None)
+        base.for_sweep(sweep, &overlays.collect::<Vec<_>>(), &overrides)
     }
 
     /// Adds a point for each of the given policies of a scenario. Each is an index and a label.
@@ -478,6 +556,7 @@ impl<'c> PlanBuilder<'c> {
             specs,
             points,
             path,
+            shadowed: self.shadowed,
         }
     }
 

@@ -17,8 +17,6 @@ pub(super) struct Choices<'s> {
     tour: toml::Value,
     /// The scenarios of the tour that are not examples, by name.
     tour_scenarios: toml::Value,
-    /// The color of each policy that appears in several steps of the tour.
-    tour_hues: toml::Value,
 }
 
 #[derive(Serialize)]
@@ -65,7 +63,6 @@ impl<'s> Choices<'s> {
             samples: samples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
             tour_scenarios: tour.remove("scenarios").expect("tour.toml has scenarios"),
-            tour_hues: tour.remove("hues").expect("tour.toml has hues"),
         }
     }
 }

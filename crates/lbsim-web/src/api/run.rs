@@ -1,6 +1,5 @@
 //! The response to `POST /run`: a comparison of the policies of a scenario.
 
-use lbsim_analysis::comparison::RankingMetric;
 use lbsim_render::format::number::{millis, percentage};
 use lbsim_render::format::style;
 use lbsim_render::text::run::headline;
@@ -26,7 +25,7 @@ struct PolicyRow<'a> {
 
 impl<'a> PolicyComparison<'a> {
     pub(super) fn new(results: &'a Results) -> Self {
-        let headline = headline(results, RankingMetric::default());
+        let headline = headline(results, MetricId::LatencyMsP99.metric());
         Self {
             text: style::plain(headline.trim_end()),
             replications: results.replications(),

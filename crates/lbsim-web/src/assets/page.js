@@ -80,7 +80,7 @@ async function start() {
   history.replaceState({ ...saved, token }, '', location.pathname + (route && `#${route}`));
   const choices = await (await callApi('/choices')).json();
   ({ policies, samples, tour, start: startPage } = choices);
-  ({ tour_scenarios: tourScenarios, tour_hues: tourHues } = choices);
+  tourScenarios = choices.tour_scenarios;
   initToolbar();
   initSliders();
   initSharing();

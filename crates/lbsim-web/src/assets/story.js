@@ -4,7 +4,6 @@
 
 let tour = [],
   tourScenarios,
-  tourHues,
   startPage;
 const isStory = () => document.body.dataset.view === 'story';
 
@@ -52,7 +51,7 @@ function showView(view) {
   Object.assign(
     player.options,
     isFleet ? FLEET_HANDLERS : { onPolicy: null, onServers: null, onFault: null },
-    { onNode: null, loops: !isFleet, hues: isFleet ? {} : tourHues },
+    { onNode: null, loops: !isFleet },
   );
   Object.assign(player, { selection: [0, -1], selectedNode: null });
   player.setSpeed(1);
@@ -144,7 +143,7 @@ function showTried({ compare, sides, choices }, tried) {
     tableRow(metric.title, ...choices.map(({ name }) => name)),
     ...sides.map((name, side) => {
       const row = tableRow(name, ...cells(side));
-      row.style.color = `var(--${tourHues[name]}-text)`;
+      row.style.color = `var(--${POLICY_HUES.get(name)}-text)`;
       return row;
     }),
   );

@@ -142,7 +142,7 @@ fn import_versions<'a>(
     let mut old_paths = args.files.clone();
     let replaced = std::mem::replace(&mut old_paths[position], old_path.to_owned());
     let old_inputs = import::open_inputs_without(&old_paths, &[replaced])?;
-    let known = args.fleet.flags.import_options();
+    let known = args.fleet.flags.import_options()?;
     let old_import = Import::new(old_inputs, &known, LoggedRequests::Replay)?;
     Ok((old_import, new_config, &args.files[position]))
 }

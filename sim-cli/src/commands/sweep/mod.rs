@@ -1,69 +1,92 @@
-//! `lbsim sweep`: simulates a sweep, or a shard of it.
+//! `lbsim sweep`: simulates a grid or a shard of it, or shows saved results again.
 
-pub mod args;
 mod summary;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use lbsim_analysis::comparison::RankingMetric;
-use lbsim_analysis::scenario::read;
+use lbsim_analysis::comparison::{CapacityAxis, Grid};
 use lbsim_render::error::{CliError, EXIT_INTERNAL};
 use lbsim_render::format::facts::Facts;
-use lbsim_render::format::wrap;
-use lbsim_render::{html, text};
-use lbsim_runner::execute::Executor;
-use lbsim_runner::files;
+use lbsim_render::{figure, html, text};
+use lbsim_runner::error::StoreError;
+use lbsim_runner::files::write_atomically;
+use lbsim_runner::results::Results;
+use lbsim_runner::results_dir;
 use lbsim_runner::simulate::Task;
+use lbsim_runner::sweep::file::POLICY;
+use lbsim_runner::sweep::plan::Plan;
 use lbsim_runner::sweep::replications::Shard;
-use lbsim_runner::{memory, results_dir};
-use serde::Serialize;
+use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
+use sim_core::metrics::{Metric, MetricId};
 
-use self::args::SweepArgs;
-use crate::input::reject_results_file;
+use super::experiment::{Experiment, ExperimentArgs};
+use crate::folders;
 use crate::simulate::{plan_sweep, simulate, store_error};
 use crate::terminal::{self, print_status};
 
-/// The output of `lbsim sweep --shard I/N --json`.
-#[derive(Serialize)]
-struct ShardSummary {
-    shard: u32,
-    shards: u32,
-    runs: usize,
-    /// The number of runs that had finished before this command started.
-    reused: u64,
-    failed: usize,
-    peak_memory_bytes: Option<u64>,
+/// The figure in a results directory.
+const FIGURE_FILE: &str = "figure.svg";
+/// The report in a results directory.
+const REPORT_FILE: &str = "report.html";
+
+#[derive(clap::Args)]
+#[command(
+    mut_arg("files", |files| files.help(
+        "Any input of `lbsim run`, a sweep file, or results to show again. Without a file, the \
+         options describe the fleet. An option with a list or a range of values is an axis")),
+    mut_arg("out", |out| out.help(
+        "Directory for the results [default: out/NAME]. The same command resumes after an interruption")),
+)]
+pub struct SweepArgs {
+    #[command(flatten)]
+    shared: ExperimentArgs,
+    /// Also write time series, and tables of the servers and load balancers, for every run
+    #[arg(long)]
+    details: bool,
+    /// Run only shard I of N, counted from 0; afterwards, run without --shard to write the tables
+    #[arg(long, value_name = "I/N", value_parser = parse_shard, conflicts_with = "html")]
+    shard: Option<Shard>,
 }
 
-/// Runs `lbsim sweep`. Exits with 1 if any run failed.
+/// Runs `lbsim sweep`. Exits with [`EXIT_INTERNAL`] if any run failed.
 pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    let SweepArgs {
-        file, json, quiet, ..
-    } = args;
-    args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
-    let overrides = args::overrides(&args.set, args.seed, args.replications);
-    reject_results_file(file)?;
-    let source = read(file)?;
-    let mut plan = plan_sweep(file, &source, &overrides, custom)?;
+    let shared = &args.shared;
+    shared
+        .html
+        .as_deref()
+        .map_or(Ok(()), html::prepare_output)?;
+    if shared.files.iter().any(|path| is_results_directory(path)) {
+        return present(shared, &read_results(args, custom)?, &shared.files[0], None);
+    }
+    let experiment = shared.load(custom)?;
+    let input = &experiment.fleet.given;
+    let mut plan = plan_sweep(input, &experiment.fleet.overrides, &experiment.axes)?;
     if args.details {
         plan = plan.with_details();
     }
-    let out = args
+    let requested = shared.metrics(&plan.specs[0].scenario)?;
+    check_column_key(shared, plan.file.shown_keys().map(|axis| &axis.key))?;
+    check_load_is_known(&plan)?;
+    for warning in text::sweep::describe_shadowed_axes(&plan) {
+        print_status(format_args!("warning: {warning}"));
+    }
+    let out = shared
         .out
         .clone()
         .unwrap_or_else(|| Path::new("out").join(&plan.file.name));
-    let executor = Executor::new(args.threads.map(|threads| threads as usize));
-    let (shard, traces) = (args.shard.unwrap_or(Shard::ALL), lbsim_analysis::traces());
-    let open = |config: &TraceConfig| traces.open(&plan.resolve_path(&config.file), config);
+    let (shard, executor) = (args.shard.unwrap_or(Shard::ALL), shared.executor());
+    let open = |config: &TraceConfig| input.traces.open(&plan.resolve_path(&config.file), config);
     let task = Task {
         shard,
         results_dir: Some(&out),
         ..Task::new(&plan, &executor, &open)
     };
-    let runs = simulate(&task, *quiet || *json)?;
-    for trace in traces
+    let runs = simulate(&task, shared.quiet || shared.json)?;
+    for trace in input
+        .traces
         .skipped()
         .iter()
         .filter(|trace| trace.skipped_count() > 0)
@@ -72,59 +95,205 @@ pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     }
     summary::print_failures(&plan, &runs);
     let failures = runs.failures(&plan).count();
-    let text = if shard == Shard::ALL {
-        let results = runs.results(&plan);
+    if shard == Shard::ALL {
+        let mut results = runs.results(&plan);
+        results.extra_metrics = requested;
         results_dir::write(&out, &results, &runs, ()).map_err(store_error)?;
-        if let Some(html) = &args.html {
-            html::write_report(
-                html,
-                &results,
-                &Facts::new(),
-                RankingMetric::first_of(&results.metrics),
-                None,
-                None,
-            )?;
-        }
-        match (json, quiet) {
-            (true, _) => summary::json(&results, &out),
-            (_, true) => String::new(),
-            _ => {
-                // The user has not seen the file of an example, and so not its question.
-                let introduction = if files::is_embedded(file) {
-                    wrap(&files::introduction(&source)) + "\n"
-                } else {
-                    String::new()
-                };
-                let html = args.html.as_deref();
-                introduction + &text::sweep::screen(&results, &out, html, args.verbose)
-            }
-        }
-    } else {
-        let Shard { index, count } = shard;
-        let (finished, reused) = (runs.finished.len(), runs.reused);
-        match (json, quiet) {
-            (true, _) => lbsim_render::json::versioned_line(&ShardSummary {
-                shard: index,
-                shards: count,
-                runs: finished,
-                reused,
-                failed: failures,
-                peak_memory_bytes: memory::peak_bytes(),
-            }),
-            (_, true) => String::new(),
-            _ => Facts::new()
-                .row("Shard", format!("{index}/{count} is done"))
-                .row(
-                    "Runs",
-                    format!("{finished} ({reused} reused, {failures} failed)"),
-                )
-                .row(
-                    "Next",
-                    "When all shards are done, run without --shard to write the CSV files.",
-                )
-                .to_string(),
-        }
-    };
-    terminal::print(&text)?;
+        present(shared, &results, &out, Some(&experiment))?;
+    } else if shared.json || !shared.quiet {
+        terminal::print(&summary::shard(shard, &runs, failures, shared.json))?;
+    }
     Ok(ExitCode::from(if failures > 0 { EXIT_INTERNAL } else { 0 }))
+}
+
+/// Writes the figure and the report to `directory`, and prints the results. `experiment` is `None`
+/// for results that were saved earlier.
+fn present(
+    args: &ExperimentArgs,
+    results: &Results,
+    directory: &Path,
+    experiment: Option<&Experiment>,
+) -> Result<ExitCode, CliError> {
+    let grid = Grid::new(results, args.column_key());
+    let default = [
+        MetricId::LatencyMsP99,
+        MetricId::LatencyMsMean,
+        MetricId::ErrorRate,
+    ]
+    .map(MetricId::metric);
+    let metrics: &[&Metric] = match (&results.extra_metrics[..], &results.metrics[..]) {
+        ([], []) => &default,
+        ([], named) | (named, _) => named,
+    };
+    let report = html::sweep_report(&grid, metrics);
+    if let Some(file) = &args.html {
+        write_text(file, &report)?;
+    }
+    let figure = figure::draw(&grid, &grid.slices[0], metrics[0]);
+    let written = write_text(&directory.join(FIGURE_FILE), &figure)
+        .and_then(|()| write_text(&directory.join(REPORT_FILE), &report));
+    let mut files = Vec::new();
+    match written {
+        Ok(()) => {
+            let tables = if experiment.is_some() {
+                "points.csv, "
+            } else {
+                ""
+            };
+            files.push(format!(
+                "{}: {tables}{FIGURE_FILE}, {REPORT_FILE}",
+                directory.display()
+            ));
+        }
+        // Saved results may be read-only.
+        Err(error) if experiment.is_none() => {
+            print_status(format_args!("warning: {}", UserError::from(error)))
+        }
+        Err(error) => return Err(store_error(error)),
+    }
+    if args.json {
+        return terminal::print(&summary::json(&grid, metrics[0], directory));
+    }
+    if args.quiet {
+        return Ok(ExitCode::SUCCESS);
+    }
+    files.extend(args.html.iter().map(|file| file.display().to_string()));
+    let footer = Facts::new()
+        .rows("Assumed", experiment.map(|it| &it.assumed))
+        .rows("Wrote", files);
+    let shows_all = args.verbose
+        || !args.metric.is_empty()
+        || !results.metrics.is_empty() && grid.slices[0].columns.is_none();
+    let shown = if shows_all { metrics } else { &metrics[..1] };
+    let introduction = experiment.map(Experiment::introduction).unwrap_or_default();
+    terminal::print(&(introduction + &text::sweep::screen(&grid, shown, args.verbose, footer)))
+}
+
+fn write_text(path: &Path, text: &str) -> Result<(), StoreError> {
+    write_atomically(path, |file| file.write_all(text.as_bytes()))
+}
+
+/// Returns whether `path` is a directory of results, as opposed to a file, a folder of manifests or
+/// the name of an example.
+pub fn is_results_directory(path: &Path) -> bool {
+    path.is_dir() && folders::expand(path).is_err() && !super::fleet::is_scenario(path)
+}
+
+/// Reads the results in the directories that the arguments name.
+fn read_results(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<Results, CliError> {
+    let shared = &args.shared;
+    if !shared.files.iter().all(|path| is_results_directory(path)) {
+        let error = UserError::new("saved results cannot be combined with other inputs");
+        return Err(error
+            .with_help("pass either the directories of one sweep, or a fleet to simulate")
+            .into());
+    }
+    let others = [
+        shared.out.is_some().then_some("--out"),
+        args.shard.map(|_| "--shard"),
+        args.details.then_some("--details"),
+    ];
+    if let Some(option) = shared
+        .simulation_options()
+        .chain(others.into_iter().flatten())
+        .next()
+    {
+        let error = UserError::new(format!(
+            "{option} cannot change results that were already simulated"
+        ));
+        return Err(error
+            .with_help("add it to the command that wrote them, which reuses the finished runs")
+            .into());
+    }
+    let directories: Vec<&Path> = shared.files.iter().map(PathBuf::as_path).collect();
+    let mut results = results_dir::read(&directories, custom).map_err(store_error)?;
+    results.extra_metrics = shared.metrics(&results.points[0].scenario)?;
+    check_column_key(shared, results.axes.iter())?;
+    if let Some(slo) = &shared.fleet.flags.slo {
+        for point in &mut results.points {
+            slo.extend(&mut Arc::make_mut(&mut point.scenario).slo);
+        }
+    }
+    Ok(results)
+}
+
+/// Fails if a `--by` without values names none of the `axes`.
+fn check_column_key<'k>(
+    args: &ExperimentArgs,
+    axes: impl Iterator<Item = &'k String>,
+) -> Result<(), UserError> {
+    let axes: Vec<&str> = axes.map(String::as_str).collect();
+    match args.column_key() {
+        Some(key) if key != POLICY && !axes.contains(&key) => {
+            let error = UserError::new(format!("--by {key} has no values, and is not an axis"));
+            let error = if axes.is_empty() {
+                error
+            } else {
+                error.with_note(format!("the axes are {}", axes.join(", ")))
+            };
+            Err(error.with_help(format!("write --by {key}=VALUE,VALUE")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Rejects a sweep of server counts or traffic levels if the utilization of the servers is only an
+/// assumption. The outcome would depend entirely on that assumption.
+fn check_load_is_known(plan: &Plan) -> Result<(), UserError> {
+    let assumptions = plan.specs[0].scenario.load_assumptions();
+    let axis = plan
+        .file
+        .keys()
+        .find(|axis| CapacityAxis::from_key(&axis.key).is_some());
+    let (Some(axis), false) = (axis, assumptions.is_empty()) else {
+        return Ok(());
+    };
+    let mut error = UserError::new(format!(
+        "cannot compare `{}`, because the load of the servers is only assumed",
+        axis.key
+    ));
+    for assumption in assumptions {
+        error = error
+            .with_note(format!("assumed {assumption}"))
+            .with_help(assumption.hint.clone())
+            .with_help(format!(
+                "give the real value with --set {}=VALUE",
+                assumption.key
+            ));
+    }
+    Err(error)
+}
+
+fn parse_shard(text: &str) -> Result<Shard, String> {
+    let (index, count) = text.split_once('/').unwrap_or_default();
+    let shard = index.trim().parse().ok().zip(count.trim().parse().ok());
+    let shard = shard.map(|(index, count)| Shard { index, count });
+    shard
+        .filter(|shard| shard.index < shard.count)
+        .ok_or_else(|| {
+            "expected INDEX/COUNT with an index from 0 to COUNT - 1, such as 3/20".to_owned()
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_are_counted_from_zero() {
+        for (text, expected) in [
+            ("3/20", Some((3, 20))),
+            ("20/20", None),
+            ("3", None),
+            ("a/b", None),
+            ("", None),
+        ] {
+            let shard = parse_shard(text).ok();
+            assert_eq!(
+                shard.map(|Shard { index, count }| (index, count)),
+                expected,
+                "{text}"
+            );
+        }
+    }
 }

@@ -3,15 +3,20 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use lbsim_analysis::comparison::Grid;
+use lbsim_render::format::facts::Facts;
 use lbsim_render::format::number::pluralize;
 use lbsim_render::format::style;
+use lbsim_render::json::comparison::ConclusionsJson;
 use lbsim_render::json::point::PointJson;
 use lbsim_render::json::versioned_line;
-use lbsim_runner::results::Results;
+use lbsim_runner::memory;
 use lbsim_runner::runs::{FailedRun, Runs};
 use lbsim_runner::sweep::plan::Plan;
+use lbsim_runner::sweep::replications::Shard;
 use serde::Serialize;
 use sim_core::UserError;
+use sim_core::metrics::Metric;
 
 use crate::terminal::print_status;
 
@@ -27,6 +32,8 @@ struct SweepSummary<'a> {
     runs: usize,
     failed: usize,
     points: Vec<SweepPoint<'a>>,
+    #[serde(flatten)]
+    conclusions: ConclusionsJson<'a>,
 }
 
 /// One point of a [`SweepSummary`].
@@ -66,7 +73,8 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
 }
 
 /// Formats the results as one line of JSON.
-pub fn json(results: &Results, out: &Path) -> String {
+pub fn json(grid: &Grid<'_>, metric: &Metric, out: &Path) -> String {
+    let results = grid.results;
     let metrics = results.reported_metrics();
     let points = results
         .points
@@ -86,5 +94,44 @@ pub fn json(results: &Results, out: &Path) -> String {
         runs: results.runs().count(),
         failed: results.failed_runs(),
         points: points.collect(),
+        conclusions: ConclusionsJson::new(grid, metric),
     })
+}
+
+/// The output of `lbsim sweep --shard I/N --json`.
+#[derive(Serialize)]
+struct ShardSummary {
+    shard: u32,
+    shards: u32,
+    runs: usize,
+    /// The number of runs that had finished before this command started.
+    reused: u64,
+    failed: usize,
+    peak_memory_bytes: Option<u64>,
+}
+
+/// Reports that a shard is done.
+pub fn shard(Shard { index, count }: Shard, runs: &Runs, failed: usize, is_json: bool) -> String {
+    let (finished, reused) = (runs.finished.len(), runs.reused);
+    if is_json {
+        return versioned_line(&ShardSummary {
+            shard: index,
+            shards: count,
+            runs: finished,
+            reused,
+            failed,
+            peak_memory_bytes: memory::peak_bytes(),
+        });
+    }
+    Facts::new()
+        .row("Shard", format!("{index}/{count} is done"))
+        .row(
+            "Runs",
+            format!("{finished} ({reused} reused, {failed} failed)"),
+        )
+        .row(
+            "Next",
+            "When all shards are done, run without --shard to write the CSV files.",
+        )
+        .to_string()
 }

@@ -695,24 +695,12 @@ fn reports_draw_their_charts() {
         );
         assert_eq!(page.console, [""; 0]);
     };
-    // Zipped keys count as one axis. Each heartbeat interval gets a panel with a line per policy,
-    // and one for the lower bound.
-    let lines = "const form = document.forms[0], first = [count('figure svg'), count('figure g')];
-        form.metric.selectedIndex = 1;
-        form.oninput();
-        return [texts('option'), first, texts('figcaption')];";
-    let options = [
-        "latency_ms_mean",
-        "utilization",
-        "servers.0.count",
-        "heartbeat.interval",
-    ];
-    let caption = ["utilization (share) by servers.0.count"];
-    open(
-        "sweep sweep.toml --out out",
-        lines,
-        json!([options, [2, 6], caption]),
-    );
+    // Zipped keys count as one axis. Two metrics get a figure for each heartbeat interval, and no
+    // text extends beyond its figure.
+    let figures = "const box = element => element.getBoundingClientRect();
+        const isCut = text => box(text).left < box(text.ownerSVGElement).left || box(text).right > box(text.ownerSVGElement).right;
+        return [count('.chart svg'), all('section > .chart text').filter(isCut).length];";
+    open("sweep sweep.toml --out out", figures, json!([4, 0]));
     let run = "return [count('td.shape polygon'), count('.time rect'), texts('.time div text').slice(0, 2)]";
     let policies = ["two_choices", "round_robin"];
     open("run twelve.toml", run, json!([2, 2 * 51, policies]));

@@ -15,9 +15,9 @@ settings! {
         /// How the load balancer learns which servers exist.
         "discovery" => discovery: DiscoveryConfig = DiscoveryConfig::default(), Table;
         /// Active health checks, if enabled.
-        "health_checks" => health_checks: Option<HealthChecks> = None, optional(Table);
+        "health_checks" => health_checks: Option<HealthChecks> = None, optional_table(Table);
         /// Passive health checks, if enabled.
-        "outlier_detection" => outlier_detection: Option<OutlierDetection> = None, optional(Table);
+        "outlier_detection" => outlier_detection: Option<OutlierDetection> = None, optional_table(Table);
         /// Fraction of healthy servers below which a load balancer panics. It then ignores health
         /// checks, ejections and missing heartbeats. 0 disables panic; 0.000001 panics only when no
         /// server is healthy, as AWS does. Missing heartbeats do not start a panic
@@ -46,7 +46,7 @@ settings! {
     #[derive(Copy)]
     pub struct ReportHandling {
         /// Plausibility checks on load reports, if enabled.
-        "trust" => trust: Option<TrustConfig> = None, optional(Table);
+        "trust" => trust: Option<TrustConfig> = None, optional_table(Table);
         /// Whether every view is replaced with the true server state at each quantum boundary.
         oracle: bool = false, view;
     }
@@ -58,7 +58,7 @@ settings! {
         "initial" => starts_configured: bool = true, Words(&[("configured", true), ("empty", false)]);
         /// A gradual ramp-up of traffic to a server that has become available. As in Envoy, it does
         /// not follow an ejection, except with `outlier_detection.ends = "checks"`.
-        "slow_start" => slow_start: Option<SlowStart> = None, optional(Table);
+        "slow_start" => slow_start: Option<SlowStart> = None, optional_table(Table);
         /// Time until load balancers learn that a server was added, is draining or was removed.
         /// Applies only without heartbeats. `never` models a static server list.
         "delay" => delay_ns: Option<Nanos> = Some(SECOND), OrWord("never", TIME);

@@ -38,6 +38,17 @@ settings! {
 /// The top-level keys of [`Balancer`], which can differ between policies.
 pub static BALANCER_KEYS: LazyLock<Vec<&'static str>> = LazyLock::new(keys_of::<Balancer>);
 
+/// The tables of [`Balancer`] that are not written if they are off.
+const OPTIONAL_BALANCER_TABLES: [&str; 7] = [
+    "health_checks",
+    "outlier_detection",
+    "discovery.slow_start",
+    "workload.hedge",
+    "workload.connections",
+    "workload.retries.backoff",
+    "workload.retries.concurrency",
+];
+
 /// Keys that are the same for all policies of a scenario.
 pub static SHARED_KEYS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let mut client_keys = keys_of::<WorkloadConfig>();
@@ -212,8 +223,12 @@ fn read(
         let name = policy.name();
         let policy_table = root.get("policy").and_then(|policies| policies.get(name));
         let mut tree = base_settings(scenario);
-        let has =
-            |key| root.has(key) || policy_table.is_some_and(|policy_table| policy_table.has(key));
+        let has = |key| {
+            let value = policy_table
+                .and_then(|table| table.get(key))
+                .or(root.get(key));
+            value.is_some_and(|value| value.as_str() != Some(OFF))
+        };
         // Istio's locality failover works only with outlier detection.
         let has_zones = has("outlier_detection")
             && !scenario.zone_names().is_empty()
@@ -257,6 +272,15 @@ fn read(
         scenario.systems.insert(name, resolved.default_balancer());
     }
     errors
+}
+
+/// Adds `"off"` to the table `written` for each table that it lacks and would inherit from `inherited`.
+pub(crate) fn turn_off_missing_tables(written: &mut Value, inherited: &Value) {
+    for path in OPTIONAL_BALANCER_TABLES {
+        if inherited.has(path) && !written.has(path) {
+            written.merge(&Value::nested(path, OFF));
+        }
+    }
 }
 
 /// Returns the base settings of every real proxy: the scenario's time steps and no heartbeats.

@@ -51,7 +51,7 @@ impl SubsetConfig {
 
 impl Model {
     /// Returns whether any server has a priority other than 0.
-    pub(crate) fn has_priorities(&self) -> bool {
+    pub fn has_priorities(&self) -> bool {
         self.all_groups().any(|group| group.priority > 0)
     }
 }

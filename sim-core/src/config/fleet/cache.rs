@@ -19,7 +19,7 @@ settings! {
         /// request occupies the server during this time. Required unless an entry of `calls` is
         /// `on_miss`.
         "miss_penalty" => miss_penalty: Option<ServiceDistribution> = None,
-            optional(Like("servers.N.service_time", OneOf));
+            optional_table(Like("servers.N.service_time", OneOf));
         /// Time to live of a cache entry.
         "ttl" => ttl_ns: Option<Nanos> = None, OrWord("forever", POSITIVE_TIME);
         /// Contents of the cache at time 0. `empty`: nothing. `warm`: the keys that it would hold

@@ -22,22 +22,22 @@ settings! {
         /// long ones.
         "discipline" => discipline: Discipline = Discipline::Fifo, OneOf;
         /// Load shedding for queued requests.
-        "shed" => shed: Shedding = Shedding::default(), Table;
+        "shed" => shed: Shedding = Shedding::default(), OrOff(Table);
         /// A noisy neighbor that slows the server down at times.
-        "antagonist" => antagonist: Option<Antagonist> = None, optional(Table);
+        "antagonist" => antagonist: Option<Antagonist> = None, optional_table(Table);
         /// Slower service after the server starts.
-        "cold_start" => cold_start: Option<ColdStart> = None, optional(Table);
+        "cold_start" => cold_start: Option<ColdStart> = None, optional_table(Table);
         /// Stop-the-world pauses.
-        "pauses" => pauses: Option<Pauses> = None, optional(Table);
+        "pauses" => pauses: Option<Pauses> = None, optional_table(Table);
         /// Slower service as the server fills up.
-        "slowdown" => slowdown: Option<OverloadSlowdown> = None, optional(Table);
+        "slowdown" => slowdown: Option<OverloadSlowdown> = None, optional_table(Table);
         /// A crash when the server holds too many requests.
-        "crash" => crash: Option<OverloadCrash> = None, optional(Table);
+        "crash" => crash: Option<OverloadCrash> = None, optional_table(Table);
         /// A liveness probe that restarts a server that hangs, fails it, or is too busy to respond.
         "liveness" => liveness: Option<Liveness> = None, OrWord("off", Table), "off";
         /// A cache that makes requests for recently used keys faster. A hit skips only those
         /// `calls` that are `on_miss`.
-        "cache" => cache: Option<CacheConfig> = None, optional(Table);
+        "cache" => cache: Option<CacheConfig> = None, optional_table(Table);
         /// Calls that each request makes to dependencies, in order. A list such as
         /// `["auth", { to = "db", each = 2 }]` has one entry per dependency. The keys of its second
         /// entry are at `servers.N.calls.1`.
@@ -69,9 +69,9 @@ settings! {
         /// have already timed out.
         "queue_timeout" => queue_timeout_ns: Option<Nanos> = None, optional(POSITIVE_TIME);
         /// Controlled delay (CoDel) shedding.
-        "codel" => codel: Option<CoDel> = None, optional(Table);
+        "codel" => codel: Option<CoDel> = None, optional_table(Table);
         /// Switches to LIFO order under load.
-        "adaptive_lifo" => adaptive_lifo: Option<AdaptiveLifo> = None, optional(OneOf);
+        "adaptive_lifo" => adaptive_lifo: Option<AdaptiveLifo> = None, optional_table(OneOf);
     }
 
     /// Controlled delay for servers (Maurer, "Fail at Scale", 2015), with the defaults of

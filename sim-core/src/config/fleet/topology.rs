@@ -53,7 +53,7 @@ settings! {
             Like("network.node_server", OneOf), "as node_server";
         /// Delay of any message between zones. It replaces the other delays.
         "between_zones" => between_zones: Option<DelayDistribution> = None,
-            optional(Like("network.node_server", OneOf)), "as inside a zone";
+            optional_table(Like("network.node_server", OneOf)), "as inside a zone";
         /// Cost of one million cross-zone requests and their responses. For example, 50 kB each at
         /// 0.02 per GB costs 1. Does not affect results.
         "zone_price" => zone_price: Option<f64> = None, optional(at_least(0.0));
@@ -69,7 +69,7 @@ settings! {
         /// Relative share of the requests that each zone or each load balancer receives.
         "traffic" => traffic: Option<TrafficWeights> = None, optional(Weights), "the same for each";
         /// A change of the traffic shares during the run.
-        "shift" => shift: Option<TrafficShift> = None, optional(Table);
+        "shift" => shift: Option<TrafficShift> = None, optional_table(Table);
         /// Time until traffic is moved away from a crashed load balancer, or back to a recovered
         /// one. Requests sent to a crashed load balancer during this time are lost.
         "failover_delay" => failover_delay_ns: Nanos = SECOND, TIME;

@@ -21,7 +21,7 @@ settings! {
         /// Closed-loop clients that send only this kind, in addition to `workload.arrivals`. See
         /// `workload.arrivals.closed_loop`.
         "closed_loop" => closed_loop: Option<ClosedLoop> = None,
-            optional(Like("workload.arrivals.closed_loop", Table));
+            optional_table(Like("workload.arrivals.closed_loop", Table));
         /// Service time at speed 1. It replaces the servers' own distribution.
         "service_time" => service_time: ServiceDistribution = DEFAULT_SERVICE,
             Like("servers.N.service_time", OneOf), "required";

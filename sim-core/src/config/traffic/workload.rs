@@ -20,7 +20,7 @@ settings! {
                     keys.one_of(arrivals);
                     rows! { keys;
                         /// Clients that wait for each response before they send the next request.
-                        "closed_loop" => closed_loop = None, optional(Table);
+                        "closed_loop" => closed_loop = None, optional_table(Table);
                     }
                 });
             };
@@ -28,9 +28,9 @@ settings! {
         closed_loop: Option<ClosedLoop> = None, no_keys;
         /// Distribution of request keys. If `None`, requests have only the keys that a trace
         /// provides.
-        "keys" => keys: Option<Popularity> = None, optional(OneOf);
+        "keys" => keys: Option<Popularity> = None, optional_table(OneOf);
         /// Client sessions, if any.
-        "sessions" => sessions: Option<SessionsConfig> = None, optional(Table);
+        "sessions" => sessions: Option<SessionsConfig> = None, optional_table(Table);
         /// What hash-based policies use as their input: the client's `session` or the request's
         /// `key`.
         "hash_on" => hash_on: HashOn =
@@ -64,11 +64,11 @@ settings! {
         /// Whether servers are notified of abandoned attempts and stop working on them.
         "cancel_on_timeout" => cancel_on_timeout: bool = false, Flag;
         /// The retry policy.
-        "retries" => retries: Retries = Retries::default(), Table;
+        "retries" => retries: Retries = Retries::default(), OrOff(Table);
         /// Request hedging, if enabled.
-        "hedge" => hedge: Option<Hedge> = None, optional(Table);
+        "hedge" => hedge: Option<Hedge> = None, optional_table(Table);
         /// Long-lived client connections. If `None`, a server is selected for every request.
-        "connections" => connections: Option<ConnectionsConfig> = None, optional(Table);
+        "connections" => connections: Option<ConnectionsConfig> = None, optional_table(Table);
     }
 
     /// When and where a failed request is retried.
@@ -108,9 +108,9 @@ settings! {
         /// last, so the retry goes to the same server.
         "avoid" => avoid: Avoid = Avoid::Last, OneOf;
         /// Delay before each retry. If `None`, retries are immediate.
-        "backoff" => backoff: Option<Backoff> = None, optional(Table);
+        "backoff" => backoff: Option<Backoff> = None, optional_table(Table);
         /// Limit on concurrent retries, if any.
-        "concurrency" => concurrency: Option<RetryConcurrency> = None, optional(Table);
+        "concurrency" => concurrency: Option<RetryConcurrency> = None, optional_table(Table);
     }
 
     /// Clients that wait for each response before they send another request.

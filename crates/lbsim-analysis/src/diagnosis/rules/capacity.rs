@@ -6,14 +6,16 @@ use sim_core::config::{
 use sim_core::metrics::MetricId;
 use sim_core::metrics::run_length::is_fixed_period;
 use sim_core::metrics::stability::SATURATED_UTILIZATION;
+use sim_core::model::key_popularity::Popularity;
 use sim_core::model::result::Outcome::{Full, InFlight, Rejected, TimedOut};
 use sim_core::model::result::utilization;
 use sim_core::util::time::seconds;
 
 use super::failures::{covers_failures, is_hang, is_server_pause};
+use crate::dependencies::has_faults;
 use crate::diagnosis::observations::{ActiveFault, MAJORITY};
 use crate::diagnosis::remedy::is_round_robin;
-use crate::diagnosis::{Cause, Diagnosis, Observations, Remedy, ScalingLimit};
+use crate::diagnosis::{Cause, Diagnosis, Evidence, Observations, Remedy, ScalingLimit};
 
 /// Highest utilization of a server, relative to the others, at which the load still counts as even.
 const MAX_EVEN_IMBALANCE: f64 = 1.25;
@@ -35,6 +37,10 @@ const MIN_WASTED_SHARE: f64 = 0.1;
 const MIN_HERD_FACTOR: f64 = 1.5;
 /// A server is cold for this many times its `cold_start.decay`, after which 5% of the excess is left.
 const COLD_DECAYS: u64 = 3;
+
+/// With `n` points on a ring, a server's share varies by `1 / sqrt(n)`. From this many on, the
+/// largest share stays near [`MAX_EVEN_IMBALANCE`].
+const MIN_RING_POINTS_PER_SERVER: u32 = 100;
 
 const MORE_SERVERS: [Remedy; 3] = [
     Remedy::AddServers,
@@ -75,6 +81,32 @@ pub(super) fn check_retry_storm(run: &Observations<'_>) -> Option<Diagnosis> {
         .with(run.metric(MetricId::WastedShare))
         .with(run.setting("workload.retries.max"));
     Some(diagnosis.suggest([Remedy::SetRetryBudget, Remedy::LowerRetryBudget]))
+}
+
+pub(super) fn check_retried_timeouts(run: &Observations<'_>) -> Option<Diagnosis> {
+    let retries = run.metric_above(MetricId::RetriedTotal, run.mean(MetricId::HedgedTotal))?;
+    let wasted = run.metric_above(MetricId::WastedShare, SIGNIFICANT_SHARE)?;
+    let busy = MIN_BUSY_UTILIZATION.max((1.0 + SIGNIFICANT_SHARE) * run.nominal_load());
+    if !run.fails_with(&[TimedOut])
+        || !has_constant_load(run)
+        || run.mean(MetricId::Utilization) <= busy
+    {
+        return None;
+    }
+    let diagnosis = Diagnosis::new(Cause::RetriedTimeouts, wasted)
+        .with([retries, run.setting("workload.retries.attempt_timeout")?]);
+    Some(diagnosis.suggest([Remedy::RaiseTimeout]))
+}
+
+/// Returns whether neither the request rate nor the fleet changes during the run.
+fn has_constant_load(run: &Observations<'_>) -> bool {
+    let scenario = run.scenario;
+    matches!(
+        scenario.workload.arrivals,
+        Arrivals::Poisson { .. } | Arrivals::Constant { .. }
+    ) && !has_faults(scenario)
+        && !scenario.is_autoscaled()
+        && !run.point.is_dependency
 }
 
 pub(super) fn check_hedging(run: &Observations<'_>) -> Option<Diagnosis> {
@@ -295,6 +327,9 @@ pub(super) fn check_temporary_overload(run: &Observations<'_>) -> Option<Diagnos
     let is_steady_overload = run.mean(MetricId::OfferedLoad) >= 1.0;
     let (cause, id) = if is_steady_overload {
         (Cause::Overload, MetricId::OfferedLoad)
+    } else if has_constant_load(run) {
+        // Only chance puts single samples above the capacity.
+        return None;
     } else {
         (Cause::TemporaryOverload, MetricId::OverloadedS)
     };
@@ -442,17 +477,22 @@ fn herd_threshold(run: &Observations<'_>) -> f64 {
     let attempts = per_s * seconds(scenario.heartbeat.interval_ns);
     let (expected, servers) = (share * attempts, f64::from(scenario.configured_count()));
     let by_chance = expected + (2.0 * expected * libm::log(servers)).sqrt() + 1.0;
-    MIN_HERD_FACTOR * by_chance / attempts
+    // With few servers, the factor alone would ask for more than all attempts.
+    let index = by_chance / attempts;
+    (MIN_HERD_FACTOR * index).min(index.midpoint(1.0))
+}
+
+/// Returns whether a setting concentrates requests on some servers, whatever the policy selects.
+fn restricts_servers(run: &Observations<'_>) -> bool {
+    let scenario = run.scenario;
+    scenario.sticky.is_some()
+        || run.balancer.attempts.connections.is_some()
+        || run.balancer.zones != ZoneRule::All && !scenario.zone_names().is_empty()
+        || scenario.servers.iter().any(|group| group.priority > 0)
 }
 
 pub(super) fn check_lockstep(run: &Observations<'_>) -> Option<Diagnosis> {
-    let scenario = run.scenario;
-    // Each of these concentrates requests on some servers in another way.
-    let is_restricted = scenario.sticky.is_some()
-        || run.balancer.attempts.connections.is_some()
-        || run.balancer.zones != ZoneRule::All && !scenario.zone_names().is_empty()
-        || scenario.servers.iter().any(|group| group.priority > 0);
-    if scenario.nodes.count == 1 || !is_round_robin(run.policy()) || is_restricted {
+    if run.scenario.nodes.count == 1 || !is_round_robin(run.policy()) || restricts_servers(run) {
         return None;
     }
     let herd_index = run.metric_above(MetricId::HerdIndex, herd_threshold(run))?;
@@ -460,17 +500,83 @@ pub(super) fn check_lockstep(run: &Observations<'_>) -> Option<Diagnosis> {
     Some(diagnosis.suggest([Remedy::SelectAtRandom]))
 }
 
+/// If nothing else changes, herding is the reason for uneven load and for servers that look full.
+pub(super) fn check_herding_under_constant_load(run: &Observations<'_>) -> Option<Diagnosis> {
+    if has_constant_load(run) && !restricts_servers(run) {
+        check_herding(run)
+    } else {
+        None
+    }
+}
+
 pub(super) fn check_herding(run: &Observations<'_>) -> Option<Diagnosis> {
     // A custom policy can read the heartbeats without declaring it.
     let selects_by_heartbeats = run.point.config().requirements().reported_load
         || matches!(run.policy(), PolicyConfig::Custom(_));
-    if run.scenario.nodes.count == 1 || !run.balancer.has_heartbeats || !selects_by_heartbeats {
+    if !run.balancer.has_heartbeats || !selects_by_heartbeats {
         return None;
     }
-    let herd_index = run.metric_above(MetricId::HerdIndex, herd_threshold(run))?;
+    // A preference for one server does no harm while requests neither wait nor overflow there.
+    if !run.fails_with(&[Full]) && significant_wait(run).is_none() {
+        return None;
+    }
+    let evidence = run
+        .metric_above(MetricId::HerdIndex, herd_threshold(run))
+        .or_else(|| moving_herd(run))?;
     let diagnosis =
-        Diagnosis::new(Cause::Herding, herd_index).with(run.setting("heartbeat.interval"));
+        Diagnosis::new(Cause::Herding, evidence).with(run.setting("heartbeat.interval"));
     Some(diagnosis.suggest([Remedy::UseTwoChoices, Remedy::ShortenHeartbeats]))
+}
+
+fn significant_wait(run: &Observations<'_>) -> Option<Evidence> {
+    run.metric_above(
+        MetricId::WaitMsMean,
+        SIGNIFICANT_SHARE * run.mean(MetricId::LatencyMsMean),
+    )
+}
+
+/// Finds a herd that moves from server to server within a heartbeat interval, which `herd_index`
+/// misses: requests wait far longer than with independent random choices, while servers are idle.
+fn moving_herd(run: &Observations<'_>) -> Option<Evidence> {
+    if run.scenario.nodes.count == 1
+        || !has_constant_load(run)
+        || restricts_servers(run)
+        || run.scenario.subset.is_some()
+        || run.mean(MetricId::PausedShare) > 0.0
+        || has_longer_service_times(run)
+    {
+        return None;
+    }
+    for group in &run.scenario.servers {
+        run.metric_above(
+            MetricId::WaitMsMean,
+            MIN_HERD_FACTOR * random_wait_ms(run, group)?,
+        )?;
+    }
+    run.metric_above(MetricId::QueueBesideIdleShare, MAJORITY)
+}
+
+/// Estimates the mean wait at a server of `group` with Poisson arrivals at the fleet's utilization
+/// (Sakasegawa, "An approximation formula Lq = a * rho^b / (1 - rho)", 1977).
+fn random_wait_ms(run: &Observations<'_>, group: &ServerGroup) -> Option<f64> {
+    const QUANTILES: u32 = 1_000;
+    let latencies = run.scenario.unqueued_latencies(group)?;
+    let (mut sum_ms, mut sum_of_squares) = (0.0, 0.0);
+    for index in 0..QUANTILES {
+        let ms =
+            1e3 * seconds(latencies.quantile_ns((f64::from(index) + 0.5) / f64::from(QUANTILES))?);
+        sum_ms += ms;
+        sum_of_squares += ms * ms;
+    }
+    let (load, workers) = (
+        run.mean(MetricId::Utilization),
+        f64::from(run.scenario.effective_concurrency(group)),
+    );
+    let residual_ms = sum_of_squares / (2.0 * sum_ms);
+    Some(
+        residual_ms * libm::pow(load, (2.0 * (workers + 1.0)).sqrt() - 1.0)
+            / (workers * (1.0 - load)),
+    )
 }
 
 /// Returns the utilization of the busiest server. Without the results of the servers, it is an
@@ -481,6 +587,59 @@ fn highest_utilization(run: &Observations<'_>) -> f64 {
     highest.unwrap_or_else(|| {
         run.mean(MetricId::ImbalanceMaxOverMean) * run.mean(MetricId::Utilization)
     })
+}
+
+pub(super) fn check_idle_backups(run: &Observations<'_>) -> Option<Diagnosis> {
+    let broken = run.broken_servers();
+    let working = run
+        .scenario
+        .groups_by_id()
+        .filter(|(ids, _)| ids.clone().any(|id| !broken.contains(&id)));
+    let priorities: Vec<_> = working.map(|(_, group)| group.priority).collect();
+    let (first, last) = (*priorities.iter().min()?, *priorities.iter().max()?);
+    if first == 0 || first == last {
+        return None;
+    }
+    let imbalance = run.metric_above(MetricId::ImbalanceMaxOverMean, MAX_EVEN_IMBALANCE)?;
+    Some(Diagnosis::new(Cause::IdleBackups, imbalance).suggest([Remedy::UseAllBackups]))
+}
+
+pub(super) fn check_small_ring(run: &Observations<'_>) -> Option<Diagnosis> {
+    let (PolicyConfig::RingHash(ring), Some(Popularity::Uniform { count })) =
+        (run.policy(), &run.scenario.workload.keys)
+    else {
+        return None;
+    };
+    let enough = MIN_RING_POINTS_PER_SERVER.saturating_mul(run.scenario.configured_count());
+    // Too few keys, or servers of unequal size, make the load uneven on any ring.
+    let mut capacities = run
+        .scenario
+        .servers
+        .iter()
+        .map(|it| run.scenario.server_capacity(it).per_s() / it.weight);
+    let first = capacities.next()?;
+    if ring.points_per_weight.is_some()
+        || ring.minimum_ring_size >= enough
+        || *count < enough.into()
+        || capacities.any(|other| other.max(first) > MAX_EVEN_IMBALANCE * other.min(first))
+    {
+        return None;
+    }
+    check_uneven_load(run)?;
+    let diagnosis = Diagnosis::new(
+        Cause::SmallRing,
+        run.metric(MetricId::ImbalanceMaxOverMean)?,
+    )
+    .with(run.setting("minimum_ring_size"));
+    Some(diagnosis.suggest([Remedy::EnlargeRing]))
+}
+
+pub(in crate::diagnosis) fn check_queues_beside_idle_servers(
+    run: &Observations<'_>,
+) -> Option<Diagnosis> {
+    let share = run.metric_above(MetricId::QueueBesideIdleShare, MAJORITY)?;
+    let wait = significant_wait(run)?;
+    Some(Diagnosis::new(Cause::QueuesBesideIdleServers, share).with([wait]))
 }
 
 pub(super) fn check_uneven_load(run: &Observations<'_>) -> Option<Diagnosis> {
@@ -500,6 +659,10 @@ pub(super) fn check_uneven_load(run: &Observations<'_>) -> Option<Diagnosis> {
         Diagnosis::new(Cause::UnevenLoad, imbalance).with(run.metric(MetricId::Utilization));
     if run.policy().requirements().keys {
         diagnosis = diagnosis.with(run.setting("workload.keys"));
+    }
+    // No policy moves requests to a later priority.
+    if run.scenario.has_priorities() {
+        return Some(diagnosis.with(run.settings("servers.N.priority").pop()));
     }
     let pinning =
         ["sticky.by", "workload.connections.per_node", "subset"].map(|key| run.setting(key));
@@ -545,9 +708,10 @@ pub(super) fn check_lifo(run: &Observations<'_>) -> Option<Diagnosis> {
     Some(diagnosis.with(run.setting(&format!("servers.{group}.discipline"))))
 }
 
+/// A fallback without a remedy: it does not tell what keeps the servers busy.
 pub(super) fn check_near_saturation(run: &Observations<'_>) -> Option<Diagnosis> {
     let utilization = run.metric_above(MetricId::Utilization, MIN_CRITICAL_UTILIZATION)?;
-    Some(Diagnosis::new(Cause::NearSaturation, utilization).suggest(MORE_SERVERS))
+    Some(Diagnosis::new(Cause::NearSaturation, utilization))
 }
 
 /// Finds requests that would have succeeded if the run had waited for them.

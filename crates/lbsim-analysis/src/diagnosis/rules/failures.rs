@@ -1,7 +1,9 @@
 //! Rules for servers and load balancers that are down, return errors, or are marked as down.
 
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::{EjectionCap, ErrorClass, Fault, FaultKind, PauseTargets, PolicyConfig};
+use sim_core::config::{
+    Avoid, EjectionCap, ErrorClass, Fault, FaultKind, PauseTargets, PolicyConfig,
+};
 use sim_core::metrics::MetricId;
 use sim_core::model::failure::FailureKind;
 use sim_core::model::result::Outcome::{Failed, Full, InFlight, Lost, Refused, Rejected, TimedOut};
@@ -320,6 +322,42 @@ pub(super) fn check_hung_server(run: &Observations<'_>) -> Option<Diagnosis> {
         .with(run.timeout())
         .suggest([Remedy::SetTimeout, Remedy::AddHealthChecks]);
     Some(diagnosis.suggest(accepts_connections.then_some(Remedy::CheckWithRequests)))
+}
+
+pub(super) fn check_merge_window(run: &Observations<'_>) -> Option<Diagnosis> {
+    let health = &run.balancer.health;
+    let window_ms = 1e3 * seconds(health.discovery.merge_window_ns?);
+    // The time in which one load balancer sends a server enough requests to eject it.
+    let per_s = run.mean(MetricId::Arrived)
+        / run.window_s()
+        / f64::from(run.scenario.nodes.count)
+        / f64::from(run.scenario.configured_count());
+    let ejection_ms = 1e3 * f64::from(health.outlier_detection?.consecutive_failures) / per_s;
+    let delay = run.metric_above(MetricId::DetectionMsMean, ejection_ms / MAJORITY)?;
+    run.metric(MetricId::EjectionsTotal)?;
+    if MAJORITY * run.mean(MetricId::DetectionMsMean) > window_ms {
+        return None;
+    }
+    let diagnosis =
+        Diagnosis::new(Cause::MergeWindow, delay).with(run.setting("discovery.merge_window"));
+    Some(diagnosis.suggest([Remedy::DisableMergeWindow]))
+}
+
+pub(super) fn check_retries_hit_failed_servers(run: &Observations<'_>) -> Option<Diagnosis> {
+    let retries = &run.balancer.attempts.retries;
+    // With as many broken servers as attempts, a request can fail without returning to one.
+    if !matches!(retries.avoid, Avoid::Nothing | Avoid::Redraw(_))
+        || !retries.applies_to(failure_kind(run)?, true)
+        || !(1..=retries.max as usize).contains(&run.broken_servers().len())
+    {
+        return None;
+    }
+    let diagnosis = Diagnosis::new(
+        Cause::RetriesHitFailedServers,
+        run.counter_of_failures(MetricId::RetriedTotal)?,
+    )
+    .with(run.setting("workload.retries.avoid"));
+    Some(diagnosis.suggest([Remedy::RedrawMoreOften, Remedy::RetryOnAnotherServer]))
 }
 
 pub(super) fn check_detection(run: &Observations<'_>) -> Option<Diagnosis> {

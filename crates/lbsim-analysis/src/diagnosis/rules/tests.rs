@@ -93,12 +93,17 @@ fn overloads_are_told_apart() {
     let overload = (&[AT_CAPACITY][..], Full, &[][..]);
     check_boundary(Cause::Overload, overload, (OfferedLoad, 0.99, 1.0));
     check_boundary(Cause::NearSaturation, overload, (Utilization, 0.9, 0.91));
+    let ramp = "workload.arrivals = { ramp = { from = '1/s', to = '19/s', over = '9s' } }";
+    assert_eq!(
+        cause(&[], Full, &[(OverloadedS, 50.0)]),
+        Some(Cause::FullServers)
+    );
     check_boundary(
         Cause::TemporaryOverload,
-        overload,
+        (&[AT_CAPACITY, ramp], Full, &[]),
         (OverloadedS, 10.0, 10.1),
     );
-    let brief = (&[][..], Full, &[(OverloadedS, 50.0)][..]);
+    let brief = (&[ramp][..], Full, &[(OverloadedS, 50.0)][..]);
     check_boundary(Cause::TemporaryOverload, brief, (OfferedLoad, 0.91, 0.9));
 
     let knee = ["servers.0.slowdown = { knee = 2, slope = 1 }"];
@@ -166,7 +171,8 @@ fn load_balancers_act_together_above_one_and_a_half_times_chance() {
             Full,
             &[(HerdIndex, 1.0)],
         );
-        assert_eq!(alone, Some(Cause::FullServers));
+        // Lockstep needs several load balancers, but one alone can trust stale reports.
+        assert_eq!(alone == Some(expected), expected == Cause::Herding);
     }
     let random = cause(&[INTERVAL], Full, &[(HerdIndex, 1.0)]);
     assert_eq!(random, Some(Cause::FullServers));
@@ -325,7 +331,7 @@ fn requests_are_moved_only_to_servers_that_stay_below_80_percent() {
 fn a_stable_rival_replaces_the_advice_to_add_servers() {
     use crate::run::Problem;
     let overloaded = failing(&[], Full, &[(OfferedLoad, 1.0)]);
-    let remedies = |all: &[Point]| match Problem::for_point(&overloaded, all) {
+    let remedies = |all: &[Point]| match Problem::for_point(&overloaded, &Vec::from_iter(all)) {
         Some(Problem::Local {
             diagnosis: Some(diagnosis),
             ..
@@ -424,4 +430,36 @@ fn evidence_is_never_zero_and_advice_is_never_configured_already() {
         with_remedies += usize::from(!diagnosis.remedies().is_empty());
     }
     assert!(with_remedies > 50, "{with_remedies}");
+}
+
+/// An M/D/1 queue at half load waits for half of a service time, here about 500 ms.
+#[test]
+fn a_herd_waits_much_longer_than_random_choices() {
+    let changes = [
+        "policy = 'lowest_latency'",
+        "servers.0.concurrency = 1",
+        "servers.0.service_time.constant.mean = '1s'",
+    ];
+    let values = [(Utilization, 0.5), (MetricId::QueueBesideIdleShare, 0.9)];
+    check_boundary(
+        Cause::Herding,
+        (&changes, Full, &values),
+        (WaitMsMean, 740.0, 760.0),
+    );
+}
+
+#[test]
+fn a_ring_is_too_small_below_a_hundred_points_per_server() {
+    for (size, expected) in [(399, Cause::SmallRing), (400, Cause::UnevenLoad)] {
+        let ring = format!("policy.ring_hash.minimum_ring_size = {size}");
+        let values = [(Utilization, 0.6), (ImbalanceMaxOverMean, 1.5)];
+        assert_eq!(
+            cause(
+                &[&ring, "workload.keys.uniform.count = 9999"],
+                Full,
+                &values
+            ),
+            Some(expected)
+        );
+    }
 }

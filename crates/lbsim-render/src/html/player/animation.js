@@ -17,7 +17,16 @@ const SPEEDS = [0.1, 0.5, 1, 2, 10];
 const PLAY_ICON = 'M4 2l10 6-10 6z',
   PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
 /** The names of the sides' colors in `animation.css`. */
-const HUES = [...'abcde'];
+const HUES = [...'abcdef'];
+/** The policies that have the same color in every figure. */
+const POLICY_HUES = new Map([
+  ['lowest_latency', 'a'],
+  ['adaptive', 'b'],
+  ['two_choices', 'c'],
+  ['least_connections', 'd'],
+  ['round_robin', 'e'],
+  ['random', 'f'],
+]);
 const COLORS = [
   'page',
   'ink',
@@ -69,7 +78,6 @@ const SIDE_HTML = `
  *   a policy, servers or a fault.
  * - `onNode(node)` is called when the user selects a load balancer. With `onCrashNode(node)`, the
  *   selected one gets a button that crashes it.
- * - `hues` maps policies to one of `HUES`. Other policies get the color of their position.
  * - `loops` restarts the animation at its end.
  * - `onFrame(animation, frame)` is called when another moment is shown.
  * - `keys` is the element whose key presses control the player. It defaults to `element`.
@@ -204,9 +212,11 @@ function decodeFrame(bytes, { servers, view_stride }) {
  * - `longest`: the longest queue of a server
  */
 class AnimationData {
-  constructor(header, hues = {}) {
+  constructor(header) {
     Object.assign(this, header);
     const columns = (...names) => names.map(name => [name, new Float64Array(this.frames)]);
+    const fixed = header.sides.map(side => (side.fleet ? undefined : POLICY_HUES.get(side.policy))),
+      free = HUES.filter(hue => !fixed.includes(hue));
     // Each tier has its own fleet. Policies share the fleet of the header.
     this.sides = header.sides.map((side, index) => {
       const { servers, nodes, view_stride, groups, zones } = side.fleet ?? header,
@@ -216,7 +226,7 @@ class AnimationData {
       return {
         ...side,
         name: side.fleet?.name ?? side.policy,
-        hue: Object.hasOwn(hues, side.policy) ? hues[side.policy] : HUES[index % HUES.length],
+        hue: fixed[index] ?? free.shift() ?? HUES[index % HUES.length],
         servers,
         zones,
         nodes,
@@ -446,7 +456,7 @@ class Player {
    */
   async show(source) {
     const reader = new StreamReader(source),
-      animation = new AnimationData(JSON.parse(await reader.line()), this.options.hues);
+      animation = new AnimationData(JSON.parse(await reader.line()));
     const deadline = performance.now() + 700,
       framesPerSecond = Math.min(animation.frames, Math.ceil(1 / animation.step_s));
     animation.shown = new Promise((resolve, reject) => {

@@ -1,0 +1,115 @@
+//! Gives each policy the color that it has in the notebooks and in the animation.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use serde::Deserialize;
+use sim_core::util::format::unique;
+
+/// The values of `stroke-dasharray` for lines with the same color, such as variants of a policy.
+const DASHES: [&str; 4] = ["none", "7 4", "2 3", "10 3 2 3"];
+
+#[derive(Deserialize)]
+struct Palette {
+    spare: Vec<String>,
+    named: BTreeMap<String, String>,
+}
+
+static PALETTE: LazyLock<Palette> =
+    LazyLock::new(|| toml::from_str(include_str!("colors.toml")).expect("colors.toml is valid"));
+
+/// How a line is drawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stroke {
+    /// A CSS color.
+    pub color: &'static str,
+    /// The value of `stroke-dasharray`.
+    pub dashes: &'static str,
+}
+
+impl Stroke {
+    /// The stroke of a reference, such as the lower bound.
+    pub const REFERENCE: Self = Self {
+        color: "#777777",
+        dashes: "3 3",
+    };
+
+    /// Returns a solid stroke.
+    pub const fn solid(color: &'static str) -> Self {
+        Self {
+            color,
+            dashes: DASHES[0],
+        }
+    }
+}
+
+/// Returns the stroke for each of `names`. The part of a name before `(` decides its color.
+pub fn strokes<'n>(names: &[&'n str]) -> BTreeMap<&'n str, Stroke> {
+    let Palette { spare, named } = &*PALETTE;
+    let kind = |name: &&'n str| name.split('(').next().unwrap_or(name);
+    let unnamed = unique(
+        names
+            .iter()
+            .map(kind)
+            .filter(|kind| !named.contains_key(*kind)),
+    );
+    let mut strokes = BTreeMap::<_, Stroke>::new();
+    for name in names {
+        let color = match unnamed.iter().position(|other| *other == kind(name)) {
+            Some(index) => &spare[index % spare.len()],
+            None => &named[kind(name)],
+        };
+        let uses = strokes
+            .values()
+            .filter(|other| other.color == color)
+            .count();
+        strokes.insert(
+            *name,
+            Stroke {
+                color,
+                dashes: DASHES[uses % DASHES.len()],
+            },
+        );
+    }
+    strokes
+}
+
+#[cfg(test)]
+mod tests {
+    use sim_core::config::PolicyConfig;
+
+    use super::*;
+
+    #[test]
+    fn a_variant_has_the_color_of_its_policy_and_other_dashes() {
+        let all = strokes(&["mine", "adaptive", "adaptive(a=1)"]);
+        assert_eq!(all["adaptive"], strokes(&["adaptive"])["adaptive"]);
+        assert_eq!(all["adaptive"].color, all["adaptive(a=1)"].color);
+        assert_eq!(unique(all.values()).len(), 3);
+    }
+
+    #[test]
+    fn the_animations_have_the_same_colors() {
+        let script = include_str!("../html/player/animation.js");
+        let styles = include_str!("../html/player/animation.css");
+        let readme = include_str!("../../../../docs/figures/herding.svg");
+        for (policy, color) in PALETTE
+            .named
+            .iter()
+            .filter(|(name, _)| PolicyConfig::named(name).is_some())
+        {
+            let hue = &script
+                .split_once(&format!("['{policy}', '"))
+                .expect(policy)
+                .1[..1];
+            assert!(
+                styles.contains(&format!("--{hue}: light-dark({color},")),
+                "{policy}"
+            );
+            assert!(
+                !readme.contains(policy) || readme.contains(&format!("--{hue}:{color}")),
+                "{policy}"
+            );
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Maps numbers to positions on an axis, and chooses its ticks.
+
+use crate::format::number::exact;
+
+/// An axis can be logarithmic if its largest value is more than this many times its smallest.
+const MIN_LOG_SPAN: f64 = 5.0;
+/// The approximate number of intervals between the ticks of a linear axis.
+const LINEAR_STEPS: f64 = 6.0;
+/// A logarithmic axis with more ticks than this keeps only the powers of ten.
+const MAX_LOG_TICKS: usize = 10;
+/// Up to this many values of a sweep are the ticks of their axis.
+const MAX_VALUE_TICKS: usize = 12;
+
+/// An axis of a chart.
+#[derive(Clone, Debug)]
+pub struct Scale {
+    /// The name and the unit.
+    pub(super) title: String,
+    /// The value and the label of each tick, in ascending order.
+    pub(super) ticks: Vec<(f64, String)>,
+    pub(super) kind: Kind,
+    ends: [f64; 2],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Linear,
+    Logarithmic,
+    Categorical,
+}
+
+impl Scale {
+    /// Creates a linear axis with round ticks that covers `low` to `high`.
+    pub fn linear(title: &str, low: f64, high: f64) -> Self {
+        let rough = if high > low { high - low } else { 1.0 } / LINEAR_STEPS;
+        let step = round_numbers(rough, rough)
+            .find(|step| *step >= rough)
+            .unwrap_or(rough);
+        let first = (low / step).floor() as i64;
+        let last = ((high / step).ceil() as i64).max(first + 1);
+        Self::with_ticks(
+            title,
+            Kind::Linear,
+            &(first..=last)
+                .map(|count| count as f64 * step)
+                .collect::<Vec<_>>(),
+        )
+    }
+
+    fn logarithmic(title: &str, low: f64, high: f64) -> Self {
+        let numbers: Vec<f64> = round_numbers(low, high).collect();
+        let first = numbers.iter().rposition(|it| *it <= low).unwrap_or(0);
+        let last = numbers
+            .iter()
+            .position(|it| *it >= high)
+            .unwrap_or(numbers.len() - 1);
+        let mut scale = Self::with_ticks(title, Kind::Logarithmic, &numbers[first..=last]);
+        if scale.ticks.len() > MAX_LOG_TICKS {
+            scale
+                .ticks
+                .retain(|(tick, _)| (tick.log10() - tick.log10().round()).abs() < 1e-9);
+        }
+        scale
+    }
+
+    fn with_ticks(title: &str, kind: Kind, ticks: &[f64]) -> Self {
+        Self {
+            title: if kind == Kind::Logarithmic {
+                format!("{title}, logarithmic")
+            } else {
+                title.to_owned()
+            },
+            ticks: ticks.iter().map(|tick| (*tick, exact(*tick))).collect(),
+            kind,
+            ends: [ticks[0], ticks[ticks.len() - 1]],
+        }
+    }
+
+    /// Creates an axis for results from `low` to `high`, whose intervals reach up to `top`. A linear
+    /// one includes zero, so that small differences look small.
+    pub(super) fn for_results(title: &str, low: f64, high: f64, top: f64) -> Self {
+        if low > 0.0 && high > MIN_LOG_SPAN * low {
+            Self::logarithmic(title, low, top)
+        } else {
+            Self::linear(title, low.min(0.0), top)
+        }
+    }
+
+    /// Creates an axis for the ascending values of a sweep. It is logarithmic if that spreads them
+    /// more evenly.
+    pub(super) fn for_values(title: &str, values: &[f64]) -> Self {
+        let (low, high) = (values[0], values[values.len() - 1]);
+        let widest_gap = |transform: fn(f64) -> f64| {
+            let gaps = values
+                .array_windows()
+                .map(|[a, b]| transform(*b) - transform(*a));
+            gaps.fold(0.0, f64::max) / (transform(high) - transform(low))
+        };
+        let is_logarithmic =
+            low > 0.0 && high > MIN_LOG_SPAN * low && widest_gap(f64::log10) < widest_gap(|it| it);
+        match (is_logarithmic, values.len() <= MAX_VALUE_TICKS) {
+            (true, true) => Self::with_ticks(title, Kind::Logarithmic, values),
+            (false, true) => Self::with_ticks(title, Kind::Linear, values),
+            (true, false) => Self::logarithmic(title, low, high),
+            (false, false) => Self::linear(title, low, high),
+        }
+    }
+
+    /// Creates an axis on which the `names` have the values 0, 1, 2 and so on.
+    pub(super) fn categorical(title: &str, names: Vec<String>) -> Self {
+        Self {
+            title: title.to_owned(),
+            ends: [-0.5, names.len() as f64 - 0.5],
+            ticks: (0..).map(f64::from).zip(names).collect(),
+            kind: Kind::Categorical,
+        }
+    }
+
+    /// Returns the position of a value, from 0 to 1. Values beyond the ends are clamped.
+    pub(super) fn position(&self, value: f64) -> f64 {
+        let [low, high] = self.ends;
+        let value = value.clamp(low, high);
+        match self.kind {
+            _ if high <= low => 0.5,
+            Kind::Logarithmic => (value / low).log10() / (high / low).log10(),
+            Kind::Linear | Kind::Categorical => (value - low) / (high - low),
+        }
+    }
+}
+
+/// Lists 1, 2 and 5 times each power of ten, from at most `low` to above `high`.
+fn round_numbers(low: f64, high: f64) -> impl Iterator<Item = f64> {
+    let powers = low.log10().floor() as i32..=high.log10().floor() as i32 + 1;
+    powers.flat_map(|power| [1.0, 2.0, 5.0].map(|digit| digit * 10_f64.powi(power)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_placed_by_their_size() {
+        for (values, expected) in [
+            (&[1.0, 2.0, 4.0, 16.0, 64.0][..], &[0, 17, 33, 67, 100][..]),
+            (&[10.0, 50.0, 90.0], &[0, 50, 100]),
+            (&[0.0, 1.0, 100.0], &[0, 1, 100]),
+            (&[7.0], &[50]),
+        ] {
+            let scale = Scale::for_values("", values);
+            let percents = values
+                .iter()
+                .map(|it| (100.0 * scale.position(*it)).round() as i32);
+            assert_eq!(percents.collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn results_get_round_ticks() {
+        for (low, high, expected) in [
+            (100.0, 500.0, "0 100 200 300 400 500"),
+            (100.0, 501.0, "100 200 500 1,000"),
+            (0.0, 0.0, "0 0.2"),
+            (0.03, 900.0, "0.1 1 10 100 1,000"),
+        ] {
+            let ticks = Scale::for_results("", low, high, high).ticks.into_iter();
+            assert_eq!(
+                ticks.map(|(_, label)| label).collect::<Vec<_>>().join(" "),
+                expected
+            );
+        }
+    }
+}

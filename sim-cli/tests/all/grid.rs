@@ -1,0 +1,291 @@
+//! Tests the way from a question to a table and a figure: options as axes, and saved results.
+
+use crate::sandbox::{SMALL, SWEEP, Sandbox, assert_contains, run};
+
+const FLEET: &str = "--servers 6 --concurrency 2 --service-time 20ms --rate 450";
+const SHORT: &str = "--duration 3s --replications 2";
+
+fn sandbox() -> Sandbox {
+    let sandbox = Sandbox::new(SWEEP);
+    sandbox.write("small.toml", SMALL);
+    sandbox
+}
+
+/// Runs a sweep, and returns one column of its `points.csv`.
+fn column(sandbox: &Sandbox, arguments: &str, name: &str) -> Vec<String> {
+    let _ = std::fs::remove_dir_all(sandbox.path("grid"));
+    sandbox.stdout(&format!("sweep {arguments} --out grid"));
+    sandbox
+        .table("grid/points.csv")
+        .iter()
+        .map(|row| row[name].clone())
+        .collect()
+}
+
+#[test]
+fn options_without_a_file_build_the_scenario_of_new() {
+    let sandbox = sandbox();
+    sandbox.stdout(&format!("new {FLEET}"));
+    for command in ["run --policy lowest_latency", "sweep --balancers 1,4"] {
+        let [options, file] = [FLEET, "fleet.toml"]
+            .map(|it| sandbox.stdout(&format!("{command} {it} {SHORT} --json")));
+        assert_eq!(options, file);
+    }
+}
+
+#[test]
+fn one_command_gives_a_table_a_figure_and_a_report() {
+    let sandbox = sandbox();
+    let policies = "--policy adaptive,least_connections,lowest_latency";
+    insta::assert_snapshot!(
+        "screen",
+        sandbox.stdout(&format!(
+            "sweep {FLEET} {SHORT} --balancers 16,1,4 {policies}"
+        ))
+    );
+    let figure = sandbox.read("out/fleet/figure.svg");
+    assert_contains(
+        &figure,
+        &[
+            ">p99 latency (ms)",
+            ">load balancers, logarithmic<",
+            "#D55E00\" opacity=\"0.18",
+            ">has errors<",
+        ],
+    );
+    assert_contains(
+        &sandbox.read("out/fleet/report.html"),
+        &[&figure, "--balancers 16,1,4"],
+    );
+    sandbox.stdout("sweep out/fleet --metric p95");
+    assert_contains(
+        &sandbox.read("out/fleet/figure.svg"),
+        &[">p95 latency (ms)"],
+    );
+}
+
+#[test]
+fn each_value_of_an_option_gives_the_result_of_a_run_with_it() {
+    let sandbox = sandbox();
+    for (option, values) in [
+        ("small.toml --rate ", "50%,80%"),
+        ("small.toml --servers ", "4,8"),
+        ("small.toml --concurrency ", "1,3"),
+        ("small.toml --service-time ", "10ms,20ms"),
+        ("small.toml --seed ", "1,2"),
+        ("small.toml --duration ", "1s,2s"),
+        (
+            "small.toml --set workload.hedge=",
+            "off,{after=\"5ms\",max=1}",
+        ),
+        (
+            "--servers 4 --rate 200 --duration 3s --utilization ",
+            "30%,80%",
+        ),
+    ] {
+        let arguments = format!("--policy random --replications 1 {option}");
+        let means = column(&sandbox, &format!("{arguments}{values}"), "latency_ms_mean");
+        sandbox.stdout(&format!(
+            "run {arguments}{} --out one",
+            values.split_once(',').expect("a list").1
+        ));
+        assert_eq!(
+            means[1],
+            sandbox.table("one/points.csv")[0]["latency_ms_mean"],
+            "{option}"
+        );
+        assert_ne!(means[0], means[1], "{option}");
+    }
+}
+
+#[test]
+fn a_sweep_file_takes_an_example_ranges_and_options() {
+    let sandbox = sandbox();
+    sandbox.write("ranges.toml", "base = 'herd'\naxes.nodes.count = '1..4:x2'");
+    let ranges = "ranges.toml --policy random --rate 100 --duration 3s";
+    assert_eq!(column(&sandbox, ranges, "nodes.count"), ["1", "2", "4"]);
+    assert_eq!(
+        column(
+            &sandbox,
+            &format!("{ranges} --balancers 3,5"),
+            "nodes.count"
+        ),
+        ["3", "5"]
+    );
+    // The file's baseline is another policy.
+    assert_eq!(
+        column(
+            &sandbox,
+            "sweep.toml --policy adaptive --set heartbeat.interval=15ms",
+            "heartbeat.interval"
+        ),
+        ["15ms"]
+    );
+}
+
+#[test]
+fn an_axis_without_effect_is_reported() {
+    let sandbox = sandbox();
+    let shadowed = "sweep small.toml --set policy.haproxy.health_checks.interval=100ms --by health_checks.interval=10ms,1s";
+    sandbox.assert_rejects(&format!("{shadowed} --policy haproxy"), "has no effect");
+    assert_contains(&sandbox.lbsim(shadowed).2, &["is overridden by", "2 of"]);
+    for (policy, has_warning) in [("nginx", true), ("two_choices", false)] {
+        let text = sandbox.stdout(&format!(
+            "sweep small.toml --policy {policy} --by heartbeat.interval=10ms,100ms"
+        ));
+        assert_eq!(
+            text.contains("do not use heartbeats"),
+            has_warning,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn off_is_the_same_as_no_table() {
+    let parse = |pairs: &[(&str, &str)]| {
+        let pairs: Vec<_> = pairs
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), value.to_owned()))
+            .collect();
+        lbsim_study::Study::parse(SMALL, &pairs, &|_| Err(String::new())).expect("valid")
+    };
+    let keys = "workload.hedge workload.retries workload.keys subset health_checks outlier_detection trust \
+                membership sticky chaos discovery.slow_start servers.0.shed servers.0.cache";
+    for key in keys.split(' ') {
+        assert!(parse(&[(key, "off")]) == parse(&[]), "{key}");
+    }
+    // It also overrides the default of a proxy, and survives being written.
+    let proxy = parse(&[("policy", "aws_alb"), ("health_checks", "off")]);
+    assert!(proxy.balancer(0).health.health_checks.is_none());
+    assert_contains(&proxy.model.to_toml(), &["health_checks = \"off\""]);
+}
+
+#[test]
+fn an_example_is_described_and_can_be_copied_without_its_assertions() {
+    let sandbox = sandbox();
+    let text = sandbox.stdout("run herd --duration 3s --replications 1");
+    assert_contains(
+        &text,
+        &["This is called herding", "cause herding", "own_sends=false"],
+    );
+    assert!(
+        !sandbox
+            .stdout("run adaptive --seed 2 --duration 1s --warmup 0s --replications 1")
+            .contains("Expected")
+    );
+    for name in ["adaptive", "trace-functions", "quickstart"] {
+        sandbox.stdout(&format!("new {name}.toml --from {name}"));
+        assert!(
+            !sandbox
+                .stdout(&format!("check {name}.toml"))
+                .contains("[expect]")
+        );
+    }
+}
+
+#[test]
+fn saved_results_show_the_same_table_and_take_an_slo() {
+    let sandbox = sandbox();
+    let sweep = "sweep small.toml --traffic 1.2x,3x --out saved";
+    let text = sandbox.stdout(&format!("{sweep} --slo 5%,p99=100ms"));
+    insta::assert_snapshot!("traffic", text);
+    sandbox.stdout(sweep);
+    assert_eq!(
+        sandbox.stdout("sweep saved --slo 5%,p99=100ms"),
+        text.replace("points.csv, ", "")
+    );
+}
+
+/// The precision target is out of reach, so the scenario gets the maximum number of replications.
+#[test]
+fn the_saved_results_of_a_run_can_be_shown_again() {
+    let target = "warmup = \"auto\"\nreplications_max = 3\ntarget.latency_ms_mean = \"0.001%\"";
+    let sandbox = Sandbox::with_scenario(&SMALL.replace("warmup = \"200ms\"", target));
+    let text = sandbox.stdout("run small.toml --out out --verbose");
+    insta::assert_snapshot!("missed_target", text);
+    assert_contains(
+        &text,
+        &[sandbox
+            .stdout("sweep out")
+            .split("\n\n")
+            .nth(1)
+            .expect("a table")],
+    );
+}
+
+#[test]
+fn output_fits_a_narrow_terminal() {
+    let sandbox = sandbox();
+    for arguments in [
+        "sweep small.toml --balancers 1..12 --verbose",
+        "run small.toml --verbose",
+        "run small.toml --balancers 1,4,16,64 --policy adaptive,least_connections,lowest_latency",
+        "run small.toml --rate 1..x",
+        "drill small.toml --rate 50 --test server-crash --verbose",
+        "check database",
+        "list examples",
+        "list policies",
+        "list keys",
+        "list metrics",
+        "--help",
+        "sweep --help",
+    ] {
+        let (_, stdout, stderr) = run(sandbox.command(arguments).env("COLUMNS", "80"));
+        let mut lines = stdout.lines().chain(stderr.lines());
+        assert_eq!(
+            lines.find(|line| line.chars().count() > 80),
+            None,
+            "{arguments}"
+        );
+    }
+}
+
+#[test]
+fn each_mistake_gets_a_way_forward() {
+    let sandbox = sandbox();
+    std::fs::create_dir(sandbox.path("empty")).expect("made");
+    sandbox.run_quietly("run small.toml --policy random --out one");
+    for (arguments, message) in [
+        (
+            "run small.toml --balancers 1,4",
+            "lbsim sweep small.toml --balancers 1,4",
+        ),
+        (
+            "run small.toml --traffic 2x",
+            "lbsim sweep small.toml --traffic 2x",
+        ),
+        ("run quickstart", "lbsim sweep quickstart"),
+        ("run one", "lbsim sweep one"),
+        ("run --nodes 8", "--balancers"),
+        ("run --csv", "--out DIR"),
+        ("run --zzz", "--set KEY=VALUE"),
+        ("run --rate 4,200/s", "a comma separates values"),
+        ("run small.toml --set gossip=true", "gossip.interval"),
+        ("run small.toml --html chart.png", "figure.svg"),
+        ("run small.toml --out results.csv", "`--out results`"),
+        ("simulate", "`lbsim run`"),
+        ("compare small.toml", "`lbsim sweep`"),
+        ("drill small.toml --servers 4,8", "`lbsim sweep`"),
+        ("sweep", "lbsim sweep quickstart"),
+        (
+            "sweep small.toml --by nodes.cuont=1,2",
+            "did you mean `count`?",
+        ),
+        (
+            "sweep small.toml --balancers 1,2 --by nodes.count=3,4",
+            "one axis",
+        ),
+        ("sweep small.toml --metric speed", "unknown metric `speed`"),
+        ("sweep one --by gossip.fanout", "is not an axis"),
+        ("sweep one --set seed=2", "--set cannot change results"),
+        (
+            "sweep one small.toml",
+            "cannot be combined with other inputs",
+        ),
+        ("sweep empty", "contains no results"),
+        ("sweep none", "no such file or example"),
+    ] {
+        sandbox.assert_rejects(arguments, message);
+    }
+}
