@@ -102,6 +102,20 @@ pub struct Trial<'a> {
     requests: Vec<Request>,
     /// The proxy under test, or each proxy of a chain.
     proxies: Vec<Proxy<'a>>,
+    /// How the servers write their responses.
+    pub style: ResponseStyle,
+}
+
+/// Details of HTTP responses that the simulation does not have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ResponseStyle {
+    /// A response is sent whole when its request has been served.
+    #[default]
+    Whole,
+    /// The head is sent at once, and the body when the request has been served.
+    Streamed,
+    /// Like `Whole`, but the status 404 takes the place of 500.
+    NotFound,
 }
 
 /// A request that the simulation generated.
@@ -264,6 +278,7 @@ impl<'a> Trial<'a> {
             requests: requests(&scenario, &params, trace),
             params,
             proxies,
+            style: ResponseStyle::default(),
         }
     }
 }

@@ -76,7 +76,7 @@ pub fn run(experiment: &Experiment<'_>) -> Result<Vec<TrialResult>, RunError> {
         let addresses = (0..trial.params.nodes)
             .map(|_| free_proxy_address())
             .collect::<Result<Vec<_>, _>>()?;
-        let testbed = Testbed::new(&trial.params, &trial.requests, addresses.clone())?;
+        let testbed = Testbed::new(trial, addresses.clone())?;
         for balancer in &addresses {
             let target = RewriteTarget {
                 balancer: *balancer,

@@ -22,7 +22,7 @@ use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use crate::mock_backend::{Admission, Job, MockBackend, Progress};
 use crate::poller::{Poller, Token, black_hole, connect_to, header, listen_on};
-use crate::{Ending, Request, TrialResult};
+use crate::{Ending, Request, ResponseStyle, Trial, TrialResult};
 
 /// The first two bytes of the loopback network in which each emulated server has its own address.
 /// Other programs do not use it by default.
@@ -37,6 +37,10 @@ const MAX_ALIGNED_INTERVAL_NS: Nanos = 60 * SECOND;
 
 /// The body of a POST request. Whether a proxy can retry a request depends on whether it has one.
 const POST_BODY: &str = r#"{"order":1}"#;
+
+/// The two parts of a streamed response.
+const STREAMED_HEAD: &[u8] = b"HTTP/1.1 200 lbsim\r\nContent-Length: 2\r\n\r\n";
+const STREAMED_BODY: &[u8] = b"ok";
 
 /// What a socket is used for.
 #[derive(Clone, Copy, PartialEq)]
@@ -71,6 +75,7 @@ enum Timer {
 pub struct Testbed<'a> {
     params: &'a RunParams,
     requests: &'a [Request],
+    style: ResponseStyle,
     /// The addresses on which the proxies listen.
     balancers: Vec<SocketAddrV4>,
     /// The addresses on which the servers listen.
@@ -143,11 +148,10 @@ fn port(listener: &OwnedFd) -> io::Result<u16> {
 
 impl<'a> Testbed<'a> {
     /// Creates a testbed whose servers are already listening.
-    pub fn new(
-        params: &'a RunParams,
-        requests: &'a [Request],
-        balancers: Vec<SocketAddrV4>,
-    ) -> io::Result<Self> {
+    pub fn new(trial: &'a Trial<'_>, balancers: Vec<SocketAddrV4>) -> io::Result<Self> {
+        let Trial {
+            params, requests, ..
+        } = trial;
         let [a, b] = NETWORK;
         let address = |i: usize| {
             Ipv4Addr::new(
@@ -165,6 +169,7 @@ impl<'a> Testbed<'a> {
         let mut testbed = Self {
             params,
             requests,
+            style: trial.style,
             idle: vec![Vec::new(); balancers.len()],
             balancers,
             servers: Vec::new(),
@@ -383,6 +388,9 @@ impl<'a> Testbed<'a> {
                 match self.backends[id].finish(token, generation, at_ns) {
                     Progress::NoResponse => {}
                     Progress::Waits(rest_ns) => self.run_job(id, token, at_ns, rest_ns),
+                    Progress::Done if self.style == ResponseStyle::Streamed => {
+                        self.sockets.write(token, STREAMED_BODY);
+                    }
                     Progress::Done => self.respond(token, 200),
                 }
                 // Use the planned time, so that a late timer does not delay the queued requests.
@@ -578,8 +586,14 @@ impl<'a> Testbed<'a> {
             self.processed[number] += u32::from(admission != Admission::Full);
         }
         match admission.status() {
+            Some(500) if self.style == ResponseStyle::NotFound => self.respond(token, 404),
             Some(status) => self.respond(token, status),
-            None => self.start_queued(id, at_ns),
+            None => {
+                if self.style == ResponseStyle::Streamed {
+                    self.sockets.write(token, STREAMED_HEAD);
+                }
+                self.start_queued(id, at_ns);
+            }
         }
     }
 }

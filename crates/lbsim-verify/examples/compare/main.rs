@@ -12,9 +12,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use lbsim_import::proxy::ConfigFiles;
+use lbsim_verify::ResponseStyle::{NotFound, Streamed, Whole};
 use lbsim_verify::{
-    Experiment, Proxy, ProxyKind, RewriteTarget, RewrittenConfig, RunError, SourceConfig, Trial,
-    TrialResult, check_timing, system, version,
+    Experiment, Proxy, ProxyKind, ResponseStyle, RewriteTarget, RewrittenConfig, RunError,
+    SourceConfig, Trial, TrialResult, check_timing, system, version,
 };
 use sim_core::UserError;
 use sim_core::util::format::group_digits;
@@ -40,18 +41,30 @@ const CPU_LIMITED: [Override; 3] = [
 ];
 
 /// The name of each case, and how it differs from `fleet.toml`.
-const CASES: [(&str, &[Override]); 5] = [
-    ("Equal servers", &[]),
-    ("One slow server", &[LOWER_LOAD, ("faults", ONE_SLOW)]),
+const CASES: [(&str, &[Override], ResponseStyle); 7] = [
+    ("Equal servers", &[], Whole),
+    (
+        "One slow server",
+        &[LOWER_LOAD, ("faults", ONE_SLOW)],
+        Whole,
+    ),
     (
         "Two generations, 32 proxies",
         &[("servers", TWO_GENERATIONS), ("nodes.count", "32")],
+        Whole,
     ),
     (
         "One server fails fast",
         &[LOWER_LOAD, ("faults", ONE_FAILING)],
+        Whole,
     ),
-    ("CPU-limited servers", &CPU_LIMITED),
+    ("CPU-limited servers", &CPU_LIMITED, Whole),
+    ("Streamed bodies", &[], Streamed),
+    (
+        "One server returns 404",
+        &[LOWER_LOAD, ("faults", ONE_FAILING)],
+        NotFound,
+    ),
 ];
 
 /// How long Cargo may take to build the example proxy with its dependencies.
@@ -157,6 +170,7 @@ fn build_scenario(overrides: &[Override], contender: &Contender) -> Model {
 /// Runs all contenders at the same time, and then simulates them.
 fn compare(
     overrides: &[Override],
+    style: ResponseStyle,
     contenders: &[Contender],
 ) -> Result<Vec<Comparison>, Box<dyn Error>> {
     let files = ConfigFiles::parse_one("haproxy.cfg", include_str!("haproxy.cfg"));
@@ -169,7 +183,9 @@ fn compare(
             path: it.program.as_deref(),
             file: SourceConfig::new(&files, &files.upstreams()[0]),
         };
-        Trial::new(scenario, 0, &[], vec![proxy])
+        let mut trial = Trial::new(scenario, 0, &[], vec![proxy]);
+        trial.style = style;
+        trial
     });
     let results = lbsim_verify::run(&Experiment {
         trials: trials.collect(),
@@ -193,25 +209,28 @@ fn compare(
 }
 
 impl Comparison {
-    /// Returns the cells of a row: requests, p99, error rate and the client's lateness.
-    fn format_cells(&self) -> [String; 4] {
+    /// Returns the cells of a row: requests, p99, error rate and the client's lateness. The
+    /// simulated values are left out for a `style` that the simulation does not have.
+    fn format_cells(&self, style: ResponseStyle) -> [String; 4] {
         let Self {
             measured,
             simulated,
             is_valid,
         } = self;
         let simulated_p99_ns = simulated.latency.quantile_ns(0.99).unwrap_or(0);
+        let pair = |measured: String, simulated: String| match style {
+            Whole => format!("{measured} ({simulated})"),
+            Streamed | NotFound => measured,
+        };
         [
             group_digits(measured.counts.arrived),
-            format!(
-                "{} ({})",
+            pair(
                 group_digits(measured.p99_ms().round() as u64),
-                group_digits((simulated_p99_ns + MILLISECOND / 2) / MILLISECOND)
+                group_digits((simulated_p99_ns + MILLISECOND / 2) / MILLISECOND),
             ),
-            format!(
-                "{:.2}% ({:.2}%)",
-                100.0 * measured.error_rate(),
-                100.0 * simulated.measured.error_rate()
+            pair(
+                format!("{:.2}%", 100.0 * measured.error_rate()),
+                format!("{:.2}%", 100.0 * simulated.measured.error_rate()),
             ),
             format!(
                 "{:.1}{}",
@@ -232,9 +251,9 @@ fn print_row(case: &str, title: &str, cells: &[impl std::fmt::Display; 4]) {
 fn run() -> Result<(), Box<dyn Error>> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let mut cases = CASES.to_vec();
-    cases.retain(|(name, _)| words.is_empty() || words.iter().any(|word| name.contains(word)));
+    cases.retain(|(name, ..)| words.is_empty() || words.iter().any(|word| name.contains(word)));
     if cases.is_empty() {
-        let names = CASES.map(|(name, _)| name).join("; ");
+        let names = CASES.map(|(name, ..)| name).join("; ");
         return Err(UserError::new("no case has such a name")
             .with_help(format!("the cases are: {names}"))
             .into());
@@ -251,9 +270,10 @@ fn run() -> Result<(), Box<dyn Error>> {
         "", "", ":", ":", ":", ":"
     );
     let mut is_valid = true;
-    for (mut name, overrides) in cases {
-        for (contender, comparison) in contenders.iter().zip(compare(overrides, &contenders)?) {
-            print_row(name, &contender.title, &comparison.format_cells());
+    for (mut name, overrides, style) in cases {
+        let comparisons = compare(overrides, style, &contenders)?;
+        for (contender, comparison) in contenders.iter().zip(comparisons) {
+            print_row(name, &contender.title, &comparison.format_cells(style));
             is_valid &= comparison.is_valid;
             name = "";
         }
@@ -295,7 +315,7 @@ mod tests {
                 program: None,
                 overrides: Vec::new(),
             };
-            for (name, overrides) in CASES {
+            for (name, overrides, _) in CASES {
                 let scenario = build_scenario(overrides, &contender);
                 assert_eq!(lbsim_verify::check_supported(&scenario), Ok(()), "{name}");
             }
@@ -325,7 +345,7 @@ mod tests {
         ];
         let contenders = prepare_contenders("dev").expect("the proxies build");
         assert_eq!(contenders.len(), 3, "HAProxy is installed");
-        let comparisons = compare(&short, &contenders).expect("a run");
+        let comparisons = compare(&short, Streamed, &contenders).expect("a run");
         for (contender, comparison) in contenders.iter().zip(&comparisons) {
             let (counts, title) = (&comparison.measured.counts, &contender.title);
             let (succeeded, failed) = (counts.count(Outcome::Ok), counts.count(Outcome::Failed));

@@ -27,7 +27,7 @@ fn trial(lines: &str) -> Trial<'static> {
 }
 
 fn testbed<'a>(trial: &'a Trial<'_>) -> Testbed<'a> {
-    Testbed::new(&trial.params, &trial.requests, Vec::new()).expect("sockets")
+    Testbed::new(trial, Vec::new()).expect("sockets")
 }
 
 /// Sends an attempt of the request with index `number` at time 0, as a proxy would. Returns the
@@ -48,6 +48,27 @@ fn send_attempt(testbed: &mut Testbed<'_>, number: usize) -> String {
 }
 
 #[test]
+fn the_style_decides_what_a_server_sends_at_once() {
+    let failing = "faults = [{ at = '0s', fail_fast.servers = '0..1' }]";
+    for (style, lines, status) in [
+        (ResponseStyle::Whole, "", ""),
+        (ResponseStyle::Streamed, "", "200"),
+        (ResponseStyle::Whole, failing, "500"),
+        (ResponseStyle::NotFound, failing, "404"),
+    ] {
+        let trial = Trial {
+            style,
+            ..trial(lines)
+        };
+        let mut testbed = testbed(&trial);
+        if !lines.is_empty() {
+            testbed.fire(Timer::Change(0), 0).expect("a fault");
+        }
+        assert_eq!(send_attempt(&mut testbed, 0), status, "{style:?}");
+    }
+}
+
+#[test]
 fn clients_send_post_for_the_share_that_is_not_idempotent() {
     let trial = trial("workload.idempotent = 0.7");
     let posts = trial.requests.iter().filter(|it| !it.is_idempotent).count();
@@ -59,8 +80,7 @@ fn clients_send_post_for_the_share_that_is_not_idempotent() {
         proxy.local_addr().expect("bound").port(),
     );
     for (is_idempotent, start, end) in [(true, "GET /", "\r\n\r\n"), (false, "POST /", POST_BODY)] {
-        let mut testbed =
-            Testbed::new(&trial.params, &trial.requests, vec![address]).expect("sockets");
+        let mut testbed = Testbed::new(&trial, vec![address]).expect("sockets");
         let mut requests = trial.requests.iter();
         let number = requests.position(|request| request.is_idempotent == is_idempotent);
         testbed.send(number.expect("a request")).expect("a send");
@@ -129,8 +149,7 @@ fn a_request_in_flight_at_the_end_has_failed_only_if_it_is_measured() {
     let port = proxy.local_addr().expect("bound").port();
     for (number, failures) in [(0, 1), (trial.requests.len() - 1, 0)] {
         let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
-        let mut testbed =
-            Testbed::new(&trial.params, &trial.requests, vec![address]).expect("sockets");
+        let mut testbed = Testbed::new(&trial, vec![address]).expect("sockets");
         testbed.send(number).expect("a send");
         let endings = testbed.finish().endings;
         assert_eq!(endings.iter().filter(|it| !it.is_success).count(), failures);
