@@ -17,7 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use lbsim_adaptive::tower::Balance;
 use tokio::net::TcpListener;
 use tower::util::BoxService;
-use tower::{BoxError, Service, ServiceBuilder, ServiceExt, discover::ServiceList};
+use tower::{BoxError, Service, ServiceExt, buffer::Buffer, discover::ServiceList};
 
 const USAGE: &str = "expected LISTEN_ADDRESS SERVER_ADDRESS..., each like 127.0.0.1:8080";
 /// How long a server may take to start its response.
@@ -46,8 +46,7 @@ where
     runtime.enable_all().build()?.block_on(async {
         let servers = addresses[1..].iter().copied().map(connect).collect();
         // The buffer lets all connections share one balancer.
-        let layers = ServiceBuilder::new().timeout(TIMEOUT).buffer(1024);
-        let service = layers.service(balance(servers));
+        let service = Buffer::new(balance(servers), 1024);
         let listener = TcpListener::bind(listen).await?;
         eprintln!("listening on {}", listener.local_addr()?);
         loop {
@@ -63,8 +62,9 @@ where
             let _ = socket.set_nodelay(true);
             let service = service.clone();
             let forward = hyper::service::service_fn(move |request| {
-                let response = service.clone().oneshot(request);
-                async { or_bad_gateway(response.await) }
+                // Unlike tower's `Timeout`, this includes the wait for room in the buffer.
+                let response = tokio::time::timeout(TIMEOUT, service.clone().oneshot(request));
+                async { or_bad_gateway(response.await.unwrap_or_else(|late| Err(late.into()))) }
             });
             // If the client disconnects, hyper drops the future, which cancels the request.
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), forward));

@@ -65,11 +65,7 @@ impl Client {
         if let Some((server, ticket)) = self.in_flight[index].take() {
             self.balancer.finish(ticket, self.now, Outcome::Success);
             if self.has_reports {
-                let report = LoadReport {
-                    active_requests: IN_FLIGHT_PER_SERVER + (bits >> 30),
-                    concurrency_limit: Some(8),
-                    mean_latency: Some(MEAN_LATENCY),
-                };
+                let report = LoadReport::new(IN_FLIGHT_PER_SERVER + (bits >> 30), Some(8));
                 self.balancer.report(&server, self.now, report);
             }
         }

@@ -11,8 +11,8 @@ use crate::selector::{Outcome, Pool, Report, Response, Selector, ServerState, un
 /// A clock that advances by more than this between two calls is taken to have advanced by this
 /// much. All estimates are outdated by then, and the internal time cannot overflow.
 const MAX_CLOCK_STEP: Duration = Duration::from_hours(1);
-/// A report that nothing has replaced for this long is dropped, with its limit and its latency. The
-/// server may have stopped sending reports.
+/// A report that nothing has replaced for this long is dropped, with its limit. The server
+/// may have stopped sending reports.
 const REPORT_LIFETIME_NS: u64 = 60_000_000_000;
 /// Weights are limited to this range, so that their sums and ratios stay finite.
 const WEIGHT_RANGE: (f32, f32) = (1e-6, 1e6);
@@ -23,13 +23,37 @@ static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
 
 /// What a server reports about its load, for example in a response header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LoadReport {
     /// Number of requests at the server, from all clients, in service and queued.
     pub active_requests: u32,
     /// Number of requests above which the server queues or rejects. It need not be a true capacity.
     pub concurrency_limit: Option<u32>,
-    /// Mean latency of the server's recent requests, including the time in its queue.
-    pub mean_latency: Option<Duration>,
+}
+
+impl LoadReport {
+    /// Creates a report from the fields of the same names.
+    pub const fn new(active_requests: u32, concurrency_limit: Option<u32>) -> Self {
+        Self {
+            active_requests,
+            concurrency_limit,
+        }
+    }
+}
+
+/// What a balancer knows about one server at one moment, for metrics and debugging.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ServerStats<K> {
+    /// The key with which the server was inserted.
+    pub key: K,
+    /// The configured weight.
+    pub weight: f32,
+    /// Number of this balancer's requests to the server that have not ended.
+    pub in_flight: u32,
+    /// The factor by which slowness, silence and failures raise the server's cost, from 1 to 100.
+    /// A healthy server is usually below 2.
+    pub penalty: f32,
 }
 
 /// Stands for one request in flight. Pass it to [`Balancer::finish`] when the request ends.
@@ -52,7 +76,43 @@ pub struct Ticket {
     sent_ns: u64,
 }
 
+#[cfg(feature = "tower")]
+impl Ticket {
+    /// Leaves a `time` for which the server is not responsible out of the request's latency.
+    pub(crate) fn exclude(&mut self, time: Duration) {
+        self.sent_ns = self.sent_ns.saturating_add(time.as_nanos() as u64);
+    }
+}
+
 /// Selects a server for each request, and learns from the outcomes.
+///
+/// ```
+/// use std::hash::{BuildHasher, RandomState};
+/// use std::time::Instant;
+///
+/// use lbsim_adaptive::rand_core::SeedableRng;
+/// use lbsim_adaptive::{Balancer, Outcome};
+///
+/// // Any generator works, such as `rand::rng()`. Its seed must differ between clients.
+/// let mut rng = rand_pcg::Pcg64::seed_from_u64(RandomState::new().hash_one(()));
+/// let start = Instant::now();
+///
+/// let mut balancer = Balancer::new();
+/// for server in ["10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"] {
+///     balancer.insert(server);
+/// }
+///
+/// let mut failures = 0;
+/// for _ in 0..1_000 {
+///     let (&server, ticket) = balancer.pick(start.elapsed(), &mut rng).expect("there are servers");
+///     // Send the request to `server`. Here, one of the three is broken.
+///     let is_broken = server == "10.0.0.2:80";
+///     let outcome = if is_broken { Outcome::Failure } else { Outcome::Success };
+///     balancer.finish(ticket, start.elapsed(), outcome);
+///     failures += u32::from(is_broken);
+/// }
+/// assert!(failures < 100); // Round robin would have 333.
+/// ```
 #[derive(Debug)]
 pub struct Balancer<K> {
     slot_by_key: BTreeMap<K, u32>,
@@ -75,7 +135,7 @@ struct Server<K> {
 }
 
 /// Turns the caller's times, which may jump, into nanoseconds that never decrease.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Clock {
     last: Option<Duration>,
     now_ns: u64,
@@ -117,6 +177,26 @@ impl<K: Ord + Clone> Balancer<K> {
     /// Returns whether there are no servers.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// Returns the keys of the servers in ascending order.
+    pub fn keys(&self) -> impl ExactSizeIterator<Item = &K> {
+        self.slot_by_key.keys()
+    }
+
+    /// Returns the state of each server at `now`, in the order of the keys. It changes nothing.
+    pub fn servers(&self, now: Duration) -> impl ExactSizeIterator<Item = ServerStats<K>> {
+        let now_ns = self.clock.clone().advance(now);
+        self.slot_by_key.iter().map(move |(key, &slot)| {
+            let server = self.servers[slot as usize].as_ref();
+            let state = server.expect("a key has a server").state;
+            ServerStats {
+                key: key.clone(),
+                weight: state.weight,
+                in_flight: state.in_flight,
+                penalty: self.selector.penalty(slot, now_ns),
+            }
+        })
     }
 
     /// Adds a server with the weight 1. See [`insert_weighted`](Self::insert_weighted).
@@ -223,19 +303,26 @@ impl<K: Ord + Clone> Balancer<K> {
         Some((&server.key, ticket))
     }
 
+    /// Records that the response to a ticket's request has started. Call it if a response can take
+    /// long to stream, or else its server looks hung in the meantime.
+    pub fn start_response(&mut self, ticket: &Ticket) {
+        if self.server_of(ticket).is_some() {
+            self.selector.on_response_start(ticket.slot);
+        }
+    }
+
     /// Ends the request of a ticket. The ticket of a removed server or of another balancer has no
     /// effect.
     pub fn finish(&mut self, ticket: Ticket, now: Duration, outcome: Outcome) {
         let now_ns = self.clock.advance(now);
-        if let Some(Some(server)) = self.servers.get_mut(ticket.slot as usize)
-            && server.generation == ticket.generation
-        {
+        if let Some(server) = self.server_of(&ticket) {
             server.state.in_flight = server.state.in_flight.saturating_sub(1);
             let response = Response {
                 outcome,
                 sent_ns: ticket.sent_ns,
                 at_ns: now_ns,
                 in_flight: server.state.in_flight,
+                weight: server.state.weight,
                 is_pinned: false,
             };
             self.selector.on_response(ticket.slot, &response);
@@ -250,13 +337,16 @@ impl<K: Ord + Clone> Balancer<K> {
         let Some(Server { state, .. }) = self.server_mut(key) else {
             return;
         };
-        let latency = report.mean_latency.unwrap_or_default();
         state.report = Some(Report {
             at_ns,
             remote_load: report.active_requests.saturating_sub(state.in_flight),
             limit: report.concurrency_limit.unwrap_or(u32::MAX),
-            latency_ns: latency.as_nanos() as f32,
         });
+    }
+
+    fn server_of(&mut self, ticket: &Ticket) -> Option<&mut Server<K>> {
+        let server = self.servers.get_mut(ticket.slot as usize)?.as_mut()?;
+        (server.generation == ticket.generation).then_some(server)
     }
 
     fn server_mut(&mut self, key: &K) -> Option<&mut Server<K>> {

@@ -1,6 +1,7 @@
-//! Adaptive load balancing: send each request to a server that is available, has room, and is fast.
+//! Adaptive client-side load balancing. Start with [`Balancer`], or with the feature `tower`.
 //!
-#![doc = include_str!("../README.md")]
+// The README's example needs the feature.
+#![cfg_attr(feature = "tower", doc = include_str!("../README.md"))]
 
 mod balancer;
 #[doc(hidden)]
@@ -8,5 +9,7 @@ pub mod selector;
 #[cfg(feature = "tower")]
 pub mod tower;
 
-pub use balancer::{Balancer, LoadReport, Ticket};
+pub use balancer::{Balancer, LoadReport, ServerStats, Ticket};
+/// The version of `rand_core` whose generators [`Balancer::pick`] accepts.
+pub use rand_core;
 pub use selector::Outcome;

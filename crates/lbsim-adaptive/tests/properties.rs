@@ -180,14 +180,8 @@ fn any_call() -> impl Strategy<Value = Call> {
     let outcome = select(&[Outcome::Success, Outcome::Failure, Outcome::Canceled][..]);
     let weight = prop_oneof![Just(1.0), 0.1..10_f32, proptest::num::f32::ANY];
     let count = || prop_oneof![0..10_u32, any::<u32>(), Just(u32::MAX)];
-    let report = (count(), option::of(count()), option::of(any_duration()));
-    let report = report.prop_map(
-        |(active_requests, concurrency_limit, mean_latency)| LoadReport {
-            active_requests,
-            concurrency_limit,
-            mean_latency,
-        },
-    );
+    let report = (count(), option::of(count()));
+    let report = report.prop_map(|(active, limit)| LoadReport::new(active, limit));
     prop_oneof![
         2 => (0..KEYS, weight).prop_map(|(key, weight)| Call::Insert(key, weight)),
         1 => (0..KEYS).prop_map(Call::Remove),
@@ -251,6 +245,11 @@ fn check_calls(calls: &[Call], seed: u64) -> Client {
         }
         assert_eq!(balancer.len(), in_flight.len());
         assert_eq!(balancer.is_empty(), in_flight.is_empty());
+        assert!(balancer.keys().eq(in_flight.keys()));
+        for server in balancer.servers(*now) {
+            assert_eq!(server.in_flight, in_flight[&server.key]);
+            assert!((1.0..=100.0).contains(&server.penalty), "{server:?}");
+        }
         for key in 0..KEYS {
             assert_eq!(balancer.in_flight(&key), in_flight.get(&key).copied());
         }

@@ -19,7 +19,7 @@ use sim_core::util::time::{MILLISECOND, Nanos};
 /// The policy, the CSS class and the caption of each panel.
 const PANELS: [(&str, &str, &str); 2] = [
     ("lowest_latency", "a", "trusts stale heartbeats, and herds"),
-    ("adaptive", "b", "trusts a heartbeat less as it ages"),
+    ("adaptive", "b", "learns from its own responses"),
 ];
 const FRAME_NS: Nanos = 200 * MILLISECOND;
 /// The frames that are shown. The first ones are left out, because the servers start empty.

@@ -205,7 +205,7 @@ registry! {
     proxies::fast_weighted_round_robin::FastWeightedRoundRobinConfig as FastWeightedRoundRobin, ["HAProxy's roundrobin"] "weighted round robin with evenly spaced turns.";
     proxies::pick_first::PickFirstConfig as PickFirst, ["gRPC's default"] "sends all requests to one server, and switches when that server fails.";
     algorithms::expression::ExpressionConfig as Expression, "The server with the lowest value of an expression that you write in the scenario.";
-    algorithms::adaptive::AdaptiveConfig as Adaptive, "Prefers servers with spare capacity, then fast ones. Discounts stale heartbeats to avoid herding.";
+    algorithms::adaptive::AdaptiveConfig as Adaptive, "Prefers less loaded servers, and avoids slow or failing ones. Discounts stale heartbeats to avoid herding.";
     algorithms::lsq::LsqConfig as Lsq, "Local Shortest Queue: the shortest of the queues that responses and probes have reported.";
     proxies::rehash::RehashConfig as Rehash, ["NGINX's hash and ip_hash"] "a hash of the request key that skips servers with recent failures.";
     proxies::modulo_hash::ModuloHashConfig as ModuloHash, ["HAProxy's default hash"] "a hash of the request key modulo the total weight of the available servers.";

@@ -20,25 +20,10 @@ fn only_429_and_5xx_are_http_failures() {
         assert_eq!(classify_head(status, &[]), Some(Canceled), "{status}");
     }
     for status in [200, 304, 399] {
-        assert_eq!(classify_head(status, &[]), Some(Success), "{status}");
+        assert_eq!(classify_head(status, &[]), None, "{status}");
     }
     for status in [429, 500, 503, 599] {
         assert_eq!(classify_head(status, &[]), Some(Failure), "{status}");
-    }
-}
-
-#[test]
-fn only_grpc_waits_for_the_trailers() {
-    for (content_type, expected) in [
-        ("application/grpc", None),
-        ("application/grpc+proto", None),
-        ("application/grpc; charset=utf-8", None),
-        ("application/grpc-web+proto", Some(Success)),
-        ("application/json", Some(Success)),
-    ] {
-        let fields = [("content-type", content_type)];
-        assert_eq!(classify_head(200, &fields), expected, "{content_type}");
-        assert_eq!(classify_head(503, &fields), Some(Failure));
     }
 }
 
@@ -61,6 +46,6 @@ fn a_grpc_status_means_the_same_in_the_head_and_in_the_trailers() {
         assert_eq!(classify_head(200, &head), Some(expected), "{number}");
         assert_eq!(ByStatus.classify_end(Some(&headers(&[status]))), expected);
     }
-    assert_eq!(ByStatus.classify_end(Some(&headers(&[]))), Failure);
-    assert_eq!(ByStatus.classify_end(None), Failure);
+    assert_eq!(ByStatus.classify_end(Some(&headers(&[]))), Success);
+    assert_eq!(ByStatus.classify_end(None), Success);
 }

@@ -2,6 +2,7 @@
 
 mod classify;
 mod grpc;
+mod harm;
 mod orca;
 mod proxy;
 mod service;

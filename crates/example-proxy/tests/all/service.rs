@@ -1,6 +1,7 @@
 //! Tests `Balance` with scripted services and a paused clock.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,7 +16,7 @@ use hyper::body::Frame;
 use hyper::http::response::Parts;
 use hyper::{HeaderMap, Response};
 use lbsim_adaptive::Outcome;
-use lbsim_adaptive::tower::{Balance, Classify};
+use lbsim_adaptive::tower::{Balance, Classify, LongLived, NoServices, Selected};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{sleep, timeout};
 use tower::buffer::Buffer;
@@ -152,7 +153,10 @@ where
     B: hyper::body::Body,
 {
     for _ in 0..count {
-        let response = service.ready().await.expect("a service").call(());
+        let ready = timeout(LATENCY * 6_000, service.ready())
+            .await
+            .expect("no hang");
+        let response = ready.expect("a service").call(());
         if let Ok(Ok(response)) = timeout(100 * LATENCY, response).await {
             let _ = response.into_body().collect().await;
         }
@@ -251,11 +255,45 @@ async fn a_broken_service_is_dropped_but_its_replacement_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_error_of_the_discovery_is_returned_and_its_end_is_not() {
-    let (mut balance, sender) = balance(&[Server::healthy()]);
-    assert!(sender.send(Err("no DNS".into())).is_ok());
-    let error = balance.ready().await.expect_err("discovery failed");
-    assert_eq!(error.to_string(), "no DNS");
+async fn the_old_service_is_used_until_its_replacement_is_ready() {
+    let [old, broken, new, removed] = [(); 4].map(|()| Server::healthy());
+    let (mut balance, sender) = balance(std::slice::from_ref(&old));
+    for (server, readiness) in [(&broken, Readiness::Broken), (&new, Readiness::Pending)] {
+        server.set(readiness);
+        send(&sender, Change::Insert(0, server.clone()));
+        send_requests(&mut balance, 5).await;
+    }
+    old.set(Readiness::Pending);
+    assert_waits_for(&mut balance, || new.set(Readiness::Ready));
+    old.set(Readiness::Ready);
+    send_requests(&mut balance, 3).await;
+    assert_eq!([old, new].map(|it| it.state().calls), [10, 3]);
+
+    send(&sender, Change::Insert(0, removed));
+    send(&sender, Change::Remove(0));
+    assert!(timeout(LATENCY, balance.ready()).await.is_err());
+    assert!(balance.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_nothing_can_end_is_an_error() {
+    let server = Server::healthy();
+    let (mut balance, _) = balance(std::slice::from_ref(&server));
+    server.set(Readiness::Pending);
+    assert_waits_for(&mut balance, || server.set(Readiness::Ready));
+    server.set(Readiness::Broken);
+    let result = timeout(LATENCY, balance.ready()).await.expect("no wait");
+    let error = result.expect_err("no service").downcast::<NoServices>();
+    let source = error.expect("this type").source().map(ToString::to_string);
+    assert_eq!(source.as_deref(), Some("broken"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn services_outlast_errors_of_the_discovery_and_its_end() {
+    let errors = || std::iter::repeat_with(|| Update::Err("no DNS".into()));
+    let insert = [Ok(Change::Insert(0, Server::healthy()))];
+    let updates = stream::iter(errors().take(100).chain(insert).chain(errors()));
+    send_requests(&mut Buffer::new(Balance::new(updates), 8), 3).await;
 
     // This kind of stream panics if it is polled after its end.
     let once = stream::unfold(Some(Server::healthy()), async |server| {
@@ -287,6 +325,81 @@ async fn a_request_is_in_flight_from_its_call_until_it_is_classified_or_dropped(
         kept.frame().await.expect("a frame").expect("no error");
         assert_eq!(grpc.in_flight(&0), Some(in_flight));
     }
+}
+
+/// Returns a response with status 200 whose body never has any data.
+fn stalled_reply() -> Reply {
+    let frames = stream::pending::<Result<Frame<Bytes>, BoxError>>();
+    reply(200, &[], StreamBody::new(frames))
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_caller_who_waits_for_a_body_in_vain_penalizes_the_server() {
+    let (mut balance, _sender) = balance(&[Server::new(stalled_reply)]);
+    let monitor = balance.monitor();
+    let state = || (monitor.servers()[0].in_flight, monitor.servers()[0].penalty);
+    for held in [0; 64].into_iter().chain([100; 8]) {
+        let unread = (&mut balance).oneshot(()).await.expect("a response");
+        sleep(held * LATENCY).await;
+        assert_eq!(state(), (1, 1.0));
+        drop(unread);
+        assert_eq!(state(), (0, 1.0));
+    }
+    let response = (&mut balance).oneshot(()).await.expect("a response");
+    assert!(timeout(100 * LATENCY, response.collect()).await.is_err());
+    assert!(state().1 > 1.3, "{:?}", state());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_lived_stream_ends_at_its_head() {
+    let (mut balance, _sender) = balance(&[Server::new(|| {
+        let mut response = stalled_reply()?;
+        response.extensions_mut().insert(LongLived);
+        Ok(response)
+    })]);
+    let _open = (&mut balance).oneshot(()).await.expect("a response");
+    assert_eq!(balance.in_flight(&0), Some(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_grpc_is_incomplete_without_trailers() {
+    for (content_type, is_grpc) in [
+        ("application/grpc", true),
+        ("application/grpc+proto", true),
+        ("application/grpc; charset=utf-8", true),
+        ("application/grpc-web+proto", false),
+        ("application/json", false),
+    ] {
+        let respond = |()| async { reply(200, &[("content-type", content_type)], Full::from("a")) };
+        let mut balance = Balance::new(ServiceList::new([tower::service_fn(respond)]));
+        send_requests(&mut balance, 1).await;
+        let penalty = balance.monitor().servers()[0].penalty;
+        assert_eq!(penalty > 1.0, is_grpc, "{content_type}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn selections_follow_the_weights_and_the_seed() {
+    let select = async |seed| {
+        let servers = [Server::healthy(), Server::healthy()];
+        let seeded = balance(&servers).0.with_seed(seed);
+        let mut balance = seeded.with_weights(|&key, _| [1.0, 3.0][key]);
+        let (mut responses, mut keys) = (Vec::new(), Vec::new());
+        for _ in 0..400 {
+            responses.push(balance.ready().await.expect("ready").call(()));
+        }
+        for response in responses {
+            let (head, _) = response.await.expect("a response").into_parts();
+            keys.push(head.extensions.get::<Selected<usize>>().expect("a key").key);
+        }
+        assert_eq!((balance.len(), balance.keys()), (2, vec![0, 1]));
+        let calls = servers[1].state().calls as usize;
+        assert!((290..310).contains(&calls), "{calls}");
+        assert_eq!(keys.iter().sum::<usize>(), calls);
+        keys
+    };
+    assert_eq!(select(1).await, select(1).await);
+    assert_ne!(select(1).await, select(2).await);
 }
 
 /// hyper's server does not poll a body again once `is_end_stream` is true.
@@ -336,16 +449,6 @@ async fn every_kind_of_failure_drives_requests_away() {
         let share = measure_share(Server::new(reply)).await;
         assert!(share < 0.08, "{name}: {share}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn instant_client_errors_do_not_attract_requests() {
-    let share = measure_share(Server {
-        latency: Duration::ZERO,
-        ..Server::new(|| reply(404, &[], Empty::new()))
-    });
-    let share = share.await;
-    assert!(share < 0.35, "{share}");
 }
 
 #[tokio::test(start_paused = true)]

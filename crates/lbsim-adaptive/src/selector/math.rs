@@ -1,5 +1,8 @@
 //! Small arithmetic helpers for the hot path.
 
+/// Values that decay stop here, because arithmetic on subnormal numbers is slow.
+pub(super) const NEGLIGIBLE: f32 = 1e-12;
+
 /// Like `f32::min` for numbers that are not NaN, in one instruction instead of six.
 #[inline]
 pub(super) fn min(a: f32, b: f32) -> f32 {

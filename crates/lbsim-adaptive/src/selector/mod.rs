@@ -1,61 +1,104 @@
-//! The algorithm, on servers with dense indices.
-//!
-//! [`Balancer`](crate::Balancer) and the simulator's policy `adaptive` both call this module, so
-//! that simulations test the code that routes real requests. It is not a stable interface.
-//!
-//! A selection compares a few servers by the predicted response time of one more request:
+//! The algorithm, on servers with dense indices: least request, with a penalty for bad servers.
 //!
 //! ```text
-//! cost = load relative to the fleet's load  x  latency relative to the fleet's latency
+//! cost = load relative to the typical server's  x  penalty
 //! ```
 //!
-//! Both factors are relative, so no constant depends on the speed or the size of a fleet, and the
-//! capacity of a server need not be known.
-//!
-//! Many balancers *herd* if they all act on the same outdated number. What all of them know (load
-//! reports, and which servers are fast) therefore counts only while the load is certain. What only
-//! this balancer knows (its requests in flight, and its latest responses) always counts.
+//! **Evidence counts only against a server, and only as a finite factor.** The penalty is 1 unless
+//! a server is slow, silent or failing. Speed does not lower the cost, because a fast server may be
+//! broken, or only near.
 //!
 //! A selection takes O(1) expected time and does not allocate. It uses only operations that
 //! IEEE 754 defines exactly, so it gives the same result on every platform.
 //!
+//! [`Balancer`](crate::Balancer) and the simulator's policy `adaptive` both call this module, so
+//! that simulations test the code that routes real requests. It is not a stable interface.
 //! `docs/explanation/adaptive.md` in the lbsim repository has the measurements and related work.
 
-mod fleet;
 mod math;
-mod server;
 
 use std::collections::VecDeque;
 
 use rand_core::Rng;
 
-use fleet::FleetEstimate;
 pub(crate) use math::uniform_below;
-use server::{Score, ServerEstimate};
+use math::{NEGLIGIBLE, fraction, max, min, since};
+
+// Candidates.
 
 /// Number of servers that every selection draws. Two suffice to avoid a busy server, and more would
-/// let balancers with the same reports pick the same one.
+/// let balancers with the same reports select the same one.
 const MIN_DRAWS: u32 = 2;
-/// Most servers that a selection draws while the best so far is suspect, or busy with this
-/// balancer's requests. No other balancer has that information, so these draws cannot herd.
+/// Most servers that a selection draws while the best so far is worse than the typical one.
 const MAX_DRAWS: u32 = 8;
 /// Number of rejected tries after which a draw ignores the weights. A typical try succeeds half of
 /// the time, so this happens only if few servers are eligible.
 const MAX_TRIES: u32 = 64;
-/// Number of quick responders that a selection compares, newest first.
-const RESPONDERS_COMPARED: usize = 2;
-/// Number of quick responders that are remembered, so that a burst of requests finds room.
+/// Number of timely responses that are remembered, so that a burst of requests finds room.
 const RESPONDERS_KEPT: usize = 16;
+/// The share of selections that discard their responder. Without it, a client that sends one
+/// request at a time would stay forever with a server that is never late. A higher share sends more
+/// requests to slow and hung servers.
+const RESPONDERS_SKIPPED: f32 = 1.0 / 64.0;
+/// A response is late if it takes more than this multiple of the typical latency. With exponential
+/// service times and no queue, 8% are.
+const LATE: f32 = 2.5;
+/// A server that is more than this many times as fast as the typical one may not be doing the work,
+/// unless its weight explains the speed. Its responses do not make it a candidate, and hardly count
+/// in the typical latency. With 4, a fast server among overloaded ones is suspected and underused.
+const TOO_FAST: f32 = 8.0;
+
+// Averages.
+
+/// Number of samples in an average over the fleet.
+const FLEET_SAMPLES: f32 = 64.0;
+/// Number of samples in the latency of one server. More would delay the reaction to a slowdown.
+const SERVER_SAMPLES: f32 = 16.0;
+/// A server's latency starts at the typical one, which counts as this many samples.
+const PRIOR_SAMPLES: f32 = 4.0;
+/// One latency counts as at most this multiple of the average, because the request may have been
+/// an expensive one.
+const MAX_LATENCY_STEP: f32 = 6.0;
+/// The weight of one request in the failure rate of a server.
+const FAILURE_WEIGHT: f32 = 0.2;
+/// Evidence is forgotten while the balancer sends this many requests per server to the others. This
+/// sets the share of the requests that test a bad server.
+const FORGETTING_ROUNDS: f32 = 250.0;
+/// Evidence is also forgotten within five minutes, for clients that send little. That is Envoy's
+/// longest ejection by default.
+const FORGETTING_NS: f32 = 300e9;
+
+// Cost.
+
+/// Requests that are added to every load, so that one request in flight does not double a cost.
+const BASE_LOAD: f32 = 3.0;
+/// Latencies up to this multiple of the typical one have no penalty. The average of a healthy
+/// server varies by that much.
+const TOLERANCE: f32 = 1.25;
+/// Silence counts like a latency that is this many times shorter, because it is a single sample.
+const SILENCE: f32 = 5.0;
+/// The factor on the square of a server's excess failure rate. One that always fails while the
+/// others succeed has a penalty of 33.
+const FAILURE_PENALTY: f32 = 40.0;
+/// The highest penalty. Any server is used before the others have this many times its load.
+const MAX_PENALTY: f32 = 100.0;
+/// The factor on the cost of a server at its reported concurrency limit. It is small, because the
+/// others may have room only by a limit that is too high.
+const FULL_PENALTY: f32 = 2.0;
+/// Reported room fills this many times as fast as a reported excess drains, because the server wins
+/// most comparisons at every balancer.
+const FILL_RATE: f32 = 3.0;
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Outcome {
     /// The server responded successfully.
     Success,
     /// The server responded with an error, or could not be reached.
     Failure,
-    /// The caller stopped waiting, for example after a timeout. This counts as a failure if the
-    /// request had already taken much longer than usual, and otherwise has no effect.
+    /// The caller stopped waiting, or the server rejected the request as invalid. This counts as a
+    /// failure only if the request had already taken much longer than usual.
     Canceled,
 }
 
@@ -68,8 +111,6 @@ pub struct Report {
     pub remote_load: u32,
     /// The concurrency limit, or `u32::MAX` if it is unknown.
     pub limit: u32,
-    /// The mean latency, including queueing. A value that is not positive and finite is ignored.
-    pub latency_ns: f32,
 }
 
 /// What the caller knows about a server.
@@ -94,6 +135,8 @@ pub struct Response {
     pub at_ns: u64,
     /// Number of requests of this balancer that are still at the server.
     pub in_flight: u32,
+    /// The configured weight of the server.
+    pub weight: f32,
     /// Whether its client is bound to the server, as on a persistent connection. Such a response
     /// frees no room, because the client will be back.
     pub is_pinned: bool,
@@ -116,30 +159,96 @@ pub trait Pool {
 /// The estimates of one balancer. Times are nanoseconds on a clock that never goes back.
 #[derive(Debug, Default)]
 pub struct Selector {
-    servers: Vec<ServerEstimate>,
-    fleet: FleetEstimate,
-    /// Servers that have responded quickly, newest last. An entry is good for one request.
+    servers: Vec<Server>,
+    typical: Typical,
+    /// The share of recent requests that failed, on any server.
+    failure_rate: f32,
+    /// Number of requests sent.
+    requests: u64,
+    /// 1 divided by the number of servers. A round is one request per server.
+    rounds_per_request: f32,
+    /// Servers that have responded in time, newest last. An entry is a candidate for one request.
     responders: VecDeque<u32>,
+}
+
+/// Averages over servers, not over requests: a server with most requests must not become the norm.
+#[derive(Debug, Default)]
+struct Typical {
+    latency_ns: Mean,
+    local_load: Mean,
+    remote_load: Mean,
+    weight: Mean,
+}
+
+/// What a balancer remembers about one server.
+#[derive(Clone, Copy, Debug, Default)]
+struct Server {
+    /// The evidence as of the last request or response.
+    evidence: Evidence,
+    /// The time and the value of [`Selector::requests`] at that moment.
+    updated_ns: u64,
+    updated_request: u64,
+    /// The value of [`Selector::requests`] after its last request.
+    last_request: u64,
+    /// When the first request since the last response was sent, while it is in flight.
+    silent_since_ns: Option<u64>,
+    /// The weight of its responses in the typical latency: below 1 if it gets more than its share.
+    sample_weight: f32,
+}
+
+/// What the responses of a server have shown. It fades while there are no new ones.
+#[derive(Clone, Copy, Debug, Default)]
+struct Evidence {
+    /// The latency of its successful requests.
+    latency_ns: Mean,
+    /// Its failure rate minus that of all requests at the same time. An outage of all servers thus
+    /// counts against none, but dead servers stand out even if they are the majority.
+    excess_failures: f32,
+    /// Requests that ended early without success. Each counts as load for the rest of a typical
+    /// latency, or else a server that rejects requests at once would look idle.
+    unserved: f32,
+}
+
+/// A moving average, which is a plain mean until it has enough samples.
+#[derive(Clone, Copy, Debug, Default)]
+struct Mean {
+    value: f32,
+    samples: f32,
+}
+
+impl Mean {
+    /// Adds a sample whose `weight` is positive.
+    #[inline]
+    fn add(&mut self, value: f32, weight: f32, max_samples: f32) {
+        self.samples = min(self.samples + weight, max_samples);
+        let share = weight / self.samples;
+        self.value = max(self.value + (value - self.value) * share, NEGLIGIBLE);
+    }
+
+    /// Limits the step, so that a few long queues do not make the other servers look idle.
+    #[inline]
+    fn add_load(&mut self, load: u32) {
+        let limited = min(load as f32, 2.0 * (self.value + 1.0));
+        self.add(limited, 1.0, FLEET_SAMPLES);
+    }
 }
 
 impl Selector {
     /// Creates a selector for the server indices below `servers`.
     pub fn new(servers: u32) -> Self {
         Self {
-            servers: vec![ServerEstimate::default(); servers as usize],
-            fleet: FleetEstimate::default(),
+            servers: vec![Server::default(); servers as usize],
+            rounds_per_request: 1.0 / servers.max(1) as f32,
             responders: VecDeque::with_capacity(RESPONDERS_KEPT),
+            ..Self::default()
         }
     }
 
     /// Prepares an index for a new server. The index may be new too.
     pub fn reset(&mut self, server: u32) {
-        match self.servers.get_mut(server as usize) {
-            Some(estimate) => *estimate = ServerEstimate::default(),
-            None => self
-                .servers
-                .resize(server as usize + 1, ServerEstimate::default()),
-        }
+        let len = self.servers.len().max(server as usize + 1);
+        self.servers.resize(len, Server::default());
+        self.servers[server as usize] = Server::default();
         self.responders.retain(|&responder| responder != server);
     }
 
@@ -148,106 +257,223 @@ impl Selector {
         if pool.count() == 0 {
             return None;
         }
-        self.fleet.set_server_count(pool.count());
-        let mut best = Best::default();
-
-        let mut with_room = [None; RESPONDERS_COMPARED];
-        for kept in &mut with_room {
-            let Some(server) = self.responders.pop_back() else {
-                break;
-            };
-            if pool.is_eligible(server) {
-                let estimate = &mut self.servers[server as usize];
-                let score = estimate.score_responder(&pool.state(server), &self.fleet, now_ns);
-                best.offer(server, score);
-                *kept = score.has_room.then_some(server);
-            }
+        self.rounds_per_request = 1.0 / pool.count() as f32;
+        let (mut best, mut lowest) = (None, f32::INFINITY);
+        if let Some(server) = self.responders.pop_back()
+            && fraction(rng.next_u32()) >= RESPONDERS_SKIPPED
+            && pool.is_eligible(server)
+        {
+            // It has just made room. That matters if this balancer's requests say little.
+            let room = 1.0 / (1.0 + self.typical.local_load.value);
+            lowest = self.cost(server, &pool.state(server), room, now_ns);
+            best = Some(server);
         }
-
         for draws in 1..=MAX_DRAWS {
-            let Some(server) = self.draw(pool, rng) else {
+            let Some((server, state)) = self.draw(pool, rng) else {
                 break;
             };
-            let estimate = &mut self.servers[server as usize];
-            let score = estimate.score_drawn(&pool.state(server), &mut self.fleet, now_ns);
-            best.offer(server, score);
-            if draws >= MIN_DRAWS && best.is_good_enough() {
+            let typical = &mut self.typical;
+            typical.weight.add(state.weight, 1.0, FLEET_SAMPLES);
+            typical.local_load.add_load(state.in_flight);
+            if let Some(report) = state.report {
+                typical.remote_load.add_load(report.remote_load);
+            } else if typical.remote_load.samples > 0.0 {
+                // The small weight matters only after all servers have stopped reporting.
+                (typical.remote_load).add(0.0, 1.0 / FLEET_SAMPLES, FLEET_SAMPLES);
+            }
+            let cost = self.cost(server, &state, 0.0, now_ns);
+            if cost < lowest || best.is_none() {
+                (best, lowest) = (Some(server), cost);
+            }
+            if draws >= MIN_DRAWS && lowest <= 1.0 {
                 break;
             }
         }
+        best
+    }
 
-        // Put back the responders that still have room, except the entry that is used now.
-        let selected = best.0.map(|(server, _)| server);
-        let mut used = selected;
-        for server in with_room.into_iter().rev().flatten() {
-            if used == Some(server) {
-                used = None;
-            } else {
-                self.responders.push_back(server);
+    /// Draws an eligible server in proportion to its weight, up to twice the typical one.
+    #[inline]
+    fn draw(&self, pool: &mut impl Pool, rng: &mut impl Rng) -> Option<(u32, ServerState)> {
+        for _ in 0..MAX_TRIES {
+            let bits = rng.next_u64();
+            let server = pool.server_at(uniform_below(bits as u32, pool.count()));
+            if pool.is_eligible(server) {
+                let state = pool.state(server);
+                if state.weight > 2.0 * self.typical.weight.value * fraction((bits >> 32) as u32) {
+                    return Some((server, state));
+                }
             }
         }
-        selected
+        let server = pool.draw_eligible(rng)?;
+        Some((server, pool.state(server)))
+    }
+
+    /// Returns the cost of one more request, if the load is lower than it seems by `room`. The cost
+    /// of the typical server is 1.
+    #[inline]
+    fn cost(&self, server: u32, state: &ServerState, room: f32, now_ns: u64) -> f32 {
+        let typical = &self.typical;
+        let (local, remote) = (typical.local_load.value, typical.remote_load.value);
+        let evidence = self.recall(server, now_ns);
+        let mut penalty = self.penalty(server, now_ns);
+        let size = state.weight / max(typical.weight.value, NEGLIGIBLE);
+        let mut load = state.in_flight as f32 + evidence.unserved + remote * size;
+        if let Some(report) = state.report
+            && typical.latency_ns.samples > 0.0
+        {
+            // By Little's law, a server completes its requests once per latency. The reported load
+            // returns to the typical one at that rate, so balancers do not herd on an old report.
+            let latencies = since(now_ns, report.at_ns) / evidence.latency_ns.value;
+            let completed = (local + remote + 1.0) * size * latencies;
+            let excess = report.remote_load as f32 - remote * size;
+            load += excess - min(max(excess, -FILL_RATE * completed), completed);
+            if load >= report.limit as f32 {
+                penalty *= FULL_PENALTY;
+            }
+        }
+        (load + (BASE_LOAD - room) * size) / ((local + remote + BASE_LOAD) * size) * penalty
+    }
+
+    /// Returns the factor by which slowness, silence and failures raise the cost of a server.
+    #[inline]
+    pub fn penalty(&self, server: u32, now_ns: u64) -> f32 {
+        let evidence = self.recall(server, now_ns);
+        let server = &self.servers[server as usize];
+        let mut slowness = 1.0;
+        if self.typical.latency_ns.samples > 0.0 {
+            // Silence fades too, or one endless request would keep all others away.
+            let silence_ns = since(now_ns, server.silent_since_ns.unwrap_or(now_ns));
+            let silence_ns = silence_ns * (1.0 - self.forgotten(server, now_ns));
+            let latency_ns = max(evidence.latency_ns.value, silence_ns * SILENCE.recip());
+            slowness = latency_ns / self.typical.latency_ns.value;
+        }
+        // Half of a single failure is put down to chance.
+        let noise = FAILURE_WEIGHT / 2.0 * (1.0 - self.failure_rate);
+        let failures = max(evidence.excess_failures - noise, 0.0);
+        // Failures weigh less as the other servers get slower, so those are not overloaded.
+        let for_failures = FAILURE_PENALTY * failures * failures * slowness;
+        min(
+            max(slowness * TOLERANCE.recip(), 1.0) + for_failures,
+            MAX_PENALTY,
+        )
+    }
+
+    /// Returns how much of the evidence about a server is forgotten, from 0 to 1.
+    #[inline]
+    fn forgotten(&self, server: &Server, now_ns: u64) -> f32 {
+        let rounds = since(self.requests, server.updated_request) * self.rounds_per_request;
+        let by_time = since(now_ns, server.updated_ns) * FORGETTING_NS.recip();
+        min(max(rounds * FORGETTING_ROUNDS.recip(), by_time), 1.0)
+    }
+
+    /// Returns what is left of the evidence about a server.
+    #[inline]
+    fn recall(&self, server: u32, now_ns: u64) -> Evidence {
+        let server = &self.servers[server as usize];
+        let typical_ns = self.typical.latency_ns.value;
+        let forgotten = self.forgotten(server, now_ns);
+        let mut evidence = server.evidence;
+        // A server without samples has the typical latency.
+        let kept = min(1.0 - forgotten, evidence.latency_ns.samples);
+        evidence.latency_ns.value = kept * evidence.latency_ns.value + (1.0 - kept) * typical_ns;
+        evidence.excess_failures -= min(max(evidence.excess_failures, 0.0), forgotten);
+        if evidence.unserved > NEGLIGIBLE {
+            let latencies = since(now_ns, server.updated_ns) / max(typical_ns, 1.0);
+            evidence.unserved *= max(1.0 - latencies, 0.0);
+        }
+        evidence
+    }
+
+    /// Brings the evidence about a server forward to `now_ns`.
+    #[inline]
+    fn advance(&mut self, server: u32, now_ns: u64) {
+        let evidence = self.recall(server, now_ns);
+        let server = &mut self.servers[server as usize];
+        server.evidence = evidence;
+        (server.updated_ns, server.updated_request) = (now_ns, self.requests);
     }
 
     /// Records that a request was sent to `server`, whether or not it was selected.
     #[inline]
     pub fn on_send(&mut self, server: u32, now_ns: u64) {
-        self.servers[server as usize].add_request(&mut self.fleet, now_ns);
+        self.requests += 1;
+        self.advance(server, now_ns);
+        let server = &mut self.servers[server as usize];
+        let rounds = since(self.requests, server.last_request) * self.rounds_per_request;
+        (server.last_request, server.sample_weight) = (self.requests, min(rounds, 1.0));
+        server.silent_since_ns.get_or_insert(now_ns);
     }
 
-    /// Records the end of a request to `server`.
+    /// Records that `server` has started a response, so it is not silent.
+    pub fn on_response_start(&mut self, server: u32) {
+        self.servers[server as usize].silent_since_ns = None;
+    }
+
+    /// Records the end of a request to the server with this `index`.
     #[inline]
-    pub fn on_response(&mut self, server: u32, response: &Response) {
-        let is_quick = self.fleet.is_quick(response);
-        let estimate = &mut self.servers[server as usize];
-        estimate.add_outcome(response, &self.fleet);
-        if response.outcome != Outcome::Success {
+    pub fn on_response(&mut self, index: u32, response: &Response) {
+        self.advance(index, response.at_ns);
+        let server = &mut self.servers[index as usize];
+        let (evidence, typical) = (&mut server.evidence, &mut self.typical.latency_ns);
+        let latency_ns = max(since(response.at_ns, response.sent_ns), 1.0);
+        let typical_ns = if typical.samples > 0.0 {
+            typical.value
+        } else {
+            latency_ns
+        };
+        let is_late = latency_ns > LATE * typical_ns;
+        let is_canceled = response.outcome == Outcome::Canceled;
+        let is_success = response.outcome == Outcome::Success;
+
+        if !is_canceled || response.in_flight == 0 {
+            server.silent_since_ns = None;
+        }
+        // An early cancellation is no failure, because a hedge may just have been faster.
+        if !is_canceled || is_late {
+            let excess = f32::from(!is_success) - self.failure_rate;
+            evidence.excess_failures += FAILURE_WEIGHT * (excess - evidence.excess_failures);
+            self.failure_rate = max(self.failure_rate + excess / FLEET_SAMPLES, NEGLIGIBLE);
+        }
+        if !is_success {
+            evidence.unserved += max(1.0 - latency_ns / typical_ns, 0.0);
             return;
         }
-        self.fleet.add_response(response);
+
+        let mean = &mut evidence.latency_ns;
+        let size = max(
+            response.weight / max(self.typical.weight.value, NEGLIGIBLE),
+            1.0,
+        );
+        let is_too_fast = TOO_FAST * size * mean.value < typical.value;
+        let limited = |mean_ns: f32| min(latency_ns, MAX_LATENCY_STEP * mean_ns);
+        // The weight is 0 for a request that was sent before this selector existed.
+        if server.sample_weight > 0.0 {
+            // The trust is never 0, because all servers may have become faster.
+            let trust = if is_too_fast {
+                FLEET_SAMPLES.recip()
+            } else {
+                1.0
+            };
+            typical.add(
+                limited(typical_ns),
+                trust * server.sample_weight,
+                FLEET_SAMPLES,
+            );
+        }
         if response.is_pinned {
             return;
         }
-        estimate.add_response_time(response, &self.fleet);
-        if is_quick {
+        if mean.samples == 0.0 {
+            (mean.value, mean.samples) = (typical_ns, PRIOR_SAMPLES);
+        }
+        mean.add(limited(max(mean.value, typical_ns)), 1.0, SERVER_SAMPLES);
+        if !is_late && !is_too_fast {
             if self.responders.len() == RESPONDERS_KEPT {
                 self.responders.pop_front();
             }
-            self.responders.push_back(server);
+            self.responders.push_back(index);
         }
-    }
-
-    /// Draws an eligible server in proportion to its estimated throughput, by rejection sampling.
-    #[inline]
-    fn draw(&self, pool: &mut impl Pool, rng: &mut impl Rng) -> Option<u32> {
-        for _ in 0..MAX_TRIES {
-            let bits = rng.next_u64();
-            let server = pool.server_at(uniform_below(bits as u32, pool.count()));
-            let acceptance = self.servers[server as usize].acceptance;
-            if math::fraction((bits >> 32) as u32) < acceptance && pool.is_eligible(server) {
-                return Some(server);
-            }
-        }
-        pool.draw_eligible(rng)
-    }
-}
-
-/// The best candidate of a selection so far. The earlier one wins a tie.
-#[derive(Default)]
-struct Best(Option<(u32, Score)>);
-
-impl Best {
-    #[inline]
-    fn offer(&mut self, server: u32, score: Score) {
-        if self.0.is_none_or(|(_, best)| score.beats(best)) {
-            self.0 = Some((server, score));
-        }
-    }
-
-    #[inline]
-    fn is_good_enough(&self) -> bool {
-        self.0
-            .is_some_and(|(_, score)| !score.is_suspect && !score.is_busy)
     }
 }
 

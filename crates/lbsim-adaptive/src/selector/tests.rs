@@ -3,6 +3,7 @@
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64Mcg;
 
+use super::Outcome::{Canceled, Failure, Success};
 use super::*;
 
 const SERVERS: u32 = 10;
@@ -15,8 +16,6 @@ struct Servers {
     states: Vec<ServerState>,
     /// Servers below this index are not eligible.
     first_eligible: u32,
-    /// Number of servers that were scored.
-    scored: std::cell::Cell<u32>,
 }
 
 impl Pool for Servers {
@@ -37,7 +36,6 @@ impl Pool for Servers {
     }
 
     fn state(&self, server: u32) -> ServerState {
-        self.scored.set(self.scored.get() + 1);
         self.states[server as usize]
     }
 }
@@ -63,7 +61,6 @@ impl Node {
             pool: Servers {
                 states: vec![state; SERVERS as usize],
                 first_eligible: 0,
-                scored: 0.into(),
             },
             rng: Pcg64Mcg::seed_from_u64(1),
             now_ns: 0,
@@ -72,489 +69,272 @@ impl Node {
         node
     }
 
-    /// Like [`new`](Self::new), after a fresh report of `load` and `limit` from every server.
-    fn with_reports(load: u32, limit: u32) -> Self {
-        let mut node = Self::new();
-        (0..SERVERS).for_each(|server| node.report(server, load, limit, 0.0));
-        node.shares();
-        node
-    }
-
-    /// Sends 30 requests to each server. Server 0 takes `latency_ns`, and the others 10 ms.
+    /// Sends 100 requests to each server. Server 0 takes `latency_ns`, and the others 10 ms.
     fn measure(&mut self, latency_ns: u64) {
-        for _ in 0..30 {
+        for _ in 0..100 {
             for server in (0..SERVERS).rev() {
                 let latency_ns = if server == 0 { latency_ns } else { LATENCY_NS };
-                self.request(server, latency_ns, Outcome::Success);
+                self.request(server, latency_ns, Success);
             }
         }
         self.selector.responders.clear();
-        self.shares();
+        self.share();
     }
 
-    fn report(&mut self, server: u32, remote_load: u32, limit: u32, latency_ms: f32) {
-        self.pool.states[server as usize].report = Some(Report {
-            at_ns: self.now_ns,
-            remote_load,
-            limit,
-            latency_ns: latency_ms * 1e6,
-        });
-    }
-
-    /// Lets server 0 report `load` and `latency_ms` 50 times. The others report 10 ms and no load.
-    fn settle(&mut self, load: u32, limit: u32, latency_ms: f32) {
-        for _ in 0..50 {
-            self.now_ns += 10 * LATENCY_NS;
-            self.report(0, load, limit, latency_ms);
-            (1..SERVERS).for_each(|server| self.report(server, 0, limit, 10.0));
-            for server in 0..SERVERS {
-                self.score(server);
+    /// Lets server 0 report `load`, and the others 4. All have a limit of 20.
+    fn report(&mut self, load: u32) {
+        for load in [4, load] {
+            self.share();
+            for (server, state) in self.pool.states.iter_mut().enumerate() {
+                state.report = Some(Report {
+                    at_ns: self.now_ns,
+                    remote_load: if server == 0 { load } else { 4 },
+                    limit: 20,
+                });
             }
         }
     }
 
-    fn select(&mut self) -> Option<u32> {
-        self.selector
-            .select(&mut self.pool, self.now_ns, &mut self.rng)
-    }
-
-    /// Returns each server's share of 2,000 selections. No requests are sent.
-    fn shares(&mut self) -> [f32; SERVERS as usize] {
-        let mut shares = [0.0; SERVERS as usize];
-        for _ in 0..2_000 {
-            shares[self.select().expect("a server") as usize] += 1.0 / 2_000.0;
-        }
-        shares
-    }
-
-    /// Scores a server as if it had been drawn, without changing the fleet's averages.
-    fn score(&mut self, server: u32) -> Score {
-        let mut fleet = self.selector.fleet.clone();
-        let state = self.pool.states[server as usize];
-        self.selector.servers[server as usize].score_drawn(&state, &mut fleet, self.now_ns)
-    }
-
-    /// Returns the cost of server 0 divided by that of server 1.
-    fn relative_cost(&mut self) -> f32 {
-        self.score(0).cost / self.score(1).cost
-    }
-
-    fn send(&mut self, server: u32) {
-        self.pool.states[server as usize].in_flight += 1;
-        self.selector.on_send(server, self.now_ns);
-    }
-
-    fn response(&mut self, server: u32, latency_ns: u64, outcome: Outcome) -> Response {
-        let state = &mut self.pool.states[server as usize];
-        state.in_flight -= 1;
+    /// Sends a request and lets `latency_ns` pass. Returns its response, which is not recorded.
+    fn send(&mut self, server: u32, latency_ns: u64, outcome: Outcome) -> Response {
+        let sent_ns = self.now_ns;
+        self.selector.on_send(server, sent_ns);
+        self.now_ns += latency_ns;
         Response {
             outcome,
-            sent_ns: self.now_ns - latency_ns,
+            sent_ns,
             at_ns: self.now_ns,
-            in_flight: state.in_flight,
+            in_flight: 0,
+            weight: 1.0,
             is_pinned: false,
         }
     }
 
     fn request(&mut self, server: u32, latency_ns: u64, outcome: Outcome) {
-        self.send(server);
-        self.now_ns += latency_ns;
-        let response = self.response(server, latency_ns, outcome);
+        let response = self.send(server, latency_ns, outcome);
         self.selector.on_response(server, &response);
     }
 
-    /// Sends successful requests to all servers but server 0.
-    fn use_others(&mut self, requests: u32) {
-        for request in 0..requests {
-            self.request(1 + request % (SERVERS - 1), LATENCY_NS, Outcome::Success);
-        }
+    fn select(&mut self) -> Option<u32> {
+        (self.selector).select(&mut self.pool, self.now_ns, &mut self.rng)
+    }
+
+    /// Returns the share of the selections that server 0 gets. No request is sent.
+    fn share(&mut self) -> f32 {
+        (0..4_000).filter(|_| self.select() == Some(0)).count() as f32 / 4_000.0
+    }
+
+    /// Returns the penalty of server 0.
+    fn penalty(&self) -> f32 {
+        self.selector.penalty(0, self.now_ns)
+    }
+
+    /// Returns the cost of server 0.
+    fn cost(&self) -> f32 {
+        self.selector
+            .cost(0, &self.pool.states[0], 0.0, self.now_ns)
     }
 }
 
 #[track_caller]
 fn assert_near(actual: f32, expected: f32) {
     assert!(
-        (actual / expected - 1.0).abs() < 0.05,
-        "{actual}, expected {expected}"
+        (actual / expected - 1.0).abs() < 0.02,
+        "{actual}, not {expected}"
     );
 }
 
 #[test]
 fn only_eligible_servers_are_selected() {
     let mut node = Node::new();
-    node.request(0, LATENCY_NS, Outcome::Success);
-    node.pool.first_eligible = 9;
-    assert!(node.shares()[9] > 0.999);
-    node.pool.first_eligible = 10;
+    node.request(0, LATENCY_NS, Success);
+    node.pool.first_eligible = SERVERS - 1;
+    assert!((0..100).all(|_| node.select() == Some(SERVERS - 1)));
+    node.pool.first_eligible = SERVERS;
     assert_eq!(node.select(), None);
 }
 
 #[test]
-fn a_limit_above_twice_the_typical_load_has_no_effect() {
-    // The typical load is 4, so loads are measured against at most 2 x (4 + 1) requests.
-    let cost = |limit| Node::with_reports(4, limit).score(0).cost;
-    assert_near(cost(10), cost(10_000));
-    assert!(cost(8) > 1.1 * cost(10));
-}
-
-#[test]
-fn room_comes_before_speed_and_speed_before_load() {
+fn draws_continue_while_the_best_server_is_worse_than_the_typical_one() {
     let mut node = Node::new();
-    node.measure(3 * MILLISECOND);
-    (0..SERVERS).for_each(|server| node.report(server, 2, 4, 0.0));
-    node.shares();
-    for (load, is_preferred) in [(3, true), (4, false)] {
-        node.report(0, load, 4, 0.0);
-        assert_eq!(node.relative_cost() < 1.0, is_preferred, "{load}");
-        assert_eq!(node.score(0).has_room, is_preferred, "{load}");
-    }
-}
-
-#[test]
-fn an_idle_slow_server_loses_to_a_fast_one_that_is_half_full() {
-    let mut node = Node::new();
-    node.measure(3 * LATENCY_NS);
-    (0..SERVERS).for_each(|server| node.report(server, 4, 8, 0.0));
-    node.shares();
-    node.report(0, 0, 8, 0.0);
-    assert!(node.relative_cost() > 1.0);
-}
-
-#[test]
-fn even_the_weakest_server_is_drawn_occasionally() {
-    let mut node = Node::new();
-    node.measure(1_000 * LATENCY_NS);
-    node.selector.fleet.response_ns = LATENCY_NS as f32;
-    node.selector.fleet.latency_ns = MILLISECOND as f32;
-    node.shares();
-    assert_near(node.selector.servers[0].acceptance, 0.02);
-}
-
-#[test]
-fn no_latency_counts_as_less_than_an_eighth_of_the_mean_response_time() {
-    for (response_ms, expected_ms) in [(70.0, 10.0), (160.0, 20.0)] {
-        let mut node = Node::new();
-        node.selector.fleet.response_ns = response_ms * 1e6;
-        node.shares();
-        assert_near(node.selector.fleet.latency_ns, expected_ms * 1e6);
-    }
-}
-
-#[test]
-fn a_server_with_a_false_limit_does_not_get_all_that_full_servers_cannot_take() {
-    let mut node = Node::with_reports(4, 4);
-    node.report(0, 100, 10_000, 0.0);
-    assert!(node.relative_cost() > 1.0);
-}
-
-#[test]
-fn a_reported_load_returns_to_the_typical_load() {
-    // With 4 slots, an excess drains by 4 requests per latency, and room fills by 12.
-    for (reported, age, expected) in [
-        (15, 0.0, 15),
-        (15, 2.0, 7),
-        (15, 100.0, 3),
-        (0, 0.0, 0),
-        (0, 1.0 / 12.0, 1),
-        (0, 100.0, 3),
-    ] {
-        let mut node = Node::with_reports(3, 4);
-        node.report(0, reported, 4, 0.0);
-        node.now_ns += (age * LATENCY_NS as f64) as u64;
-        node.report(1, expected, 4, 0.0);
-        assert_near(node.relative_cost(), 1.0);
-    }
-}
-
-#[test]
-fn servers_without_reports_have_the_typical_load() {
-    let mut node = Node::with_reports(6, u32::MAX);
-    (0..5).for_each(|server| node.pool.states[server].report = None);
-    node.shares();
-    assert_near(node.score(0).cost, node.score(9).cost);
-}
-
-#[test]
-fn a_minority_of_absurd_reports_does_not_set_the_typical_load() {
-    let mut node = Node::with_reports(2, u32::MAX);
-    (0..3).for_each(|server| node.report(server, u32::MAX, u32::MAX, 0.0));
-    node.shares();
-    assert!(node.selector.fleet.remote_load < 10.0);
-}
-
-#[test]
-fn the_typical_load_is_forgotten_when_reports_stop() {
-    let mut node = Node::with_reports(50, u32::MAX);
-    for state in &mut node.pool.states {
-        state.report = None;
-    }
-    for (requests, expected) in [(FORGETTING_REQUESTS - 10, 50.0), (20, 1.0)] {
-        node.use_others(requests);
-        node.shares();
-        assert_near(node.selector.fleet.remote_load, expected);
-    }
-}
-
-#[test]
-fn an_uncertain_load_hides_a_difference_in_latency_up_to_a_factor_of_two() {
-    // Without reports or requests in flight, the whole load is uncertain.
-    for (latency_ms, is_hidden) in [(3, false), (6, true), (18, true), (25, false)] {
-        let mut node = Node::new();
-        node.measure(latency_ms * MILLISECOND);
-        node.now_ns += 1_000 * LATENCY_NS;
-        let cost = node.relative_cost();
-        assert_eq!((cost - 1.0).abs() < 0.02, is_hidden, "{latency_ms}: {cost}");
-    }
-}
-
-#[test]
-fn a_certain_load_lets_every_difference_in_latency_count() {
-    let mut node = Node::new();
-    node.measure(15 * MILLISECOND);
-    (0..SERVERS).for_each(|server| node.report(server, 2, 100, 0.0));
-    assert_near(node.relative_cost(), 1.5);
-}
-
-#[test]
-fn servers_are_drawn_in_proportion_to_their_throughput() {
-    let mut node = Node::new();
-    node.measure(30 * MILLISECOND);
-    let acceptance = |server: usize| node.selector.servers[server].acceptance;
-    let ratio = acceptance(0) / acceptance(1);
-    assert!((0.3..0.4).contains(&ratio), "{ratio}");
+    (node.pool.states[1..].iter_mut()).for_each(|state| state.in_flight = 2);
+    // Two draws find the idle server in 19% of the selections, and eight in 57%.
+    assert!((0.54..0.6).contains(&node.share()));
 }
 
 #[test]
 fn a_server_with_a_higher_weight_takes_more_load() {
     let mut node = Node::new();
-    for (server, state) in node.pool.states.iter_mut().enumerate() {
-        (state.weight, state.in_flight) = if server == 0 { (3.0, 45) } else { (1.0, 20) };
-    }
-    node.shares();
-    assert!(node.relative_cost() < 1.0);
-    node.pool.states[0].in_flight = 65;
-    assert!(node.relative_cost() > 1.0);
+    node.pool.states[0].weight = 2.0;
+    node.pool.states[0].in_flight = 6;
+    assert_near(node.cost(), 2.0);
+    node.pool.states[0].in_flight = 0;
+    assert!((0.16..0.21).contains(&node.share()));
 }
 
 #[test]
-fn a_queue_is_not_mistaken_for_slowness() {
-    let mut node = Node::new();
-    node.settle(8, 4, 20.0);
-    node.report(0, 0, 4, 0.0);
-    assert_near(node.relative_cost(), 1.0);
-
-    let mut node = Node::with_reports(0, 4);
-    for _ in 0..100 {
-        node.report(0, 7, 4, 0.0);
-        node.score(0);
-        node.request(0, 2 * LATENCY_NS, Outcome::Success);
-    }
-    (0..2).for_each(|server| node.report(server, 0, 4, 0.0));
-    assert_near(node.relative_cost(), 1.0);
-}
-
-#[test]
-fn a_reported_latency_is_believed_only_near_the_measured_one() {
-    for (reported_ms, expected) in [
-        (1e-30, 0.7),
-        (6.0, 0.7),
-        (8.0, 0.8),
-        (18.0, 1.8),
-        (22.0, 2.0),
-        (1e30, 2.0),
-        (0.0, 1.0),
-        (-5.0, 1.0),
-        (f32::NAN, 1.0),
-        (f32::INFINITY, 1.0),
-    ] {
+fn speed_earns_nothing_and_slowness_costs_beyond_a_tolerance() {
+    // The slow server raises the typical latency too.
+    for (latency_us, cost) in [(100, 1.0), (12_500, 1.0), (14_000, 1.07), (50_000, 2.7)] {
         let mut node = Node::new();
-        node.settle(0, 4, reported_ms);
-        assert_near(node.relative_cost(), expected);
+        node.measure(latency_us * 1_000);
+        assert_near(node.cost(), cost);
     }
 }
 
 #[test]
 fn one_long_request_counts_as_six_latencies() {
-    let cost_after = |latencies| {
-        let mut node = Node::with_reports(0, 4);
-        node.request(0, 0, Outcome::Success);
-        node.send(0);
-        node.now_ns += 1_000 * LATENCY_NS;
-        let response = node.response(0, latencies * LATENCY_NS, Outcome::Success);
-        node.selector.on_response(0, &response);
-        node.relative_cost()
-    };
-    assert!(cost_after(5) < cost_after(6));
-    assert!((cost_after(6) - cost_after(1_000)).abs() < 0.01);
+    let mut node = Node::new();
+    node.request(0, 100 * LATENCY_NS, Success);
+    let latency_ns = node.selector.servers[0].evidence.latency_ns.value;
+    assert_near(latency_ns / LATENCY_NS as f32, 1.0 + 5.0 / 16.0);
 }
 
 #[test]
-fn a_late_response_costs_until_it_is_old() {
+fn a_server_that_responds_at_once_does_not_make_the_others_look_slow() {
     let mut node = Node::new();
-    node.request(0, 5 * LATENCY_NS, Outcome::Success);
-    let fresh = node.relative_cost();
-    assert!(fresh > 1.15, "{fresh}");
-    node.now_ns += 1_000 * LATENCY_NS;
-    assert_near(node.relative_cost(), 1.0);
-}
-
-#[test]
-fn a_slow_server_is_tried_again() {
-    let mut node = Node::new();
-    node.measure(10 * LATENCY_NS);
-    node.use_others(FORGETTING_REQUESTS / 2);
-    assert!(node.relative_cost() > 2.0);
-    node.use_others(FORGETTING_REQUESTS / 2);
-    assert_near(node.relative_cost(), 1.0);
-}
-
-#[test]
-fn a_quick_response_earns_one_request() {
-    let mut node = Node::new();
-    node.request(6, MILLISECOND, Outcome::Failure);
-    node.request(7, 26 * MILLISECOND, Outcome::Success);
-    assert!(node.selector.responders.is_empty());
-
-    let mut node = Node::new();
-    node.request(7, 24 * MILLISECOND, Outcome::Success);
-    assert_eq!(node.select(), Some(7));
-    assert!(node.selector.responders.is_empty());
-    (0..100).for_each(|_| node.request(7, LATENCY_NS, Outcome::Success));
-    assert_eq!(node.selector.responders.len(), RESPONDERS_KEPT);
-    node.selector.reset(7);
-    assert!(node.selector.responders.is_empty());
-}
-
-#[test]
-fn a_responder_that_loses_is_kept_while_it_has_room() {
-    for (load, is_kept) in [(3, true), (4, false)] {
-        let mut node = Node::with_reports(0, 4);
-        node.request(7, LATENCY_NS, Outcome::Success);
-        node.report(7, load, 4, 0.0);
-        assert_ne!(node.select(), Some(7));
-        assert_eq!(node.selector.responders.len(), usize::from(is_kept));
+    for _ in 0..200 {
+        (0..20).for_each(|_| node.request(1, 1, Success));
+        node.request(0, LATENCY_NS, Success);
     }
+    assert_near(node.penalty(), 1.0);
 }
 
 #[test]
-fn a_response_on_a_persistent_connection_earns_no_request() {
-    let mut node = Node::new();
-    node.send(7);
-    let response = Response {
-        is_pinned: true,
-        ..node.response(7, LATENCY_NS, Outcome::Success)
-    };
-    node.selector.on_response(7, &response);
-    assert!(node.selector.responders.is_empty());
-}
-
-#[test]
-fn only_this_balancers_requests_cause_more_draws() {
-    let draws_per_selection = |node: &mut Node| {
-        node.pool.scored.set(0);
-        node.shares();
-        node.pool.scored.get() as f32 / 2_000.0
-    };
-    let mut node = Node::with_reports(4, 4);
-    node.report(0, 0, 4, 0.0);
-    assert_near(draws_per_selection(&mut node), 2.0);
-
-    let mut node = Node::new();
-    (1..SERVERS).for_each(|server| node.send(server));
-    assert!((4.0..8.0).contains(&draws_per_selection(&mut node)));
-    assert!(node.shares()[0] > 0.5);
-}
-
-#[test]
-fn two_failures_in_a_row_make_a_server_suspect_unless_all_servers_fail() {
-    let mut node = Node::new();
-    for is_suspect in [false, true] {
-        node.request(0, MILLISECOND, Outcome::Failure);
-        assert_eq!(node.score(0).is_suspect, is_suspect);
-        assert!(node.relative_cost() > 1.3);
-    }
-    (1..SERVERS).for_each(|server| node.pool.states[server as usize].in_flight = 1_000);
-    assert!(node.shares()[0] < 0.001, "any load is better than errors");
-
-    let mut node = Node::new();
-    (0..1_000).for_each(|request| node.request(request % SERVERS, MILLISECOND, Outcome::Failure));
-    node.shares();
-    assert!(!node.score(0).is_suspect);
-}
-
-#[test]
-fn failures_are_forgotten_while_other_servers_get_the_requests() {
-    let mut node = Node::new();
-    (0..50).for_each(|_| node.request(0, MILLISECOND, Outcome::Failure));
-    for (requests, is_suspect) in [(800, true), (150, false)] {
-        node.use_others(requests);
-        assert_eq!(node.score(0).is_suspect, is_suspect, "{requests}");
-    }
-}
-
-#[test]
-fn a_silent_server_is_suspect_until_it_responds() {
-    let mut node = Node::new();
-    node.send(0);
-    for (more_ms, is_suspect) in [(195, false), (10, true)] {
-        node.now_ns += more_ms * MILLISECOND;
-        assert_eq!(node.score(0).is_suspect, is_suspect);
-    }
-    let timeout = node.response(0, 205 * MILLISECOND, Outcome::Canceled);
-    node.selector.on_response(0, &timeout);
-    assert!(node.score(0).is_suspect, "a timeout is no response");
-    node.request(0, LATENCY_NS, Outcome::Success);
-    assert!(!node.score(0).is_suspect);
-}
-
-#[test]
-fn one_endless_request_costs_a_server_its_traffic_only_until_a_trial() {
-    let mut node = Node::new();
-    node.send(0);
-    for (requests, is_suspect) in [(FORGETTING_REQUESTS - 10, true), (20, false)] {
-        node.use_others(requests);
-        assert_eq!(node.score(0).is_suspect, is_suspect);
-    }
-    node.request(0, LATENCY_NS, Outcome::Success);
-    node.now_ns += 1_000 * LATENCY_NS;
-    assert!(!node.score(0).is_suspect);
-}
-
-#[test]
-fn false_reports_do_not_make_healthy_servers_look_silent() {
-    let mut node = Node::new();
-    for _ in 0..50 {
-        node.now_ns += LATENCY_NS;
-        (1..SERVERS).for_each(|server| node.report(server, 0, 4, 1e-6));
-        node.shares();
-    }
-    node.send(0);
-    node.now_ns += 15 * LATENCY_NS;
-    assert!(!node.score(0).is_suspect);
-}
-
-#[test]
-fn a_cancellation_is_a_failure_once_it_is_no_longer_quick() {
-    for (waited_ms, is_suspect) in [(24, false), (26, true)] {
+fn a_response_makes_a_candidate_unless_it_is_late_or_pinned_or_its_server_is_too_fast() {
+    for (usual_us, latency_us, weight, is_pinned, candidates) in [
+        (10_000, 24_000, 1.0, false, 1),
+        (10_000, 26_000, 1.0, false, 0),
+        (10_000, 10_000, 1.0, true, 0),
+        (900, 900, 1.0, false, 1),
+        (500, 500, 1.0, false, 0),
+        (500, 500, 2.0, false, 1),
+    ] {
         let mut node = Node::new();
-        (0..2).for_each(|_| node.request(0, waited_ms * MILLISECOND, Outcome::Canceled));
-        assert_eq!(node.score(0).is_suspect, is_suspect, "{waited_ms} ms");
+        node.measure(usual_us * 1_000);
+        let mut response = node.send(0, latency_us * 1_000, Success);
+        (response.weight, response.is_pinned) = (weight, is_pinned);
+        node.selector.on_response(0, &response);
+        assert_eq!(node.selector.responders.len(), candidates, "{latency_us}");
     }
 }
 
 #[test]
-fn a_short_timeout_does_not_make_a_server_silent() {
-    let mut node = Node::new();
-    node.request(0, 19 * LATENCY_NS, Outcome::Canceled);
-    node.now_ns += 1_000 * LATENCY_NS;
-    assert!(!node.score(0).is_suspect);
+fn a_sequential_client_prefers_its_last_server_but_does_not_stay_with_it() {
+    let (mut node, mut last, mut changes) = (Node::new(), 0, 0);
+    for _ in 0..2_000 {
+        let server = node.select().unwrap();
+        node.request(server, LATENCY_NS, Success);
+        changes += u32::from(server != last);
+        last = server;
+    }
+    assert!((15..45).contains(&changes), "{changes}");
 }
 
 #[test]
-fn one_response_cannot_make_a_server_look_much_faster() {
+fn failures_in_a_row_raise_the_penalty() {
     let mut node = Node::new();
-    (0..2).for_each(|server| node.selector.reset(server));
-    node.request(0, LATENCY_NS, Outcome::Success);
-    node.selector.fleet.latency_ns *= 100.0;
-    assert!(node.relative_cost() > 0.8);
+    for penalty in [1.4, 3.7, 6.9] {
+        node.request(0, LATENCY_NS, Failure);
+        assert_near(node.penalty(), penalty);
+    }
+}
+
+#[test]
+fn an_outage_of_all_servers_counts_against_none() {
+    let mut node = Node::new();
+    (0..400).for_each(|number| node.request(number % SERVERS, LATENCY_NS, Failure));
+    (0..20).for_each(|_| node.request(1, LATENCY_NS, Success));
+    assert_near(node.penalty(), 1.0);
+}
+
+#[test]
+fn a_cancellation_is_a_failure_only_if_it_is_late() {
+    for (latency_ms, penalty) in [(24, 1.0), (26, 1.4)] {
+        let mut node = Node::new();
+        node.request(0, latency_ms * MILLISECOND, Canceled);
+        assert_near(node.penalty(), penalty);
+    }
+}
+
+#[test]
+fn an_instant_rejection_counts_as_load_for_one_latency() {
+    let mut node = Node::new();
+    (0..3).for_each(|_| node.request(0, 1, Canceled));
+    for cost in [2.0, 1.5, 1.0, 1.0] {
+        assert_near(node.cost(), cost);
+        node.now_ns += LATENCY_NS / 2;
+    }
+}
+
+#[test]
+fn silence_has_a_finite_penalty_that_ends_with_the_last_request() {
+    for (silence_ms, penalty) in [(62, 1.0), (125, 2.0), (60_000, 100.0)] {
+        let mut node = Node::new();
+        let response = node.send(0, silence_ms * MILLISECOND, Canceled);
+        assert_near(node.penalty(), penalty);
+        node.selector.on_response(0, &response);
+        assert_near(node.penalty(), 1.4);
+    }
+}
+
+#[test]
+fn all_evidence_fades_with_time_and_with_requests_to_other_servers() {
+    let faults: [fn(&mut Node); 3] = [
+        |node| node.measure(10 * LATENCY_NS),
+        |node| (0..20).for_each(|_| node.request(0, LATENCY_NS, Failure)),
+        |node| _ = node.send(0, 100 * LATENCY_NS, Canceled),
+    ];
+    let forget_half: [fn(&mut Node); 2] = [
+        |node| node.now_ns += 150_000 * MILLISECOND,
+        |node| (0..FORGETTING_REQUESTS / 2).for_each(|_| node.selector.on_send(1, node.now_ns)),
+    ];
+    for fault in faults {
+        for forget_half in forget_half {
+            let mut node = Node::new();
+            fault(&mut node);
+            forget_half(&mut node);
+            assert!(node.penalty() > 2.0, "{}", node.penalty());
+            forget_half(&mut node);
+            assert_near(node.penalty(), 1.0);
+        }
+    }
+}
+
+#[test]
+fn a_reported_load_returns_to_the_typical_load() {
+    // The typical server completes 5 requests in 10 ms.
+    for (reported, age_ms, load) in [
+        (14, 0, 14.0),
+        (14, 10, 9.0),
+        (14, 30, 4.0),
+        (0, 0, 0.0),
+        (0, 2, 3.0),
+        (0, 30, 4.0),
+    ] {
+        let mut node = Node::new();
+        node.report(reported);
+        node.now_ns += age_ms * MILLISECOND;
+        assert_near(node.cost(), (load + 3.0) / 7.0);
+    }
+}
+
+#[test]
+fn a_server_at_its_limit_costs_twice_as_much() {
+    let mut node = Node::new();
+    for (reported, cost) in [(19, 22.0 / 7.0), (20, 46.0 / 7.0)] {
+        node.report(reported);
+        assert_near(node.cost(), cost);
+    }
+}
+
+#[test]
+fn the_typical_load_resists_an_absurd_report_and_fades_when_reports_stop() {
+    let mut node = Node::new();
+    node.report(u32::MAX);
+    node.share();
+    assert!((4.0..6.0).contains(&node.selector.typical.remote_load.value));
+    (node.pool.states.iter_mut()).for_each(|state| state.report = None);
+    node.share();
+    assert!(node.selector.typical.remote_load.value < 1.0);
 }

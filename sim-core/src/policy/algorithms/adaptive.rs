@@ -1,4 +1,4 @@
-//! Adaptive routing without herding: available, then below capacity, then fast.
+//! Adaptive routing without herding: least request, with a penalty for bad servers.
 //!
 //! The algorithm is the crate `lbsim-adaptive`, which also routes real requests. This adapter gives
 //! it only what a real load balancer knows: without load reports, not even a server's concurrency.
@@ -82,6 +82,7 @@ impl Policy for Adaptive {
             sent_ns: result.sent_ns,
             at_ns: result.at_ns,
             in_flight: state.local_in_flight,
+            weight: self.weights[server.0 as usize] as f32,
             is_pinned: self.is_pinned,
         };
         self.selector.on_response(server.0, &response);
@@ -133,7 +134,6 @@ impl Pool for ViewPool<'_> {
                 at_ns: self.candidates.reported_at_ns(server),
                 remote_load: state.remote_load.into(),
                 limit: state.capacity.into(),
-                latency_ns: state.latency_ns,
             }),
         }
     }
