@@ -19,9 +19,10 @@ pub use generator::{Fleet, generate};
 use lbsim_runner::results::{Inputs, Point};
 use lbsim_study::Study;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, TraceConfig};
+use sim_core::config::{ConfigError, FaultKind, Model, Slowdown, TraceConfig};
 use sim_core::metrics::columns::MetricId;
 use sim_core::util::format::unique;
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 use lbsim_runner::error::StoreError;
 use lbsim_runner::execute::Executor;
@@ -52,6 +53,17 @@ const ERROR_RATE_MARGIN: f64 = 0.001;
 /// thousands of requests varies by more than [`ERROR_RATE_MARGIN`] between runs.
 const ERROR_RATE_FACTOR: f64 = 1.1;
 
+/// A policy does harm if its p99 or its error rate is more than this many times that of two random
+/// choices. The error rate must also be higher by the margin. Both are well above the noise.
+const HARM_FACTOR: f64 = 1.25;
+const HARM_ERROR_MARGIN: f64 = 0.002;
+
+/// A `slow` fault with this service time stands for servers that respond without doing the work,
+/// for example with an empty 200. Load balancers see a success, but a [`Score`] counts an error.
+const NO_WORK_NS: Nanos = MILLISECOND / 5;
+/// With such a fault, a response is wrong if it takes no longer than this, with the round trip.
+const MAX_WRONG_LATENCY_NS: Nanos = 3 * MILLISECOND;
+
 /// The result of one policy in one fleet, as the mean over the replications.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Score {
@@ -59,7 +71,9 @@ pub struct Score {
     pub policy: String,
     /// The p99 latency. Timeouts count, and other errors do not. Infinite if no request counts.
     pub p99_ms: f64,
-    /// The fraction of requests that did not succeed.
+    /// The mean latency of all responses and timeouts, including wrong responses.
+    pub mean_ms: f64,
+    /// The fraction of requests that did not succeed, or got a wrong response.
     pub error_rate: f64,
 }
 
@@ -96,6 +110,18 @@ impl Comparison {
     /// Returns the p99 of `score` divided by that of its [best rival](Self::best_rival).
     pub fn p99_ratio(&self, score: &Score) -> Option<f64> {
         Some(score.p99_ms / self.best_rival(score)?.p99_ms)
+    }
+
+    /// Returns whether `score` is clearly worse than that of `least_request` (two random choices):
+    /// it has more errors, or a higher p99 without fewer errors. False if that was not simulated.
+    pub fn is_harmed(&self, score: &Score) -> bool {
+        let Some(baseline) = self.score("least_request") else {
+            return false;
+        };
+        let fails_more =
+            |a: &Score, b: &Score| a.error_rate > HARM_FACTOR * b.error_rate + HARM_ERROR_MARGIN;
+        let is_slower = score.p99_ms > HARM_FACTOR * baseline.p99_ms;
+        fails_more(score, baseline) || (is_slower && !fails_more(baseline, score))
     }
 
     /// Returns the error rate of `score` divided by the highest that is within noise of the lowest
@@ -174,10 +200,33 @@ fn score_point(point: &Point) -> Result<Score, StoreError> {
         let (fleet, policy) = (&point.axis_values[0], &point.policy);
         return Err(StoreError::RunFailed(format!("{fleet}, {policy}: {error}")));
     }
-    Ok(Score {
+    let mut score = Score {
         policy: point.policy.clone(),
         p99_ms: point.mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY),
         error_rate: point.mean(MetricId::ErrorRate).unwrap_or(1.0),
+        mean_ms: point.mean(MetricId::LatencyMsMean).unwrap_or(f64::INFINITY),
+    };
+    if has_wrong_responses(&point.scenario) {
+        let latency = point.latency();
+        let correct = latency.fraction_above(MAX_WRONG_LATENCY_NS);
+        let p99_ns = latency.quantile_ns(1.0 - 0.01 * correct);
+        score.p99_ms = p99_ns.map_or(f64::INFINITY, |ns| ns as f64 / MILLISECOND as f64);
+        let wrong_per_run = (1.0 - correct) * latency.count() as f64 / point.runs.len() as f64;
+        score.error_rate += wrong_per_run / point.mean(MetricId::Arrived).unwrap_or(1.0);
+    }
+    Ok(score)
+}
+
+fn has_wrong_responses(scenario: &Model) -> bool {
+    let mut kinds = scenario.faults.iter().map(|fault| &fault.kind);
+    kinds.any(|kind| {
+        matches!(
+            kind,
+            FaultKind::Slow {
+                slowdown: Slowdown::Fixed(NO_WORK_NS),
+                ..
+            }
+        )
     })
 }
 
@@ -189,6 +238,7 @@ mod tests {
         Score {
             policy: policy.to_owned(),
             p99_ms,
+            mean_ms: p99_ms,
             error_rate,
         }
     }
@@ -215,6 +265,21 @@ mod tests {
         ] {
             let actual = comparison().p99_ratio(&score("adaptive", 20.0, error_rate));
             assert_eq!(actual, ratio, "{error_rate}");
+        }
+    }
+
+    #[test]
+    fn harm_is_more_errors_or_a_higher_p99_without_fewer_errors() {
+        let mut comparison = comparison();
+        comparison.scores.push(score("least_request", 100.0, 0.012));
+        for (p99_ms, error_rate, is_harmed) in [
+            (124.0, 0.0169, false),
+            (1.0, 0.0171, true),
+            (126.0, 0.0081, true),
+            (999.0, 0.0079, false),
+        ] {
+            let score = score("adaptive", p99_ms, error_rate);
+            assert_eq!(comparison.is_harmed(&score), is_harmed, "{score:?}");
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use bench_harness::fleets::traits::Hazard;
 use bench_harness::fleets::{self, Comparison, Fleet, MAX_RATIO};
 use clap::{Args, value_parser};
 use lbsim_runner::execute::{Executor, Progress};
@@ -34,7 +35,7 @@ const NEAR_ERROR_RATIO: f64 = 0.95;
     fleets::TUNING_SEEDS,
 ))]
 pub struct FleetsArgs {
-    /// The seeds of the fleets; the end is excluded
+    /// The seeds of the fleets; the end is excluded. From 20000, each fleet has a hazard
     #[arg(long, value_name = "A..B", default_value = "0..100", value_parser = parse_seeds)]
     seeds: Range<u32>,
     /// The policies to compare with the best of the eight rivals
@@ -149,6 +150,7 @@ fn write_table(
                 ("error_rate", format!("{:.5}", score.error_rate)),
                 ("p99_ratio", p99_ratio),
                 ("error_ratio", format!("{error_ratio:.3}")),
+                ("harmed", comparison.is_harmed(score).to_string()),
             ];
             cells.extend(columns.map(|(name, text)| (format!("{}.{name}", score.policy), text)));
         }
@@ -168,6 +170,7 @@ struct Summary {
     above_target: Vec<u32>,
     above_max: Vec<u32>,
     more_errors: Vec<u32>,
+    harmed: Vec<u32>,
 }
 
 /// Summarizes the policy with this index in each comparison.
@@ -177,6 +180,9 @@ fn summarize(fleets: &[Fleet], comparisons: &[Comparison], policy: usize) -> Sum
         let score = &comparison.scores[policy];
         if comparison.error_ratio(score) > 1.0 {
             summary.more_errors.push(fleet.seed);
+        }
+        if comparison.is_harmed(score) {
+            summary.harmed.push(fleet.seed);
         }
         let Some(ratio) = comparison.p99_ratio(score) else {
             continue;
@@ -203,7 +209,7 @@ fn write_summary(
     writeln!(
         out,
         "p99 divided by that of the best rival, in {count} fleets\n\
-         policy              median   worst  above {TARGET_RATIO}  above {MAX_RATIO}  more errors"
+         policy              median   worst  above {TARGET_RATIO}  above {MAX_RATIO}  more errors  harmed"
     )?;
     for (index, score) in scores.iter().enumerate() {
         let summary = summarize(fleets, comparisons, index);
@@ -212,12 +218,20 @@ fn write_summary(
             .map(|ratio| ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}")));
         writeln!(
             out,
-            "{:<18} {median:>7} {worst:>7} {:>10} {:>10} {:>12}",
+            "{:<18} {median:>7} {worst:>7} {:>10} {:>10} {:>12} {:>7}",
             score.policy,
             summary.above_target.len(),
             summary.above_max.len(),
             summary.more_errors.len(),
+            summary.harmed.len(),
         )?;
+    }
+    if fleets
+        .iter()
+        .any(|fleet| fleet.traits.hazard != Hazard::None)
+    {
+        // The targets are for ordinary fleets.
+        return writeln!(out);
     }
     writeln!(out, "\nTargets for {}", scores[0].policy)?;
     let summary = summarize(fleets, comparisons, 0);
@@ -259,6 +273,7 @@ mod tests {
         let scores = scores.map(|(policy, p99_ms, error_rate)| Score {
             policy: policy.to_owned(),
             p99_ms,
+            mean_ms: p99_ms,
             error_rate,
         });
         Comparison {

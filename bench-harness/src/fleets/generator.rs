@@ -6,9 +6,10 @@
 
 use sim_core::util::rng::{SeedableRng, SimRng};
 
+use super::NO_WORK_NS;
 use super::traits::{
-    Arrivals, Costs, Event, Mix, Queue, Reports, Resilience, Routing, ServerKind, Traits, Weights,
-    pick, pick_weighted,
+    Arrivals, Costs, Event, Hazard, Mix, Queue, Reports, Resilience, Routing, ServerKind, Traits,
+    Weights, pick, pick_weighted,
 };
 
 const SERVER_COUNTS: &[(u32, u32)] = &[
@@ -46,6 +47,8 @@ const MAX_PARALLELISM: f64 = 3_000.0;
 const MAX_HEARTBEATS: (f64, f64) = (50_000.0, 1_000_000.0);
 /// The fewest heartbeats of a server in one run, so that a failure is detected while it lasts.
 const MIN_HEARTBEATS: f64 = 40.0;
+/// The fraction of a run that is not measured.
+const WARMUP: f64 = 0.2;
 /// The timeout of clients, in service times.
 const TIMEOUT: f64 = 100.0;
 /// The highest load of what is left of a fleet during a fault. No policy can help above 100%.
@@ -68,7 +71,7 @@ pub struct Fleet {
 /// Generates the fleet of a seed. The same seed gives the same fleet on every platform.
 pub fn generate(seed: u32) -> Fleet {
     let mut rng = SimRng::seed_from_u64(seed.into());
-    let traits = draw_traits(&mut rng);
+    let traits = draw_traits(&mut rng, Hazard::of_seed(seed));
     let (size, groups) = draw_servers(&mut rng, &traits);
     let mut builder = Builder {
         rng,
@@ -95,7 +98,7 @@ pub fn generate(seed: u32) -> Fleet {
 }
 
 /// Draws the traits, and replaces those that the others rule out.
-fn draw_traits(rng: &mut SimRng) -> Traits {
+fn draw_traits(rng: &mut SimRng, hazard: Hazard) -> Traits {
     let mut traits = Traits {
         kind: pick_weighted(rng, ServerKind::WEIGHTS),
         servers: pick_weighted(rng, SERVER_COUNTS),
@@ -113,7 +116,9 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
         cold_start: pick(rng, &[true, true, false]),
         routing: pick_weighted(rng, Routing::WEIGHTS),
         resilience: pick_weighted(rng, Resilience::WEIGHTS),
+        hazard,
     };
+    apply_hazard(rng, &mut traits);
     match traits.kind {
         ServerKind::Cache | ServerKind::Database => {
             // `speed` changes neither the cost of a miss nor that of a query.
@@ -152,6 +157,7 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
     let is_possible = match traits.routing {
         Routing::Skewed => traits.nodes > 1 && traits.arrivals != Arrivals::Constant,
         Routing::Zones | Routing::Lossy if traits.kind == ServerKind::Database => false,
+        Routing::Zones if hazard == Hazard::OneZone => true,
         Routing::Zones => traits.nodes > 1 && traits.event != Event::Autoscale,
         Routing::Subsets => traits.nodes >= 8 && traits.servers >= 20,
         Routing::Gossip => (2..=32).contains(&traits.nodes) && has_reports,
@@ -168,6 +174,39 @@ fn draw_traits(rng: &mut SimRng) -> Traits {
         traits.resilience = Resilience::None;
     }
     traits
+}
+
+/// Sets the traits that the hazard needs.
+fn apply_hazard(rng: &mut SimRng, traits: &mut Traits) {
+    let faults = [Event::Slow, Event::FailFast, Event::Crash, Event::Hang];
+    match traits.hazard {
+        Hazard::None => return,
+        Hazard::ShortRequests => traits.service_ms = pick(rng, &[1, 2]),
+        Hazard::OneZone => {
+            traits.service_ms = pick(rng, &[1, 2, 5]);
+            // Each group needs a server in each zone.
+            traits.servers = traits.servers.max(5);
+            (traits.routing, traits.event) = (Routing::Zones, Event::None);
+        }
+        Hazard::ManyFaulty => traits.event = pick(rng, &faults),
+        Hazard::AfterFault => {
+            // These runs are long, so the fleets are small.
+            traits.servers = traits.servers.clamp(3, 10);
+            traits.event = pick(rng, &faults);
+        }
+        Hazard::WrongResponses => {
+            // The score recognizes a wrong response by its latency. Nothing may delay one, and no
+            // correct response may be as fast.
+            (traits.event, traits.service_ms) = (Event::Slow, 200);
+            traits.costs = pick(rng, &[Costs::Narrow, Costs::Lognormal, Costs::Mixed]);
+            traits.mix = pick(rng, &[Mix::Equal, Mix::Generations, Mix::Sizes]);
+            (traits.routing, traits.resilience) = (Routing::Plain, Resilience::None);
+        }
+    }
+    // A cache miss or a query would take several milliseconds, whatever the service time is.
+    if matches!(traits.kind, ServerKind::Cache | ServerKind::Database) {
+        traits.kind = ServerKind::Slots;
+    }
 }
 
 /// The size of a server of the first group.
@@ -300,7 +339,11 @@ impl Builder {
 
     /// Returns the number of servers that an event affects.
     const fn affected(&self) -> u32 {
-        self.traits.servers.div_ceil(10)
+        match self.traits.hazard {
+            Hazard::ManyFaulty => self.traits.servers / 2,
+            Hazard::AfterFault => self.traits.servers / 3,
+            _ => self.traits.servers.div_ceil(10),
+        }
     }
 
     /// Lowers the load until a good policy can serve it throughout the run.
@@ -314,6 +357,7 @@ impl Builder {
         let capacities = self.groups.iter().map(|group| group.speed * group.scale);
         let lost = match traits.event {
             Event::None | Event::LateReports | Event::NodeCrash | Event::Autoscale => 0.0,
+            _ if traits.hazard == Hazard::AfterFault => 0.0,
             Event::RollingRestart => capacities.fold(0.0, f64::max),
             _ => 1.0,
         };
@@ -328,6 +372,7 @@ impl Builder {
         ) || traits.arrivals == Arrivals::Burst
             || traits.event == Event::Autoscale
             || traits.cold_start
+            || traits.hazard == Hazard::AfterFault
         {
             limit = limit.min(MAX_CONSTRAINED_LOAD);
         }
@@ -335,12 +380,17 @@ impl Builder {
     }
 
     fn add_run(&mut self, seed: u32) {
-        let service_times = (REQUESTS / self.busy()).max(MIN_SERVICE_TIMES);
+        let shortest = match self.traits.hazard {
+            // The fault and its timeouts must end within the warm-up.
+            Hazard::AfterFault => 10.0 * TIMEOUT,
+            _ => MIN_SERVICE_TIMES,
+        };
+        let service_times = (REQUESTS / self.busy()).max(shortest);
         let duration_ms = service_times * f64::from(self.traits.service_ms);
         self.duration_ms = (duration_ms / 100.0).ceil() * 100.0;
         add!(self.keys, "name = \"fleet-{seed}\"\nseed = {seed}");
         add!(self.keys, "duration = {}", self.of_run(1.0));
-        add!(self.keys, "warmup = {}", self.of_run(0.2));
+        add!(self.keys, "warmup = {}", self.of_run(WARMUP));
         add!(self.keys, "drain = {}", self.service_times(1.1 * TIMEOUT));
         add!(self.keys, "engine.quantum = \"1ms\"");
         add!(self.keys, "engine.sample_interval = {}", self.of_run(0.02));
@@ -511,8 +561,21 @@ impl Builder {
         let count = self.affected();
         let servers = format!("servers = \"0..{count}\"");
         let half_of_nodes = self.traits.nodes.div_ceil(2);
-        let start = format!("at = {}", self.of_run(0.4));
+        let (start, length) = match self.traits.hazard {
+            Hazard::AfterFault => {
+                let before_ms = 1.6 * TIMEOUT * f64::from(self.traits.service_ms);
+                (
+                    time(WARMUP * self.duration_ms - before_ms),
+                    self.service_times(0.3 * TIMEOUT),
+                )
+            }
+            _ => (self.of_run(0.4), self.of_run(0.3)),
+        };
+        let start = format!("at = {start}");
         let fault = match self.traits.event {
+            Event::Slow if self.traits.hazard == Hazard::WrongResponses => {
+                format!("slow = {{ {servers}, service_time = \"{NO_WORK_NS}ns\" }}")
+            }
             Event::Slow => format!(
                 "slow = {{ {servers}, factor = {} }}",
                 self.pick(&[3, 10, 50])
@@ -562,7 +625,6 @@ impl Builder {
             }
             Event::None | Event::Autoscale => return,
         };
-        let length = self.of_run(0.3);
         add!(
             self.keys,
             "faults = [{{ {start}, for = {length}, {fault} }}]"
@@ -579,7 +641,10 @@ impl Builder {
 
     fn add_routing(&mut self) {
         let Traits { servers, nodes, .. } = self.traits;
-        add!(self.keys, "nodes.count = {}", self.by_zone(nodes));
+        match self.traits.hazard {
+            Hazard::OneZone => add!(self.keys, "nodes.count.a = {nodes}"),
+            _ => add!(self.keys, "nodes.count = {}", self.by_zone(nodes)),
+        }
         let heartbeat_ms = f64::from(self.traits.heartbeat_ms);
         // Enough sessions or connections that each server has several.
         let clients = (10.0 * self.parallelism()).ceil();
@@ -755,7 +820,8 @@ mod tests {
     /// The stated load is the one that lbsim computes, for the kinds whose capacity it knows.
     #[test]
     fn fleets_are_valid_and_have_their_stated_load() {
-        for fleet in (0..400).map(generate) {
+        let hazards = Hazard::FIRST_SEED..Hazard::FIRST_SEED + 100;
+        for fleet in (0..400).chain(hazards).map(generate) {
             let Fleet { traits, text, .. } = &fleet;
             let scenario = fleet.scenario(&["adaptive", "lsq", "prequal"], 1);
             let scenario = scenario.unwrap_or_else(|error| {
@@ -771,6 +837,23 @@ mod tests {
                 // Times are rounded to whole milliseconds.
                 assert!(error.abs() < 0.03, "{load}\n{text}");
             }
+        }
+    }
+
+    #[test]
+    fn no_adjustment_undoes_a_hazard() {
+        for fleet in (Hazard::FIRST_SEED..).take(100).map(generate) {
+            let Fleet { traits, text, .. } = &fleet;
+            let scenario = fleet.scenario(&[], 1).unwrap();
+            let is_present = match traits.hazard {
+                Hazard::None => false,
+                Hazard::ShortRequests => traits.service_ms < 5,
+                Hazard::OneZone => text.contains("nodes.count.a") && text.contains("between_zones"),
+                Hazard::ManyFaulty => text.contains(&format!("\"0..{}\"", traits.servers / 2)),
+                Hazard::AfterFault => scenario.faults[0].at_ns < scenario.warmup_ns,
+                Hazard::WrongResponses => crate::fleets::has_wrong_responses(&scenario),
+            };
+            assert!(is_present, "{text}");
         }
     }
 

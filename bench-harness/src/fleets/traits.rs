@@ -215,6 +215,43 @@ weighted! {
     }
 }
 
+/// A situation in which a policy that learns from responses can do harm. It overrides other traits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Hazard {
+    /// The fleet has only its random traits.
+    None,
+    /// A request takes 1 or 2 ms, which is about the round trip.
+    ShortRequests,
+    /// The servers are in two zones, and all load balancers in one. A request takes 1 to 5 ms.
+    OneZone,
+    /// Half of the servers are slow, fail, crash or hang.
+    ManyFaulty,
+    /// A third of the servers have a short fault, which ends before the measurement starts.
+    AfterFault,
+    /// Servers respond at once without doing the work, and the load balancers see a success.
+    WrongResponses,
+}
+
+impl Hazard {
+    /// The first seed whose fleet has a hazard. From there, the hazards take turns.
+    pub const FIRST_SEED: u32 = 20_000;
+
+    pub(super) const fn of_seed(seed: u32) -> Self {
+        let hazards = [
+            Self::ShortRequests,
+            Self::OneZone,
+            Self::ManyFaulty,
+            Self::AfterFault,
+            Self::WrongResponses,
+        ];
+        match seed.checked_sub(Self::FIRST_SEED) {
+            Some(index) => hazards[index as usize % hazards.len()],
+            None => Self::None,
+        }
+    }
+}
+
 /// The traits of a fleet. They are the first columns of the CSV file.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Traits {
@@ -250,6 +287,8 @@ pub struct Traits {
     pub routing: Routing,
     /// What the load balancers do about failures.
     pub resilience: Resilience,
+    /// The situation that the fleet is meant to test.
+    pub hazard: Hazard,
 }
 
 impl Traits {
