@@ -1,4 +1,4 @@
-//! An `lbsim` binary with a custom policy that uses most of the policy API.
+//! An `lbsim` binary with a custom policy that uses the whole policy API.
 //!
 //! `last_signal` learns the load of the servers from load signals. Start with the shorter
 //! `my_policy`.
@@ -25,6 +25,8 @@ settings! {
         "max_age" => max_age_ns: Nanos = SECOND, POSITIVE_TIME;
         /// The latency that is assumed until a server has responded.
         "initial_latency" => initial_latency_ns: Nanos = 10 * MILLISECOND, TIME;
+        /// Also compare the server that the request's key maps to, and prefer it in a tie.
+        "by_key" => by_key: bool = false, Flag;
         /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
@@ -62,6 +64,7 @@ impl Parameters for LastSignalConfig {
             },
             heartbeats: self.source == Source::Heartbeats,
             counters: true,
+            keys: self.by_key,
             ..Requirements::default()
         }
     }
@@ -150,6 +153,14 @@ impl Policy for LastSignal {
                 .min_by(by_cost),
             None => candidates.eligible(gate).min_by(by_cost),
         };
+        if self.config.by_key {
+            let home = (candidates.key() % self.estimates.len() as u64) as u32;
+            if candidates.is_eligible(home, gate)
+                && best.is_none_or(|best| by_cost(&home, &best).is_le())
+            {
+                return Some(ServerId(home));
+            }
+        }
         best.map(ServerId)
     }
 
