@@ -27,6 +27,7 @@ struct Cases {
 #[serde(default, deny_unknown_fields)]
 struct Case {
     run: String,
+    group: Option<String>,
     code: i32,
     setup: Option<String>,
     hide: Option<String>,
@@ -35,8 +36,12 @@ struct Case {
 }
 
 impl Case {
-    /// Returns the subcommand, or `help` for a case that only prints help.
-    fn subcommand(&self) -> &str {
+    /// Returns the name of the case's snapshot: its `group`, its subcommand, or `help` if it only
+    /// prints help.
+    fn group(&self) -> &str {
+        if let Some(group) = &self.group {
+            return group;
+        }
         let mut words = self.run.split_whitespace();
         let is_help = words.clone().any(|word| word == "--help" || word == "-h");
         words.next().filter(|_| !is_help).unwrap_or("help")
@@ -83,7 +88,7 @@ fn cases() -> Cases {
     toml::from_str(&text.expect("a file")).expect("commands.toml is valid")
 }
 
-fn assert_output(subcommand: &str) {
+fn assert_output(group: &str) {
     let Cases { files, command } = cases();
     let sandbox = Sandbox::new(SWEEP);
     sandbox.write("small.toml", SMALL);
@@ -91,21 +96,20 @@ fn assert_output(subcommand: &str) {
         sandbox.write(name, text);
     }
     let mut transcript = String::new();
-    let selected = command
-        .iter()
-        .filter(|case| case.subcommand() == subcommand);
+    let selected = command.iter().filter(|case| case.group() == group);
     let problems: Vec<String> = selected
         .flat_map(|case| case.record(&sandbox, &mut transcript))
         .collect();
-    insta::assert_snapshot!(subcommand, transcript);
+    insta::assert_snapshot!(group, transcript);
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
-/// Declares one test per subcommand, so that they run in parallel and can be selected by name.
-macro_rules! subcommands {
-    ($($name:ident),*) => {
+/// Declares one test per group, so that they run in parallel and can be selected by name.
+macro_rules! groups {
+    ($($(#[$attribute:meta])* $name:ident),*) => {
         $(
             #[test]
+            $(#[$attribute])*
             fn $name() {
                 assert_output(stringify!($name));
             }
@@ -114,12 +118,23 @@ macro_rules! subcommands {
         #[test]
         fn every_case_belongs_to_a_test() {
             for case in cases().command {
-                assert!([$(stringify!($name)),*].contains(&case.subcommand()), "{}", case.run);
+                assert!([$(stringify!($name)),*].contains(&case.group()), "{}", case.run);
             }
         }
     };
 }
 
-subcommands!(
-    check, drill, help, import, list, new, run, sweep, ui, verify
+groups!(
+    check,
+    drill,
+    help,
+    import,
+    list,
+    new,
+    run,
+    run_services,
+    sweep,
+    ui,
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+    verify
 );

@@ -119,6 +119,29 @@ fn check_cases(cases: &str) -> String {
     })
 }
 
+/// Shortens the result of [`check_cases`]. A line that at least three cases have is shown once, at
+/// the end, with their numbers.
+fn fold_common_lines(transcript: &str) -> String {
+    let mut cases_by_line: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut case = "";
+    for line in transcript.lines().filter(|line| !line.is_empty()) {
+        match line.strip_prefix("[[file]] ") {
+            Some(number) => case = number,
+            None => cases_by_line.entry(line).or_default().push(case),
+        }
+    }
+    cases_by_line.retain(|_, cases| cases.len() >= 3);
+    let rare = transcript
+        .lines()
+        .filter(|line| !line.is_empty() && !cases_by_line.contains_key(line));
+    let mut lines: Vec<String> = rare.map(str::to_owned).collect();
+    lines.push("\nCommon lines".to_owned());
+    for (line, cases) in cases_by_line {
+        lines.push(format!("{line}\n    in {}", cases.join(" ")));
+    }
+    lines.join("\n")
+}
+
 /// Checks that every directive that `tables` translate or explain occurs in one of `cases`.
 fn assert_every_row_has_a_case(tables: &[&'static str], cases: &[&str]) {
     let cases = cases
@@ -156,7 +179,7 @@ fn terraform_files_are_imported_as_in_their_cases() {
 #[test]
 fn kubernetes_files_are_imported_as_in_their_cases() {
     let cases = include_str!("tests/kubernetes.toml");
-    insta::assert_snapshot!("kubernetes", check_cases(cases));
+    insta::assert_snapshot!("kubernetes", fold_common_lines(&check_cases(cases)));
     let tables = [
         "kubernetes",
         "kube_proxy",
