@@ -1,4 +1,4 @@
-# Runs all tests on Linux, and checks that lbsim compiles on macOS and Windows.
+# Runs the complete check on Linux, and the tests that need only Rust on macOS and Windows.
 name: ci
 on:
   push:
@@ -25,13 +25,21 @@ jobs:
       # The checkout belongs to another user than the container's, and some tests call Git.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
-  check:
+  portable:
     strategy:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 20
+    timeout-minutes: 60
+    env:
+      CARGO_INCREMENTAL: 0
+      CARGO_PROFILE_DEV_DEBUG: 0
     steps:
       - uses: actions/checkout@v4
-      - run: cargo check --locked --package lbsim --all-features
+      - run: rustup default 1.95
+      # A step of its own shows whether results are identical to Linux, whatever else fails.
+      - name: A sample of the digests
+        run: cargo test --locked --workspace results_are_those_recorded
+      - if: ${{ !cancelled() }}
+        run: cargo test --locked --workspace --no-fail-fast

@@ -348,12 +348,13 @@ pub fn is_temporary(path: &Path) -> bool {
 /// Removes those of the given files that no process has locked. A lock ends with its process. On
 /// systems without file locks, nothing is removed.
 pub fn remove_abandoned<'p>(paths: impl Iterator<Item = &'p PathBuf>) {
+    let mut options = OpenOptions::new();
+    options.write(true);
+    // Opening then fails while another process has the file open, even without a lock.
+    #[cfg(windows)]
+    std::os::windows::fs::OpenOptionsExt::share_mode(&mut options, 0);
     for path in paths {
-        if OpenOptions::new()
-            .write(true)
-            .open(path)
-            .is_ok_and(|file| file.try_lock().is_ok())
-        {
+        if options.open(path).is_ok_and(|file| file.try_lock().is_ok()) {
             let _ = fs::remove_file(path);
         }
     }

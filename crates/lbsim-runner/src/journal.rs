@@ -48,8 +48,11 @@ impl Journal {
             .map_err(io_error("write", &journal))?;
         // `tempfile` returns an absolute path, but messages should use the path that the user gave.
         let path = journal.join(path.file_name().unwrap_or_default());
-        // The lock tells other processes that this file is still in use.
-        let _ = file.try_lock();
+        // The lock tells other processes that this file is still in use. On Windows, it would also
+        // keep them from reading it, and `remove_abandoned` detects the open handle instead.
+        if !cfg!(windows) {
+            let _ = file.try_lock();
+        }
         Ok(Self {
             path,
             file: Mutex::new((file, Instant::now())),

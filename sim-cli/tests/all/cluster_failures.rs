@@ -34,6 +34,7 @@ fn drill(kubectl: &str, curl: &str, options: &str) -> (Sandbox, i32, String) {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs a Unix shell")]
 fn forbidden_resources_and_a_failed_query_are_warnings() {
     let kubectl = "case $2 in *hpa*|*destinationrules*) echo Forbidden >&2; exit 1;; esac";
     let curl = "case $* in *container_cpu*) printf 'Gateway Timeout\\n504'; exit;; esac";
@@ -50,6 +51,7 @@ fn forbidden_resources_and_a_failed_query_are_warnings() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs a Unix shell")]
 fn an_outage_exits_with_75_and_a_lasting_failure_with_2() {
     let rate_times_out = "case $* in *avg_over_time*) printf '\\n503'; exit;; esac";
     for (kubectl, curl, options, expected_code, message) in [

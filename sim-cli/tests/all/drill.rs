@@ -371,6 +371,7 @@ esac
 "#;
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs a Unix shell")]
 fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
     let sandbox = Sandbox::with_files(&[]);
     sandbox.install("kubectl", KUBECTL);

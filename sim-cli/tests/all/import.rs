@@ -172,6 +172,7 @@ fn files_are_not_overwritten_and_bad_lines_are_counted() {
 /// A scenario finds its trace in whichever directory it is written. The log comes from standard
 /// input.
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix to locate the standard output")]
 fn scenarios_in_other_folders_find_their_requests() {
     let sandbox = Sandbox::new("");
     let lines = (0..300).map(|i| format!("{}.5,{},a\n", 1_795_514_400 + i, 5 + i % 7));

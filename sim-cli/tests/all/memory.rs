@@ -1,6 +1,5 @@
 //! Compares memory estimates with actual use, and checks that oversized runs are rejected.
 
-use lbsim_runner::memory::AvailableMemory;
 use lbsim_study::Study;
 use sim_core::metrics::memory::{self, MemoryEstimate};
 
@@ -43,12 +42,11 @@ fn estimate(text: &str) -> MemoryEstimate {
 /// There is one case per component of the estimate. The peak memory of a minimal run is subtracted.
 /// An estimate may be too high, but not much too low.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn peak_memory_matches_the_estimate() {
     let sandbox = Sandbox::with_files(&[]);
     let small = scenario(1, 2, "100ms", NORMAL_LOAD);
-    let Some(idle) = peak_bytes(&sandbox, &small) else {
-        return;
-    };
+    let idle = peak_bytes(&sandbox, &small).expect("peak memory is reported");
     let idle_estimate = estimate(&small).total_bytes as f64;
     let with = |lines: &str| format!("{NORMAL_LOAD}{lines}");
     let overload = "[workload]\narrivals.poisson = { rate = \"140%\" }\n";
@@ -120,10 +118,8 @@ fn peak_memory_matches_the_estimate() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn runs_too_large_for_the_machine_are_refused_and_leave_nothing_behind() {
-    if AvailableMemory::now().is_none() {
-        return;
-    }
     let sandbox = Sandbox::with_files(&[]);
     sandbox.write("s.toml", &scenario(1, 1_000_000, "1s", NORMAL_LOAD));
     for command in ["check", "run --out out"] {

@@ -26,7 +26,14 @@ pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
 /// Progress lines are removed from stderr, because they appear only if the machine is slow.
 pub fn run(command: &mut Command) -> (i32, String, String) {
     let output = command.output().expect("started");
-    let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
+    let text = |bytes| {
+        let text = String::from_utf8(bytes).expect("UTF-8");
+        if cfg!(windows) {
+            to_unix_output(&text)
+        } else {
+            text
+        }
+    };
     let progress = regex::Regex::new(
         r"(?m)^(Simulating: .* done|About .* remaining\.{3}|\d+%  \d+ of \d+ runs done.*)\n",
     );
@@ -39,6 +46,30 @@ pub fn run(command: &mut Command) -> (i32, String, String) {
             .replace_all(&stderr, "")
             .into_owned(),
     )
+}
+
+/// Replaces what only Windows prints, so that all systems share the expected output.
+fn to_unix_output(text: &str) -> String {
+    let separator = regex::Regex::new(r"([\w:.])\\([\w.])").expect("a regular expression");
+    // A backslash after a double quote may be an escape of JSON or TOML.
+    let convert_paths = |line: &str| {
+        let (plain, quoted) = line.split_at(line.find('"').unwrap_or(line.len()));
+        separator.replace_all(plain, "$1/$2").into_owned() + quoted
+    };
+    let text: String = text.split_inclusive('\n').map(convert_paths).collect();
+    text.replace("lbsim.exe", "lbsim").replace(
+        "The system cannot find the file specified.",
+        "No such file or directory",
+    )
+}
+
+#[test]
+fn the_output_of_windows_is_converted() {
+    let windows = r#"lbsim.exe: out\sweep\runs.csv {"text":"a\nb"}"#;
+    assert_eq!(
+        to_unix_output(windows),
+        r#"lbsim: out/sweep/runs.csv {"text":"a\nb"}"#
+    );
 }
 
 /// Runs `lbsim` in `folder` with space-separated arguments.

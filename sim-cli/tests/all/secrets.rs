@@ -211,6 +211,7 @@ fn no_error_quotes_a_secret_of_a_wrong_file() {
 
 #[cfg(unix)]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn verify_redacts_the_error_of_the_proxy() {
     use std::os::unix::fs::PermissionsExt;
     let proxy = "#!/bin/sh\necho \"unknown keyword 'CANARYword' in version 2.6.1\"\nexit 1\n";

@@ -224,6 +224,7 @@ fn only_authorized_requests_are_served() {
 
 /// Any local user can open connections to the server, and can see the browser's command line.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn other_local_users_cannot_get_the_token_or_block_the_server() {
     let ui = Ui::new(SMALL);
     let silent: Vec<TcpStream> = (0..100).map(|_| ui.send(b"")).collect();

@@ -63,6 +63,8 @@ pub fn content_security_policy(document: &str) -> String {
             .skip(1)
             .filter_map(|rest| rest.split_once(&end));
         let hash = |(block, _): (&str, &str)| {
+            // A browser converts line endings to LF before it hashes a block.
+            let block = block.replace("\r\n", "\n").replace('\r', "\n");
             format!(" 'sha256-{}'", STANDARD.encode(Sha256::digest(block)))
         };
         blocks.map(hash).collect()
@@ -84,6 +86,17 @@ mod tests {
         let script = include_str!("player/picture.js");
         for kind in sim_core::config::FaultKind::WORDS {
             assert!(script.contains(&format!("{kind}: '")), "{kind}");
+        }
+    }
+
+    #[test]
+    fn line_endings_do_not_change_the_policy() {
+        let page = "<style>a {\n}</style><script>1\n\n2</script>";
+        for ending in ["\r\n", "\r"] {
+            assert_eq!(
+                content_security_policy(&page.replace('\n', ending)),
+                content_security_policy(page)
+            );
         }
     }
 
