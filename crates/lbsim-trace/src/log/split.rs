@@ -64,8 +64,11 @@ pub fn name(field: &str) -> Option<&str> {
     (!name.is_empty() && name.chars().all(is_name)).then_some(name)
 }
 
-/// Splits a table row into unquoted columns. A date and the time that follows it stay in one
-/// column.
+/// Splits a table row into unquoted columns. If spaces or tabs separate them, a date and the time
+/// that follows it stay in one column.
+///
+/// This does not use the `csv` crate, because logs have truncated lines. An unclosed quote must
+/// spoil only its own line, whereas a CSV reader would silently swallow the following ones.
 pub fn table<'l>(line: &'l str, separator: u8) -> Vec<&'l str> {
     // Fast path for the common case of CSV without quotes.
     if separator == b',' && !line.contains('"') {
@@ -88,10 +91,13 @@ pub fn table<'l>(line: &'l str, separator: u8) -> Vec<&'l str> {
     columns
 }
 
-/// Returns whether `column` looks like `2026-11-24` and `rest` like a separator followed by
+/// Returns whether `column` looks like `2026-11-24` and `rest` like a space or tab followed by
 /// `10:00`.
 fn is_date(column: &str, rest: &str) -> bool {
-    column.len() == 10 && column.as_bytes()[4] == b'-' && rest.as_bytes().get(3) == Some(&b':')
+    rest.starts_with([' ', '\t'])
+        && column.len() == 10
+        && column.as_bytes()[4] == b'-'
+        && rest.as_bytes().get(3) == Some(&b':')
 }
 
 /// Returns the items `first..end` of a slash-separated field such as HAProxy's `0/0/0/27/27`.
@@ -117,4 +123,25 @@ pub fn client<'a>(before: &[&'a str]) -> &'a str {
         .find(is_address)
         .or(before.first().copied())
         .unwrap_or("")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_table_has_the_columns_that_the_csv_crate_writes(
+            cells in prop::collection::vec("[a1,;\" ]{0,5}|2026-11-24|10:00:00", 2..8),
+            separator in prop::sample::select(&b",;"[..]),
+        ) {
+            let mut writer = csv::WriterBuilder::new().delimiter(separator).from_writer(Vec::new());
+            writer.write_record(&cells)?;
+            let line = String::from_utf8(writer.into_inner()?)?;
+            // Quotes within a column are not unescaped, because no number or time has any.
+            let plain = |cell: &str| cell.replace('"', "").trim().to_owned();
+            let columns = super::table(&line, separator).into_iter().map(plain);
+            prop_assert!(columns.eq(cells.iter().map(|cell| plain(cell))), "{line}");
+        }
+    }
 }
