@@ -204,14 +204,9 @@ fn the_saved_results_of_a_run_can_be_shown_again() {
     let sandbox = Sandbox::with_scenario(&SMALL.replace("warmup = \"200ms\"", target));
     let text = sandbox.stdout("run small.toml --out out --verbose");
     insta::assert_snapshot!("missed_target", text);
-    assert_contains(
-        &text,
-        &[sandbox
-            .stdout("sweep out")
-            .split("\n\n")
-            .nth(1)
-            .expect("a table")],
-    );
+    let again = sandbox.stdout("sweep out");
+    let table = again.split("\n\n").nth(1).expect("a table");
+    assert_contains(&text, &table.lines().collect::<Vec<_>>());
 }
 
 #[test]
@@ -277,6 +272,10 @@ fn each_mistake_gets_a_way_forward() {
             "one axis",
         ),
         ("sweep small.toml --metric speed", "unknown metric `speed`"),
+        (
+            "sweep small.toml --by heartbeat.interval=10ms,20ms --set heartbeat=off",
+            "omit one of them",
+        ),
         ("sweep one --by gossip.fanout", "is not an axis"),
         ("sweep one --set seed=2", "--set cannot change results"),
         (

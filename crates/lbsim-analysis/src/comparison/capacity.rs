@@ -51,6 +51,8 @@ impl CapacityAxis {
 pub enum Limit<'r> {
     /// This value and all easier ones meet it, and no harder one does.
     At(&'r str),
+    /// The same, but at this value the runs are too short, or an interval extends beyond the SLO.
+    Uncertain(&'r str),
     /// No value meets it.
     None,
     /// A value meets it although an easier one does not.
@@ -115,6 +117,9 @@ impl<'r> Capacity<'r> {
                 (_, harder) if harder.iter().any(|point| meets_slo(point, &slo)) => {
                     Limit::Irregular
                 }
+                ([.., hardest], _) if may_miss_slo(hardest, &slo) => {
+                    Limit::Uncertain(columns.value_of(hardest))
+                }
                 ([.., hardest], _) => Limit::At(columns.value_of(hardest)),
                 ([], _) => Limit::None,
             }
@@ -168,14 +173,26 @@ pub fn default_slo(baseline_p99_ms: f64) -> Vec<Expectation> {
 /// Returns whether a point is within all bounds of `slo`. Queues that grow without any fault would
 /// exceed them in a longer run, so they do not meet it.
 pub fn meets_slo(point: &Point, slo: &[Expectation]) -> bool {
-    let mut bounds = slo
-        .iter()
-        .filter(|bound| bound.policy.as_ref().is_none_or(|it| *it == point.policy));
     (point.is_steady() || has_faults(&point.scenario))
-        && bounds.all(|bound| {
+        && bounds_for(point, slo).all(|bound| {
             estimate(bound, point)
                 .is_some_and(|it| !it.is_lower_bound && meets(bound, Some(it.mean)))
         })
+}
+
+fn may_miss_slo(point: &Point, slo: &[Expectation]) -> bool {
+    point.too_short()
+        || bounds_for(point, slo).any(|bound| {
+            let ends = estimate(bound, point)
+                .into_iter()
+                .flat_map(|it| [it.low(), it.high()]);
+            ends.flatten().any(|end| !meets(bound, Some(end)))
+        })
+}
+
+fn bounds_for<'s>(point: &Point, slo: &'s [Expectation]) -> impl Iterator<Item = &'s Expectation> {
+    slo.iter()
+        .filter(|bound| bound.policy.as_ref().is_none_or(|it| *it == point.policy))
 }
 
 fn round_up_to_two_digits(value: f64) -> f64 {

@@ -13,7 +13,7 @@ use sim_core::metrics::{Metric, MetricId};
 pub struct Dimension<'r> {
     /// The key of the axis, or [`POLICY`].
     pub key: &'r str,
-    /// The values: ascending if they are numbers, and otherwise in the order given.
+    /// The values: the numbers in ascending order, and then the others in the order given.
     pub values: Vec<&'r str>,
     /// The unit and the number of each value, if all are numbers with the same unit.
     pub numbers: Option<(Unit, Vec<f64>)>,
@@ -32,19 +32,16 @@ impl<'r> Dimension<'r> {
         let mut seen = BTreeSet::new();
         let values = points.iter().map(|point| dimension.value_of(point));
         dimension.values = values.filter(|value| seen.insert(*value)).collect();
-        let parsed = dimension
+        // Words such as `never` follow the numbers.
+        let number = |value: &str| Quantity::parse(value).map_or(f64::INFINITY, |it| it.number);
+        dimension
             .values
-            .iter()
-            .map(|value| Some((Quantity::parse(value)?, *value)));
-        if let Some(mut parsed) = parsed.collect::<Option<Vec<_>>>()
-            && parsed.iter().all(|(it, _)| it.unit == parsed[0].0.unit)
+            .sort_by(|a, b| number(a).total_cmp(&number(b)));
+        let parsed = dimension.values.iter().map(|value| Quantity::parse(value));
+        if let Some(parsed) = parsed.collect::<Option<Vec<_>>>()
+            && parsed.iter().all(|it| it.unit == parsed[0].unit)
         {
-            parsed.sort_by(|(a, _), (b, _)| a.number.total_cmp(&b.number));
-            dimension.values = parsed.iter().map(|(_, value)| *value).collect();
-            dimension.numbers = Some((
-                parsed[0].0.unit,
-                parsed.iter().map(|(it, _)| it.number).collect(),
-            ));
+            dimension.numbers = Some((parsed[0].unit, parsed.iter().map(|it| it.number).collect()));
         }
         dimension
     }

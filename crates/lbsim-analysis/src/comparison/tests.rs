@@ -34,7 +34,7 @@ fn policies_are_rows_and_numbers_ascend() {
             "b a | 5ms 20ms 1s | 1",
         ),
         ("on,0,a off,0,a", None, "on off |  | 1"),
-        ("unlimited,0,a 12,0,a", None, "a | unlimited 12 | 1"),
+        ("unlimited,0,a 12,0,a", None, "a | 12 unlimited | 1"),
         ("1,10,a 2,20,a", None, "a | 1 2 | 1"),
         (two_axes, None, "on off | 1 2 | 1"),
         (two_axes, Some("x"), "1 2 | on off | 1"),

@@ -7,7 +7,7 @@ mod svg;
 use lbsim_analysis::comparison::{Capacity, Dimension, Grid, Slice};
 use lbsim_runner::results::Point;
 use lbsim_runner::sweep::values::Unit;
-use sim_core::metrics::Metric;
+use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::format::unique;
 
 pub use self::palette::{Stroke, strokes};
@@ -31,13 +31,15 @@ pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> String {
     };
     let sample = |point: &Point, x: f64| {
         let estimate = point.estimate(metric);
+        let mut marks = Mark::of(point);
+        marks.retain(|mark| *mark != Mark::Errors || metric.name != MetricId::ErrorRate.name());
         Sample {
             x,
             y: estimate
                 .map(|it| factor * it.mean)
                 .filter(|y| y.is_finite()),
             half_width: factor * estimate.and_then(|it| it.half_width).unwrap_or(0.0),
-            marks: Mark::of(point),
+            marks,
         }
     };
     // A row has the same color in every slice.
@@ -75,9 +77,12 @@ pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> String {
     let samples = || lines.iter().flat_map(|line| &line.samples);
     let values = || samples().filter_map(|sample| sample.y);
     let [low, high] = [f64::min, f64::max].map(|select| values().reduce(select).unwrap_or(0.0));
-    let top = samples()
+    let mut top = samples()
         .filter_map(|sample| Some(sample.y? + sample.half_width))
         .fold(high, f64::max);
+    if metrics::is_fraction(metric) {
+        top = top.min(factor.max(high));
+    }
     let name = metrics::label(metric);
     let mut notes = vec![sweep::describe_points(&slice.points().collect::<Vec<_>>()) + "."];
     if !slice.fixed.is_empty() {

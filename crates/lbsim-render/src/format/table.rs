@@ -10,6 +10,8 @@ use super::{max_width, style};
 const GAP: &str = "  ";
 /// A column is not wrapped to less than this width.
 const MIN_WRAPPED_WIDTH: usize = 20;
+/// An inner column may get narrower, so that the names in the first one stay on one line.
+const MIN_INNER_WIDTH: usize = 11;
 
 /// A table whose cells may be styled and may have several lines.
 ///
@@ -208,7 +210,12 @@ impl Table {
             .filter(|column| !self.is_right_aligned[*column])
         {
             let excess = self.width_with(&widths).saturating_sub(max_width());
-            let narrowest = widest(column, &['\n', ' ']).max(MIN_WRAPPED_WIDTH);
+            let is_inner = (1..widths.len() - 1).contains(&column);
+            let narrowest = widest(column, &['\n', ' ']).max(if is_inner {
+                MIN_INNER_WIDTH
+            } else {
+                MIN_WRAPPED_WIDTH
+            });
             widths[column] = widths[column]
                 .saturating_sub(excess)
                 .max(narrowest)

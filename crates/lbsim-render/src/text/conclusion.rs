@@ -172,7 +172,8 @@ fn describe_capacity(slice: &Slice<'_>, capacity: &Capacity<'_>) -> Vec<String> 
     let limits = unique(capacity.limits.iter());
     let describe = |limit: &&Limit<'_>| {
         let value = match limit {
-            Limit::At(value) => value,
+            Limit::At(value) => *value,
+            Limit::Uncertain(value) => &format!("{value} (uncertain)"),
             Limit::None => "none",
             Limit::Irregular => "no clear limit",
         };
@@ -182,7 +183,7 @@ fn describe_capacity(slice: &Slice<'_>, capacity: &Capacity<'_>) -> Vec<String> 
         let rows = slice.rows.values.iter().zip(&capacity.limits);
         let names = rows
             .filter(|(_, other)| other == limit)
-            .map(|(row, _)| labels::value(&slice.rows, row));
+            .map(|(row, _)| labels::row(slice, row));
         format!("{value} for {}", names.collect::<Vec<_>>().join(", "))
     };
     let subject = match capacity.axis {

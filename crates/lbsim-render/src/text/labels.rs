@@ -36,6 +36,16 @@ pub fn value(dimension: &Dimension<'_>, value: &str) -> String {
     }
 }
 
+/// Names a row of a slice. A bare number would look like a column, so it gets its axis.
+pub fn row(slice: &Slice<'_>, text: &str) -> String {
+    let label = value(&slice.rows, text);
+    if slice.rows.is_categorical() {
+        label
+    } else {
+        format!("{}={label}", axis(slice.rows.key, slice))
+    }
+}
+
 /// Shortens `{ random = { size = 8 } }` to `random.size=8`, and an empty table to `on`.
 fn compact(value: &str) -> String {
     fn flatten(path: &str, value: &toml::Value) -> String {

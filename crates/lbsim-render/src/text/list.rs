@@ -281,7 +281,7 @@ fn setting_entry(setting: &ProxySetting) -> String {
         .map(|v| format!("  (since version {v})"));
     let source = wrap_after(&format!("  {INDENT}Source: "), setting.source);
     let (key, value, since) = (setting.key, setting.value, since.unwrap_or_default());
-    format!("  {key} = {value}{since}\n{}", style::dim(source))
+    wrap_after("  ", &format!("{key} = {value}{since}")) + &style::dim(source)
 }
 
 impl Listed for Fault {

@@ -44,13 +44,15 @@ impl Mark {
     pub const fn meaning(self) -> &'static str {
         match self {
             Self::Errors => "has errors",
-            Self::Overload => "overloaded",
+            Self::Overload => "overload, no steady state",
             Self::TooShort => "runs too short",
         }
     }
 }
 
 const ERRORS_SYMBOL: &str = "!";
+/// A latency is put in parentheses instead.
+const OVERLOAD_SYMBOL: &str = "^";
 const TOO_SHORT_SYMBOL: &str = "~";
 const MISSED_SLO_SYMBOL: &str = "x";
 
@@ -81,6 +83,9 @@ impl ResultsTable {
             slo: capacity.as_ref().map(|it| &it.slo[..]),
             legend: Vec::new(),
         };
+        let has_intervals = slice
+            .points()
+            .any(|point| metrics::cell(point, metric).half_width.is_some());
         let (title, columns) = match &slice.columns {
             Some(axis) if Self::is_list(slice) => (
                 None,
@@ -91,13 +96,10 @@ impl ResultsTable {
                 let mut columns = builder.matrix(axis, true);
                 if Column::total_width(&columns) > width {
                     columns = builder.matrix(axis, false);
-                } else if slice
-                    .points()
-                    .any(|point| metrics::cell(point, metric).half_width.is_some())
-                {
+                } else if has_intervals {
                     title += " ± 95% confidence interval";
                 }
-                if !slice.rows.is_policy() {
+                if !slice.rows.is_policy() && slice.rows.is_categorical() {
                     title.extend([", one row per ", slice.rows.key]);
                 }
                 (Some(title), columns)
@@ -107,6 +109,9 @@ impl ResultsTable {
                 builder.list(&slice.rows, &best_first(slice.points(), metric), shown),
             ),
         };
+        if title.is_none() && has_intervals {
+            builder.explain("±", "95% confidence interval");
+        }
         builder.legend.sort();
         let legend = (!builder.legend.is_empty()).then(|| builder.legend.join("   "));
         Self {
@@ -231,7 +236,10 @@ impl Builder<'_> {
     fn matrix(&mut self, axis: &Dimension<'_>, has_intervals: bool) -> Vec<Column> {
         let Slice { rows, cells, .. } = self.slice;
         let bounds = lower_bound::by_column(self.slice, self.metric);
-        let names = rows.values.iter().map(|value| labels::value(rows, value));
+        let names = rows
+            .values
+            .iter()
+            .map(|value| labels::row(self.slice, value));
         let bound_name = bounds.is_some().then(|| style::dim(lower_bound::LABEL));
         let mut columns = vec![Column::text(
             labels::axis(axis.key, self.slice),
@@ -308,7 +316,10 @@ impl Builder<'_> {
                     symbols += self.explain(ERRORS_SYMBOL, mark.meaning())
                 }
                 Mark::Overload if self.metric.id.needs_steady_state() => {
-                    self.explain("( )", "no steady state");
+                    self.explain("( )", mark.meaning());
+                }
+                Mark::Overload if is_matrix => {
+                    symbols += self.explain(OVERLOAD_SYMBOL, mark.meaning())
                 }
                 Mark::TooShort => symbols += TOO_SHORT_SYMBOL,
                 Mark::Errors | Mark::Overload => {}
@@ -329,13 +340,9 @@ impl Builder<'_> {
     }
 }
 
-/// Formats the range of the error rates above zero in a row: `0.5% to 1.8%`.
+/// Formats the range of the error rates in a row: `0.5% to 1.8%`.
 fn describe_errors(row: &[Option<&Point>]) -> String {
-    let rates = row
-        .iter()
-        .flatten()
-        .map(|point| error_rate(point))
-        .filter(|rate| *rate > 0.0);
+    let rates = row.iter().flatten().map(|point| error_rate(point));
     let [low, high] =
         [f64::min, f64::max].map(|select| percentage(rates.clone().reduce(select).unwrap_or(0.0)));
     if low == high {

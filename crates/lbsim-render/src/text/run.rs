@@ -84,9 +84,7 @@ impl RunScreen<'_> {
             let _ = write!(text, "\n{}", metric_table(points, selection));
         }
         if self.is_verbose {
-            legend.extend(
-                ["± is the 95% confidence interval.", lower_bound::LEGEND].map(str::to_owned),
-            );
+            legend.push(lower_bound::LEGEND.to_owned());
         }
         legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
         text += format::footnotes(&legend).trim_start();

@@ -226,7 +226,7 @@ fn describe_causes(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
             let problem =
                 Problem::for_point(point, if slice.rows.is_policy() { rivals } else { &[] })?;
             let (explanation, evidence) = run::explain_problem(&problem);
-            let mut subject = labels::value(&slice.rows, value);
+            let mut subject = labels::row(slice, value);
             if let Some(axis) = &slice.columns {
                 let _ = write!(subject, " at {}", labels::value(axis, axis.value_of(point)));
             }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::path_covers;
+use sim_core::settings::prelude::OFF;
 
 use super::file::{Axis, POLICY, SweepFile, forbidden_reason, overlap};
 use super::values::parse_value;
@@ -109,10 +110,10 @@ impl SweepFile {
         }
         for option in &inputs.axes {
             let (key, axis) = (&option.key, option.to_axis());
-            let set = inputs
-                .overrides
-                .iter()
-                .find(|(set, _)| path_covers(key, set));
+            let set = inputs.overrides.iter().find(|(set, value)| {
+                path_covers(key, set)
+                    || path_covers(set, key) && parse_value(value).as_str() == Some(OFF)
+            });
             let other = self.keys().find(|other| overlap(&other.key, key));
             if let Some((set, _)) = set {
                 let problem = format!("is an axis, but another option sets `{set}`");

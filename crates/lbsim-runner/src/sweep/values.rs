@@ -108,7 +108,7 @@ fn list_range(start: Quantity, end: &str, step: &str) -> Result<Vec<String>, Str
         None => (1.0, parse(step, "step")?),
     };
     if last <= first || first * factor + increment <= first {
-        return Err("the range must ascend".into());
+        return Err("the range must ascend, with a step above 0".into());
     }
     let mut texts = Vec::new();
     let mut exact = first;

@@ -111,15 +111,29 @@ impl Csv {
         let [first, next, _] = self
             .sorted(value, P99)
             .map(|policy| self.runs(value, policy, P99));
-        let differences = next.iter().zip(&first).map(|(a, b)| a - b);
-        let mean = differences.clone().sum::<f64>() / 3.0;
-        let variance = differences.map(|it| (it - mean) * (it - mean)).sum::<f64>() / 2.0;
-        mean <= T_95 * (variance / 3.0).sqrt()
+        interval(
+            &next
+                .iter()
+                .zip(&first)
+                .map(|(a, b)| a - b)
+                .collect::<Vec<_>>(),
+        )[0] <= 0.0
     }
 
     fn has_more_errors(&self, value: u32, policy: &str) -> bool {
         self.mean(value, policy, ERRORS) > self.mean(value, self.sorted(value, ERRORS)[0], ERRORS)
     }
+}
+
+/// Returns the ends of the 95% confidence interval of the mean of three values.
+fn interval(values: &[f64]) -> [f64; 2] {
+    let mean = values.iter().sum::<f64>() / 3.0;
+    let variance = values
+        .iter()
+        .map(|it| (it - mean) * (it - mean))
+        .sum::<f64>()
+        / 2.0;
+    [-T_95, T_95].map(|t| mean + t * (variance / 3.0).sqrt())
 }
 
 /// Returns the axis values that a text such as `1 to 16, 64` covers.
@@ -194,6 +208,9 @@ proptest! {
                     .map(|it| csv.mean(it, policy, P99) > limit_ms || csv.mean(it, policy, ERRORS) > 0.01);
                 let expected = match misses.iter().rposition(|misses| !misses) {
                     _ if !misses.is_sorted() => "no clear limit".to_owned(),
+                    Some(hardest) if interval(&csv.runs(easiest_first[hardest], policy, P99))[1] > limit_ms => {
+                        format!("{} (uncertain)", easiest_first[hardest])
+                    }
                     Some(hardest) => easiest_first[hardest].to_string(),
                     None => "none".to_owned(),
                 };
