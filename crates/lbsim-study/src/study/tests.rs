@@ -64,7 +64,7 @@ fn an_invalid_value_gives_one_located_error() {
         ("target", "5", "a table"),
         ("target.latency_ms_p99", "0", "above 0"),
         ("target.latency_ms_p99", "true", "half-width"),
-        ("target.latency_ms_p98", "5%", "unknown metric"),
+        ("target.latency_ms_median", "5%", "unknown metric"),
         ("expect.random.ok", ">= 1", "`random` is not a policy"),
         ("expect.success_rate", "< nan", "not a valid bound"),
         ("expect.success_rate", "= 0.5", "not a valid bound"),
@@ -95,7 +95,7 @@ fn errors_are_reported_if_every_policy_is_a_real_proxy() {
     for (key, value) in [
         ("servers.0.calls", "dbx"),
         ("dependency.db.seed", "2"),
-        ("target.latency_ms_p98", "5%"),
+        ("target.latency_ms_median", "5%"),
     ] {
         let errors = parse_with(&[(key, value)]).expect_err(key);
         assert_eq!(
