@@ -2,29 +2,17 @@
 
 import math
 import re
+import tomllib
 from dataclasses import dataclass
+from pathlib import Path
 
 import altair as alt
 import polars as pl
 from IPython.display import Markdown
 
-# The color of a policy or a design in every figure. No two have the same one.
-COLORS = {
-    "adaptive": "#0072B2",
-    "two_choices": "#009E73",
-    "lowest_latency": "#D55E00",
-    "least_connections": "#B0569A",
-    "round_robin": "#B8860B",
-    "random": "#444444",
-    "broadcast": "#332288",
-    "gossip": "#CC3355",
-    "monitors": "#2A9FD8",
-    "subsets": "#6B7A1A",
-    "one random node": "#8B5A2B",
-    "no heartbeats": "#000000",
-}
-# For the lines that COLORS does not name.
-SPARE_COLORS = ["#7B3FE4", "#00838F", "#882255", "#E8628C", "#5B7083", "#2F5D1E"]
+# The figures that lbsim draws have the same colors.
+PALETTE = tomllib.loads((Path(__file__).resolve().parent.parent / "crates/lbsim-render/src/figure/colors.toml").read_text(encoding="utf-8"))
+COLORS, SPARE_COLORS = PALETTE["named"], PALETTE["spare"]
 # For marks that are not the subject of a figure.
 GRAY = "#9A9A9A"
 # For lines with the same color, such as the variants of a policy.
@@ -43,6 +31,8 @@ TITLES = {
     "time_s": "time (s)",
     "view_age_ms_p50": "median view age (ms)",
     "view_error_mean": "view error (requests)",
+    "workload.arrivals.poisson.rate_per_s": "request rate (req/s)",
+    "workload.arrivals.poisson.rate_percent": "load (% of capacity)",
 }
 # The columns that hold a fraction, which an axis shows as a percentage.
 FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_share|utilization|hit_ratio)$")
@@ -80,7 +70,7 @@ def title_of(column):
     if column in TITLES:
         return TITLES[column]
     if match := re.fullmatch(r"(.+)_ms_(\w+)", column):
-        statistic = {"p50": "median", "p999": "p99.9", "p9999": "p99.99"}.get(match[2], match[2])
+        statistic = "median" if match[2] == "p50" else re.sub(r"^(p\d\d)(?=\d)", r"\1.", match[2])
         return f"{statistic} {match[1].replace('_', ' ')} (ms)"
     return column.replace("_per_s", " per second").replace("_", " ")
 
@@ -188,7 +178,7 @@ def place_labels(curves):
     return dict(zip(names, zip(lefts, heights)))
 
 
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, shade=None, title="", size=None):
+def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, shade=None, marked=None, title="", size=None):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
     If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them.
@@ -197,11 +187,12 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     x_axis, y_axis:  Fields of `Axis` that replace the automatic ones.
     references:      The heights of horizontal lines, by label.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
+    marked:          A Boolean column. A ring marks the points for which it is true.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
     low, high = (f"{y}_ci_{end}" if f"{y}_ci_low" in data.columns else y for end in ("low", "high"))
     numbers = {name: pl.col(column).cast(pl.Float64) for name, column in dict(x=x, y=y, low=low, high=high).items()}
-    rows = data.select(name=by, panel=pl.col(panel) if panel else pl.lit(title), **numbers).drop_nulls(["x", "y"])
+    rows = data.select(name=by, panel=pl.col(panel) if panel else pl.lit(title), marked=pl.col(marked) if marked else pl.lit(False), **numbers).drop_nulls(["x", "y"])
     if rows.is_empty():
         return Markdown(f"These results have no {title_of(y)}.")
     x_values = sorted(rows["x"].unique())
@@ -226,6 +217,8 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
             layers.insert(0, period.mark_rect(color=GRAY, opacity=0.18).encode(x=horizontal, x2="end:Q"))
         else:
             layers.append(base.mark_circle(size=32, opacity=1, clip=True).encode(y=vertical))
+        if part["marked"].any():
+            layers.append(base.transform_filter("datum.marked").mark_point(size=170, opacity=1).encode(y=vertical))
         if references:
             levels = pl.DataFrame({"name": list(references), "y": list(map(float, references.values()))})
             layers.insert(0, alt.Chart(levels).mark_rule(strokeDash=[3, 3]).encode(y=vertical, color=color))
@@ -243,6 +236,20 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
 
     panels = [draw_panel(part) for part in rows.partition_by("panel", maintain_order=True)]
     return alt.concat(*panels, columns=1 if width > 300 else 2) if panel else panels[0]
+
+
+def cdf(quantiles, title=""):
+    """Plots the cumulative distribution of the latency for each policy, from rows of `quantiles.csv`."""
+    if quantiles.is_empty():
+        return Markdown("These results have no latencies.")
+    styles = line_styles(quantiles["policy"].unique(maintain_order=True))
+    colors, dashes = (alt.Scale(domain=list(styles), range=list(values)) for values in zip(*styles.values()))
+    return alt.Chart(quantiles, title=title, width=520, height=280).mark_line().encode(
+        x=Axis.fit("latency_ms", quantiles["latency_ms"], margin=0.02, title="latency (ms)").encode(alt.X, "latency_ms"),
+        y=Axis("requests at or below this latency", 0, 1, is_fraction=True).encode(alt.Y, "quantile"),
+        color=alt.Color("policy:N", scale=colors),
+        strokeDash=alt.StrokeDash("policy:N", scale=dashes),
+    )
 
 
 def with_interval(row, metric):

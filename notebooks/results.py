@@ -42,8 +42,13 @@ def locate(root, *names):
 
 
 def read(path):
-    """Reads a CSV file. All rows decide the type of a column, because the first ones may be empty."""
-    return pl.read_csv(path, infer_schema_length=None)
+    """Reads a CSV file. All rows decide the type of a column, because the first ones may be empty.
+
+    An axis with both numbers and words becomes one column of text.
+    """
+    table = pl.read_csv(path, infer_schema_length=None)
+    mixed = [key for key in table.columns if f"{key}_text" in table.columns]
+    return table.with_columns(pl.coalesce(pl.col(key).cast(pl.String), f"{key}_text") for key in mixed)
 
 
 def read_points(directory):

@@ -40,6 +40,7 @@ assert "choices=3" in table["policy_params"][1], table
 policies = json.loads(completed.stdout)["policies"].values()
 p99 = [policy["metrics"]["latency_ms_p99"]["mean"] for policy in policies]
 assert table["latency_ms_p99"].to_list() == p99, (table, p99)
+assert lbsim.run(crash, settings, columns=["too_short", "latency_ms_p95", "hedged_total"]).shape == (2, 3)
 
 # The binary's error becomes the exception's message.
 assert "did you mean `replications`?" in message(lbsim.sweep, "quickstart", {"replicatons": 1})

@@ -161,16 +161,6 @@ impl Point {
         std::iter::once(self.mean(id)).chain(means).collect()
     }
 
-    /// Returns the known values of a metric, each with the number of its replication.
-    pub fn values_by_replication<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Vec<(u32, f64)> {
-        let Some(index) = MetricIndex::resolve(&self.scenario, metric.into()) else {
-            return Vec::new();
-        };
-        let value =
-            |run: &Run| Some((run.replication, run.outcome.as_ref().ok()?.value_at(index)?));
-        self.runs.iter().filter_map(value).collect()
-    }
-
     /// Estimates a metric with its 95% confidence interval. A percentile is that of all runs
     /// together, and any other metric is their mean. Returns `None` if no run has a value.
     pub fn estimate<'a>(&self, metric: impl Into<MetricRef<'a>>) -> Option<Interval> {

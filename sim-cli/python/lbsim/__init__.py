@@ -47,7 +47,7 @@ PROGRAM = next(file.locate().resolve() for file in files("lbsim") if file.name i
 _POLL_INTERVAL = 0.01
 _MAX_COLUMNS = 7
 # Default columns of a run, most important first. Columns without values are skipped.
-_RUN_COLUMNS = "policy verdict error_rate latency_ms_mean latency_ms_p50 latency_ms_p99 utilization".split()
+_RUN_COLUMNS = "policy verdict too_short error_rate latency_ms_mean latency_ms_p99 latency_ms_p50 utilization".split()
 
 
 class Error(RuntimeError):
@@ -146,16 +146,18 @@ def run(scenario=None, settings={}, out=None, *, policy=None, columns=None, **ar
     """Simulates a scenario with each of its policies, and returns one row per policy.
 
     settings    overrides by dotted key: `{"duration": "30s", "servers.0.count": 20}`
-    out         a directory in which to keep all results as CSV files, including `timeseries.csv`
-                and `servers.csv`; repeating the call resumes, and reuses finished runs
+    out         a directory in which to keep all results as CSV files, including `quantiles.csv`
+                and `timeseries.csv`; repeating the call resumes, and reuses finished runs
     policy      a name, a list of names, or a dictionary from names to settings; a name keeps the
                 scenario's settings for that policy (such as timeouts), a dictionary replaces them
-    columns     "all", or a list of names from `lbsim list metrics`
+    columns     "all", or a list of names from `lbsim list metrics`; any percentile works, such as
+                `latency_ms_p95`
 
     Other arguments are options of `lbsim run`, such as `duration="60s"`. Without a scenario, they
     describe the fleet: `run(servers=30, concurrency=4, service_time="50ms", rate=2000)`.
 
-    Metrics are means over replications. Columns such as `latency_ms_p99_ci_low` and
+    A percentile is that of all replications together, and other metrics are means. `too_short` says
+    that the runs need a longer `duration`. Columns such as `latency_ms_p99_ci_low` and
     `latency_ms_p99_ci_high` give the 95% confidence interval. `verdict` is `stable`, `failing`,
     `refusing`, `backlogged` or `overloaded`. `table.animation()` animates the best and the worst policy
     side by side.
@@ -170,7 +172,7 @@ def run(scenario=None, settings={}, out=None, *, policy=None, columns=None, **ar
             _call("run", [scenario], "--quiet", "--html", page, *changes)
             return Animation(page.read_text(encoding="utf-8"))
 
-    points, _ = _simulate("run", scenario, changes, out)
+    points, _ = _simulate("run", scenario, changes + _metric_options(columns), out)
     return _table(points, _RUN_COLUMNS, columns, animation)
 
 
@@ -179,7 +181,8 @@ def sweep(sweep=None, settings={}, out=None, *, by={}, policy=None, columns=None
 
     sweep       a sweep or a scenario
     by          a list or a range of values for any key: `{"heartbeat.interval": "10ms..1s:x10"}`
-    out         a directory in which to keep the CSV files, `figure.svg` and `report.html`
+    out         a directory in which to keep the CSV files, `figure.svg` and `report.html`; with
+                `details=True`, also the time series
 
     The other arguments are those of `run`, and a list is an axis: `balancers=[1, 4, 16]`. The
     columns are the keys that vary and the sweep's metrics.
@@ -187,9 +190,11 @@ def sweep(sweep=None, settings={}, out=None, *, by={}, policy=None, columns=None
     changes = _override_options(settings, policy) + _list_options(arguments)
     for key, values in by.items():
         changes.append(f"--by={key}={values if isinstance(values, str) else ','.join(map(_to_toml_value, values))}")
-    points, axes = _simulate("sweep", sweep, changes, out)
+    points, axes = _simulate("sweep", sweep, changes + _metric_options(columns), out)
     names = next(csv.reader(io.StringIO(points)))
     metrics = [name for name in names if f"{name}_ci_low" in names]
+    # An axis with both numbers and words has two columns.
+    axes = [name for key in axes for name in (key, f"{key}_text") if name in names]
     default_columns = dict.fromkeys([*axes, *(name for name in _RUN_COLUMNS if name in names), *metrics])
     return _table(points, default_columns, columns, None)
 
@@ -362,6 +367,15 @@ def _list_options(arguments):
         if each:
             options.append(",".join([each[0], *(option.partition("=")[2] for option in each[1:])]))
     return options
+
+
+def _metric_options(columns):
+    """Requests the metrics among `columns`, because lbsim leaves out unusual percentiles and unused features."""
+    if columns is None or isinstance(columns, str) and columns == "all":
+        return []
+    known = {metric["name"] for metric in json.loads(_call("list", [], "metrics", "--json"))["metrics"]}
+    names = dict.fromkeys(re.sub("_(ci_low|ci_high|censored)$", "", name) for name in ([columns] if isinstance(columns, str) else columns))
+    return [f"--metric={name}" for name in names if name in known or re.search(r"latency_ms_p\d+$", name)]
 
 
 def _override_options(settings, policy):

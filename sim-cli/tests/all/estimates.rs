@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::sandbox::{Row, Sandbox, number};
+use crate::sandbox::{Row, Sandbox, assert_contains, number};
 
 /// Returns a sandbox with independent queues in `small.toml`.
 fn queues(count: u32, concurrency: u32, service_time: &str, load: &str, keys: &str) -> Sandbox {
@@ -47,7 +47,11 @@ fn an_interval_allows_for_the_width_of_a_bucket() {
 #[test]
 fn short_runs_are_marked_and_a_target_lengthens_them() {
     let sandbox = queues(10, 1, "exponential.mean = '10ms'", "90%", "duration = '5s'");
-    let (point, _) = run(&sandbox, "");
+    let (point, screen) = run(&sandbox, "");
+    assert_contains(
+        &screen,
+        &["Warning", "~ marks runs that are too short", "--duration"],
+    );
     assert_eq!([&point["verdict"], &point["too_short"]], ["stable", "true"]);
     let json: Value = serde_json::from_str(&sandbox.stdout("run small.toml --json")).expect("JSON");
     assert_eq!(json["too_short"], true);
@@ -96,4 +100,52 @@ fn only_queues_that_keep_growing_are_called_so() {
         let json: Value = serde_json::from_str(&json).expect("JSON");
         assert_eq!(json["verdict"] != "stable", expected, "{options}");
     }
+}
+
+#[test]
+fn a_sweep_marks_short_runs_and_lengthens_them_alike_in_shards() {
+    let sandbox = queues(10, 1, "exponential.mean = '10ms'", "90%", "duration = '5s'");
+    let command = "sweep small.toml --rate 30%,90%";
+    let screen = sandbox.stdout(&format!("{command} --out out"));
+    let is_marked = |rate| {
+        screen
+            .lines()
+            .any(|line| line.starts_with(rate) && line.contains('~'))
+    };
+    assert_eq!(["30%", "90%"].map(is_marked), [false, true], "{screen}");
+    assert_contains(&sandbox.read("out/figure.svg"), &["runs too short"]);
+
+    let command = format!("{command} --set target.latency_ms_p95=50% --out");
+    assert_contains(
+        &sandbox.stdout(&format!("{command} out")),
+        &["the runs last from 5 s to"],
+    );
+    assert!(!sandbox.read("out/figure.svg").contains("too short"));
+    for options in ["shards --shard 1/2", "shards --shard 0/2", "shards"] {
+        sandbox.run_quietly(&format!("{command} {options}"));
+    }
+    assert!(sandbox.results("shards") == sandbox.results("out"));
+    assert_eq!(
+        sandbox.journal("shards").len(),
+        sandbox.journal("out").len()
+    );
+}
+
+/// No request waits, so chance decides whether the p99 is above or below its bound.
+#[test]
+fn the_lower_bound_is_not_shown_above_a_result() {
+    let sandbox = queues(2, 20, "exponential.mean = '50ms'", "20%", "duration = '5s'");
+    let is_shown = |seed: &u32| {
+        let (point, screen) = run(&sandbox, &format!("--seed {seed}"));
+        let is_shown = screen
+            .lines()
+            .any(|line| line.starts_with("lower bound") && line.contains("231"));
+        assert_eq!(
+            is_shown,
+            number(&point, "lower_bound_ms_p99") <= number(&point, "latency_ms_p99"),
+            "{screen}"
+        );
+        is_shown
+    };
+    assert!((1..6).contains(&(1..=6).filter(is_shown).count()));
 }

@@ -34,7 +34,13 @@ impl Model {
         let whole_seconds_ns = ((needed_ns / 1e9).round() * 1e9) as Nanos;
         whole_seconds_ns
             .min(self.duration_ns.saturating_mul(MAX_DRAIN_DURATIONS))
-            .clamp(MIN_DEFAULT_DRAIN_NS, MAX_DURATION_NS)
+            .min(self.max_run_ns().saturating_sub(self.duration_ns))
+            .max(MIN_DEFAULT_DRAIN_NS)
+    }
+
+    /// Returns the longest run, including its drain. The engine counts quanta in 32 bits.
+    fn max_run_ns(&self) -> Nanos {
+        (self.engine.quantum_ns.saturating_mul(u32::MAX.into())).min(MAX_DURATION_NS)
     }
 
     /// Sets `drain` to its default in all services.
@@ -49,7 +55,9 @@ impl Model {
     /// as the clock allows.
     #[must_use]
     pub fn lengthened(&self, factor: u64) -> Self {
-        let factor = factor.min(MAX_DURATION_NS / self.duration_ns);
+        let factor = factor
+            .min(self.max_run_ns().saturating_sub(self.drain_ns) / self.duration_ns)
+            .max(1);
         let quantum_ns = self.engine.quantum_ns;
         let mut longer = self.clone();
         longer.duration_ns *= factor;
@@ -68,6 +76,22 @@ impl Model {
 mod tests {
     use super::*;
     use crate::tests::base_scenario_with;
+
+    /// Quanta of 1 us allow a run of 4,294 s.
+    #[test]
+    fn derived_times_stay_within_the_clock() {
+        for (service_time, expected_s) in [("10ms", 4_000), ("30s", 1_000)] {
+            let scenario = base_scenario_with(&format!(
+                "duration = '1000s'\nengine = {{ quantum = '1us' }}\n\
+                 servers.0.service_time = {{ constant.mean = '{service_time}' }}"
+            ));
+            let longer = scenario.lengthened(16);
+            assert_eq!(
+                (longer.duration_ns, longer.validate()),
+                (expected_s * SECOND, Ok(()))
+            );
+        }
+    }
 
     #[test]
     fn the_drain_follows_from_the_service_times() {

@@ -38,8 +38,6 @@ const INTEGRATION_STEP: f64 = 1.005;
 /// The lowest mean and percentiles of the latency that a policy can reach in one setting.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LowerBound {
-    /// Whether the mean includes the wait in one central queue. The percentiles never do.
-    pub includes_waiting: bool,
     /// The values in the order of [`BOUNDED`].
     values_ms: [f64; BOUNDED.len()],
 }
@@ -62,7 +60,6 @@ impl LowerBound {
             fleet.mean_ns(longest_ns) + wait_ns.unwrap_or(0.0)
         });
         Some(Self {
-            includes_waiting: wait_ns.is_some(),
             values_ms: values_ns.map(|ns| ns / MILLISECOND as f64),
         })
     }
@@ -72,7 +69,6 @@ impl LowerBound {
         let mut lowest = bounds.next()??;
         for bound in bounds {
             let bound = bound?;
-            lowest.includes_waiting &= bound.includes_waiting;
             for (lowest_ms, ms) in lowest.values_ms.iter_mut().zip(bound.values_ms) {
                 *lowest_ms = lowest_ms.min(ms);
             }

@@ -139,14 +139,18 @@ enum FaultLabel {
 }
 
 /// Renders a timeline that shows when requests were slow or failed, with one row of tiles per
-/// policy. Returns an empty string if the runs have no time series.
+/// policy. Returns an empty string if the runs have no time series, or no common time axis.
 pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String {
     let Some(scenario) = context.scenario() else {
         return String::new();
     };
     let runs = points.iter().flat_map(|point| point.details());
     let bins = runs.map(|run| run.series.len()).max().unwrap_or(0);
-    if bins == 0 {
+    if bins == 0
+        || points
+            .iter()
+            .any(|point| point.scenario.duration_ns != scenario.duration_ns)
+    {
         return String::new();
     }
     let bins_per_tile = bins.div_ceil(MAX_TILES);

@@ -15,7 +15,7 @@ use sim_core::config::{CustomPolicy, FaultKind, PolicyConfig};
 use sim_core::metrics::METRICS;
 use sim_core::settings::prelude::{KeyVisitor, Settings, SettingsEnum, Shape};
 use sim_core::util::format::unique;
-use sim_core::util::statistics::ranking::Direction;
+use sim_core::util::statistics::Direction;
 
 pub use policies::{Applies, Policy, PolicyKind, ProxySetting, policies};
 

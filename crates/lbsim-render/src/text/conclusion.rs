@@ -7,8 +7,8 @@ use lbsim_runner::results::Point;
 use lbsim_study::Expectation;
 use sim_core::metrics::{Metric, MetricId, metric};
 use sim_core::util::format::unique;
+use sim_core::util::statistics::Direction;
 use sim_core::util::statistics::Interval;
-use sim_core::util::statistics::ranking::Direction;
 
 use super::labels;
 use crate::format::metrics;

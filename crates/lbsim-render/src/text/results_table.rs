@@ -35,7 +35,9 @@ impl Mark {
         let marks = [
             (error_rate(point) > 0.0).then_some(Self::Errors),
             is_overloaded.then_some(Self::Overload),
-            (!is_overloaded && point.too_short()).then_some(Self::TooShort),
+            // Queues that grow below capacity may level off in a longer run.
+            (point.verdict() != Some(Verdict::Overloaded) && point.too_short())
+                .then_some(Self::TooShort),
         ];
         marks.into_iter().flatten().collect()
     }
@@ -122,13 +124,53 @@ impl ResultsTable {
     }
 }
 
+/// Returns the warnings about the length of the runs of `points`.
+pub fn describe_run_lengths<'p>(points: impl Iterator<Item = &'p Point>) -> Vec<String> {
+    let points: Vec<&Point> = points.collect();
+    [describe_short_runs(&points), describe_unequal_runs(&points)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
 /// Says how long the runs should be, if any of `points` has the mark [`Mark::TooShort`].
-pub fn describe_short_runs<'p>(points: impl Iterator<Item = &'p Point>) -> Option<String> {
-    let marked = points.filter(|point| Mark::of(point).contains(&Mark::TooShort));
-    let duration = format_duration(marked.filter_map(Point::suggested_duration_ns).max()?);
+fn describe_short_runs(points: &[&Point]) -> Option<String> {
+    let mut marked = points.to_vec();
+    marked.retain(|point| Mark::of(point).contains(&Mark::TooShort));
+    let duration_ns = marked
+        .iter()
+        .filter_map(|point| point.suggested_duration_ns())
+        .max()?;
+    // The scenario may state a warm-up, which would not grow with the duration.
+    let warmup_ns = marked
+        .iter()
+        .map(|point| point.scenario.warmup_ns)
+        .max()?
+        .max(duration_ns / 10);
+    let [duration, warmup] = [duration_ns, warmup_ns].map(format_duration);
+    let meaning = if marked.iter().any(|point| point.is_steady()) {
+        "runs that are too short to trust"
+    } else {
+        "queues that may or may not level off"
+    };
     Some(format!(
-        "{TOO_SHORT_SYMBOL} marks runs that are too short to trust. Try `--duration {duration}`."
+        "{TOO_SHORT_SYMBOL} marks {meaning}. Try `--duration {duration} --warmup {warmup}`."
     ))
+}
+
+/// Warns if a precision target may have lengthened the runs of only some points.
+fn describe_unequal_runs(points: &[&Point]) -> Option<String> {
+    let with_target = points
+        .iter()
+        .filter(|point| !point.scenario.target.is_empty());
+    let durations_ns = with_target.map(|point| point.scenario.duration_ns);
+    let [shortest, longest] =
+        [durations_ns.clone().min()?, durations_ns.max()?].map(number::duration);
+    (shortest != longest).then(|| {
+        format!(
+            "With `target`, the runs last from {shortest} to {longest}. Compare rates, not counts."
+        )
+    })
 }
 
 struct Builder<'a> {

@@ -21,7 +21,7 @@ use sim_core::model::result::RunResult;
 
 use super::conclusion::conclude;
 use super::diagnosis::{self, Explanation};
-use super::results_table::{ResultsTable, describe_short_runs};
+use super::results_table::{ResultsTable, describe_run_lengths};
 use super::{assertions, limits, lower_bound, scenario, tiers};
 use crate::format::facts::Facts;
 use crate::format::number::{self, format_rounded_duration, percentage};
@@ -323,7 +323,7 @@ fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String>
         .iter()
         .map(describe_warning)
         .collect();
-    lines.extend(describe_short_runs(results.points.iter()));
+    lines.extend(describe_run_lengths(results.points.iter()));
     if let Some(end_ns) = run::early_trace_end_ns(point) {
         let [end, duration] = [end_ns, point.scenario.duration_ns].map(number::duration);
         lines.push(format!(

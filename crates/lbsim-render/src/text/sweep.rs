@@ -12,7 +12,7 @@ use sim_core::metrics::Metric;
 use sim_core::util::format::unique;
 
 use super::conclusion::conclude;
-use super::results_table::{ResultsTable, describe_short_runs};
+use super::results_table::{ResultsTable, describe_run_lengths};
 use super::{diagnosis, labels, lower_bound, run, scenario};
 use crate::format::facts::Facts;
 use crate::format::number::{self, pluralize};
@@ -170,7 +170,7 @@ pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
     Facts::new()
         .rows("Result", conclude(slice, metric))
         .rows("Cause", describe_causes(slice, metric))
-        .rows("Warning", describe_short_runs(slice.points()))
+        .rows("Warning", describe_run_lengths(slice.points()))
         .rows("Note", notes)
 }
 

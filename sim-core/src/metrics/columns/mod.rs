@@ -23,7 +23,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::config::{Model, PolicyConfig, ServerGroup};
 use crate::model::result::{RunResult, SeriesBin, ServerResult};
 use crate::util::format::disambiguate;
-use crate::util::statistics::ranking::Direction;
+use crate::util::statistics::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
 pub use details::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};

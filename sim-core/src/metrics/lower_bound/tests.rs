@@ -18,7 +18,16 @@ fn bound(changes: &str) -> Option<LowerBound> {
 #[track_caller]
 fn assert_bound(changes: &str, includes_waiting: bool, expected_ms: &[(MetricId, f64)]) {
     let bound = bound(changes).expect("a bound");
-    assert_eq!(bound.includes_waiting, includes_waiting);
+    let scenario = base_scenario_with(changes);
+    let timeout_ns = scenario
+        .workload
+        .attempts
+        .deadline_ns()
+        .unwrap_or(Nanos::MAX);
+    assert_eq!(
+        central_wait_ns(&scenario, timeout_ns as f64).is_some(),
+        includes_waiting
+    );
     for (id, expected_ms) in expected_ms {
         let actual_ms = bound.value_ms(id.metric()).expect("a bounded metric");
         let error = (actual_ms / expected_ms - 1.0).abs();

@@ -1,11 +1,38 @@
 //! Statistics over replications: confidence intervals, paired differences and imbalance.
 
 pub(crate) mod pooled;
-pub mod ranking;
 pub mod stopping_rule;
 
 /// Confidence level of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
+
+/// Whether lower or higher values of a metric are better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// Lower values are better.
+    Less,
+    /// Higher values are better.
+    More,
+}
+
+impl Direction {
+    /// Returns the name of the direction in JSON output.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Less => "less",
+            Self::More => "more",
+        }
+    }
+
+    /// Returns the factor, 1 or -1, after which lower values are better.
+    pub const fn sign(self) -> f64 {
+        match self {
+            Self::Less => 1.0,
+            Self::More => -1.0,
+        }
+    }
+}
 
 /// An estimate with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
@@ -89,17 +116,6 @@ pub fn paired_difference(
     let interval = mean_interval(&differences, confidence)?;
     let variances = [values, baseline, &differences].map(variance);
     Some(PairedDifference::new(interval, variances))
-}
-
-/// Returns the values and baseline values of the replications that both inputs contain.
-///
-/// Each input holds `(replication, value)` in ascending order of replication.
-pub fn pair_by_replication(values: &[(u32, f64)], baseline: &[(u32, f64)]) -> (Vec<f64>, Vec<f64>) {
-    let both = values.iter().filter_map(|(replication, value)| {
-        let at = baseline.binary_search_by_key(replication, |(replication, _)| *replication);
-        Some((*value, baseline[at.ok()?].1))
-    });
-    both.unzip()
 }
 
 /// Returns the sample variance, or `None` for fewer than two values.
