@@ -47,7 +47,7 @@ PROGRAM = next(file.locate().resolve() for file in files("lbsim") if file.name i
 _POLL_INTERVAL = 0.01
 _MAX_COLUMNS = 7
 # Default columns of a run, most important first. Columns without values are skipped.
-_RUN_COLUMNS = "policy verdict too_short error_rate latency_ms_mean latency_ms_p99 latency_ms_p50 utilization".split()
+_RUN_COLUMNS = "policy verdict too_short error_rate latency_ms_p99 latency_ms_mean latency_ms_p50 utilization".split()
 
 
 class Error(RuntimeError):
