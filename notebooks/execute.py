@@ -30,7 +30,7 @@ INPUTS = [
     "notebooks/charts.py",
     "notebooks/results.py",
     "data/results/*/*.csv",
-    "data/fleets/fleets.csv",
+    "data/fleets/*.csv",
     "data/scalability/scale.csv",
     "data/scalability/machine.json",
 ]
