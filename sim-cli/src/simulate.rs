@@ -6,14 +6,12 @@ use lbsim_analysis::scenario::{Overrides, is_sweep};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_render::format::errors::option_error;
 use lbsim_runner::error::StoreError;
-use lbsim_runner::execute::Executor;
-use lbsim_runner::results::{Inputs, Results};
+use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
 use lbsim_runner::runs::Runs;
 use lbsim_runner::simulate::Task;
 use lbsim_runner::sweep::options::OptionAxis;
 use lbsim_runner::sweep::plan::{Plan, PlanErrors};
-use lbsim_study::Study;
 use sim_core::UserError;
 
 use crate::input::ScenarioInput;
@@ -88,10 +86,6 @@ pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
         (false, true) => ProgressDisplay::Bar,
         (false, false) => ProgressDisplay::Count,
     };
-    simulate_with(task, display)
-}
-
-fn simulate_with(task: &Task<'_>, display: ProgressDisplay) -> Result<Runs, CliError> {
     let Task {
         plan,
         results_dir: out,
@@ -110,19 +104,4 @@ fn simulate_with(task: &Task<'_>, display: ProgressDisplay) -> Result<Runs, CliE
         return Err(interruption());
     }
     Ok(runs)
-}
-
-/// Simulates a variant of a task's scenario, with the same input files and number of threads.
-pub fn simulate_variant(task: &Task<'_>, scenario: Study) -> Result<Results, CliError> {
-    let Plan { inputs, path, .. } = task.plan;
-    let inputs = Inputs {
-        sweep: None,
-        ..inputs.clone()
-    };
-    let plan = Plan::for_scenario(scenario, inputs, path);
-    let plan = plan.map_err(|_| "the trace file is no longer readable".to_owned())?;
-    let executor = Executor::new(Some(task.executor.threads));
-    let task = Task::new(&plan, &executor, task.traces);
-    // The bar of the main task is complete, and a second one would start at 0% again.
-    Ok(simulate_with(&task, ProgressDisplay::Count)?.results(&plan))
 }

@@ -103,10 +103,12 @@ impl PolicyHarness {
     /// queued, including those of this load balancer, and a mean latency of `latency_ns`.
     pub fn heartbeat(&mut self, server: ServerId, load: u16, latency_ns: Nanos) {
         let capacity = self.params.capacities[server.index()];
+        let quantum = (self.now_ns / self.params.ticks.quantum_ns).max(1) as u32;
         let heartbeat = Heartbeat {
             server: server.0,
             version: self.view.versions[server] + 1,
-            sent_quantum: (self.now_ns / self.params.ticks.quantum_ns).max(1) as u32,
+            sent_quantum: quantum,
+            heard_quantum: quantum,
             load,
             active: load.min(capacity),
             capacity,

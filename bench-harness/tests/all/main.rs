@@ -8,6 +8,7 @@ mod instructions;
 mod real;
 mod scale;
 mod selftest;
+mod serf;
 mod service_graph;
 mod validation;
 mod warmup;

@@ -14,6 +14,7 @@ pub mod assertions;
 pub mod comparison;
 pub mod dependencies;
 pub mod diagnosis;
+pub mod events;
 pub mod limits;
 pub mod run;
 pub mod scenario;

@@ -4,6 +4,7 @@
 //! a fraction therefore has a decimal point in every row.
 
 mod axes;
+pub mod events;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -107,6 +108,9 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     }
     if (results.points.iter()).any(|point| !point.scenario.dependencies.is_empty()) {
         files.push(("edges.csv", Box::new(write_edges_csv)));
+    }
+    if events::are_recorded(results) {
+        files.push(("events.csv", Box::new(events::write_csv)));
     }
     if results.runs().any(|run| run.details.is_some()) {
         for table in PART_TABLES {

@@ -21,16 +21,12 @@ use lbsim_trace::SkippedLines;
 use serde::Serialize;
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
-use sim_core::metrics::{Metric, MetricId};
+use sim_core::metrics::MetricId;
 
 use super::experiment::{Experiment, ExperimentArgs};
 use super::sweep::is_results_directory;
-use crate::simulate::{simulate, simulate_variant, store_error};
+use crate::simulate::{simulate, store_error};
 use crate::terminal;
-
-/// Alternative versions of a scenario are simulated only if the scenario itself takes at most this
-/// many seconds on one core.
-const MAX_VARIANT_TIME_S: f64 = 60.0;
 
 #[derive(clap::Args)]
 #[command(mut_arg("by", |by| by.hide(true)), mut_arg("traffic", |traffic| traffic.hide(true)))]
@@ -90,11 +86,6 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         .first()
         .copied()
         .unwrap_or(MetricId::LatencyMsP99.metric());
-    let variants = if is_quiet && html.is_none() {
-        Facts::new()
-    } else {
-        compare_fault_variants(&task, ranking_metric)?
-    };
     let notes = |is_verbose| text::run::notes(&results, &skipped, is_verbose);
     if let Some(out) = out {
         let extras = ManifestExtras {
@@ -105,7 +96,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         results_dir::write(out, &results, &runs, extras).map_err(store_error)?;
     }
     if let Some(html) = html {
-        let notes = notes(true).append(variants.clone());
+        let notes = notes(true);
         let animation = |scenario: &Study| input.record_animation(scenario, Some(executor.threads));
         let report = html::run_report(&results, &notes, ranking_metric, &animation);
         files::write_atomically(html, |file| file.write_all(report.as_bytes()))?;
@@ -127,7 +118,7 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         let screen = RunScreen {
             results: &results,
             ranked_on: ranking_metric,
-            notes: notes(shared.verbose).append(variants),
+            notes: notes(shared.verbose),
             assertions: &checks,
             metrics,
             is_verbose: shared.verbose,
@@ -191,21 +182,4 @@ fn footer(args: &RunArgs) -> Facts {
     let options: Vec<&str> = options.into_iter().flatten().collect();
     let next = (!options.is_empty()).then(|| options.join(", "));
     Facts::new().rows("Wrote", files).rows("Next", next)
-}
-
-/// Simulates each variant of the scenario in which a fault behaves differently, and returns a row
-/// with the conclusion of each. The ranking may depend on such details.
-fn compare_fault_variants(task: &Task<'_>, ranked_on: &Metric) -> Result<Facts, CliError> {
-    let scenario = &*task.plan.specs[0].scenario;
-    let mut facts = Facts::new();
-    for (condition, variant) in scenario.fault_variants() {
-        let outcome = if task.plan.estimated_time_s() > MAX_VARIANT_TIME_S {
-            "The result may differ. This was not simulated, to save time.".to_owned()
-        } else {
-            let results = simulate_variant(task, scenario.with_model(variant))?;
-            text::run::headline(&results, ranked_on)
-        };
-        facts.push("Variant", format!("{condition}:\n{outcome}"));
-    }
-    Ok(facts)
 }

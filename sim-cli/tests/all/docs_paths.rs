@@ -22,6 +22,7 @@ const EXTERNAL: &[&str] = &[
     "router_args.py",
     // Files that lbsim writes.
     "edges.csv",
+    "events.csv",
     "quantiles.csv",
     "figure.svg",
     "manifest.json",

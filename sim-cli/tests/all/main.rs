@@ -13,6 +13,7 @@ mod drill;
 mod drill_graph;
 mod errors;
 mod estimates;
+mod events;
 mod forecast;
 mod gate;
 mod grid;

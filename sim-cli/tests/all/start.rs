@@ -43,13 +43,13 @@ fn samples_have_the_results_of_their_files_in_any_folder() {
 fn a_file_takes_precedence_over_a_sample() {
     let sandbox = Sandbox::with_files(&[]);
     fs::copy(
-        format!("{ROOT}/data/scenarios/lying.toml"),
+        format!("{ROOT}/data/scenarios/flapping.toml"),
         sandbox.path("herd"),
     )
     .expect("a copy");
     let summary: serde_json::Value =
         serde_json::from_str(&sandbox.stdout("check herd --json")).expect("JSON");
-    assert_eq!(summary["name"], "lying");
+    assert_eq!(summary["name"], "flapping");
 }
 
 #[test]

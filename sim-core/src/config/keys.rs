@@ -12,7 +12,7 @@ pub use crate::settings::schema::KeyDoc;
 
 /// Top-level keys in listing order. A key that matches none stays after the key declared before it.
 const ORDER: &str = "name replications target nodes servers workload requests network priorities \
-    zones subset policy heartbeat discovery gossip membership faults engine";
+    zones subset policy design heartbeat discovery gossip membership faults engine";
 
 /// Keys that are read by hand-written code and therefore documented in `keys.toml`.
 static UNDECLARED: LazyLock<Vec<KeyDescription>> =

@@ -33,6 +33,7 @@ pub use crate::model::trace::{CsvColumns, TraceConfig, TraceFormat};
 pub use crate::policy::registry::*;
 pub use crate::policy::view::sets::ZoneRule;
 pub use crate::settings::error::{ConfigError, ErrorKind, ErrorMessage, Origin, sort_by_location};
+pub use balancer::design::Design;
 pub use balancer::gossip::*;
 pub use balancer::health::*;
 pub use balancer::heartbeat::*;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::balancer::proxy_profiles;
+use super::balancer::{design, proxy_profiles};
 use super::calls::dependencies::{self, fleet_key};
 use super::fleet::zones;
 use super::keys::{MODEL_KEYS, explain_misplaced};
@@ -101,6 +101,14 @@ settings! {
         /// The load balancer settings of each policy that models a real proxy, by policy name.
         /// [`Model::resolve`] reads them and [`Model::to_value`] writes them.
         systems: BTreeMap<&'static str, Balancer> = BTreeMap::new(), no_keys;
+        /// How load balancers learn which servers are up, with the recommended settings. `broadcast`:
+        /// each gets every heartbeat. `gossip`: they pass heartbeats on. `subsets`: each uses and
+        /// hears only some servers. `monitors`: three hear each server, and gossip changes of
+        /// status. `registry`: a central registry pushes those changes. `health_checks`: each checks
+        /// every server once per `heartbeat.interval`. The key is replaced by those settings when
+        /// the file is read. Your other keys take precedence, except that a design from a sweep or
+        /// the command line replaces a `heartbeat.fanout`, `[gossip]` or `[subset]` of another one.
+        "design" => design: Option<Design> = None, optional(OneOf);
         /// Periodic load reports from servers to load balancers. With `off`, a load balancer knows
         /// only the load that it sends itself.
         "heartbeat" => heartbeat: HeartbeatConfig = HeartbeatConfig::default(), Heartbeats, "on";
@@ -263,6 +271,22 @@ impl Model {
         root: &TomlNode,
         custom: &[CustomPolicy],
     ) -> Self {
+        if root.has("design") {
+            let fleet = Self::read_keys(&mut reader.fork(), root, custom);
+            if let Some(design) = fleet.design {
+                let expanded = design::expand(design, &fleet, root, reader);
+                return Self::read_keys(reader, &expanded, custom);
+            }
+        }
+        Self::read_keys(reader, root, custom)
+    }
+
+    /// Like [`Self::read`], but does not expand the key `design`.
+    fn read_keys(
+        reader: &mut SettingsReader<'_>,
+        root: &TomlNode,
+        custom: &[CustomPolicy],
+    ) -> Self {
         let mut section = Section::root(root);
         let policies = custom.iter().cloned().map(PolicyConfig::Custom).collect();
         let mut scenario = Self {
@@ -408,6 +432,7 @@ impl Model {
             .check(checker, lookahead_ns, self.duration_ns, longest_ns);
         self.check_fleet(checker);
         self.check_status_gossip(checker);
+        self.check_registry(checker);
         self.check_policies(checker);
         self.check_sessions(checker);
         self.check_caches(checker);
@@ -494,10 +519,15 @@ impl Model {
                 let needs = policy.requirements();
                 let has_keys = !needs.keys || self.workload.has_keys();
                 checker.check(has_keys, "", &["workload"], message);
-                let message = ErrorMessage::new("needs heartbeats, but they are off")
-                    .help("remove heartbeat = \"off\"");
+                let message = if self.has_registry() {
+                    ErrorMessage::new("needs load reports, which a registry does not pass on")
+                        .help("set heartbeat.piggyback = true, or choose another policy")
+                } else {
+                    ErrorMessage::new("needs heartbeats, but they are off")
+                        .help("remove heartbeat = \"off\"")
+                };
                 let lacks_loads = needs.heartbeats && !self.heartbeat.piggyback;
-                let has_needed_reports = self.heartbeat.is_on
+                let has_needed_reports = self.heartbeat.is_on && !self.has_registry()
                     || !(lacks_loads || needs.push_signals == Some(SignalTrigger::Heartbeats));
                 checker.check(has_needed_reports, "", &["heartbeat"], message);
                 policy.clone().keys(&mut KeyVisitor::Check(checker));

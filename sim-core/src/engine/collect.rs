@@ -32,13 +32,16 @@ pub(crate) fn add_node(
 ) {
     for arrived_ns in in_flight_since_ns {
         let is_measured = params.window().contains(&arrived_ns);
-        counters.record_outcome(is_measured, Outcome::InFlight);
+        counters.record_failure(params, arrived_ns..result.end_ns, Outcome::InFlight);
         if is_measured {
             let latency_ns = result.end_ns - arrived_ns;
             counters.latency_sum_ns[MEASURED] += u128::from(latency_ns);
             result.latency.record(latency_ns);
             result.unfinished_ns = result.unfinished_ns.into_iter().chain([latency_ns]).min();
         }
+    }
+    for (&event, failed) in &counters.event_failures {
+        result.events[event].failed += failed;
     }
     let [mut total, measured] = counters.counts;
     total.add(&measured);
@@ -96,7 +99,7 @@ fn first_suspicions(params: &RunParams, nodes: &[NodeResult]) -> Vec<Nanos> {
 /// number of attempts that have not reached their server.
 pub(crate) fn assemble(
     params: &RunParams,
-    recorders: Recorders,
+    mut recorders: Recorders,
     totals: &ServiceTotals,
     in_transit: u64,
 ) -> RunResult {
@@ -107,7 +110,9 @@ pub(crate) fn assemble(
         served: totals.served,
         waited: totals.waited,
         consistency: recorders.consistency.finish(),
-        membership: recorders.agreement.finish(),
+        membership: recorders
+            .agreement
+            .finish(params, &mut recorders.result.events),
         ..recorders.result
     };
     let groups = params.groups.iter();
@@ -236,9 +241,11 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
             );
         }
         if health.is_running {
-            view.count_subset_members(&mut connections);
+            for &server in view.subset_members() {
+                connections[server as usize] += 1;
+            }
         }
-        let detection = health.finish(&step, view);
+        let detection = health.finish(&step, view, &mut result.events);
         add_node(&params, result, counters.clone(), detection, open_since_ns);
     }
     let mut totals = ServiceTotals::default();

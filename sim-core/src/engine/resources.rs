@@ -7,7 +7,8 @@
 //! | [`Workers`]      | per-task buffers, and attempts in transit       | systems that send them |
 //! | [`Links`]        | active network partitions                       | `node_faults`          |
 //! | [`NodeStatuses`] | which nodes are up                              | `node_faults`          |
-//! | [`Subscriptions`]| the monitors of each server                     | `gossip`               |
+//! | [`Subscriptions`]| the receivers of heartbeats                     | `gossip`, `node_faults`|
+//! | [`Registry`]     | the state of a central registry                 | `registry`             |
 //! | [`ActualState`]  | which servers are up, to measure detection time | `health`               |
 //! | [`ServerFaults`] | autoscalers, and the next planned server change | `server_faults`        |
 //! | [`LastServers`]  | the session cookies of the clients              | `sessions`             |
@@ -26,10 +27,11 @@ pub use super::recorders::Recorders;
 pub use crate::config::params::RunParams;
 pub use crate::node::actual_state::ActualState;
 use crate::node::counters::WorkerBuffers;
-pub use crate::node::monitors::Subscriptions;
 pub use crate::node::partitions::Links;
+pub use crate::node::registry::Registry;
 pub use crate::node::sessions::LastServers;
 pub use crate::node::statuses::NodeStatuses;
+pub use crate::node::subscriptions::Subscriptions;
 pub use crate::node::trace_feed::TraceFeed;
 use crate::policy::view::Freshness;
 use crate::server::ServerSnapshot;

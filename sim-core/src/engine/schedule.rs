@@ -19,7 +19,7 @@ use super::resources::{Clock, RunParams};
 use super::systems::advance_clock::advance_clock;
 use super::systems::{
     completion, failover, gossip, health, heartbeat, merge, message_sampling, node_faults, oracle,
-    sampling, selection, server_faults, sessions, trace,
+    registry, sampling, selection, server_faults, sessions, trace,
 };
 
 /// The schedule that updates what the nodes know. It runs on quantum boundaries, when it is due.
@@ -43,6 +43,8 @@ pub enum Phase {
     Heartbeat,
     /// Nodes merge heartbeats into their views.
     Merge,
+    /// A central registry pushes changes of status to the nodes.
+    Registry,
     /// Nodes exchange view updates and membership messages.
     Gossip,
     /// Nodes learn the true state of the servers, in runs with an oracle view.
@@ -63,12 +65,13 @@ pub enum Phase {
 
 impl Phase {
     /// The order of the [`Control`] schedule. The event loop calls its functions in the same order.
-    pub const CONTROL: [Self; 9] = [
+    pub const CONTROL: [Self; 10] = [
         Self::ServerFaults,
         Self::Sessions,
         Self::NodeFaults,
         Self::Heartbeat,
         Self::Merge,
+        Self::Registry,
         Self::Gossip,
         Self::Oracle,
         Self::Health,
@@ -105,6 +108,9 @@ fn control_schedule(params: &RunParams) -> Schedule {
     }
     if node_faults::is_needed(params) {
         schedule.add_systems(node_faults::node_faults.in_set(Phase::NodeFaults));
+    }
+    if registry::is_needed(params) {
+        schedule.add_systems(registry::registry.in_set(Phase::Registry));
     }
     if gossip::is_needed(params) {
         schedule.add_systems(gossip::gossip.in_set(Phase::Gossip));

@@ -70,10 +70,11 @@ pub fn spawn_fleet(
         node.cluster.subscribe(&mut subscriptions);
         world.spawn(node);
     }
+    subscriptions.follow_subsets(&params, world.query::<&View>().iter(&world));
 
     let worker = |_| worker(scenario, &params, shard_size, options.log);
     world.insert_resource(Workers((0..parallelism.workers).map(worker).collect()));
-    let mut recorders = Recorders::default();
+    let mut recorders = Recorders::new(&params);
     recorders.frames = options
         .frame_ns
         .map(|interval_ns| FrameRecorder::new(&params, interval_ns));
@@ -85,6 +86,7 @@ pub fn spawn_fleet(
         next_change: 0,
     });
     world.insert_resource(ActualState::new(&params));
+    world.insert_resource(Registry::new(&params));
     world.insert_resource(statuses);
     world.insert_resource(subscriptions);
     world.insert_resource(params);

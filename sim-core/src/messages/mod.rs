@@ -254,6 +254,10 @@ pub struct Heartbeat {
     pub(crate) version: u32,
     /// The timestamp of the heartbeat, in quanta. It is at least 1.
     pub(crate) sent_quantum: u32,
+    /// When the heartbeat first reached a node, in quanta. The failure timeout runs from then. Gossip
+    /// passes it on as an age, so that a relayed heartbeat cannot revive a dead server and no clocks
+    /// are compared.
+    pub(crate) heard_quantum: u32,
     /// The number of requests in service or queued. It saturates at `u16::MAX`.
     pub(crate) load: u16,
     /// The number of requests in service.
@@ -268,6 +272,14 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
+    /// Returns the copy of this heartbeat that reaches a node in `quantum`.
+    pub(crate) const fn arriving_in(self, quantum: u64) -> Self {
+        Self {
+            heard_quantum: quantum as u32,
+            ..self
+        }
+    }
+
     /// Returns a key that totally orders heartbeats. It makes merging deterministic when two
     /// heartbeats have the same version but different contents.
     pub(crate) fn sort_key(&self) -> (u32, u32, u32, [u16; 3], Lifecycle, u32) {

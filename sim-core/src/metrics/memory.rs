@@ -22,7 +22,7 @@ const SERVER_BYTES: f64 = 770.0;
 /// Additional state per server if any server is simulated event by event.
 const EVENTS_BYTES: f64 = 800.0;
 /// One server's entry in a load balancer's view.
-const VIEW_BYTES: f64 = 24.0;
+const VIEW_BYTES: f64 = 28.0;
 /// State per server that most policies keep in addition to the view.
 const POLICY_BYTES: f64 = 46.0;
 /// The cached values that an expression policy keeps per server.

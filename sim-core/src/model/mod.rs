@@ -2,9 +2,11 @@
 //! models of caches and consistent hashing, and the raw result of a run.
 
 pub mod arrivals;
+pub mod control_traffic;
 pub mod cpu;
 pub mod distribution;
 pub(crate) mod distribution_settings;
+pub mod events;
 pub mod failure;
 pub(crate) mod hashing;
 pub(crate) mod key_cache;

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::control_traffic::ControlTraffic;
+use super::events::EventResult;
 use super::failure::FailureKind;
 use super::node_frame::ClusterFrame;
 use crate::util::histogram::LatencyHistogram;
@@ -191,6 +193,10 @@ pub struct RunResult {
     pub consistency: ConsistencyResult,
     /// How quickly membership changes spread among the load balancers.
     pub membership: MembershipResult,
+    /// The control messages of the measurement window.
+    pub control: ControlTraffic,
+    /// The effects of each of [`crate::config::Model::events`].
+    pub events: Vec<EventResult>,
     /// Snapshots for the animation. Empty unless they were requested.
     pub frames: Vec<Frame>,
     /// The results of this fleet's dependencies, in scenario order. Their requests are the calls
@@ -531,7 +537,7 @@ pub struct MembershipResult {
 /// [`crate::node::health::detection`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetectionTimes {
-    /// Time from each server crash to its detection.
+    /// Time from each failure of a server, or of the path to it, to its detection.
     pub detection_ns: Vec<Nanos>,
     /// Crashes of servers that were not in use at the time, which therefore have no detection time.
     pub crashed_unused: u64,
@@ -539,11 +545,16 @@ pub struct DetectionTimes {
     pub recovery_ns: Vec<Nanos>,
     /// Time from the start of each server until its first heartbeat arrived.
     pub discovery_ns: Vec<Nanos>,
-    /// Crashes that ended before they were detected.
+    /// Failures that were not detected before they or the run ended.
     pub missed_failures: u64,
+    /// Duration of the longest of the `missed_failures`.
+    pub longest_missed_ns: Nanos,
+    /// Time in the measurement window for which failed servers were marked as up, summed over them.
+    pub undetected_failure_ns: u128,
     /// Number of periods during which a healthy server was marked as failed.
     pub false_failures: u64,
-    /// Total duration of the `false_failures`.
+    /// Time in the measurement window for which healthy servers were marked as failed, summed over
+    /// them.
     pub false_failure_ns: u128,
     /// Health checks sent.
     pub checks: u64,
@@ -645,16 +656,8 @@ pub struct SeriesBin {
     pub view_compared: u64,
     /// Number of view comparisons in which the heartbeat versions differed.
     pub view_divergent: u64,
-    /// Heartbeats received.
-    pub reports: u64,
-    /// Probes, and load signals that were not attached to responses.
-    pub notes: u64,
-    /// Load reports received in responses.
-    pub response_reports: u64,
-    /// Packets sent between load balancers.
-    pub peer_messages: u64,
-    /// Bytes sent between load balancers.
-    pub peer_bytes: u64,
+    /// The control messages.
+    pub control: ControlTraffic,
     /// Number of running load balancers.
     pub nodes_up: u64,
     /// Live members that each running load balancer knows, including itself, summed over all of

@@ -7,6 +7,22 @@ use crate::config::params::RunParams;
 use crate::model::failure::ProcessChange;
 use crate::util::ids::ServerId;
 
+/// A server that fails at least this share of its requests does more harm than good, so a node is
+/// right to mark it as down.
+const MIN_BROKEN_SHARE: f64 = 0.5;
+
+/// Whether a node should send requests to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Truth {
+    /// It should.
+    Serving,
+    /// It should not, because the server has crashed or cannot be reached.
+    Failed,
+    /// It should not for another reason: the server is not in the fleet, drains, or returns mostly
+    /// errors.
+    Withdrawn,
+}
+
 /// Which servers are actually up, according to the fault schedule and to overload crashes.
 #[derive(Resource, Clone, Debug)]
 pub struct ActualState {
@@ -16,6 +32,8 @@ pub struct ActualState {
     /// The servers that changed in the current control step, in order. The flag is `true` if the
     /// server came up, and `false` if it crashed or was removed.
     pub(crate) changed: Vec<(ServerId, bool)>,
+    /// The servers whose [`Truth`] may have changed in the current control step.
+    pub(crate) affected: Vec<ServerId>,
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -30,6 +48,9 @@ struct ServerStatus {
     /// Whether the server has not been added yet or was removed on purpose. Its absence is then not
     /// a failure.
     leaving: bool,
+    is_draining: bool,
+    /// Whether the server returns mostly errors.
+    is_broken: bool,
     /// Whether the server's connections hang instead of being reset.
     hangs: bool,
     /// The quantum in which the server last came up.
@@ -46,6 +67,8 @@ impl ActualState {
                 was_up: up,
                 is_restarting: false,
                 leaving: !up,
+                is_draining: false,
+                is_broken: false,
                 hangs: false,
                 since: 0,
             }
@@ -55,6 +78,7 @@ impl ActualState {
             next: 0,
             servers,
             changed: Vec::new(),
+            affected: Vec::new(),
         }
     }
 
@@ -62,17 +86,25 @@ impl ActualState {
     /// them.
     pub(crate) fn advance(&mut self, params: &RunParams, quantum: u64) {
         self.changed.clear();
+        self.affected.clear();
         while let Some(planned) = params.plan.servers.get(self.next)
             && planned.quantum <= quantum
         {
             self.next += 1;
             for server in planned.first..planned.end {
                 let state = &mut self.servers[server as usize];
-                state.leaving = match planned.change {
-                    ServerChange::Leave => true,
-                    ServerChange::Join => false,
-                    _ => state.leaving,
-                };
+                self.affected.push(ServerId(server));
+                match planned.change {
+                    ServerChange::Leave => state.leaving = true,
+                    ServerChange::Join => (state.leaving, state.is_draining) = (false, false),
+                    ServerChange::Drain => state.is_draining = true,
+                    ServerChange::Resume | ServerChange::Open => state.is_draining = false,
+                    ServerChange::FailFast { share, .. } => {
+                        state.is_broken = share >= MIN_BROKEN_SHARE
+                    }
+                    ServerChange::EndFailFast => state.is_broken = false,
+                    _ => {}
+                }
                 state.up = match planned.change {
                     ServerChange::Crash(_) | ServerChange::Leave | ServerChange::Close => false,
                     ServerChange::Recover | ServerChange::Join | ServerChange::Open => {
@@ -103,6 +135,7 @@ impl ActualState {
             if change == ProcessChange::KilledInHang {
                 (state.up, state.hangs) = (!state.leaving, false);
             }
+            self.affected.push(server);
             self.publish_change(server, quantum);
         }
     }
@@ -124,9 +157,16 @@ impl ActualState {
         self.servers[server.index()].hangs
     }
 
-    /// Returns whether `server` has been up continuously since the quantum `since`.
-    pub(crate) fn is_up_since(&self, server: ServerId, since: u32) -> bool {
-        self.servers[server.index()].was_up && self.started_at(server) <= since
+    /// Returns the truth about `server` for a node that can reach it.
+    pub(crate) fn truth(&self, server: ServerId) -> Truth {
+        let state = &self.servers[server.index()];
+        if !state.was_up && !state.leaving {
+            Truth::Failed
+        } else if state.leaving || state.is_draining || state.is_broken {
+            Truth::Withdrawn
+        } else {
+            Truth::Serving
+        }
     }
 
     /// Returns whether `server` is absent on purpose: not added yet, or removed.

@@ -6,16 +6,13 @@ use bevy_ecs::prelude::Component;
 use super::counters::NodeCounters;
 use super::membership::message::MembershipMessage;
 use super::membership::{Membership, MembershipContext, MembershipEvent, MembershipOutput};
-use super::monitors::{Assignment, SUBSCRIPTION_BYTES, Subscriptions};
-use super::peer_messages::{Payload, PeerOutbox, Transmission};
+use super::monitors::{Assignment, SUBSCRIPTION_BYTES};
+use super::peer_messages::{MAX_PAYLOAD_BYTES, Payload, PeerOutbox, Transmission};
 use super::statuses::NodeStatuses;
+use super::subscriptions::Subscriptions;
 use crate::config::params::RunParams;
 use crate::util::ids::NodeId;
 use crate::util::rng::{Purpose, SimRng};
-
-/// The maximum payload of a packet, as in HashiCorp's memberlist. A full member list can take
-/// several packets.
-const MAX_PAYLOAD_BYTES: u64 = 1_400;
 
 /// One node's view of the cluster of nodes.
 ///
@@ -173,7 +170,7 @@ impl ClusterView {
     /// Tells the servers that the node has started or stopped monitoring since the last call.
     pub(crate) fn subscribe(&mut self, subscriptions: &mut Subscriptions) {
         if let Some(assignment) = &mut self.assignment {
-            subscriptions.update(assignment);
+            assignment.subscribe(subscriptions);
         }
     }
 

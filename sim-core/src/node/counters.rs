@@ -1,11 +1,13 @@
 //! The counters of each node, and the scratch buffers and histograms that the nodes of one task
 //! share.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut, Range};
 
 use bevy_ecs::prelude::Component;
 
 use super::traffic::Arrival;
+use crate::config::events::attribute_failure;
 use crate::config::params::{Callers, RunParams};
 use crate::messages::work::Work;
 use crate::messages::{DispatchOutbox, Response, Status};
@@ -32,6 +34,8 @@ pub(crate) struct NodeCounters {
     pub(crate) counts: [Counts; 2],
     /// The sum of the latencies of the requests whose outcome has one ([`Outcome::has_latency`]).
     pub(crate) latency_sum_ns: [u128; 2],
+    /// The failed requests that count for each of the scenario's events, by the index of the event.
+    pub(crate) event_failures: BTreeMap<usize, u64>,
     /// All other metrics of the node. They are also reachable through `Deref`.
     pub(crate) result: NodeResult,
 }
@@ -69,14 +73,50 @@ impl NodeCounters {
         self.counts[measured as usize].by_outcome[outcome as usize] += 1;
     }
 
-    /// Assigns `outcome` to all requests that are still open, and returns their number.
-    pub(crate) fn end_open_requests(&mut self, outcome: Outcome) -> u64 {
+    /// Counts a request that failed, without recording a latency. `time_ns` runs from its arrival
+    /// to its end.
+    pub(crate) fn record_failure(
+        &mut self,
+        params: &RunParams,
+        time_ns: Range<Nanos>,
+        outcome: Outcome,
+    ) {
+        self.record_outcome(params.window().contains(&time_ns.start), outcome);
+        self.count_for_event(params, time_ns, outcome);
+    }
+
+    /// Counts a failed request for the event that it followed, unless it belongs to the time after
+    /// the measurement window. `time_ns` runs from its arrival to its end.
+    #[cold]
+    pub(crate) fn count_for_event(
+        &mut self,
+        params: &RunParams,
+        time_ns: Range<Nanos>,
+        outcome: Outcome,
+    ) {
+        // A crash loses a request at once, however early it arrived.
+        let from_ns = if outcome == Outcome::Lost {
+            time_ns.end
+        } else {
+            time_ns.start
+        };
+        if from_ns < params.window_end_ns
+            && let Some(event) = attribute_failure(&params.events, from_ns, time_ns.end)
+        {
+            *self.event_failures.entry(event).or_default() += 1;
+        }
+    }
+
+    /// Counts all requests that are still open as lost at `at_ns`, and returns their number.
+    pub(crate) fn lose_open_requests(&mut self, params: &RunParams, at_ns: Nanos) -> u64 {
         let end = |counts: &mut Counts| {
             let open = counts.arrived - counts.by_outcome.iter().sum::<u64>();
-            counts.by_outcome[outcome as usize] += open;
+            counts.by_outcome[Outcome::Lost as usize] += open;
             open
         };
-        self.counts.iter_mut().map(end).sum()
+        let lost = self.counts.iter_mut().map(end).sum();
+        (0..lost).for_each(|_| self.count_for_event(params, at_ns..at_ns, Outcome::Lost));
+        lost
     }
 
     /// Counts the outcome of a request. If the outcome has a latency, also records `latency_ns` in

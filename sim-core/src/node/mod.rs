@@ -5,7 +5,8 @@
 //!
 //! * **Incoming requests:** [`traffic`], [`clients`], [`sessions`] and [`trace_feed`].
 //! * **Requests in flight:** [`requests`], [`connections`] and [`counters`].
-//! * **Which servers a node uses:** [`health`], [`monitors`], [`service_discovery`] and [`subset`].
+//! * **Which servers a node uses:** [`health`], [`service_discovery`] and [`subset`].
+//! * **Who receives the heartbeats:** [`subscriptions`], [`monitors`] and [`registry`].
 //! * **Communication between nodes:** [`gossip`], [`membership`], [`cluster`] and
 //!   [`peer_messages`].
 //! * **The true state of the fleet:** [`actual_state`], [`statuses`] and [`partitions`].
@@ -22,10 +23,12 @@ pub(crate) mod membership;
 pub(crate) mod monitors;
 pub(crate) mod partitions;
 pub(crate) mod peer_messages;
+pub(crate) mod registry;
 pub(crate) mod requests;
 pub(crate) mod service_discovery;
 pub(crate) mod sessions;
 pub(crate) mod statuses;
+pub(crate) mod subscriptions;
 pub(crate) mod subset;
 pub(crate) mod trace_feed;
 pub mod traffic;

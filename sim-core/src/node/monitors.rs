@@ -8,13 +8,12 @@
 //! gains. The nodes need not agree: a node with an incomplete list monitors too many servers, never
 //! too few. A subscription is reliable and takes effect immediately, but its bytes are counted.
 
-use bevy_ecs::prelude::Resource;
-
+use super::subscriptions::Subscriptions;
 use crate::config::Fanout;
 use crate::config::params::RunParams;
 use crate::config::params::zones::joins_later;
 use crate::model::hashing::Hasher;
-use crate::util::ids::{NodeId, ServerId};
+use crate::util::ids::NodeId;
 
 /// The size of a request to start or stop sending heartbeats: node ID (4) and kind (4).
 pub(crate) const SUBSCRIPTION_BYTES: u64 = 8;
@@ -65,7 +64,7 @@ pub(crate) struct Assignment {
     choice: Rendezvous,
     /// The IDs of the servers, sorted.
     pub(crate) servers: Vec<u32>,
-    /// The servers that the node has gained or lost since the last [`Subscriptions::update`].
+    /// The servers that the node has gained or lost since the last [`Self::subscribe`].
     changed: Vec<u32>,
 }
 
@@ -111,35 +110,10 @@ impl Assignment {
         let monitors = self.choice.monitors(server);
         monitors.filter(|&monitor| monitor != self.node)
     }
-}
 
-/// For each server, the sorted nodes to which it sends its heartbeats if the scenario has
-/// monitors.
-#[derive(Resource, Clone, Debug)]
-pub struct Subscriptions(Vec<Vec<u32>>);
-
-impl Subscriptions {
-    /// Creates the lists without any subscription.
-    pub(crate) fn new(params: &RunParams) -> Self {
-        let has_monitors = matches!(params.heartbeat.fanout, Fanout::Monitors(_));
-        let servers = if has_monitors { params.servers } else { 0 };
-        Self(vec![Vec::new(); servers as usize])
-    }
-
-    /// Returns the nodes that have subscribed to `server`, including any that have crashed since.
-    pub(crate) fn of(&self, server: ServerId) -> &[u32] {
-        self.0.get(server.index()).map_or(&[], Vec::as_slice)
-    }
-
-    /// Starts and ends the subscriptions of a node whose assignment has changed.
-    pub(crate) fn update(&mut self, assignment: &mut Assignment) {
-        for server in assignment.changed.drain(..) {
-            let nodes = &mut self.0[server as usize];
-            match nodes.binary_search(&assignment.node) {
-                Ok(index) => drop(nodes.remove(index)),
-                Err(index) => nodes.insert(index, assignment.node),
-            }
-        }
+    /// Starts and ends the subscriptions that have changed since the last call.
+    pub(crate) fn subscribe(&mut self, subscriptions: &mut Subscriptions) {
+        subscriptions.toggle(self.node, self.changed.drain(..));
     }
 }
 
@@ -147,6 +121,7 @@ impl Subscriptions {
 mod tests {
     use super::*;
     use crate::tests::base_scenario_with;
+    use crate::util::ids::ServerId;
 
     const NODES: u32 = 10;
     const SERVERS: u32 = 1_000;
@@ -168,7 +143,7 @@ mod tests {
             let mut assignments: Vec<_> = (0..NODES).filter_map(assign).collect();
             let mut subscriptions = Subscriptions::new(&params);
             for assignment in &mut assignments {
-                subscriptions.update(assignment);
+                assignment.subscribe(&mut subscriptions);
             }
             Self {
                 params,
@@ -183,7 +158,7 @@ mod tests {
                 let peers: Vec<u32> = live.clone().filter(|&peer| peer != node).collect();
                 let assignment = &mut self.assignments[node as usize];
                 assignment.follow(&self.params, &peers);
-                self.subscriptions.update(assignment);
+                assignment.subscribe(&mut self.subscriptions);
             }
         }
     }
@@ -214,15 +189,15 @@ mod tests {
             assert_eq!(after.iter().filter(|&&node| node != 0).count(), 3);
         }
         fleet.set_members(0..NODES);
-        assert_eq!(fleet.subscriptions.0, before.0);
+        assert_eq!(fleet.subscriptions, before);
     }
 
     #[test]
     fn a_node_that_joins_later_is_no_monitor_until_it_is_a_member() {
         let mut fleet = Fleet::new("faults = [{ at = '1s', node_join.nodes = '9..10' }]");
         assert!(fleet.assignments[9].servers.is_empty());
-        assert!(fleet.subscriptions.0.iter().all(|nodes| nodes.len() == 3));
+        assert!((0..SERVERS).all(|id| fleet.subscriptions.of(ServerId(id)).len() == 3));
         fleet.set_members(0..NODES);
-        assert_eq!(fleet.subscriptions.0, Fleet::new("").subscriptions.0);
+        assert_eq!(fleet.subscriptions, Fleet::new("").subscriptions);
     }
 }

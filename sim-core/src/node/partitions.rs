@@ -18,6 +18,8 @@ pub struct Links {
     next: usize,
     /// The active partitions. A partition that overlapping faults have started twice appears twice.
     active: Vec<Partition>,
+    /// The last quantum in which a partition began or ended.
+    changed: Option<u64>,
 }
 
 impl Links {
@@ -33,6 +35,7 @@ impl Links {
                 self.active.swap_remove(at);
             }
             self.next += 1;
+            self.changed = Some(quantum);
         }
     }
 
@@ -43,6 +46,11 @@ impl Links {
             .links
             .get(self.next)
             .map(|change| change.quantum)
+    }
+
+    /// Returns whether a partition begins or ends in `quantum`, which must be the current one.
+    pub(crate) fn changes_in(&self, quantum: u64) -> bool {
+        self.changed == Some(quantum)
     }
 
     /// Returns whether no partition is active.
@@ -95,8 +103,8 @@ mod tests {
                 one_way,
             };
             let links = Links {
-                next: 0,
                 active: vec![partition],
+                ..Links::default()
             };
             let forward = [
                 links.is_blocked_between(0, 2),

@@ -46,6 +46,7 @@ fn announcements_for(params: &RunParams, planned: &Planned<ServerChange>) -> Vec
         server,
         version,
         sent_quantum: version,
+        heard_quantum: version,
         capacity: params.assumed_capacities[server as usize],
         lifecycle,
         ..Heartbeat::default()

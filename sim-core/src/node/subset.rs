@@ -10,7 +10,8 @@
 //!   nodes share. Node `k` of `C` uses the slice `[k / C, k / C + w)`, where `w` is a multiple of
 //!   `1 / C` that covers at least `aperture` servers. Every server is therefore in the same number
 //!   of slices. A server at the edge of a slice is only partly in it. Random selection respects
-//!   that fraction, but policies that scan all servers use such a server fully.
+//!   that fraction, but policies that scan all servers use such a server fully. The nodes of each
+//!   zone are spread around the ring, so that the loss of a zone leaves no servers unused.
 
 use super::sample;
 use crate::config::SubsetConfig;
@@ -25,7 +26,8 @@ use crate::util::rng::{Purpose, Rng, SimRng};
 #[derive(Clone, Debug)]
 pub(crate) struct Subset {
     config: SubsetConfig,
-    node: u32,
+    /// The position of the node on the ring of a deterministic aperture.
+    position: u32,
     /// The hash function that ranks the servers for rendezvous hashing.
     preference: Hasher,
     stream: SimRng,
@@ -36,7 +38,8 @@ impl Subset {
     pub(crate) fn new(params: &RunParams, node: NodeId) -> Option<Self> {
         Some(Self {
             config: params.subset?,
-            node: node.0,
+            position: (params.zones.as_ref())
+                .map_or(node.0, |zones| ring_position(&zones.node_zones, node.0)),
             preference: Hasher::new(params.node_stream(Purpose::SubsetSeed, node).next_u64()),
             stream: params.node_stream(Purpose::Subset, node),
         })
@@ -58,10 +61,30 @@ impl Subset {
             }
             SubsetConfig::DeterministicAperture { aperture } => {
                 sort(&params.hasher);
-                ServerSubset::slice(&listed, self.node, params.nodes, aperture)
+                ServerSubset::slice(&listed, self.position, params.nodes, aperture)
             }
         }
     }
+}
+
+/// Returns the position of `node` on a ring on which the nodes of each zone are evenly spaced.
+/// `zones` has the zone of each node. O(nodes).
+fn ring_position(zones: &[u8], node: u32) -> u32 {
+    let mut counts = [0_u32; 256];
+    let mut ranks = Vec::with_capacity(zones.len());
+    for &zone in zones {
+        ranks.push(counts[usize::from(zone)]);
+        counts[usize::from(zone)] += 1;
+    }
+    let place = |id: usize| {
+        (
+            f64::from(ranks[id]) / f64::from(counts[usize::from(zones[id])]),
+            id,
+        )
+    };
+    (0..zones.len())
+        .filter(|&other| place(other) < place(node as usize))
+        .count() as u32
 }
 
 /// Returns the servers that service discovery lists in `quantum`, sorted.
@@ -182,6 +205,12 @@ mod tests {
                 "{nodes} {servers}"
             );
         }
+    }
+
+    #[test]
+    fn the_nodes_of_a_zone_are_spread_around_the_ring() {
+        let positions = [0, 1, 2, 3, 4, 5].map(|node| ring_position(&[0, 0, 1, 1, 1, 1], node));
+        assert_eq!(positions, [0, 3, 1, 2, 4, 5]);
     }
 
     #[test]

@@ -49,14 +49,14 @@ pub struct PolicyContext {
 
     /// The time grid of the run. Heartbeat times are counted in its quanta.
     pub ticks: TimeGrid,
-    /// Whether servers send heartbeats.
+    /// Whether servers send heartbeats to load balancers.
     pub has_heartbeats: bool,
     /// How long the load report in a response is used if nothing replaces it. `None` if responses
     /// carry no reports (`heartbeat.piggyback`).
     pub response_report_lifetime_ns: Option<Nanos>,
-    /// Whether monitors decide which servers are available (`gossip.payload = "status"`). A load
-    /// balancer then has load reports only from the servers that it monitors or has recently used.
-    pub has_status_gossip: bool,
+    /// Whether monitors or a registry decide which servers are available. A load balancer then has
+    /// load reports only from the servers that it monitors or has recently used.
+    pub has_status_reports: bool,
     /// Time constant with which the reported latency of an idle server decays.
     pub latency_decay_ns: Option<Nanos>,
     /// A server is unavailable if its last heartbeat is older than this. The value exceeds any

@@ -170,9 +170,10 @@ pub trait Policy: std::fmt::Debug + Send + Sync {
     fn on_response(&mut self, _server: ServerId, _state: &ServerState, _response: &AttemptResult) {}
 
     /// Returns whether the policy avoids `server` at `at_ns` because it has detected a failure
-    /// itself, of which the view knows nothing. Only animations ask.
-    fn has_marked_down(&self, _server: ServerId, _at_ns: Nanos) -> bool {
-        false
+    /// itself, of which the view knows nothing. Returns `None` if the policy never does that.
+    /// Only metrics and animations ask.
+    fn has_marked_down(&self, _server: ServerId, _at_ns: Nanos) -> Option<bool> {
+        None
     }
 
     /// Called when a load signal arrives: the response to a probe, or a signal that

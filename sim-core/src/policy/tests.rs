@@ -249,6 +249,7 @@ fn compare(
                     server: server.0,
                     version: step,
                     sent_quantum: step,
+                    heard_quantum: step,
                     load: rng.random_range(0..4),
                     latency_ns: f32::from(rng.random_range(0..4_u8)),
                     capacity: 3,

@@ -41,13 +41,14 @@ use crate::model::result::{CallResult, Outcome, RunResult};
 use crate::node::actual_state::ActualState;
 use crate::node::cluster::PeerContext;
 use crate::node::counters::CoarseHistogram;
-use crate::node::health::detection::ControlStep;
-use crate::node::monitors::Subscriptions;
+use crate::node::health::detection::{ControlStep, MismatchEnd};
 use crate::node::partitions::Links;
 use crate::node::peer_messages::Payload;
+use crate::node::registry::{REGISTRY_ID, Registry};
 use crate::node::service_discovery;
 use crate::node::sessions::{LastServers, deliver_cookies};
 use crate::node::statuses::{Destination, NodeStatuses};
+use crate::node::subscriptions::Subscriptions;
 use crate::node::traffic::Arrival;
 use crate::server::{ServerSnapshot, ServiceTotals};
 use crate::util::histogram::{LatencyHistogram, bucket_index};
@@ -70,6 +71,7 @@ struct Reference<'a> {
     /// number.
     messages: Vec<BTreeMap<(u64, u32, u32), Payload>>,
     subscriptions: Subscriptions,
+    registry: Registry,
     /// Number of attempts that were dropped by a network partition.
     cut_off: u64,
     totals: ServiceTotals,
@@ -141,9 +143,10 @@ fn new_fleet<'a>(params: &'a RunParams, scenario: &Model, trace: &[TraceRecord])
         heartbeats: BTreeMap::new(),
         messages: vec![BTreeMap::new(); params.nodes as usize],
         subscriptions: Subscriptions::new(params),
+        registry: Registry::new(params),
         cut_off: 0,
         totals: ServiceTotals::default(),
-        recorders: Recorders::default(),
+        recorders: Recorders::new(params),
         latency: LatencyHistogram::default(),
         recent: CoarseHistogram::default(),
     };
@@ -202,6 +205,9 @@ impl Reference<'_> {
             server.send_heartbeat(quantum, at_ns, &self.subscriptions, &mut self.heartbeats);
         }
         self.merge_heartbeats(quantum, at_ns);
+        if params.has_registry {
+            self.run_registry(quantum);
+        }
         self.gossip(quantum);
         self.actual.advance(params, quantum);
         for node in &mut self.nodes {
@@ -309,7 +315,12 @@ impl Reference<'_> {
         while statuses.apply_next_change(params, quantum, |id, change, _| {
             let node = &mut nodes[id as usize];
             match change {
-                NodeChange::Leave => node.gossip.stop(),
+                NodeChange::Leave => {
+                    node.gossip.stop();
+                    node.health
+                        .tracker
+                        .stop(&step, &node.view, MismatchEnd::Obsolete);
+                }
                 NodeChange::Crash => node.stop(&step),
                 NodeChange::Recover | NodeChange::Join => {
                     node.stop(&step);
@@ -328,6 +339,24 @@ impl Reference<'_> {
             if self.statuses.is_running(id) {
                 node.merge_into_view(&service_discovery::announcements(self.params, quantum));
                 node.merge(quantum, &heartbeats);
+            }
+        }
+    }
+
+    fn run_registry(&mut self, quantum: u64) {
+        let heartbeats = self
+            .heartbeats
+            .remove(&(quantum, REGISTRY_ID))
+            .unwrap_or_default();
+        self.recorders.registry_heartbeats +=
+            self.registry.advance(self.params, quantum, heartbeats);
+        for node in &mut self.nodes {
+            if self.statuses.is_running(node.id) {
+                self.registry.update_node(
+                    &mut node.view,
+                    &mut node.policy_state,
+                    &mut node.counters,
+                );
             }
         }
     }
@@ -403,6 +432,17 @@ impl Reference<'_> {
         recorders
             .consistency
             .update(params, quantum, newest, known_version);
+        let samples = nodes.iter().map(|node| NodeSample {
+            view: &node.view,
+            cluster: &node.cluster,
+            counters: &node.counters,
+            checks: node.health.tracker.stats.checks,
+            queued: node.waiting.len(),
+        });
+        recorders.record_control_traffic(params, at_ns, samples.clone());
+        recorders.record_event_shares(params, at_ns, |server| {
+            servers[server as usize].arrived_total
+        });
         if quantum == 0 || at_ns > params.window_end_ns {
             return;
         }
@@ -419,12 +459,6 @@ impl Reference<'_> {
                 .iter()
                 .map(|server| server.snapshot(at_ns))
                 .collect();
-            let samples = nodes.iter().map(|node| NodeSample {
-                view: &node.view,
-                cluster: &node.cluster,
-                counters: &node.counters,
-                queued: node.waiting.len(),
-            });
             let samples: Vec<_> = samples.collect();
             recorders.sample(
                 params,

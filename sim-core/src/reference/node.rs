@@ -209,7 +209,7 @@ impl<'a> Node<'a> {
     /// Applies the health rules. Unlike the real engine, this runs in every quantum.
     pub(crate) fn apply_health_rules(&mut self, step: &ControlStep<'_>, events: &mut Events) {
         let health = &mut self.health;
-        health.apply(step, &mut self.view);
+        health.apply(step, &mut self.view, &self.policy_state);
         for (arrival_ns, message) in health
             .checks
             .iter_mut()
@@ -310,6 +310,10 @@ impl<'a> Node<'a> {
         }
         let is_measured = self.is_measured(request);
         self.counters.record_outcome(is_measured, outcome);
+        if outcome != Outcome::Ok {
+            self.counters
+                .count_for_event(self.params, request.arrived_ns..at_ns, outcome);
+        }
         if outcome == Outcome::Failed
             && is_measured
             && self.params.workload.attempts.retries.max > 0
@@ -532,7 +536,7 @@ impl<'a> Node<'a> {
         self.kinds.add_to(result);
         self.callers.add_to(result);
         let unfinished = unfinished.map(|request| request.arrived_ns);
-        let detection = self.health.finish(step, &self.view);
+        let detection = self.health.finish(step, &self.view, &mut result.events);
         collect::add_node(
             step.params,
             result,

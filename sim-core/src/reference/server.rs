@@ -14,7 +14,7 @@ use crate::messages::load_signal::ResponseReport;
 use crate::messages::work::Work;
 use crate::messages::{Heartbeat, Lifecycle, Status};
 use crate::model::result::ServerResult;
-use crate::node::monitors::Subscriptions;
+use crate::node::subscriptions::Subscriptions;
 use crate::server::connect_timeouts::PendingConnections;
 use crate::server::heartbeat_faults::{self, HeartbeatFaults};
 use crate::server::response_reports::ResponseReporter;
@@ -79,6 +79,8 @@ pub(crate) struct Server<'a> {
     checks: Vec<(u64, Check)>,
     /// Number of arrivals in the current heartbeat interval.
     pub(crate) arrived: u32,
+    /// Number of attempts received since the start of the run.
+    pub(crate) arrived_total: u32,
     /// True if the server has not been added yet or has been removed.
     is_absent: bool,
     /// How the server crashed, or `None` if it is running.
@@ -127,6 +129,7 @@ impl<'a> Server<'a> {
             cache: Cache::default(),
             checks: Vec::new(),
             arrived: 0,
+            arrived_total: 0,
             is_absent: id.0 >= params.initial_servers,
             crash_mode: None,
             pending_connections: PendingConnections::default(),
@@ -169,6 +172,7 @@ impl<'a> Server<'a> {
     pub(crate) fn arrive(&mut self, mut attempt: Attempt, events: &mut Events) {
         let (params, at_ns) = (self.params, events.now_ns);
         self.arrived += 1;
+        self.arrived_total += 1;
         let is_measured = at_ns >= params.window_start_ns && at_ns < params.window_end_ns;
         self.result.picks += u64::from(is_measured);
         attempt.response_delay_ns =
@@ -545,11 +549,11 @@ impl<'a> Server<'a> {
             if let Some(faults) = &mut faults {
                 heartbeat = faults.distort(heartbeat);
             }
-            let monitors = subscriptions.of(self.id);
+            let nodes = subscriptions.of(self.id);
             heartbeats::send(
                 params,
                 self.id,
-                monitors,
+                nodes,
                 quantum,
                 stream,
                 faults,
@@ -557,7 +561,7 @@ impl<'a> Server<'a> {
                     in_transit
                         .entry((arrival, node))
                         .or_default()
-                        .push(heartbeat);
+                        .push(heartbeat.arriving_in(arrival));
                 },
             );
         }

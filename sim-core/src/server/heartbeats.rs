@@ -8,6 +8,7 @@ use super::heartbeat_faults::{HeartbeatFaults, ShardHeartbeatFaults};
 use crate::config::Fanout;
 use crate::config::params::RunParams;
 use crate::messages::{Heartbeat, Mailbox};
+use crate::node::registry::REGISTRY_ID;
 use crate::util::ids::ServerId;
 use crate::util::rng::{Purpose, RngExt, SimRng};
 use crate::util::server_columns::ServerLayout;
@@ -120,11 +121,11 @@ pub(crate) fn arrival_quantum(params: &RunParams, quantum: u64, delay_ns: Nanos)
 }
 
 /// Chooses the recipients of one heartbeat, and calls `deliver(node, arrival quantum)` for each
-/// copy that is not lost. `monitors` are the recipients if the scenario has monitors.
+/// copy that is not lost. `nodes` are those that it can choose from.
 pub(crate) fn send(
     params: &RunParams,
     server: ServerId,
-    monitors: &[u32],
+    nodes: &[u32],
     quantum: u64,
     stream: &mut SimRng,
     mut faults: Option<&mut HeartbeatFaults>,
@@ -134,7 +135,11 @@ pub(crate) fn send(
         if params.heartbeat.loss > 0.0 && stream.random_bool(params.heartbeat.loss) {
             return;
         }
-        let delay_ns = params.to_node_ns(server.0, node, stream);
+        let delay_ns = if node == REGISTRY_ID {
+            params.server_node.sample_link_ns(false, stream)
+        } else {
+            params.to_node_ns(server.0, node, stream)
+        };
         let extra_ns = faults
             .as_mut()
             .map_or(Some(0), |faults| faults.draw_extra_delay_ns());
@@ -142,19 +147,62 @@ pub(crate) fn send(
             deliver(node, arrival_quantum(params, quantum, delay_ns + extra_ns));
         }
     };
+    let count = nodes.len() as u32;
     match params.heartbeat.fanout {
-        Fanout::All => (0..params.nodes).for_each(|node| send_to(node, stream)),
-        Fanout::Home(k) => (0..k).for_each(|i| send_to((server.0 + i) % params.nodes, stream)),
-        Fanout::Monitors(_) => monitors.iter().for_each(|&node| send_to(node, stream)),
+        Fanout::Registry => send_to(REGISTRY_ID, stream),
+        Fanout::All | Fanout::Monitors(_) => nodes.iter().for_each(|&node| send_to(node, stream)),
+        Fanout::Home(k) => {
+            for offset in 0..k.min(count) {
+                let position = first_home(server.0, params.initial_servers, count) + offset;
+                send_to(nodes[(position % count) as usize], stream);
+            }
+        }
         Fanout::Random(k) => {
             // Floyd's algorithm picks `k` distinct nodes in `k` draws (Bentley and Floyd 1987).
             let mut drawn = Vec::with_capacity(k as usize);
-            for last in params.nodes - k..params.nodes {
-                let node = stream.random_range(0..=last);
-                let node = if drawn.contains(&node) { last } else { node };
-                drawn.push(node);
-                send_to(node, stream);
+            for last in count.saturating_sub(k)..count {
+                let position = stream.random_range(0..=last);
+                let position = if drawn.contains(&position) {
+                    last
+                } else {
+                    position
+                };
+                drawn.push(position);
+                send_to(nodes[position as usize], stream);
             }
+        }
+    }
+}
+
+/// Returns the position of a server's first home on a ring of `nodes`. Its other homes follow.
+///
+/// The initial `servers` go to the nodes in turns. Those of the last, incomplete turn are spaced
+/// evenly, so that the numbers of servers of any two nodes differ by at most one.
+fn first_home(server: u32, servers: u32, nodes: u32) -> u32 {
+    let (position, remainder) = (server % nodes, servers % nodes);
+    if (servers - remainder..servers).contains(&server) {
+        (u64::from(position) * u64::from(nodes) / u64::from(remainder)) as u32
+    } else {
+        position
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_nodes_are_home_to_nearly_the_same_number_of_servers() {
+        for (servers, nodes, homes) in [(48, 32, 2), (1_000, 512, 2), (10, 30, 3), (77, 13, 5)] {
+            let mut counts = vec![0; nodes as usize];
+            for first in (0..servers).map(|server| first_home(server, servers, nodes)) {
+                (first..first + homes).for_each(|home| counts[(home % nodes) as usize] += 1);
+            }
+            let even = servers * homes / nodes..=(servers * homes).div_ceil(nodes);
+            assert!(
+                counts.iter().all(|count| even.contains(count)),
+                "{counts:?}"
+            );
         }
     }
 }

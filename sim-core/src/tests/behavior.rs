@@ -6,7 +6,9 @@ use toml::{Table, Value};
 use crate::config::POLICIES;
 use crate::config::{Model, PolicyConfig};
 use crate::engine::simulation::{Options, simulate};
-use crate::metrics::columns::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric};
+use crate::metrics::columns::{
+    EVENT_COLUMNS, NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric,
+};
 use crate::metrics::results::{MetricIndex, RunMetrics};
 use crate::model::result::RunResult;
 use crate::util::time::Nanos;
@@ -146,6 +148,7 @@ pub(crate) fn value(scenario: &Model, result: &RunResult, name: &str) -> Option<
     let columns = match kind {
         "server" => SERVER_COLUMNS,
         "node" => NODE_COLUMNS,
+        "event" => EVENT_COLUMNS,
         _ => SERIES_COLUMNS,
     };
     let column = columns

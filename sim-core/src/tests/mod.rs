@@ -1,6 +1,7 @@
 //! Tests that run whole simulations, their shared helpers, and checks of the source tree.
 
 pub(crate) mod behavior;
+mod convergence;
 mod coverage;
 #[expect(dead_code, reason = "the example's `main` is not called here")]
 #[path = "../../examples/digest.rs"]
@@ -84,8 +85,8 @@ const QUICK: [(&str, &str); 11] = [
     ("hedging", "two_choices"),
     ("hot-keys", "maglev"),
     ("metastable-retries", "budget"),
-    ("node-crash", "two_choices"),
-    ("no-server-queue", "two_choices"),
+    ("node-crash", "lowest_latency"),
+    ("no-server-queue", "lowest_latency"),
     ("quickstart", "round_robin"),
     ("trace-functions", "random"),
     ("faulty", "prequal"),

@@ -2,13 +2,13 @@
 
 use lbsim_runner::results::Point;
 use serde::Serialize;
-use sim_core::config::Model;
 
 use sim_core::metrics::MetricId;
 use sim_core::metrics::worst_period::Period;
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use super::context::ReportContext;
+use super::events;
 use crate::figure::strokes;
 use crate::format::{chart, number};
 use crate::text::lower_bound;
@@ -18,9 +18,6 @@ const LATENCY_BUCKETS: usize = 94;
 
 /// The most tiles in one row of the timeline.
 const MAX_TILES: usize = 60;
-
-/// The most faults that the timeline shows, each on its own line.
-const MAX_FAULTS: usize = 8;
 
 /// Renders a section that holds `data`. `class` tells the script which chart to draw. The section
 /// is hidden until then, so that it leaves no gap in a browser without scripts.
@@ -99,7 +96,7 @@ pub(super) fn latency_distributions(context: &ReportContext<'_>, points: &[&Poin
 #[derive(Serialize)]
 struct Timeline<'c> {
     rows: Vec<TimelineRow<'c>>,
-    faults: Vec<FaultLabel>,
+    faults: Vec<events::Mark>,
     /// The time that one tile covers.
     tile_s: f64,
     end_s: f64,
@@ -122,20 +119,6 @@ struct Tile {
     failed: f64,
     /// The highest number of servers.
     servers: Option<u64>,
-}
-
-#[derive(Serialize)]
-#[serde(untagged)]
-enum FaultLabel {
-    Scheduled {
-        text: String,
-        from_s: f64,
-        /// `None` if the fault lasts until the end.
-        for_s: Option<f64>,
-    },
-    Random {
-        text: String,
-    },
 }
 
 /// Renders a timeline that shows when requests were slow or failed, with one row of tiles per
@@ -164,13 +147,13 @@ pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String
     let bin_s = seconds(scenario.engine.sample_interval_ns);
     let timeline = Timeline {
         rows: rows.collect(),
-        faults: fault_labels(scenario),
+        faults: events::marks(&context.results.points),
         tile_s: bins_per_tile as f64 * bin_s,
         end_s: bins as f64 * bin_s,
         warmup_s: seconds(scenario.warmup_ns),
         is_scaled: scenario.is_autoscaled(),
     };
-    section("time", &timeline)
+    section("time", &timeline) + &events::section(&context.results.points)
 }
 
 fn tile(point: &Point, first_bin: usize, bin_count: usize) -> Tile {
@@ -184,21 +167,4 @@ fn tile(point: &Point, first_bin: usize, bin_count: usize) -> Tile {
         failed: summary.counts.error_rate(),
         servers: bins().map(|bin| bin.servers).max(),
     }
-}
-
-fn fault_labels(scenario: &Model) -> Vec<FaultLabel> {
-    // The text omits the start time, because the axis shows it.
-    let scheduled = scenario.faults.iter().enumerate();
-    let scheduled = scheduled.map(|(index, fault)| FaultLabel::Scheduled {
-        text: fault.describe_effect(scenario, index),
-        from_s: seconds(fault.at_ns),
-        for_s: fault.for_ns.map(seconds),
-    });
-    // The description of random faults follows those of the scheduled ones.
-    let random = scenario
-        .describe_faults()
-        .into_iter()
-        .skip(scenario.faults.len());
-    let random = random.map(|text| FaultLabel::Random { text });
-    scheduled.chain(random).take(MAX_FAULTS).collect()
 }

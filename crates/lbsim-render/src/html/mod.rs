@@ -5,6 +5,7 @@
 
 pub mod bundle;
 mod context;
+mod events;
 pub mod figures;
 mod ranking_table;
 mod service_tables;

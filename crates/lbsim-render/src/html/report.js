@@ -130,6 +130,21 @@
     return [first, 2 * first, 4 * first];
   }
 
+  /**
+   * Gives each fault its horizontal positions and a lane, counted upward. A fault is above the later
+   * ones that its frame or its label reaches, so that no line crosses a label.
+   */
+  function placeMarks(faults, x, chartWidth) {
+    const marks = [];
+    for (const { text, from_s, to_s } of faults.toReversed()) {
+      const [from, to, width] = [x(from_s), x(to_s ?? from_s), textWidth([text])],
+        at = Math.min(from, chartWidth - width),
+        below = marks.filter(later => later.at < Math.max(to, at + width) + 8);
+      marks.push({ text, from, to, at, lane: Math.max(0, ...below.map(({ lane }) => lane + 1)) });
+    }
+    return marks;
+  }
+
   function drawTimeline(section, { rows, faults, tile_s, end_s, warmup_s, is_scaled }) {
     const limits = latencyThresholds(rows),
       levels = [
@@ -157,7 +172,8 @@
       const chartWidth = svg.clientWidth,
         left = textWidth(['servers', ...rows.map(({ policy }) => policy)]) + 14;
       const x = time_s => left + (chartWidth - left) * Math.min(1, time_s / end_s);
-      const top = FAULT_HEIGHT * faults.length + 4,
+      const marks = placeMarks(faults, x, chartWidth),
+        top = FAULT_HEIGHT * Math.max(0, ...marks.map(({ lane }) => lane + 1)) + 4,
         height = is_scaled ? 2 * ROW_HEIGHT : ROW_HEIGHT,
         baseline = top + height * rows.length;
       const level = ({ p99_ms, failed }) =>
@@ -182,20 +198,16 @@
             : ''
         }`;
       };
-      const fault = ({ text, from_s, for_s }, line) => {
-        const y = FAULT_HEIGHT * (line + 1),
-          from = from_s === undefined ? left : x(from_s);
-        const frame = html`<path class="fault" d="M${from} ${baseline}V${y}H${x(from_s + (for_s ?? end_s))}V${baseline}"/>`;
-        // The label starts inside its frame if it fits. Otherwise it ends at the right edge.
-        const [at, anchor] =
-          from + 6 + textWidth([text]) <= chartWidth ? [from + 6, 'start'] : [chartWidth, 'end'];
-        return html`${from_s === undefined ? '' : frame}<text x="${at}" y="${y - 5}" text-anchor="${anchor}">${text}</text>`;
-      };
+      const markY = lane => top - 4 - FAULT_HEIGHT * lane;
+      const frame = ({ from, to, lane }) =>
+        html`<path class="fault" d="M${from} ${baseline}V${markY(lane)}H${to}V${baseline}"/>`;
+      const label = ({ text, at, lane }) =>
+        html`<text x="${at}" y="${markY(lane) - 5}">${text}</text>`;
       const times = linearTicks(0, end_s, Math.min(11, (chartWidth - left) / 60)).filter(
         time_s => time_s <= end_s,
       );
       svg.setAttribute('viewBox', `0 0 ${chartWidth} ${baseline + 24}`);
-      svg.innerHTML = html`${rows.map(row)}${faults.map(fault)}${times.map(
+      svg.innerHTML = html`${rows.map(row)}${marks.map(frame)}${marks.map(label)}${times.map(
         time_s => html`
       <text x="${x(time_s)}" y="${baseline + 18}" text-anchor="${x(time_s) > chartWidth - 15 ? 'end' : 'middle'}">${formatNumber(
         time_s,

@@ -3,6 +3,7 @@
 pub mod assertions;
 mod conclusion;
 pub mod diagnosis;
+pub mod events;
 pub(crate) mod labels;
 mod limits;
 pub mod list;

@@ -6,6 +6,7 @@ use std::fmt::Write;
 
 use lbsim_analysis::assertions::Assertion;
 use lbsim_analysis::comparison::Grid;
+use lbsim_analysis::dependencies::has_faults;
 use lbsim_analysis::diagnosis::Evidence;
 use lbsim_analysis::limits::limits_hit;
 use lbsim_analysis::run::{
@@ -22,7 +23,7 @@ use sim_core::model::result::RunResult;
 use super::conclusion::conclude;
 use super::diagnosis::{self, Explanation};
 use super::results_table::{ResultsTable, describe_run_lengths};
-use super::{assertions, limits, lower_bound, scenario, tiers};
+use super::{assertions, events, limits, lower_bound, scenario, tiers};
 use crate::format::facts::Facts;
 use crate::format::number::{self, format_rounded_duration, percentage};
 use crate::format::table::{Column, Table};
@@ -88,6 +89,7 @@ impl RunScreen<'_> {
         }
         legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
         text += format::footnotes(&legend).trim_start();
+        text.extend(events::render(points).map(|table| format!("\n{table}")));
         if self.is_verbose {
             let latencies: Vec<_> = (points.iter())
                 .map(|point| (point.policy.as_str(), point.latency().to_hdr()))
@@ -167,13 +169,23 @@ fn describe_problems(points: &[Point]) -> Facts {
         }
         let group: Vec<_> = problems.iter().filter(is_alike).collect();
         let symptoms = (group.iter()).map(|(point, problem)| describe_symptom(point, problem));
-        facts = facts.rows("Problem", symptoms);
+        // With faults, the table of events shows the symptoms.
+        let has_events = has_faults(&points[0].scenario);
+        if !has_events {
+            facts = facts.rows("Problem", symptoms);
+        }
         let (Some(Explanation { cause, remedy }), evidence) = explain_problem(&group[0].1) else {
             continue;
         };
         let mut lines = Vec::new();
         if group.len() == 1 {
-            lines.push(diagnosis::cite(cause.trim_end_matches('.'), evidence));
+            let cited = diagnosis::cite(cause.trim_end_matches('.'), evidence);
+            let needs_name = has_events && points.len() > 1;
+            lines.push(if needs_name {
+                format!("{}: {cited}", group[0].0.policy)
+            } else {
+                cited
+            });
         } else {
             lines.push(cause);
             lines.extend(group.iter().map(|(point, problem)| {

@@ -5,8 +5,8 @@ use std::iter::once;
 use lbsim_analysis::dependencies::{CallWarning, is_unlimited_proxy};
 use lbsim_study::Study;
 use sim_core::config::{
-    Arrivals, Avoid, Bottleneck, EjectionCap, HealthConfig, Model, OutlierAction, PolicyConfig,
-    RequestKind, ServerGroup, StickyBy,
+    Arrivals, Avoid, Bottleneck, EjectionCap, FaultKind, HealthConfig, Model, OutlierAction,
+    PolicyConfig, RequestKind, ServerGroup, StickyBy,
 };
 use sim_core::metrics::memory;
 use sim_core::settings::one_of::SettingsEnum;
@@ -24,8 +24,8 @@ const MIN_NOTABLE_PEAK: f64 = 0.01;
 /// Maximum number of lines under one label.
 const MAX_LINES: usize = 12;
 
-/// Describes a scenario that was simulated `replications` times in a few rows: its size, its load
-/// and its faults.
+/// Describes a scenario that was simulated `replications` times in a few rows: its size and its
+/// load.
 pub fn overview(scenario: &Study, replications: usize) -> Facts {
     let size = common_setup(&[scenario], pluralize(replications as u64, "run"));
     Facts::new()
@@ -33,7 +33,6 @@ pub fn overview(scenario: &Study, replications: usize) -> Facts {
         .rows("Services", services::overview(scenario))
         .rows("Capacity", services::describe_capacity(scenario))
         .rows("Load", describe_load_peaks(scenario))
-        .rows("Faults", truncate(tiers::describe_faults(scenario)))
         .rows("Warning", describe_mistakes(scenario))
 }
 
@@ -480,6 +479,19 @@ fn describe_mistakes(scenario: &Model) -> Vec<String> {
              next one arrives. Set `heartbeat.failure_timeout` above that.",
             duration(age_ns)
         ));
+    }
+    let loses_nodes = (scenario.faults.iter()).any(|fault| {
+        matches!(
+            fault.kind,
+            FaultKind::NodeCrash { .. } | FaultKind::NodeLeave { .. }
+        )
+    });
+    if loses_nodes && scenario.has_status_gossip() && scenario.membership.is_none() {
+        lines.push(
+            "Nothing replaces a monitor that is down, so a server without monitors can fail \
+             unnoticed. Add `[membership]`."
+                .to_owned(),
+        );
     }
     let (workload, hashing) = (
         &scenario.workload,

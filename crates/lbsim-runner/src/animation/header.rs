@@ -6,9 +6,7 @@
 use lbsim_study::Study;
 use serde::Serialize;
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::{
-    Arrivals, Balancer, FRONT, Fanout, Fault, FaultKind, Model, Slowdown, all_faults,
-};
+use sim_core::config::{Arrivals, Balancer, FRONT, Fault, FaultKind, Model, Slowdown, all_faults};
 use sim_core::metrics::columns::policy_labels;
 use sim_core::model::node_frame::view_stride;
 use sim_core::settings::one_of::SettingsEnum as _;
@@ -98,7 +96,7 @@ struct Side {
     /// The description of the policy.
     about: String,
     heartbeat_ms: Option<f64>,
-    sharing: Sharing,
+    sharing: &'static str,
     timeout_ms: Option<f64>,
     retries: u32,
     /// The settings that the scenario file has for this policy alone.
@@ -111,36 +109,13 @@ struct Side {
     calls: Vec<String>,
 }
 
-/// How the load balancers learn the state of the servers.
-#[derive(Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Sharing {
-    /// There are no heartbeats.
-    None,
-    /// Each heartbeat goes to all load balancers, which do not gossip.
-    Broadcast,
-    /// Each heartbeat goes to some load balancers, which do not pass it on.
-    Partial,
-    /// Load balancers pass heartbeats on.
-    Gossip,
-    /// Monitors get the heartbeats, and gossip carries only changes of status.
-    Monitors,
-}
-
-impl Sharing {
-    /// Classifies a scenario to which the settings of its policy have been applied.
-    fn new(scenario: &Model) -> Self {
-        if !scenario.heartbeat.is_on {
-            Self::None
-        } else if scenario.has_status_gossip() {
-            Self::Monitors
-        } else if scenario.gossip.is_some() {
-            Self::Gossip
-        } else if scenario.heartbeat.fanout == Fanout::All {
-            Self::Broadcast
-        } else {
-            Self::Partial
-        }
+/// Returns the name of the design by which the load balancers of a policy learn the state of the
+/// servers. It is `none` without load reports, and `partial` if the settings fit no design.
+fn sharing(scenario: &Model) -> &'static str {
+    match scenario.effective_design() {
+        Some(design) if scenario.heartbeat.has_reports() => design.word(),
+        None if scenario.heartbeat.is_on => "partial",
+        _ => "none",
     }
 }
 
@@ -261,7 +236,7 @@ impl Side {
             policy: policy_labels(scenario).swap_remove(policy),
             about: config.description().to_owned(),
             heartbeat_ms: has_reports.then(|| milliseconds(scenario.heartbeat.interval_ns)),
-            sharing: Sharing::new(&scenario.resolved_for(policy)),
+            sharing: sharing(&scenario.resolved_for(policy)),
             timeout_ms: attempts.deadline_ns().map(milliseconds),
             retries: attempts.retries.max,
             policy_settings: policies.and_then(|policies| policies.get(config.name()).cloned()),

@@ -1,6 +1,7 @@
 //! Applies the page's edits to the text of a scenario, keeping its layout and comments.
 
 use serde::Deserialize;
+use sim_core::config::Design;
 use sim_core::settings::overrides::{is_entry_index, shorthand_key, split_key};
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 
@@ -46,8 +47,30 @@ pub fn apply_all(toml: &str, edits: &[Edit]) -> Result<String, String> {
         | Edit::Remove { remove: key }
         | Edit::Compare { policy: key }) = edit;
         apply(edit, document.as_item_mut()).ok_or_else(|| format!("`{key}` cannot be changed"))?;
+        settle_design(&mut document, key);
     }
     Ok(document.to_string())
+}
+
+/// Resolves a contradiction between `design` and other keys in favor of the key that has `changed`.
+fn settle_design(document: &mut DocumentMut, changed: &str) {
+    let Some(design) = document
+        .get("design")
+        .and_then(Item::as_str)
+        .and_then(Design::named)
+    else {
+        return;
+    };
+    let settings: toml::Table = document.to_string().parse().unwrap_or_default();
+    for conflict in design.conflicts(&(&settings).into()).into_iter().rev() {
+        let remove = if changed == "design" {
+            conflict
+        } else {
+            "design"
+        }
+        .to_owned();
+        apply(&Edit::Remove { remove }, document.as_item_mut());
+    }
 }
 
 /// Sets `key` as `--set` does, and returns the new text. Policies that `value` selects by name keep
@@ -217,6 +240,19 @@ fn item_at<'a>(root: &'a mut Item, path: &[String]) -> Option<&'a mut Item> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_design_and_a_key_that_contradicts_it_replace_each_other() {
+        let monitors =
+            "[heartbeat]\nloss = 0.1\nfanout.monitors = 2\n[gossip]\npayload = 'status'\n";
+        let registry = apply_override(monitors, "design", "registry").unwrap();
+        assert_eq!(registry, "design = \"registry\"\n[heartbeat]\nloss = 0.1\n");
+        assert!(
+            !apply_override(&registry, "heartbeat", "off")
+                .unwrap()
+                .contains("design")
+        );
+    }
 
     #[test]
     fn a_policy_that_an_override_selects_keeps_its_parameters() {

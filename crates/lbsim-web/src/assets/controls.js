@@ -164,37 +164,26 @@ function showControls() {
 
 // ---- State sharing ------------------------------------------------------------------------------
 
-/** Returns the edits that turn gossip on with this payload. Its other settings stay. */
-const gossipEdits = payload =>
-  animation.editableSides.some(side => ['gossip', 'monitors'].includes(side.sharing))
-    ? setEdit('gossip.payload', quote(payload))
-    : setEdit('gossip', `{ payload = "${payload}" }`);
-/** The ways to share the state of the servers, by their name in an animation. */
+/** The ways to share the state of the servers, by their value of the key `design`. */
 const SHARING = {
-  broadcast: {
-    about: 'Each heartbeat goes to every load balancer.',
-    edits: () => [...setEdit('heartbeat.fanout', '"all"'), ...setEdit('gossip', '"off"')],
-  },
-  gossip: {
-    about: 'Each heartbeat goes to some load balancers, and gossip passes it on.',
-    edits: () => [...setEdit('heartbeat.fanout', '{ random = 1 }'), ...gossipEdits('delta')],
-  },
-  monitors: {
-    about: 'Each server reports to a few monitors. Gossip carries only changes of status.',
-    edits: () => [
-      ...setEdit('heartbeat.fanout', `{ monitors = ${Math.min(3, animation.nodes)} }`),
-      ...gossipEdits('status'),
-    ],
-  },
+  broadcast: 'Each heartbeat goes to every load balancer.',
+  gossip: 'Each heartbeat goes to some load balancers, and gossip passes it on.',
+  subsets: 'Each load balancer uses a subset of the servers, and gets only their heartbeats.',
+  monitors: 'Each server reports to a few monitors. Gossip carries only changes of status.',
+  registry: 'A central registry gets the heartbeats, and pushes changes of status.',
+  health_checks: 'There are no heartbeats. Each load balancer checks every server.',
 };
 
 function initSharing() {
   $('#sharing .choice').append(
-    ...Object.entries(SHARING).map(([value, { edits }]) =>
+    ...Object.keys(SHARING).map(value =>
       createElement(
         'button',
-        { value, onclick: () => requestChange('sharing', () => ({ edits: edits() })) },
-        capitalize(value),
+        {
+          value,
+          onclick: () => requestChange('sharing', () => ({ edits: setEdit('design', quote(value)) })),
+        },
+        capitalize(value.replace('_', ' ')),
       ),
     ),
   );
@@ -209,7 +198,7 @@ function showSharing() {
     Object.assign(button, { disabled: Boolean(obstacle), ariaPressed: button.value === sharing });
   $('#sharing small').textContent =
     obstacle ||
-    SHARING[sharing]?.about ||
+    SHARING[sharing] ||
     'Each heartbeat goes to some load balancers, without gossip.';
 }
 

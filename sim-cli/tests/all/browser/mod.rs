@@ -441,7 +441,14 @@ fn watch_gossip_and_change_the_cluster(page: &mut Browser) {
 
     page.run("$('#next .plain').click()");
     page.wait("!isStory() && !isRequesting");
-    for (sharing, has_gossip) in [("broadcast", false), ("gossip", true), ("monitors", true)] {
+    for (sharing, has_gossip) in [
+        ("broadcast", false),
+        ("gossip", true),
+        ("subsets", false),
+        ("registry", false),
+        ("health_checks", false),
+        ("monitors", true),
+    ] {
         page.run(&format!("$('#sharing [value={sharing}]').click()"));
         page.wait(&format!(
             "animation.results && $('#sharing [aria-pressed=true]').value === '{sharing}'"

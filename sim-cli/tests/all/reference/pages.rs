@@ -5,14 +5,15 @@ use lbsim_drill::json::{DrillJson, NamespaceJson, RegressionJson};
 use lbsim_drill::verification::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
 use lbsim_runner::tables::SERVER_NAME_KEYS;
+use lbsim_runner::tables::events::EVENT_KEYS;
 use lbsim_study::PLACEHOLDERS;
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
     POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
-    DETAIL_KEYS, KeyColumn, NODE_COLUMNS, PartColumn, SERIES_COLUMNS, SERVER_COLUMNS,
-    SERVER_SERIES_COLUMNS,
+    DETAIL_KEYS, EVENT_COLUMNS, KeyColumn, NODE_COLUMNS, PartColumn, SERIES_COLUMNS,
+    SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
 };
 use sim_core::settings::prelude::Shape;
 use sim_core::util::format::unique;
@@ -151,6 +152,12 @@ pub fn metrics() -> String {
         &[&[POINT_KEY, AXES], &DETAIL_KEYS],
         &[],
         SERIES_COLUMNS,
+    );
+    add_file(
+        "events.csv",
+        &[&[POINT_KEY, AXES], &DETAIL_KEYS, &EVENT_KEYS],
+        &[],
+        EVENT_COLUMNS,
     );
     add_file(
         "servers.csv",

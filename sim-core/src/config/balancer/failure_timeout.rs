@@ -14,7 +14,7 @@ impl Model {
     /// Returns whether each load balancer marks a server as failed when its newest heartbeat of
     /// that server is older than the failure timeout.
     pub fn heartbeats_time_out(&self) -> bool {
-        self.heartbeat.is_on && !self.reports.oracle && !self.has_status_gossip()
+        self.heartbeat.is_on && !self.reports.oracle && !self.has_status_reports()
     }
 
     /// Returns whether missing heartbeats count toward `panic_threshold`. They do not if each load
@@ -25,13 +25,16 @@ impl Model {
             matches!(self.heartbeat.fanout, Fanout::Home(_) | Fanout::Monitors(_))
                 && self.heartbeat_receivers() < self.nodes.count
                 && self.gossip.is_none();
-        let detects_silence = self.heartbeats_time_out() || self.has_status_gossip();
+        let detects_silence = self.heartbeats_time_out() || self.has_status_reports();
         detects_silence && !has_fixed_share && !self.has_priorities()
     }
 
     /// Estimates how much later than with a broadcast a load balancer may learn what a heartbeat
     /// says, in whole milliseconds. It is 0 for load balancers that never learn it.
     pub fn heartbeat_lag_ns(&self) -> Nanos {
+        if self.has_registry() {
+            return self.health.discovery.delay_ns.unwrap_or(0);
+        }
         let (receivers, nodes) = (self.heartbeat_receivers(), self.nodes.count);
         if !self.heartbeat.is_on || !(1..nodes).contains(&receivers) {
             return 0;
@@ -66,32 +69,26 @@ impl Model {
         (growth_rounds + tail_rounds) * (gossip.interval_ns as f64 + exchange_ns)
     }
 
-    /// Returns what the default failure timeout adds to its 3.5 intervals. Monitors need nothing,
-    /// because they time only the heartbeats that they receive directly.
+    /// Returns what the default failure timeout adds to its 3.5 intervals. Monitors and a registry
+    /// need nothing, because they time only the heartbeats that they receive directly.
     pub(crate) fn failure_timeout_allowance_ns(&self) -> Nanos {
-        if self.has_status_gossip() {
+        if self.has_status_reports() {
             0
         } else {
             self.heartbeat_lag_ns()
         }
     }
 
-    /// Checks whether heartbeats that take `delay_ns` to reach a load balancer would make healthy
-    /// servers look failed. If so, returns the age that one reaches before the next one arrives.
-    pub(crate) fn stale_heartbeat_age_ns(&self, delay_ns: f64) -> Option<Nanos> {
+    /// Returns the shortest failure timeout that allows for gossip or random receivers, if the
+    /// scenario's is shorter.
+    pub fn required_failure_timeout_ns(&self) -> Option<Nanos> {
         let heartbeat = &self.heartbeat;
-        let oldest_ns = heartbeat.interval_ns as f64 * (1.0 + heartbeat.jitter) + delay_ns;
+        let oldest_ns = heartbeat.interval_ns as f64 * (1.0 + heartbeat.jitter)
+            + self.heartbeat_lag_ns() as f64;
         let is_noticed = |policy| self.resolved_for(policy).heartbeats_time_out();
         let is_late = (heartbeat.failure_timeout_ns as f64) < oldest_ns;
         let fails = is_late && (0..self.policies.len()).any(is_noticed);
         fails.then_some(oldest_ns as Nanos)
-    }
-
-    /// Returns the shortest failure timeout that allows for the network and for gossip, if the
-    /// scenario's is shorter.
-    pub fn required_failure_timeout_ns(&self) -> Option<Nanos> {
-        let network_ns = self.network.server_node.mean_ns();
-        self.stale_heartbeat_age_ns(network_ns + self.heartbeat_lag_ns() as f64)
     }
 }
 
@@ -133,7 +130,7 @@ mod tests {
             ));
             scenario.required_failure_timeout_ns().map(|ns| ns / 1_000)
         };
-        assert_eq!(required_us("1686ms"), Some(1_686_500));
-        assert_eq!(required_us("1687ms"), None);
+        assert_eq!(required_us("1685ms"), Some(1_686_000));
+        assert_eq!(required_us("1686ms"), None);
     }
 }

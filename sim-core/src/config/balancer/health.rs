@@ -60,7 +60,7 @@ settings! {
         /// not follow an ejection, except with `outlier_detection.ends = "checks"`.
         "slow_start" => slow_start: Option<SlowStart> = None, optional_table(Table);
         /// Time until load balancers learn that a server was added, is draining or was removed.
-        /// Applies only without heartbeats. `never` models a static server list.
+        /// With heartbeats, it applies only to the pushes of a registry. `never` models a static server list.
         "delay" => delay_ns: Option<Nanos> = Some(SECOND), OrWord("never", TIME);
         /// Whether service discovery also reports crashes and recoveries, as Kubernetes does when a
         /// container exits. Silent crashes are never reported. Applies only without heartbeats.

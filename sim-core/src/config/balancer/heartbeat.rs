@@ -21,7 +21,7 @@ settings! {
         /// How often each server reports its load. A shorter interval gives fresher views and
         /// more messages.
         "interval" => interval_ns: Nanos = 100 * MILLISECOND, INTERVAL;
-        /// Time without a heartbeat after which a load balancer marks a server as failed. The
+        /// A server is marked as failed if no new heartbeat has arrived for this long. The
         /// default is longer if heartbeats reach a load balancer only through gossip or at random.
         "failure_timeout" => failure_timeout_ns: Nanos =
             interval_ns.saturating_mul(3).saturating_add(interval_ns / 2),
@@ -32,7 +32,9 @@ settings! {
         "synchronized" => synchronized: bool = false, Flag;
         /// Probability that a heartbeat to one load balancer is lost.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
-        /// Which load balancers receive each heartbeat.
+        /// Who receives each heartbeat. `all`: every load balancer. With `[subset]` and without
+        /// gossip, that means those that use the server. `registry`: a central registry, which
+        /// pushes changes of status to all load balancers after `discovery.delay`.
         "fanout" => fanout: Fanout = Fanout::All, OneOf;
         /// Time constant with which an idle server's reported latency decays, also in probe
         /// responses. With `never`, a server that was once slow may never be tried again.
@@ -46,10 +48,13 @@ settings! {
     pub enum Fanout {
         /// Every load balancer.
         "all" => All;
-        /// Send each heartbeat to this many load balancers, chosen at random each time.
+        /// A central registry.
+        "registry" => Registry;
+        /// Send each heartbeat to this many load balancers, chosen at random each time. With
+        /// `[membership]`, those that are known to be down are left out.
         "random" => Random(nodes: u32 = 1, WithRangeText("1 to nodes.count", count(..).with_unit("nodes")), "required: none");
-        /// Always send heartbeats to the same load balancers, this many per server. The others
-        /// receive none from that server.
+        /// Always send heartbeats to the same load balancers, this many per server. Use it with
+        /// `[gossip]`. With `[membership]`, those that are known to be down are left out.
         "home" => Home(nodes: u32 = 1, WithRangeText("1 to nodes.count", count(..).with_unit("nodes")), "required: none");
         /// Send heartbeats to this many monitors per server: load balancers that are chosen by
         /// rendezvous hashing. With `[membership]`, the choice follows the load balancers that
@@ -118,7 +123,7 @@ impl HeartbeatConfig {
             message,
         );
         let (key, receivers) = match self.fanout {
-            Fanout::All => return,
+            Fanout::All | Fanout::Registry => return,
             Fanout::Random(receivers) => ("fanout.random", receivers),
             Fanout::Home(receivers) => ("fanout.home", receivers),
             Fanout::Monitors(receivers) => ("fanout.monitors", receivers),

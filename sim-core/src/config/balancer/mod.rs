@@ -1,5 +1,6 @@
 //! What load balancers know about the servers and about each other, and which servers they use.
 
+pub(super) mod design;
 pub(super) mod failure_timeout;
 pub(super) mod gossip;
 pub(super) mod health;

@@ -70,7 +70,7 @@ pub static SHARED_KEYS: LazyLock<Vec<String>> = LazyLock::new(|| {
 static KEYS_IGNORED_BY_PROXIES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
         keys_of::<ReportHandling>(),
-        vec!["heartbeat", "gossip", "policy"],
+        vec!["design", "heartbeat", "gossip", "policy"],
     ]
     .concat()
 });

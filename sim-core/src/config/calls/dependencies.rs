@@ -330,7 +330,8 @@ pub(crate) fn discover(
         let mut fork = reader.fork();
         let scenario = Model::read(&mut fork, &table.tree, custom);
         table.has_zones = !scenario.zone_names().is_empty();
-        if !table.tree.has("heartbeat") && !scenario.relies_on_heartbeats() {
+        let is_explicit = table.tree.has("heartbeat") || table.tree.has("design");
+        if !is_explicit && !scenario.relies_on_heartbeats() {
             let mut tree = TomlNode::built_in("heartbeat = 'off'");
             tree.merge(&table.tree);
             table.tree = tree;

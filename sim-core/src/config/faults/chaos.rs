@@ -171,6 +171,7 @@ fn with_single_target(
         },
         FaultKind::NodeCrash { .. } => FaultKind::NodeCrash { nodes },
         FaultKind::NodeLeave { .. } => FaultKind::NodeLeave { nodes },
+        FaultKind::RegistryCrash {} => FaultKind::RegistryCrash {},
         FaultKind::Partition { .. } => {
             if scenario.nodes.count == 1 {
                 return None;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::config::fault_schedule::{OTHER_SIDE, PartitionSide};
-use crate::config::{Fault, FaultKind, Model, Side};
+use crate::config::events::Event;
+use crate::config::fault_schedule::{CrashMode, OTHER_SIDE, PartitionSide};
+use crate::config::{Fault, FaultKind, Model, Side, Slowdown};
 use crate::settings::prelude::*;
 use crate::util::format::pluralize;
 use crate::util::time::{Nanos, format_duration};
@@ -62,7 +63,7 @@ impl Fault {
     }
 
     /// Describes the fault as [`Self::describe`] does, but without its start time.
-    pub fn describe_effect(&self, scenario: &Model, index: usize) -> String {
+    fn describe_effect(&self, scenario: &Model, index: usize) -> String {
         let for_duration = match self.for_ns {
             Some(ns) => format!(" for {}", format_duration(ns)),
             None if self.kind.no_duration_hint().is_none() => {
@@ -81,6 +82,14 @@ impl Fault {
                 describe_side(b, scenario, index + OTHER_SIDE),
             );
             return format!("messages {from} {a} {to} {b} are lost{for_duration}");
+        }
+        if matches!(self.kind, FaultKind::RegistryCrash {}) {
+            let note = if scenario.has_registry() {
+                ""
+            } else {
+                " (there is none)"
+            };
+            return format!("the registry is down{for_duration}{note}");
         }
         if let FaultKind::Reconnect { clients, within_ns } = self.kind {
             let (clients, within) = (
@@ -174,11 +183,79 @@ impl Fault {
     }
 }
 
+impl Event {
+    /// Describes the event in a few words, for example `2 servers hang`. It must be one of the events
+    /// of `scenario`.
+    pub fn describe(&self, scenario: &Model) -> String {
+        let Some(index) = self.fault else {
+            return "random faults begin".to_owned();
+        };
+        let kind = &scenario.faults[index].kind;
+        let (subject, count) = match kind {
+            FaultKind::Partition { .. } => ("a partition".to_owned(), 1),
+            FaultKind::RegistryCrash {} if scenario.has_registry() => {
+                ("the registry".to_owned(), 1)
+            }
+            FaultKind::RegistryCrash {} => ("an unused registry".to_owned(), 1),
+            FaultKind::Reconnect { .. } => return "all connections close".to_owned(),
+            _ => {
+                let noun = if kind.targets_nodes() {
+                    "load balancer"
+                } else {
+                    "server"
+                };
+                let count = id_count(&self.servers) + id_count(&self.nodes);
+                (pluralize(count as u64, noun), count)
+            }
+        };
+        let action = match (kind, self.is_end) {
+            (FaultKind::Partition { .. }, false) => "begin",
+            (FaultKind::Partition { .. }, true) => "heal",
+            (FaultKind::Lie { .. }, false) => "lie",
+            (FaultKind::Lie { .. }, true) => "stop lying",
+            (FaultKind::NodeLeave { .. }, true) => "rejoin",
+            (FaultKind::Drain { .. } | FaultKind::Pause { .. }, true) => "resume",
+            (FaultKind::BadRequests { .. }, true) => return "the bad requests end".to_owned(),
+            (_, true) => "recover",
+            (
+                FaultKind::Crash {
+                    mode: CrashMode::Hang,
+                    ..
+                },
+                _,
+            ) => "hang",
+            (
+                FaultKind::Crash {
+                    mode: CrashMode::Unreachable,
+                    ..
+                },
+                _,
+            ) => "are unreachable",
+            (
+                FaultKind::Slow {
+                    slowdown: Slowdown::Factor(factor),
+                    ..
+                },
+                _,
+            ) => &format!("take {factor}x as long"),
+            (FaultKind::FailFast { .. }, _) => "return errors",
+            (FaultKind::Inconsistent { .. }, _) => "send invalid reports",
+            _ => kind.action(),
+        };
+        let action = if count == 1 {
+            &singular(action)
+        } else {
+            action
+        };
+        format!("{subject} {action}")
+    }
+}
+
 impl FaultKind {
     /// Returns what the targets do, as a verb phrase for a plural subject.
     const fn action(&self) -> &'static str {
         match self {
-            Self::Crash { .. } | Self::NodeCrash { .. } => "crash",
+            Self::Crash { .. } | Self::NodeCrash { .. } | Self::RegistryCrash {} => "crash",
             Self::Slow { .. } => "slow down",
             Self::FailFast { .. } => "return errors instantly",
             Self::Pause { .. } => "pause",

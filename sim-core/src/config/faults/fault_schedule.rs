@@ -29,6 +29,8 @@ pub struct FaultSchedule {
     pub nodes: Vec<Planned<NodeChange>>,
     /// Pauses of load balancers, each as its IDs and its time span in nanoseconds.
     pub node_pauses: Vec<(Range<u32>, Range<Nanos>)>,
+    /// The periods in which the registry is down, in quanta.
+    pub(crate) registry_outages: Vec<Range<u64>>,
     /// Starts and ends of partitions.
     pub(crate) links: Vec<PlannedCut>,
     /// The partitions that [`PlannedCut::partition`] refers to.
@@ -452,6 +454,11 @@ impl FaultSchedule {
                 }
                 FaultKind::NodeJoin { .. } => {
                     span.apply_at(&mut nodes, fault.at_ns, NodeChange::Join);
+                }
+                FaultKind::RegistryCrash {} => {
+                    let end = ticks.quantum_from(span.pause_end_ns(limit_ns));
+                    plan.registry_outages
+                        .push(ticks.quantum_from(fault.at_ns)..end);
                 }
                 &FaultKind::Reconnect { clients, within_ns } => {
                     plan.reconnects.push(Reconnect {

@@ -6,10 +6,10 @@
 pub(crate) mod bad_requests;
 mod chaos;
 mod describe;
+pub mod events;
 pub mod fault_schedule;
 mod selector;
 pub(super) mod validate;
-mod variants;
 
 pub use chaos::{ChaosConfig, all_faults};
 pub use selector::Targets;
@@ -165,8 +165,8 @@ settings! {
         /// Heartbeats from servers arrive late.
         "heartbeat_delay" => HeartbeatDelay {
             "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
-            /// Extra delay of each heartbeat. A delay near the failure timeout makes healthy
-            /// servers look failed.
+            /// Extra delay of each heartbeat. The reported load is that much older. A server looks
+            /// failed only if the gap at the start exceeds the failure timeout.
             "by" => by_ns: Nanos = 300 * MILLISECOND, POSITIVE_TIME, "required";
         };
         /// Servers report a false but plausible load and latency.
@@ -198,6 +198,9 @@ settings! {
         "node_join" => NodeJoin {
             "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
         };
+        /// The central registry crashes. Load balancers keep their last list, and one that starts
+        /// has none. A design without a registry is not affected.
+        "registry_crash" => RegistryCrash {};
         /// All connections are closed, as after a network outage or a restart of an upstream proxy.
         "reconnect" => Reconnect {
             /// Number of clients that reconnect, each with one request in addition to
@@ -553,7 +556,10 @@ impl FaultKind {
             Self::NodeCrash { nodes } | Self::NodeLeave { nodes } | Self::NodeJoin { nodes } => {
                 (Aspect::Node, nodes)
             }
-            Self::Add { .. } | Self::Reconnect { .. } | Self::Partition { .. } => return None,
+            Self::RegistryCrash {}
+            | Self::Add { .. }
+            | Self::Reconnect { .. }
+            | Self::Partition { .. } => return None,
         })
     }
 }

@@ -312,7 +312,6 @@ pub(crate) fn check(scenario: &Model, checker: &mut Checker) {
     if !names.is_empty() {
         check_counts(scenario, &names, checker);
         check_zone_names(scenario, &names, checker);
-        check_heartbeat_delay(scenario, checker);
         let message = ErrorMessage::new("cannot be combined with servers.N.priority")
             .help("set zones = \"all\", or remove the priorities");
         let is_unambiguous = *zones == ZoneRule::All || !scenario.has_priorities();
@@ -426,22 +425,6 @@ fn check_zone_exists(names: &[&str], name: &str, key: &str, checker: &mut Checke
         &["servers", "nodes.count"],
         message,
     );
-}
-
-/// Checks that the delay between zones does not make healthy servers look failed.
-fn check_heartbeat_delay(scenario: &Model, checker: &mut Checker) {
-    let delay = scenario.network.between_zones.as_ref();
-    let Some(oldest_ns) = delay.and_then(|delay| scenario.stale_heartbeat_age_ns(delay.mean_ns()))
-    else {
-        return;
-    };
-    let message =
-        ErrorMessage::new("servers in other zones would be marked down between two heartbeats")
-            .help(format!(
-                "raise heartbeat.failure_timeout above {}",
-                format_duration(oldest_ns)
-            ));
-    checker.check(false, "network.between_zones", &["heartbeat"], message);
 }
 
 /// Checks that `nodes.traffic` and `nodes.shift` match the load balancers and their zones.

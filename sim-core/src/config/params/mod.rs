@@ -11,10 +11,11 @@ use std::ops::{Deref, Range};
 use bevy_ecs::prelude::Resource;
 
 use super::balancer::membership_rules::MembershipTiming;
+use super::faults::events::Event;
 use super::faults::fault_schedule::FaultSchedule;
 use super::{
-    Fanout, GossipConfig, HealthConfig, HeartbeatConfig, Model, ReportHandling, ScaledGroup,
-    Slowdown, StickyConfig, SubsetConfig, WorkloadConfig,
+    Design, Fanout, GossipConfig, HealthConfig, HeartbeatConfig, Model, ReportHandling,
+    ScaledGroup, Slowdown, StickyConfig, SubsetConfig, WorkloadConfig,
 };
 use crate::messages::work::{Work, WorkFormat};
 use crate::model::distribution::{DelaySampler, ServiceSampler};
@@ -85,6 +86,10 @@ pub struct RunParams {
     pub(crate) gossip: Option<GossipConfig>,
     /// Heartbeat settings. They describe the polls if the policy polls servers instead.
     pub(crate) heartbeat: HeartbeatConfig,
+    /// See [`Model::has_registry`].
+    pub(crate) has_registry: bool,
+    /// Whether a heartbeat goes only to the load balancers that have its server in their subset.
+    pub(crate) heartbeats_follow_subsets: bool,
     /// See [`Model::silence_can_cause_panic`].
     pub(crate) silence_can_cause_panic: bool,
     /// Service discovery, health checks and circuit breakers.
@@ -117,6 +122,8 @@ pub struct RunParams {
     pub(crate) all_servers_need_event_model: bool,
     /// The changes that faults make during the run.
     pub plan: FaultSchedule,
+    /// See [`Model::events`].
+    pub(crate) events: Vec<Event>,
     /// The calling servers, if this fleet is a dependency.
     pub(crate) callers: Option<Callers>,
     /// Number of dependencies that this fleet's servers call.
@@ -227,6 +234,7 @@ impl RunParams {
     /// randomness involved.
     pub(crate) fn is_broadcast(&self) -> bool {
         self.heartbeat.fanout == Fanout::All
+            && !self.heartbeats_follow_subsets
             && self.heartbeat.loss == 0.0
             && self.server_node.constant_ns().is_some()
     }
@@ -298,12 +306,12 @@ impl RunParams {
                 .map(|slow_start| slow_start.window_ns),
             policy: scenario.policies[policy].underlying().clone(),
             ticks,
-            has_heartbeats: scenario.heartbeat.is_on,
+            has_heartbeats: scenario.heartbeat.is_on && !scenario.has_registry(),
             response_report_lifetime_ns: scenario
                 .heartbeat
                 .piggyback
                 .then_some(scenario.heartbeat.failure_timeout_ns),
-            has_status_gossip: scenario.has_status_gossip(),
+            has_status_reports: scenario.has_status_reports(),
             latency_decay_ns: scenario.heartbeat.latency_decay_ns,
             heartbeat_timeout_ns,
             round_trip_ns: network.round_trip_ns(),
@@ -341,6 +349,8 @@ impl RunParams {
             has_peer_messages: scenario.has_peer_messages(),
             gossip: scenario.gossip.clone(),
             heartbeat: scenario.heartbeat.clone(),
+            has_registry: scenario.has_registry(),
+            heartbeats_follow_subsets: scenario.effective_design() == Some(Design::Subsets),
             silence_can_cause_panic: scenario.silence_can_cause_panic(),
             health: health.clone(),
             reports: scenario.reports,
@@ -357,6 +367,7 @@ impl RunParams {
             all_servers_need_event_model: scenario
                 .all_servers_need_event_model(&scenario.policies[policy]),
             plan,
+            events: scenario.events(),
             heartbeats_per_request: heartbeats_per_request(scenario),
             callers: None,
             callee_count: scenario.callee_names().len(),

@@ -2,7 +2,7 @@
 
 use crate::config::calls::call_costs;
 use crate::config::params::work;
-use crate::config::{Arrivals, Fanout, Model, NetworkConfig, ServerGroup};
+use crate::config::{Arrivals, Design, Fanout, Model, NetworkConfig, ServerGroup};
 use crate::messages::work::Work;
 use crate::model::distribution::DelayDistribution;
 use crate::settings::Value;
@@ -132,10 +132,20 @@ impl Model {
             .sum()
     }
 
-    /// Returns the number of load balancers that receive each heartbeat.
-    pub const fn heartbeat_receivers(&self) -> u32 {
+    /// Returns the number of receivers of each heartbeat. With subsets, it is an estimate.
+    pub fn heartbeat_receivers(&self) -> u32 {
+        if let (Some(Design::Subsets), Some(subset)) = (self.effective_design(), self.subset) {
+            let servers: u64 = self
+                .servers
+                .iter()
+                .map(|group| u64::from(group.count))
+                .sum();
+            let pairs = servers.min(subset.size().into()) * u64::from(self.nodes.count);
+            return pairs.div_ceil(servers.max(1)) as u32;
+        }
         match self.heartbeat.fanout {
             Fanout::All => self.nodes.count,
+            Fanout::Registry => 1,
             Fanout::Random(nodes) | Fanout::Home(nodes) | Fanout::Monitors(nodes) => nodes,
         }
     }

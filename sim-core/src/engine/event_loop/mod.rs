@@ -22,7 +22,8 @@ use super::components::*;
 use super::resources::*;
 use super::systems::selection::single_event::NodeEvent;
 use super::systems::{
-    gossip, health, heartbeat, merge, node_faults, oracle, sampling, server_faults, sessions, trace,
+    gossip, health, heartbeat, merge, node_faults, oracle, registry, sampling, server_faults,
+    sessions, trace,
 };
 use crate::config::{MAX_TICK_NS, Model};
 use crate::messages::Dispatch;
@@ -180,6 +181,7 @@ pub(crate) struct EventLoopParams<'w, 's> {
     statuses: ResMut<'w, NodeStatuses>,
     subscriptions: ResMut<'w, Subscriptions>,
     actual: ResMut<'w, ActualState>,
+    registry: ResMut<'w, Registry>,
     faults: ResMut<'w, ServerFaults>,
     cookies: ResMut<'w, LastServers>,
     oracle: ResMut<'w, OracleState>,
@@ -202,6 +204,7 @@ pub(crate) struct EventLoopFleet<'w> {
     statuses: &'w mut NodeStatuses,
     subscriptions: &'w mut Subscriptions,
     actual: &'w mut ActualState,
+    registry: &'w mut Registry,
     faults: &'w mut ServerFaults,
     cookies: &'w mut LastServers,
     oracle: &'w mut OracleState,
@@ -246,6 +249,7 @@ impl<'w> EventLoopFleet<'w> {
             statuses: fetched.statuses.into_inner(),
             subscriptions: fetched.subscriptions.into_inner(),
             actual: fetched.actual.into_inner(),
+            registry: fetched.registry.into_inner(),
             faults: fetched.faults.into_inner(),
             cookies: fetched.cookies.into_inner(),
             oracle: fetched.oracle.into_inner(),
@@ -289,7 +293,7 @@ impl<'w> EventLoopFleet<'w> {
         }
         if node_faults::is_needed(params) {
             let nodes = (&mut *self.views, &mut *self.health, &mut *self.wakeups);
-            node_faults::update_subsets(params, quantum, nodes);
+            node_faults::update_subsets(params, quantum, self.subscriptions, nodes);
         }
         let next = heartbeat::send_heartbeats(
             params,
@@ -308,6 +312,18 @@ impl<'w> EventLoopFleet<'w> {
             (self.views, self.policy_states, self.gossip, self.counters),
         );
         clock.control_at(next);
+        if registry::is_needed(params) {
+            let next = registry::push_changes(
+                params,
+                quantum,
+                self.statuses,
+                self.registry,
+                self.recorders,
+                self.heartbeats,
+                (self.views, self.policy_states, self.counters),
+            );
+            clock.control_at(next);
+        }
         if gossip::is_needed(params) {
             let next = gossip::exchange_messages(
                 params,
@@ -372,6 +388,7 @@ impl<'w> EventLoopFleet<'w> {
                 self.views,
                 self.policy_states,
                 self.in_flight,
+                self.health,
                 self.clusters,
                 self.counters,
             ),

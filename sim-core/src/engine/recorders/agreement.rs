@@ -4,30 +4,51 @@
 //! again, or the run ends, before that.
 
 use crate::config::params::RunParams;
+use crate::model::events::{EventResult, Notices};
 use crate::model::result::MembershipResult;
 use crate::node::cluster::ClusterView;
 use crate::node::statuses::{MembershipChange, NodeStatuses};
+use crate::util::time::Nanos;
 
 /// Tracks each membership change until all nodes know about it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Agreement {
-    /// The changes that are not known yet, each with the first node that may not have seen it.
-    pending: Vec<(MembershipChange, u32)>,
-    result: MembershipResult,
+    /// The changes that are not known yet.
+    pending: Vec<Progress>,
+    /// The changes that are known or were superseded.
+    ended: Vec<Progress>,
+    /// When the initial nodes first knew each other.
+    formed_ns: Option<Nanos>,
+}
+
+/// How far the news of one change has spread.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    change: MembershipChange,
+    /// The first node that may not have seen the change.
+    observer: u32,
+    /// The time until another node had seen it.
+    first_ns: Option<Nanos>,
+    /// The time until all live nodes had seen it.
+    known_ns: Option<Nanos>,
 }
 
 impl Agreement {
     /// Starts to track a change. It supersedes any pending change of the same node.
-    pub(crate) fn expect(&mut self, new: MembershipChange) {
-        self.pending.retain(|(change, _)| {
-            let is_superseded = change.node == new.node;
-            self.result.changes_missed += u64::from(is_superseded && !change.is_initial);
-            !is_superseded
+    pub(crate) fn expect(&mut self, change: MembershipChange) {
+        self.ended.extend(
+            self.pending
+                .extract_if(.., |it| it.change.node == change.node),
+        );
+        self.pending.push(Progress {
+            change,
+            observer: 0,
+            first_ns: None,
+            known_ns: None,
         });
-        self.pending.push((new, 0));
     }
 
-    /// Records the changes that all nodes have seen by `quantum`.
+    /// Records the changes that the first node or all nodes have seen by `quantum`.
     pub(crate) fn update(
         &mut self,
         params: &RunParams,
@@ -35,48 +56,73 @@ impl Agreement {
         statuses: &NodeStatuses,
         nodes: &[ClusterView],
     ) {
-        let Self { pending, result } = self;
-        let is_forming = |pending: &[(MembershipChange, u32)]| {
-            pending.iter().any(|(change, _)| change.is_initial)
-        };
-        let was_forming = is_forming(pending);
-        pending.retain_mut(|(change, observer)| {
-            let MembershipChange {
-                node,
-                is_up,
-                quantum: change_quantum,
-                is_initial,
-            } = *change;
-            let knows = |observer: u32| {
-                observer == node
-                    || !statuses.is_up(observer)
-                    || nodes[observer as usize].considers_alive(node) == is_up
-            };
-            while *observer < params.nodes && knows(*observer) {
+        let is_forming = |pending: &[Progress]| pending.iter().any(|it| it.change.is_initial);
+        let was_forming = is_forming(&self.pending);
+        for Progress {
+            change,
+            observer,
+            first_ns,
+            known_ns,
+        } in &mut self.pending
+        {
+            let elapsed_ns = (quantum - change.quantum) * params.ticks.quantum_ns;
+            let is_observer = |node: u32| node != change.node && statuses.is_up(node);
+            let knows =
+                |node: u32| nodes[node as usize].considers_alive(change.node) == change.is_up;
+            if first_ns.is_none() && (0..params.nodes).any(|node| is_observer(node) && knows(node))
+            {
+                *first_ns = Some(elapsed_ns);
+            }
+            while *observer < params.nodes && (!is_observer(*observer) || knows(*observer)) {
                 *observer += 1;
             }
-            let is_known = *observer == params.nodes;
-            if is_known && !is_initial {
-                let elapsed_ns = (quantum - change_quantum) * params.ticks.quantum_ns;
-                result.changes_known += 1;
-                result.known_sum_ns += u128::from(elapsed_ns);
-                result.known_max_ns = result.known_max_ns.max(elapsed_ns);
-            }
-            !is_known
-        });
-        if was_forming && !is_forming(pending) {
-            result.formed_ns = Some(quantum * params.ticks.quantum_ns);
+            *known_ns = (*observer == params.nodes).then_some(elapsed_ns);
+        }
+        self.ended
+            .extend(self.pending.extract_if(.., |it| it.known_ns.is_some()));
+        if was_forming && !is_forming(&self.pending) {
+            self.formed_ns = Some(quantum * params.ticks.quantum_ns);
         }
     }
 
-    /// Returns the result. Changes that are still pending count as missed.
-    pub(crate) fn finish(mut self) -> MembershipResult {
-        let missed = self
-            .pending
-            .iter()
-            .filter(|(change, _)| !change.is_initial)
-            .count();
-        self.result.changes_missed += missed as u64;
-        self.result
+    /// Returns the result, and adds each change to the one of `events` that made it. Changes that
+    /// are still pending count as missed.
+    pub(crate) fn finish(self, params: &RunParams, events: &mut [EventResult]) -> MembershipResult {
+        let mut result = MembershipResult {
+            formed_ns: self.formed_ns,
+            ..MembershipResult::default()
+        };
+        let all = self.ended.into_iter().chain(self.pending);
+        for Progress {
+            change,
+            first_ns,
+            known_ns,
+            ..
+        } in all.filter(|it| !it.change.is_initial)
+        {
+            if let Some(known_ns) = known_ns {
+                result.changes_known += 1;
+                result.known_sum_ns += u128::from(known_ns);
+                result.known_max_ns = result.known_max_ns.max(known_ns);
+            } else {
+                result.changes_missed += 1;
+            }
+            let cause = params.events.iter().position(|event| {
+                event.at_ns == change.quantum * params.ticks.quantum_ns
+                    && event.is_up == change.is_up
+                    && event.nodes.iter().any(|ids| ids.contains(&change.node))
+            });
+            // No message is that fast, so no node had to change its belief.
+            if let Some(event) = cause
+                && known_ns != Some(0)
+            {
+                events[event].notices.add(&Notices {
+                    first_ns,
+                    last_ns: known_ns,
+                    missed: known_ns.is_none().into(),
+                });
+            }
+        }
+        result
     }
 }

@@ -191,8 +191,8 @@ fn describe_view(
         let status = if view.is_outside_subset(server) || reasons.has(BlockReasons::UNUSABLE) {
             BelievedStatus::Unused
         } else if reasons.is_empty()
-            && state.sent_quantum >= oldest_live
-            && !policy.has_marked_down(server, now_ns)
+            && state.heard_quantum >= oldest_live
+            && policy.has_marked_down(server, now_ns) != Some(true)
         {
             BelievedStatus::Up
         } else {

@@ -10,6 +10,8 @@ mod spread;
 use bevy_ecs::prelude::Resource;
 
 use crate::config::params::RunParams;
+use crate::model::control_traffic::ControlTraffic;
+use crate::model::events::EventResult;
 use crate::model::result::{RunResult, SeriesBin};
 use crate::node::cluster::ClusterView;
 use crate::node::counters::{CoarseHistogram, NodeCounters};
@@ -37,6 +39,8 @@ pub(crate) struct NodeSample<'a> {
     pub(crate) cluster: &'a ClusterView,
     /// The node's cumulative counters.
     pub(crate) counters: &'a NodeCounters,
+    /// The number of health checks that the node has sent.
+    pub(crate) checks: u64,
     /// The number of requests that wait at the node.
     pub(crate) queued: usize,
 }
@@ -61,9 +65,100 @@ pub struct Recorders {
     /// The largest fraction of attempts that one server received in any heartbeat interval since
     /// the last sample, in parts per million.
     herd_max_ppm: u64,
+    /// The heartbeats that the registry has received.
+    pub(crate) registry_heartbeats: u64,
+    /// The control traffic of the warm-up.
+    warmup_traffic: ControlTraffic,
 }
 
 impl Recorders {
+    /// Creates the recorders of a run without frames.
+    pub(crate) fn new(params: &RunParams) -> Self {
+        let mut recorders = Self::default();
+        recorders.result.events = params
+            .events
+            .iter()
+            .map(|event| EventResult {
+                at_ns: event.at_ns,
+                ..EventResult::default()
+            })
+            .collect();
+        recorders
+    }
+
+    /// Takes the count of the control traffic, if the measurement window starts or ends at `now_ns`.
+    pub(crate) fn record_control_traffic<'a>(
+        &mut self,
+        params: &RunParams,
+        now_ns: Nanos,
+        nodes: impl Iterator<Item = NodeSample<'a>>,
+    ) {
+        if now_ns == params.window_end_ns {
+            self.result.control = self.sum_control_traffic(nodes).since(&self.warmup_traffic);
+        } else if now_ns == params.window_start_ns && now_ns > 0 {
+            self.warmup_traffic = self.sum_control_traffic(nodes);
+        }
+    }
+
+    /// Returns the control traffic since the start of the run.
+    fn sum_control_traffic<'a>(
+        &self,
+        nodes: impl Iterator<Item = NodeSample<'a>>,
+    ) -> ControlTraffic {
+        let mut sum = ControlTraffic {
+            heartbeats: self.registry_heartbeats,
+            ..ControlTraffic::default()
+        };
+        for NodeSample {
+            counters, checks, ..
+        } in nodes
+        {
+            sum.heartbeats += counters.reports;
+            sum.load_signals += counters.probes + counters.notes;
+            sum.response_reports += counters.response_reports;
+            sum.checks += checks;
+            sum.peer_messages += counters.peer_messages;
+            sum.peer_bytes += counters.peer_bytes;
+            sum.member_messages += counters.members.messages;
+            sum.member_bytes += counters.members.bytes;
+        }
+        sum
+    }
+
+    /// Counts the attempts for the events that need them at `now_ns`. `attempts_at` returns the
+    /// number that a server has received. Returns the time of the next event.
+    pub(crate) fn record_event_shares(
+        &mut self,
+        params: &RunParams,
+        now_ns: Nanos,
+        attempts_at: impl Fn(u32) -> u32,
+    ) -> Option<Nanos> {
+        let events = &params.events;
+        let (past, future) = events.split_at(events.partition_point(|event| event.at_ns <= now_ns));
+        if past
+            .last()
+            .is_some_and(|last| now_ns == last.at_ns || now_ns == params.window_end_ns)
+        {
+            let attempts_at = |server| u64::from(attempts_at(server));
+            let all_attempts = (0..params.servers).map(attempts_at).sum();
+            for (event, result) in events.iter().zip(&mut self.result.events) {
+                if let Some(index) = event.share_times_ns.iter().position(|&ns| ns == now_ns)
+                    && !event.servers.is_empty()
+                {
+                    result.attempts[index] = event
+                        .servers
+                        .iter()
+                        .cloned()
+                        .flatten()
+                        .map(attempts_at)
+                        .sum();
+                    result.all_attempts[index] = all_attempts;
+                }
+            }
+        }
+        future.first().map(|event| event.at_ns)
+    }
+
     /// Records one heartbeat interval, in which the busiest server got `busiest` of `total`
     /// attempts.
     pub(crate) fn record_herding(
@@ -122,7 +217,7 @@ impl Recorders {
             let age_ns = now_ns.saturating_sub(view.reported_at_ns(server));
             bin.view_age_sum_ns += u128::from(age_ns);
             bin.view_error_sum += u64::from(view.load(state).abs_diff(active + waiting));
-            bin.view_available += u64::from(state.sent_quantum >= oldest_live);
+            bin.view_available += u64::from(state.heard_quantum >= oldest_live);
             bin.view_samples += 1;
             if in_window {
                 self.result.view_age.record(age_ns);
@@ -145,22 +240,14 @@ impl Recorders {
                 .for_each(|counts| totals.counts.add(counts));
             totals.dispatched += counters.dispatched;
             totals.latency_sum_ns += counters.latency_sum_ns.iter().sum::<u128>();
-            totals.reports += counters.reports;
-            totals.notes += counters.probes + counters.notes;
-            totals.response_reports += counters.response_reports;
-            totals.peer_messages += counters.peer_messages;
-            totals.peer_bytes += counters.peer_bytes;
         }
+        totals.control = self.sum_control_traffic(nodes.iter().copied());
         let before = std::mem::replace(&mut self.totals, totals);
         SeriesBin {
             counts: totals.counts.since(&before.counts),
             dispatched: totals.dispatched - before.dispatched,
             latency_sum_ns: totals.latency_sum_ns - before.latency_sum_ns,
-            reports: totals.reports - before.reports,
-            notes: totals.notes - before.notes,
-            response_reports: totals.response_reports - before.response_reports,
-            peer_messages: totals.peer_messages - before.peer_messages,
-            peer_bytes: totals.peer_bytes - before.peer_bytes,
+            control: totals.control.since(&before.control),
             queued: nodes.iter().map(|node| node.queued as u64).sum(),
             herd_max_ppm: std::mem::take(&mut self.herd_max_ppm),
             ..SeriesBin::default()

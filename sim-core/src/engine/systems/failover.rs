@@ -152,6 +152,6 @@ fn count_failure(
         Outcome::Rejected
     };
     counters.record_arrival(params, at_ns);
-    counters.record_outcome(params.window().contains(&at_ns), outcome);
+    counters.record_failure(params, at_ns..at_ns, outcome);
     outcome
 }

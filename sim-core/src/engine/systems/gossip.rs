@@ -124,6 +124,7 @@ pub(crate) fn exchange_messages(
     for cluster in &mut *clusters {
         cluster.subscribe(subscriptions);
     }
+    subscriptions.follow_members(params, statuses, clusters);
 
     let next_due = |node: usize| {
         let (inbox, state, cluster) = (&inboxes[node], &states[node], &clusters[node]);

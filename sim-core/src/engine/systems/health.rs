@@ -72,6 +72,7 @@ pub(crate) fn apply_health_rules(
         links,
         quantum,
     };
+    let changes_truth = step.changes_truth();
     let workers = &mut workers.0[..parallelism.node_tasks()];
     let nodes = (health, views, policy_states, in_flight, &mut *wakeups);
     for_each_chunk(
@@ -81,13 +82,13 @@ pub(crate) fn apply_health_rules(
             for (i, wakeup) in wakeups.iter_mut().enumerate() {
                 let (health, view) = (&mut health[i], &mut views[i]);
                 let is_idle = wakeup.health_quantum > quantum
-                    && step.actual.changed.is_empty()
-                    && !view.has_merge_records()
+                    && !changes_truth
+                    && !view.has_news()
                     && health.is_running;
                 if is_idle {
                     continue;
                 }
-                health.apply(&step, view);
+                health.apply(&step, view, &policy_states[i]);
                 wakeup.health_quantum = health.next_due(params, quantum).unwrap_or(NEVER);
                 if health.is_running {
                     in_flight[i]

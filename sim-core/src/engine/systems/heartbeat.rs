@@ -114,7 +114,7 @@ fn send_from_shard(
                 heartbeat = server_faults.distort(heartbeat);
             }
             if let Some(arrival) = broadcast_arrival.filter(|_| server_faults.is_none()) {
-                to_all.pending.push(arrival, heartbeat);
+                to_all.pending.push(arrival, heartbeat.arriving_in(arrival));
             } else {
                 send(
                     params,
@@ -125,7 +125,9 @@ fn send_from_shard(
                     server_faults,
                     |node, arrival| {
                         if params.heartbeat.is_on {
-                            to_one.pending.push(arrival, (node, heartbeat));
+                            to_one
+                                .pending
+                                .push(arrival, (node, heartbeat.arriving_in(arrival)));
                         }
                         if sends_signals {
                             let (server, mut cx) =

@@ -86,7 +86,7 @@ pub(crate) fn merge_heartbeats(
                 inbox.retain(|heartbeat| !links.is_blocked_to_node(heartbeat.server, id));
             }
             // A monitor publishes the first heartbeat that shows a change, so the order matters.
-            if copies_broadcasts || params.has_status_gossip {
+            if copies_broadcasts || params.has_status_reports {
                 inbox.sort_by_key(Heartbeat::sort_key);
             }
             let broadcasts = if copies_broadcasts { &[] } else { shards };

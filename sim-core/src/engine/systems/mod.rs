@@ -18,6 +18,7 @@ pub(crate) mod merge;
 pub(crate) mod message_sampling;
 pub(crate) mod node_faults;
 pub(crate) mod oracle;
+pub(crate) mod registry;
 pub(crate) mod sampling;
 pub(crate) mod server_faults;
 pub(crate) mod sessions;

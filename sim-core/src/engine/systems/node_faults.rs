@@ -10,7 +10,7 @@ use crate::config::fault_schedule::NodeChange;
 use crate::model::origin::Origin;
 use crate::model::result::Outcome;
 use crate::node::counters::WorkerBuffers;
-use crate::node::health::detection::ControlStep;
+use crate::node::health::detection::{ControlStep, MismatchEnd};
 use crate::node::requests::waiting::ClientRequest;
 use crate::node::{service_discovery, subset};
 use crate::server::event::calls::call_status;
@@ -29,6 +29,7 @@ pub(crate) fn node_faults(
     actual: Res<ActualState>,
     mut links: ResMut<Links>,
     mut statuses: ResMut<NodeStatuses>,
+    mut subscriptions: ResMut<Subscriptions>,
     mut workers: ResMut<Workers>,
     nodes: Query<(
         &mut View,
@@ -75,6 +76,7 @@ pub(crate) fn node_faults(
         if change == NodeChange::Leave {
             gossip.stop();
             clusters[i].leave();
+            health.tracker.stop(&step, view, MismatchEnd::Obsolete);
             return;
         }
         // A node that starts may have left earlier and still have requests in flight.
@@ -107,10 +109,21 @@ pub(crate) fn node_faults(
             clusters[i].stop();
         }
     };
-    while statuses.apply_next_change(params, quantum, &mut change_node) {}
+    let mut has_changes = false;
+    while statuses.apply_next_change(params, quantum, &mut change_node) {
+        has_changes = true;
+    }
+    if has_changes {
+        subscriptions.follow_subsets(params, views.iter());
+    }
 
     // `server_faults` makes the control schedule due when a subset changes.
-    update_subsets(params, quantum, (views, health, wakeups));
+    update_subsets(
+        params,
+        quantum,
+        &mut subscriptions,
+        (views, health, wakeups),
+    );
     clock.control_at(statuses.next_quantum(params).unwrap_or(NEVER));
     clock.control_at(links.next_quantum(params).unwrap_or(NEVER));
 }
@@ -120,17 +133,23 @@ pub(crate) fn node_faults(
 pub(crate) fn update_subsets(
     params: &RunParams,
     quantum: u64,
-    nodes: (&mut [View], &mut [HealthMonitor], &mut [NextWakeup]),
+    subscriptions: &mut Subscriptions,
+    (views, health, wakeups): (&mut [View], &mut [HealthMonitor], &mut [NextWakeup]),
 ) {
     if params.subset.is_none() || !subset::list_changes_in(params, quantum) {
         return;
     }
-    for_each_row(1, nodes, |_, (view, health, wakeup)| {
-        wakeup.health_quantum = 0;
-        if health.is_running {
-            health.select_subset(params, quantum, view);
-        }
-    });
+    for_each_row(
+        1,
+        (&mut *views, health, wakeups),
+        |_, (view, health, wakeup)| {
+            wakeup.health_quantum = 0;
+            if health.is_running {
+                health.select_subset(params, quantum, view);
+            }
+        },
+    );
+    subscriptions.follow_subsets(params, views.iter());
 }
 
 /// Ends all open requests of one node as `lost`.
@@ -158,7 +177,7 @@ fn lose_requests(
             if params.is_bad_request(work) {
                 return;
             }
-            counters.record_outcome(params.window().contains(&arrived_ns), Outcome::Lost);
+            counters.record_failure(params, arrived_ns..now_ns, Outcome::Lost);
             worker
                 .kinds
                 .record(params, (work, origin), arrived_ns..now_ns, Outcome::Lost);
@@ -181,7 +200,7 @@ fn lose_requests(
             .sum();
         let awaited = if health.is_running { awaited } else { 0 };
         assert_eq!(
-            counters.end_open_requests(Outcome::Lost),
+            counters.lose_open_requests(params, now_ns),
             awaited,
             "the node's open requests do not match the counts in its view"
         );

@@ -17,7 +17,14 @@ pub(crate) fn sampling(
     mut workers: ResMut<Workers>,
     mut recorders: ResMut<Recorders>,
     shards: Query<(&mut Servers, &Responses)>,
-    nodes: Query<(&View, &PolicyState, &InFlight, &ClusterView, &NodeCounters)>,
+    nodes: Query<(
+        &View,
+        &PolicyState,
+        &InFlight,
+        &HealthMonitor,
+        &ClusterView,
+        &NodeCounters,
+    )>,
 ) {
     let (shards, nodes) = (columns(shards), columns(nodes));
     let next = record_samples(
@@ -42,10 +49,11 @@ pub(in crate::engine) fn record_samples(
     Workers(workers): &mut Workers,
     recorders: &mut Recorders,
     (shards, responses): (&mut [Servers], &[Responses]),
-    (views, policies, in_flight, clusters, counters): (
+    (views, policies, in_flight, health, clusters, counters): (
         &[View],
         &[PolicyState],
         &[InFlight],
+        &[HealthMonitor],
         &[ClusterView],
         &[NodeCounters],
     ),
@@ -60,6 +68,18 @@ pub(in crate::engine) fn record_samples(
     if now_ns == params.window_start_ns || now_ns == params.window_end_ns {
         shards.iter_mut().for_each(Servers::mark_window_edge);
     }
+    let sample = |node: usize| NodeSample {
+        view: &views[node],
+        cluster: &clusters[node],
+        counters: &counters[node],
+        checks: health[node].tracker.stats.checks,
+        queued: in_flight[node].waiting.len(),
+    };
+    recorders.record_control_traffic(params, now_ns, (0..views.len()).map(sample));
+    let next_event_ns = recorders.record_event_shares(params, now_ns, |server| {
+        let shard = &shards[Servers::shard_of(shards, server)];
+        shard.arrivals((server - shard.first) as usize)
+    });
     if is_multiple(params.herd_quanta) {
         let arrivals = shards.iter_mut().map(Servers::take_interval_arrivals);
         let (max, total) = arrivals.fold((0, 0), |(max, total), (shard_max, shard_total)| {
@@ -124,12 +144,6 @@ pub(in crate::engine) fn record_samples(
             .iter_mut()
             .flat_map(|shard| shard.snapshots(params, now_ns))
             .collect();
-        let sample = |node: usize| NodeSample {
-            view: &views[node],
-            cluster: &clusters[node],
-            counters: &counters[node],
-            queued: in_flight[node].waiting.len(),
-        };
         let nodes: Vec<NodeSample<'_>> = (0..views.len()).map(sample).collect();
         recorders.sample(
             params,
@@ -153,6 +167,7 @@ pub(in crate::engine) fn record_samples(
         .min(next_multiple(params.herd_quanta))
         .min(next_multiple(params.sample_quanta))
         .min(next_frame)
+        .min(next_event_ns.map_or(NEVER, |at_ns| params.ticks.quantum_from(at_ns)))
 }
 
 /// Returns the next quantum in which the measurement window starts or ends, or the run can end.

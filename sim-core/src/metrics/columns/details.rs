@@ -1,10 +1,9 @@
 //! The columns of the tables that have one row per server, node or sample interval.
 
 use super::{
-    Feature, HEARTBEAT_BYTES, MetricValue, PartColumn, columns, group, is_integer, mean_ms,
+    Feature, MetricValue, PartColumn, columns, control_bytes, group, is_integer, mean_ms,
     milliseconds, ratio, window_ns,
 };
-use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
 use crate::model::result::Outcome;
 use crate::model::result::utilization;
 use crate::util::time::seconds;
@@ -175,12 +174,10 @@ columns! {
     herd_share: "share" = (bin.herd_max_ppm > 0).then(|| bin.herd_max_ppm as f64 / 1e6);
     /// Share of the servers for which two nodes hold different reports.
     view_divergence: "share" [Heartbeats] = ratio(bin.view_divergent, bin.view_compared);
-    /// Heartbeats received, probes, load signals and packets between nodes.
-    control_messages: "packets" = bin.reports + bin.notes + bin.peer_messages;
+    /// Heartbeats received, probes, load signals, health checks and packets between nodes.
+    control_messages: "packets" = bin.control.messages();
     /// Size of the `control_messages`, including headers, and of the load reports in responses.
-    control_bytes: "bytes" =
-        bin.reports * HEARTBEAT_BYTES + bin.notes * SIGNAL_BYTES + bin.peer_bytes
-            + bin.response_reports * RESPONSE_REPORT_BYTES;
+    control_bytes: "bytes" = control_bytes(&bin.control);
     /// Nodes that are up at the end of the interval.
     nodes_up: "nodes" = bin.nodes_up;
     /// Mean number of live members that a live node knows, including itself.

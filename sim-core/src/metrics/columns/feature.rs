@@ -41,7 +41,7 @@ pub enum Feature {
     Admission,
     /// Load balancers check whether reports are plausible.
     Trust,
-    /// Load balancers send each other messages.
+    /// Load balancers send each other messages, or get them from a registry.
     PeerMessages,
     /// Load balancers run a membership protocol.
     Membership,
@@ -92,7 +92,7 @@ impl Feature {
                 limits.iter().any(Option::is_some) || health.on_no_server != OnNoServer::Reject
             }
             Self::Trust => scenario.reports.trust.is_some(),
-            Self::PeerMessages => scenario.has_peer_messages(),
+            Self::PeerMessages => scenario.has_peer_messages() || scenario.has_registry(),
             Self::Membership => scenario.membership.is_some(),
             Self::Subset => scenario.subset.is_some(),
         }

@@ -1,6 +1,7 @@
 //! A small scenario and a run of it with numbers that are easy to check by hand.
 
 use crate::config::{Model, PolicyConfig, ServerGroup};
+use crate::model::control_traffic::ControlTraffic;
 use crate::model::result::{
     ConsistencyResult, Counts, Frame, NodeResult, RunResult, SeriesBin, ServerFrame, ServerResult,
     SpreadResult,
@@ -77,6 +78,12 @@ pub(crate) fn result() -> RunResult {
             };
             100
         ],
+        control: ControlTraffic {
+            heartbeats: 250,
+            peer_messages: 100,
+            peer_bytes: 10_000,
+            ..ControlTraffic::default()
+        },
         view_error_sum: 30,
         view_samples: 20,
         herd_sum_ppm: 1_500_000,

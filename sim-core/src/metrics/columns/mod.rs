@@ -5,6 +5,7 @@
 //! the mean of no samples, is `None` and becomes an empty cell rather than 0.
 
 mod details;
+mod events;
 mod feature;
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -21,12 +22,16 @@ use std::iter::Sum;
 use std::sync::{Mutex, PoisonError};
 
 use crate::config::{Model, PolicyConfig, ServerGroup};
+use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
+use crate::model::control_traffic::ControlTraffic;
 use crate::model::result::{RunResult, SeriesBin, ServerResult};
+use crate::node::health::checks::CHECK_BYTES;
 use crate::util::format::disambiguate;
 use crate::util::statistics::Direction;
 use crate::util::time::{MILLISECOND, Nanos};
 
 pub use details::{NODE_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, SERVER_SERIES_COLUMNS};
+pub use events::EVENT_COLUMNS;
 pub use feature::Feature;
 pub(crate) use percentile::Distribution;
 pub use percentile::Percentile;
@@ -37,6 +42,15 @@ pub use zones::{ZoneMetrics, zones};
 /// time 8, active requests 4, waiting requests 4, capacity 4, mean latency 8, and 28 for the IPv4
 /// and UDP headers.
 pub(crate) const HEARTBEAT_BYTES: u64 = 72;
+
+/// Returns the size of all control messages and of the load reports in responses.
+const fn control_bytes(traffic: &ControlTraffic) -> u64 {
+    traffic.heartbeats * HEARTBEAT_BYTES
+        + traffic.load_signals * SIGNAL_BYTES
+        + traffic.response_reports * RESPONSE_REPORT_BYTES
+        + traffic.checks * CHECK_BYTES
+        + traffic.peer_bytes
+}
 
 /// A CSV column that identifies or describes a row, rather than holding a metric.
 #[derive(Clone, Copy, Debug)]

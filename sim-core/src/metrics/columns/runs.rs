@@ -3,11 +3,10 @@
 use std::iter::Sum;
 
 use super::{
-    Direction, Feature, HEARTBEAT_BYTES, Metric, MetricValue, Percentile, is_integer, mean_ms,
+    Direction, Feature, Metric, MetricValue, Percentile, control_bytes, is_integer, mean_ms,
     metrics, milliseconds, ratio, servers, window_bins, window_ns, zones,
 };
 use crate::config::Model;
-use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
 use crate::model::failure::FailureKind;
 use crate::model::result::{
     DetectionTimes, MembershipResult, NodeResult, Outcome, RunResult, SeriesBin, ServerResult,
@@ -166,7 +165,7 @@ metrics! {
     /// Cost of the cross-zone attempts per 30 days. Known only if `network.zone_price` is set.
     "cross_zone_price_month" => CrossZonePriceMonth: "price", less [Zones] = {
         let price = s.network.zone_price?;
-        Some(price / 1e6 * 30.0 * 86_400.0 * per_s(r, |node| node.cross_zone)?)
+        Some(price / 1e6 * 30.0 * 86_400.0 * ratio(nodes(r, |node| node.cross_zone), seconds(r.end_ns))?)
     };
     /// Utilization of the servers in the busiest zone.
     "zone_utilization_max" => ZoneUtilizationMax: "share", less [Zones] =
@@ -271,13 +270,18 @@ metrics! {
         let misrouted = servers(r, |server| server.arrived_dead + server.full);
         ratio(misrouted, nodes(r, |node| node.dispatched))
     };
-    /// Mean time from a server's crash until a node marks it as unavailable, over nodes and
-    /// crashes. Nodes that had already done so are left out.
+    /// Mean time until a node marks a server as unavailable that has crashed or that it can no longer
+    /// reach, over nodes and failures. It leaves out `missed_failures_total`.
     "detection_ms_mean" => DetectionMsMean: "ms", less [Faults] = mean_ms_of(&detection_times(r, |times| &times.detection_ns));
-    /// 99th percentile of the time from a server's crash until a node marks it as unavailable.
+    /// 99th percentile of the detection time, as defined for `detection_ms_mean`.
     "detection_ms_p99" => DetectionMsP99: "ms", less [Faults] = p99_ms_of(&detection_times(r, |times| &times.detection_ns));
-    /// Maximum of the time from a server's crash until a node marks it as unavailable.
-    "detection_ms_max" => DetectionMsMax: "ms", less [Faults] = max_ms_of(&detection_times(r, |times| &times.detection_ns));
+    /// Longest time for which a node did not detect a failure. A missed failure counts with its
+    /// duration. Unknown if no failure was detected.
+    "detection_ms_max" => DetectionMsMax: "ms", less [Faults] = {
+        let detected_ms = max_ms_of(&detection_times(r, |times| &times.detection_ns))?;
+        let missed_ms = r.nodes.iter().map(|node| milliseconds(node.detection.longest_missed_ns));
+        missed_ms.fold(detected_ms, f64::max)
+    };
     /// Mean time from a server's return until a node marks it as available again.
     "recovery_ms_mean" => RecoveryMsMean: "ms", less [Faults] = mean_ms_of(&detection_times(r, |times| &times.recovery_ns));
     /// 99th percentile of the time from a server's return until a node marks it as available again.
@@ -290,22 +294,22 @@ metrics! {
     "discovery_ms_p99" => DiscoveryMsP99: "ms", less [Faults] = p99_ms_of(&detection_times(r, |times| &times.discovery_ns));
     /// Maximum of the time from a server's start until a node first learns of it.
     "discovery_ms_max" => DiscoveryMsMax: "ms", less [Faults] = max_ms_of(&detection_times(r, |times| &times.discovery_ns));
-    /// Crashes that were over before a node noticed them, summed over nodes.
+    /// Failures that a node had not detected when they or the run ended, summed over nodes.
     "missed_failures_total" => MissedFailuresTotal: "failures", less [Faults] = nodes(r, |node| node.detection.missed_failures);
-    /// Times that a node marked a healthy server as failed, because of missing or irregular
+    /// Share of the window in which a node had a crashed or unreachable server marked as up, averaged
+    /// over all pairs of a node and a server.
+    "undetected_failure_share" => UndetectedFailureShare: "share", less [Faults] = pair_share(s, r, |times| times.undetected_failure_ns);
+    /// Times that a node marked a healthy and reachable server as failed, because of missing
     /// heartbeats or failed health checks.
     "false_failures_total" => FalseFailuresTotal: "failures", less = nodes(r, |node| node.detection.false_failures);
-    /// Share of the time in which a node had a healthy server marked as failed, averaged over all
-    /// pairs of a node and a server.
-    "false_failure_share" => FalseFailureShare: "share", less = {
-        let pairs = r.nodes.len() as f64 * r.servers.len() as f64;
-        ratio(nodes(r, |node| node.detection.false_failure_ns), pairs * r.end_ns as f64)
-    };
+    /// Share of the window in which a node had a healthy and reachable server marked as failed,
+    /// averaged over all pairs of a node and a server. It includes the recovery times.
+    "false_failure_share" => FalseFailureShare: "share", less = pair_share(s, r, |times| times.false_failure_ns);
     /// Health checks per second, summed over nodes.
-    "health_checks_per_s" => HealthChecksPerS: "1/s", less [HealthChecks] = per_s(r, |node| node.detection.checks);
-    /// Health check traffic, at 160 bytes per round trip. It is not part of `control_bytes_per_s`.
+    "health_checks_per_s" => HealthChecksPerS: "1/s", less [HealthChecks] = per_s(s, r.control.checks);
+    /// Health check traffic, at 160 bytes per round trip. It is part of `control_bytes_per_s`.
     "health_check_bytes_per_s" => HealthCheckBytesPerS: "bytes/s", less [HealthChecks] =
-        per_s(r, |node| node.detection.checks * CHECK_BYTES);
+        per_s(s, r.control.checks * CHECK_BYTES);
     /// Times that a node ejected a server because of its responses.
     "ejections_total" => EjectionsTotal: "ejections" [OutlierDetection] = nodes(r, |node| node.detection.ejections);
     /// Times that a node entered panic mode and ignored server health, because too few servers were
@@ -362,38 +366,33 @@ metrics! {
         membership(s, r).map(|_| nodes(r, |node| node.members.false_deaths));
     /// Membership packets per second, summed over nodes. They are part of `peer_messages_per_s`.
     "member_messages_per_s" => MemberMessagesPerS: "1/s", less [Membership] =
-        membership(s, r).and_then(|_| per_s(r, |node| node.members.messages));
+        membership(s, r).and_then(|_| per_s(s, r.control.member_messages));
     /// Membership traffic of all nodes, including headers.
     "member_bytes_per_s" => MemberBytesPerS: "bytes/s", less [Membership] =
-        membership(s, r).and_then(|_| per_s(r, |node| node.members.bytes));
+        membership(s, r).and_then(|_| per_s(s, r.control.member_bytes));
     /// Number of nodes that have a server in their subset when the run ends, averaged over the
     /// configured servers; unknown without `[subset]`.
     "connections_mean" => ConnectionsMean: "nodes" [Subset] = connections(s, r).map(|(mean, _)| mean);
     /// Coefficient of variation, over servers, of the number of nodes that have a server in their
     /// subset.
     "connections_cv" => ConnectionsCv: "ratio", less [Subset] = connections(s, r)?.1;
-    /// Heartbeats received per second, summed over nodes.
-    "reports_per_s" => ReportsPerS: "1/s" [Heartbeats] = per_s(r, |node| node.reports);
-    /// Packets per second that nodes sent to each other, including lost ones.
-    "peer_messages_per_s" => PeerMessagesPerS: "1/s", less [PeerMessages] = per_s(r, |node| node.peer_messages);
-    /// Traffic between nodes, including headers and the subscriptions of monitors.
-    "peer_bytes_per_s" => PeerBytesPerS: "bytes/s", less [PeerMessages] = per_s(r, |node| node.peer_bytes);
+    /// Heartbeats that the nodes or the registry received per second.
+    "reports_per_s" => ReportsPerS: "1/s" [Heartbeats] = per_s(s, r.control.heartbeats);
+    /// Packets per second that nodes sent to each other or got from the registry, including lost ones.
+    "peer_messages_per_s" => PeerMessagesPerS: "1/s", less [PeerMessages] = per_s(s, r.control.peer_messages);
+    /// Traffic between nodes, including headers, the subscriptions of monitors and the pushes of a
+    /// registry.
+    "peer_bytes_per_s" => PeerBytesPerS: "bytes/s", less [PeerMessages] = per_s(s, r.control.peer_bytes);
     /// Probes sent by nodes plus unsolicited load signals from servers, per second.
-    "load_signals_per_s" => LoadSignalsPerS: "1/s", less = load_signals_per_s(r);
-    /// Sum of `reports_per_s`, `load_signals_per_s` and `peer_messages_per_s`.
-    "control_messages_per_s" => ControlMessagesPerS: "1/s", less =
-        Some(per_s(r, |node| node.reports)? + load_signals_per_s(r)? + per_s(r, |node| node.peer_messages)?);
-    /// Sum of `peer_bytes_per_s`, `reports_per_s` at 72 bytes per heartbeat (44 of payload and 28
-    /// of IPv4 and UDP headers), `load_signals_per_s` at 48 bytes each, and 24 bytes for each
-    /// response with a load report (`heartbeat.piggyback`).
-    "control_bytes_per_s" => ControlBytesPerS: "bytes/s", less = {
-        let reports = per_s(r, |node| node.reports)? * HEARTBEAT_BYTES as f64;
-        let notes = load_signals_per_s(r)? * SIGNAL_BYTES as f64;
-        let in_responses = per_s(r, |node| node.response_reports)? * RESPONSE_REPORT_BYTES as f64;
-        Some(reports + notes + in_responses + per_s(r, |node| node.peer_bytes)?)
-    };
-    /// Server selections per second of simulated time, summed over nodes.
-    "decisions_per_s" => DecisionsPerS: "1/s" = per_s(r, |node| node.dispatched);
+    "load_signals_per_s" => LoadSignalsPerS: "1/s", less = per_s(s, r.control.load_signals);
+    /// Sum of `reports_per_s`, `load_signals_per_s`, `health_checks_per_s` and `peer_messages_per_s`.
+    "control_messages_per_s" => ControlMessagesPerS: "1/s", less = per_s(s, r.control.messages());
+    /// Sum of `peer_bytes_per_s`, `health_check_bytes_per_s`, `reports_per_s` at 72 bytes per
+    /// heartbeat (44 of payload and 28 of IPv4 and UDP headers), `load_signals_per_s` at 48 bytes
+    /// each, and 24 bytes for each response with a load report (`heartbeat.piggyback`).
+    "control_bytes_per_s" => ControlBytesPerS: "bytes/s", less = per_s(s, control_bytes(&r.control));
+    /// Server selections per second of the whole run, summed over nodes.
+    "decisions_per_s" => DecisionsPerS: "1/s" = ratio(nodes(r, |node| node.dispatched), seconds(r.end_ns));
 }
 
 /// Sums a value over all nodes.
@@ -407,12 +406,22 @@ fn retried_for(result: &RunResult, kind: FailureKind) -> u64 {
     })
 }
 
-fn per_s(result: &RunResult, get: impl Fn(&NodeResult) -> u64) -> Option<f64> {
-    ratio(nodes(result, get), seconds(result.end_ns))
+/// Returns the rate of something that happened `count` times in the measurement window.
+fn per_s(scenario: &Model, count: u64) -> Option<f64> {
+    ratio(count, seconds(window_ns(scenario)))
 }
 
-fn load_signals_per_s(result: &RunResult) -> Option<f64> {
-    per_s(result, |node| node.probes + node.notes)
+/// Returns a time as a share of the measurement window, averaged over nodes and servers.
+fn pair_share(
+    scenario: &Model,
+    result: &RunResult,
+    time_ns: fn(&DetectionTimes) -> u128,
+) -> Option<f64> {
+    let pairs = result.nodes.len() as f64 * result.servers.len() as f64;
+    ratio(
+        nodes(result, |node| time_ns(&node.detection)),
+        pairs * window_ns(scenario) as f64,
+    )
 }
 
 /// Returns whether clients do more than wait and retry immediately. Wasted work is only recorded

@@ -109,6 +109,7 @@ fn metrics_of_members_are_known_only_with_membership() {
             false_suspicions: 3,
             false_deaths: 1,
         };
+        (result.control.member_messages, result.control.member_bytes) = (30, 2000);
         result.membership.first_suspicion_ns = vec![SECOND, 2 * SECOND];
     };
     let expected = [

@@ -35,7 +35,8 @@ use status::StatusMonitor;
 use table::{Entry, Exchange, HEADER_BYTES, Reply, Table, split};
 
 impl Entry for Heartbeat {
-    const BYTES: u64 = 44;
+    /// The heartbeat (44), and the time since it first reached a node (4).
+    const BYTES: u64 = 48;
 
     fn server(&self) -> u32 {
         self.server
@@ -70,11 +71,14 @@ impl GossipMessage {
         match self {
             Self::Heartbeats(exchange) => exchange.bytes(),
             Self::Statuses(exchange) => exchange.bytes(),
-            Self::Overdue(reports) | Self::Heard(reports) => {
-                HEADER_BYTES + StatusReport::BYTES * reports.len() as u64
-            }
+            Self::Overdue(reports) | Self::Heard(reports) => status_message_bytes(reports),
         }
     }
+}
+
+/// Returns the size of a message with these `reports`, without packet headers.
+pub(super) const fn status_message_bytes(reports: &[StatusReport]) -> u64 {
+    HEADER_BYTES + StatusReport::BYTES * reports.len() as u64
 }
 
 /// What a node shares with its peers.
@@ -197,7 +201,7 @@ impl GossipState {
                 let reply = table.reply(config, exchange);
                 send_reply(context, config, from, reply, GossipMessage::Heartbeats);
                 for heartbeat in exchange.entries() {
-                    if table.merge(heartbeat) && view.merge(heartbeat) {
+                    if table.merge(heartbeat) && view.merge_relayed(heartbeat) {
                         let server = ServerId(heartbeat.server);
                         policy.on_heartbeat(server, &view.states[server]);
                     }

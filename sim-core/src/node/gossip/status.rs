@@ -12,7 +12,8 @@
 //!    enough to detect a crash.
 //! 3. **Distrust total silence.** A node that receives nothing at all may be isolated, and would
 //!    spread false reports on its return. A round without any message therefore does not count, and
-//!    after a whole timeout without one, every server gets a new timeout.
+//!    after a whole timeout without one, every server gets a new timeout. The node itself stops
+//!    using its silent servers, because they are either down or out of its reach.
 //!
 //! The module performs no I/O. Times are in quanta on the node's clock, and versions come from the
 //! server's clock. The two are never compared.
@@ -63,8 +64,10 @@ struct Watch {
     report: StatusReport,
     /// The quantum from which the timeout runs, usually that in which this version arrived.
     since: u64,
-    /// Whether the monitor asked the other monitors in its last round.
+    /// Whether the monitor has asked the other monitors since the timeout.
     has_asked: bool,
+    /// Whether the server timed out in total silence. Only this node then treats it as down.
+    is_unheard: bool,
 }
 
 impl StatusMonitor {
@@ -84,7 +87,7 @@ impl StatusMonitor {
     pub(super) fn on_contact(&mut self, quantum: u64) {
         if quantum - self.last_contact >= self.timeout {
             for watch in self.watches.values_mut() {
-                watch.since = quantum;
+                (watch.since, watch.has_asked) = (quantum, false);
             }
         }
         (self.is_connected, self.last_contact) = (true, quantum);
@@ -118,8 +121,14 @@ impl StatusMonitor {
     /// servers that have been silent for the timeout, about which it must now ask.
     pub(super) fn check(&mut self, servers: &[u32], quantum: u64) -> Vec<StatusReport> {
         let (is_connected, timeout) = (std::mem::take(&mut self.is_connected), self.timeout);
-        self.watches
-            .retain(|server, _| servers.binary_search(server).is_ok());
+        let is_isolated = quantum - self.last_contact >= timeout;
+        self.watches.retain(|server, watch| {
+            let is_kept = servers.binary_search(server).is_ok();
+            if !is_kept && watch.is_unheard {
+                self.changed.push(*server);
+            }
+            is_kept
+        });
         let mut overdue = Vec::new();
         for &server in servers {
             let Some(entry) = self.table.get(server) else {
@@ -127,8 +136,13 @@ impl StatusMonitor {
             };
             // A new monitor starts from the table, and gives the server a full timeout.
             let watch = self.watch(entry, quantum);
-            if !is_connected || watch.report.is_down || quantum - watch.since < timeout {
-                watch.has_asked = false;
+            if watch.report.is_down || quantum - watch.since < timeout {
+                continue;
+            }
+            if !is_connected {
+                if is_isolated && !std::mem::replace(&mut watch.is_unheard, true) {
+                    self.changed.push(server);
+                }
             } else if watch.has_asked {
                 watch.report.is_down = true;
                 self.publish(server);
@@ -140,12 +154,19 @@ impl StatusMonitor {
         overdue
     }
 
-    /// Removes and returns the current entries of the servers whose entry has changed.
+    /// Removes and returns the status, for this node, of each server whose status has changed.
     pub(super) fn take_changes(&mut self) -> impl Iterator<Item = StatusReport> {
-        let table = &self.table;
-        self.changed
-            .drain(..)
-            .filter_map(|server| table.get(server))
+        let Self {
+            table,
+            watches,
+            changed,
+            ..
+        } = self;
+        changed.drain(..).filter_map(|server| {
+            let mut report = table.get(server)?;
+            report.is_down |= watches.get(&server).is_some_and(|watch| watch.is_unheard);
+            Some(report)
+        })
     }
 
     /// Returns the watch of a server, after restarting it if `report` is newer.
@@ -154,9 +175,13 @@ impl StatusMonitor {
             report,
             since: quantum,
             has_asked: false,
+            is_unheard: false,
         };
         let watch = self.watches.entry(report.server).or_insert(restarted);
         if report.rank() > watch.report.rank() {
+            if watch.is_unheard {
+                self.changed.push(report.server);
+            }
             *watch = restarted;
         }
         watch

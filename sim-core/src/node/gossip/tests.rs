@@ -5,9 +5,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::messages::Lifecycle;
 use crate::node::counters::NodeCounters;
-use crate::node::monitors::Subscriptions;
 use crate::node::peer_messages::{Envelope, PeerOutbox};
 use crate::node::statuses::NodeStatuses;
+use crate::node::subscriptions::Subscriptions;
 use crate::policy::view::blocklist::{BLOCKED, BlockReasons};
 use crate::tests::base_scenario_with;
 use crate::util::rng::{Purpose, RngExt, SimRng, stream};
@@ -125,6 +125,7 @@ impl Fleet {
             }
             heartbeat.version = self.quantum as u32;
             heartbeat.sent_quantum = heartbeat.version;
+            heartbeat.heard_quantum = heartbeat.version;
             for &id in self.subscriptions.of(ServerId(heartbeat.server)) {
                 let node = &mut self.nodes[id as usize];
                 if node.is_up && node.hears_servers && !self.rng.random_bool(self.unreliability) {
@@ -201,9 +202,15 @@ impl Fleet {
 
     /// Returns how many live nodes hold a report that `server` is down.
     fn count_marked_down(&self, server: u32) -> usize {
-        let reasons = self.live_views().map(|view| view.reasons(ServerId(server)));
-        let is_down = |reasons: &BlockReasons| reasons.has(BlockReasons::REPORTED_DOWN);
-        reasons.filter(is_down).count()
+        let has_report = |node: &&Node| match &node.gossip.replica {
+            Replica::Statuses(monitor) => monitor.table.get(server).is_some_and(|it| it.is_down),
+            _ => false,
+        };
+        self.nodes
+            .iter()
+            .filter(|node| node.is_up)
+            .filter(has_report)
+            .count()
     }
 
     /// Runs for `quanta`, and asserts in each that no node marks any server as down.
@@ -277,8 +284,7 @@ proptest! {
         let mut fleet = Fleet::new(nodes, servers, &gossip);
         fleet.rng = stream(seed, 0, Purpose::Policy, 0);
         fleet.run_random_faults(quanta);
-        // A node that is alone distrusts the silence.
-        (0..2).for_each(|node| if !fleet.nodes[node].is_up { fleet.restart_node(node) });
+        if !fleet.nodes[0].is_up { fleet.restart_node(0) }
         fleet.run(300 * ROUND);
         for (server, heartbeat) in (0..).zip(&fleet.servers) {
             let held: Vec<_> = fleet.live_views().map(|view| view.reasons(ServerId(server))).collect();
@@ -324,8 +330,10 @@ fn an_isolated_monitor_reports_nothing_even_when_it_returns() {
         let mut fleet = Fleet::with_status(4, 40);
         (fleet.nodes[0].hears_servers, fleet.nodes[0].side) = (false, 1);
         fleet.assert_no_false_failures(length);
+        assert!(fleet.nodes[0].view.healthy_count() < 20);
         (fleet.nodes[0].hears_servers, fleet.nodes[0].side) = (true, 0);
         fleet.assert_no_false_failures(TIMEOUT);
+        assert_eq!(fleet.nodes[0].view.healthy_count(), 40);
     }
 }
 
@@ -360,7 +368,7 @@ fn a_load_report_is_dropped_after_one_to_two_timeouts_and_the_server_stays_avail
     let mut load_after = |quanta| {
         fleet.run(quanta);
         let state = fleet.nodes[node].view.states[ServerId(0)];
-        (state.remote_load, state.sent_quantum == BLOCKED)
+        (state.remote_load, state.heard_quantum == BLOCKED)
     };
     assert_eq!(load_after(TIMEOUT), (3, false));
     assert_eq!(load_after(TIMEOUT + ROUND), (0, false));

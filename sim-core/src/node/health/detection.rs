@@ -1,58 +1,40 @@
-//! Measures how well a node detects failures, by comparing its view with the actual state of the
-//! servers.
+//! Measures failure detection, by comparing what one node believes about each server with the truth.
 //!
-//! * *Detection time* runs from the crash of a server until the node considers it unavailable, for
-//!   any reason. A server that was already unavailable yields no sample.
-//! * A *missed failure* is a crash from which the server recovers before it is detected.
-//! * *Recovery time* runs from the return of a server until the node considers it available.
-//! * *Discovery time* runs from the start of a server until its first heartbeat arrives.
-//! * A *false failure* is a period in which overdue heartbeats, a monitor or health checks mark a
-//!   healthy server as failed. A server is healthy if it has been up since before its last known
-//!   heartbeat.
+//! The [`Truth`] is that of the pair: a server that the node cannot reach has failed. The
+//! [`Belief`] is what the node has concluded by any means, before panic mode overrides it. Each
+//! period in which the two disagree is a [`Mismatch`], and every detection metric derives from
+//! these periods:
 //!
-//! A server with overdue heartbeats fails exactly one timeout after its last heartbeat was sent.
-//! All other changes take place in control steps.
+//! | It begins when                         | Its length is a      | Its time counts toward     |
+//! |----------------------------------------|----------------------|----------------------------|
+//! | a server in use fails                  | detection time       | `undetected_failure_share` |
+//! | the node uses a failed server again    |                      | `undetected_failure_share` |
+//! | a server that is marked down recovers  | recovery time        | `false_failure_share`      |
+//! | the node marks a serving server down   | false failure        | `false_failure_share`      |
+//!
+//! A failure is *missed* if the server recovers or the run ends before the node detects it.
+//!
+//! Beliefs change in control steps, except that a server is down exactly one timeout after its last
+//! heartbeat arrived. Nothing runs at that moment, so the tracker enters it afterward.
 
 use std::collections::BTreeMap;
 
+use crate::config::events;
 use crate::config::params::RunParams;
+use crate::model::events::Notices;
 use crate::model::result::DetectionTimes;
-use crate::node::actual_state::ActualState;
+use crate::node::actual_state::{ActualState, Truth};
 use crate::node::partitions::Links;
-use crate::policy::view::blocklist::{BLOCKED, BlockReasons};
+use crate::policy::PolicyState;
+use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::view::merge_log::MergeRecord;
 use crate::policy::view::{Freshness, View};
 use crate::util::ids::ServerId;
-use crate::util::time::Nanos;
+use crate::util::time::{MILLISECOND, Nanos};
 
-/// Collects the failure detection statistics of one node.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct DetectionTracker {
-    /// The crashes and recoveries that the node has not detected yet, by server ID.
-    pub(crate) pending: BTreeMap<u32, UndetectedChange>,
-    /// The earliest quantum in which a heartbeat timeout can reveal a pending crash.
-    pub(crate) next_timeout: Option<u64>,
-    /// The value of [`View::changes`] at the last scan of `pending`. `None` forces a new scan.
-    scanned_changes: Option<u64>,
-    /// The start time of each ongoing false failure. A false failure from a heartbeat timeout is
-    /// only entered when the server's state next changes.
-    false_failure_since_ns: BTreeMap<u32, Nanos>,
-    /// The quantum in which each server entered the node's subset, until its first heartbeat.
-    pub(crate) entered: BTreeMap<u32, u64>,
-    /// The quantum in which the node last started.
-    pub(crate) started: u64,
-    /// The statistics so far.
-    pub(crate) stats: DetectionTimes,
-}
-
-/// A crash or recovery that a node's view does not reflect yet.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct UndetectedChange {
-    /// Whether the server came up, as opposed to going down.
-    is_up: bool,
-    /// When the change happened.
-    quantum: u64,
-}
+/// How often a policy that detects failures itself is asked about a mismatch. It is the resolution
+/// of that policy's detection times. Each question costs a control step.
+const POLICY_POLL_NS: Nanos = 10 * MILLISECOND;
 
 /// The context of one control step: its time and the true state of the fleet.
 #[derive(Clone, Copy)]
@@ -79,246 +61,337 @@ impl ControlStep<'_> {
         !self.actual.hangs(server) && !self.links.is_blocked_to_node(server.0, node)
     }
 
-    /// Returns when a server times out if its last heartbeat was sent in `sent_quantum`.
-    pub(crate) fn heartbeat_timeout_ns(&self, sent_quantum: u32) -> Nanos {
-        u64::from(sent_quantum).saturating_mul(self.params.ticks.quantum_ns)
+    /// Returns when a server times out if its last heartbeat arrived in `heard_quantum`.
+    pub(crate) fn heartbeat_timeout_ns(&self, heard_quantum: u32) -> Nanos {
+        u64::from(heard_quantum).saturating_mul(self.params.ticks.quantum_ns)
             + self.params.heartbeat_timeout_ns
     }
 
-    /// Returns whether overdue heartbeats, a monitor or health checks mark a server as failed.
-    fn is_failed(&self, record: &MergeRecord) -> bool {
-        let is_overdue = self.heartbeat_timeout_ns(record.sent_quantum) < self.now_ns();
-        let failed = BlockReasons::CHECKS_FAILED.with(BlockReasons::REPORTED_DOWN);
-        !record.reasons.has(BlockReasons::UNUSABLE) && (is_overdue || record.reasons.has(failed))
-    }
-
-    /// Returns the oldest heartbeat timestamp that has not timed out, in quanta.
+    /// Returns the earliest arrival of a heartbeat that has not timed out, in quanta.
     pub(crate) fn oldest_live(&self) -> u32 {
         Freshness::on_boundary(self.params, self.quantum).oldest_live(self.now_ns())
     }
 
-    fn is_available(&self, view: &View, server: ServerId) -> bool {
-        view.states[server].sent_quantum >= self.oldest_live()
+    /// Returns whether the [`Truth`] about any server may have changed in this step.
+    pub(crate) fn changes_truth(&self) -> bool {
+        !self.actual.affected.is_empty() || self.links.changes_in(self.quantum)
+    }
+
+    fn truth(&self, node: u32, server: ServerId) -> Truth {
+        let is_cut_off = self.links.is_blocked_to_server(node, server.0)
+            || self.links.is_blocked_to_node(server.0, node);
+        match self.actual.truth(server) {
+            Truth::Serving if is_cut_off => Truth::Failed,
+            truth => truth,
+        }
+    }
+
+    fn belief(&self, view: &View, policy: &PolicyState, server: ServerId) -> Belief {
+        let record = view.current_record(server);
+        let failed = BlockReasons::CHECKS_FAILED.with(BlockReasons::REPORTED_DOWN);
+        if record.reasons.has(BlockReasons::UNUSABLE) {
+            Belief::Unlisted
+        } else if record.reasons.has(failed)
+            || self.heartbeat_timeout_ns(record.heard_quantum) < self.now_ns()
+        {
+            Belief::Down
+        } else if !record.reasons.is_empty()
+            || policy.has_marked_down(server, self.now_ns()) == Some(true)
+        {
+            Belief::Ejected
+        } else {
+            Belief::Up
+        }
     }
 }
 
+/// What a node has concluded about a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Belief {
+    Up,
+    /// Missing heartbeats, a status report or health checks say that the server has failed.
+    Down,
+    /// The node avoids the server because of its responses. Those were real, so this is never a
+    /// false failure.
+    Ejected,
+    /// The server is unknown, or has announced that it wants no requests.
+    Unlisted,
+}
+
+/// How a disagreement between a [`Belief`] and the [`Truth`] began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mismatch {
+    /// The server failed.
+    Failure,
+    /// The server was withdrawn.
+    Withdrawal,
+    /// The server began to serve while the node had it marked as down or ejected.
+    Recovery,
+    /// The server began to serve while the node did not list it.
+    Arrival,
+    /// The node marked a serving server as down.
+    FalseFailure,
+    /// The node marked a failed server as up.
+    FalseRecovery,
+}
+
+impl Mismatch {
+    fn ends_with(self, belief: Belief) -> bool {
+        match self {
+            Self::Failure | Self::Withdrawal | Self::FalseRecovery => belief != Belief::Up,
+            Self::Recovery | Self::Arrival => belief == Belief::Up,
+            Self::FalseFailure => belief != Belief::Down,
+        }
+    }
+}
+
+/// Why a [`Mismatch`] has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MismatchEnd {
+    /// The node corrected its belief.
+    Noticed,
+    /// The truth changed back first.
+    Reverted,
+    /// The run ended first.
+    RunEnded,
+    /// It no longer matters, for example because the node has stopped.
+    Obsolete,
+}
+
+/// Collects the failure detection statistics of one node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DetectionTracker {
+    /// The ongoing mismatches by server, each with its start time.
+    mismatches: BTreeMap<ServerId, (Mismatch, Nanos)>,
+    /// The truth about each server as of the last step. It is empty until the first change.
+    truths: Vec<Truth>,
+    /// Whether the policy detects failures itself.
+    polls_policy: bool,
+    /// Whether the node has crashed or left.
+    is_stopped: bool,
+    /// The quantum in which each server entered the node's subset, until its first heartbeat.
+    pub(crate) entered: BTreeMap<u32, u64>,
+    /// The quantum in which the node last started, unless it has run from the beginning.
+    started: Option<u64>,
+    /// The statistics so far.
+    pub(crate) stats: DetectionTimes,
+    /// When the node noticed each of the scenario's events, by the index of the event.
+    pub(crate) notices: BTreeMap<usize, Notices>,
+}
+
 impl DetectionTracker {
-    /// Updates the statistics after a heartbeat was merged into `view`. `before` is the server's
-    /// state before the merge.
-    pub(crate) fn on_heartbeat(
+    /// Records that the node starts in `quantum`.
+    pub(crate) const fn start(&mut self, quantum: u64) {
+        (self.started, self.is_stopped) = (Some(quantum), false);
+    }
+
+    /// Returns the first quantum after `quantum` in which [`Self::observe`] must run even if nothing
+    /// changes.
+    pub(crate) fn next_due(&self, params: &RunParams, quantum: u64) -> Option<u64> {
+        (self.polls_policy && !self.mismatches.is_empty())
+            .then(|| (quantum + 1).next_multiple_of(params.ticks.quantum_from(POLICY_POLL_NS)))
+    }
+
+    /// Enters the changes of belief and of truth in this control step. `merged` has the previous
+    /// state of the servers whose heartbeats or status reports the view has logged.
+    pub(crate) fn observe(
         &mut self,
         step: &ControlStep<'_>,
-        before: &MergeRecord,
-        view: &View,
+        node: u32,
+        merged: &[MergeRecord],
+        view: &mut View,
+        policy: &PolicyState,
     ) {
-        let MergeRecord {
-            server,
-            reasons,
-            sent_quantum,
-            ..
-        } = *before;
-        if reasons.has(BlockReasons::UNKNOWN) {
-            let entered = self.entered.remove(&server.0).unwrap_or(0);
-            let since = u64::from(step.actual.started_at(server))
-                .max(self.started)
-                .max(entered);
-            let quanta = step.quantum.saturating_sub(since);
-            self.stats
-                .discovery_ns
-                .push(quanta * step.params.ticks.quantum_ns);
+        let reassessed = view.take_reassessed();
+        if self.is_stopped {
+            return;
         }
-        let timeout_ns = step.heartbeat_timeout_ns(sent_quantum);
-        if reasons.is_empty()
-            && timeout_ns < step.now_ns()
-            && let Some(&UndetectedChange {
-                is_up: false,
-                quantum: down_quantum,
-            }) = self.pending.get(&server.0)
-        {
-            self.record_detection(step, server, timeout_ns, down_quantum);
+        let all_servers = || (0..step.params.servers).map(ServerId);
+        if self.started == Some(step.quantum) {
+            self.truths = all_servers().map(|id| step.truth(node, id)).collect();
         }
-        self.update_false_failure(step, before, view);
-    }
+        for before in merged {
+            self.record_discovery(step, before);
+            self.enter_timeout(step, before);
+            self.enter_belief(step, view, policy, before.server);
+        }
+        for &server in &reassessed {
+            self.enter_belief(step, view, policy, server);
+        }
+        if self.next_due(step.params, step.quantum.saturating_sub(1)) == Some(step.quantum) {
+            for server in self.mismatches.keys().copied().collect::<Vec<_>>() {
+                self.enter_belief(step, view, policy, server);
+            }
+        }
 
-    /// Begins or ends a false failure after the state of a server in `view` has changed. `before`
-    /// is its previous state.
-    pub(crate) fn update_false_failure(
-        &mut self,
-        step: &ControlStep<'_>,
-        before: &MergeRecord,
-        view: &View,
-    ) {
-        let server = before.server;
-        if step.actual.is_up_since(server, before.version) {
-            self.record_overdue_heartbeat(step, before);
-        }
-        let record = view.current_record(server);
-        if !step.is_failed(&record) {
-            self.end_false_failure(step.now_ns(), server);
-        } else if !step.is_failed(before) && step.actual.is_up_since(server, record.version) {
-            self.false_failure_since_ns
-                .entry(server.0)
-                .or_insert(step.now_ns());
-        }
-    }
-
-    /// Begins a false failure if the heartbeats of a healthy server are overdue.
-    fn record_overdue_heartbeat(&mut self, step: &ControlStep<'_>, record: &MergeRecord) {
-        let timeout_ns = step.heartbeat_timeout_ns(record.sent_quantum);
-        if timeout_ns < step.now_ns()
-            && !record
-                .reasons
-                .has(BlockReasons::UNUSABLE.with(BlockReasons::CHECKS_FAILED))
-        {
-            self.false_failure_since_ns
-                .entry(record.server.0)
-                .or_insert(timeout_ns);
-        }
-    }
-
-    fn end_false_failure(&mut self, at_ns: Nanos, server: ServerId) {
-        if let Some(begin_ns) = self.false_failure_since_ns.remove(&server.0) {
-            self.stats.false_failures += 1;
-            self.stats.false_failure_ns += u128::from(at_ns - begin_ns);
-        }
-    }
-
-    /// Records that a crash in `down_quantum` was detected at `at_ns`.
-    fn record_detection(
-        &mut self,
-        step: &ControlStep<'_>,
-        server: ServerId,
-        at_ns: Nanos,
-        down_quantum: u64,
-    ) {
-        let down_ns = down_quantum * step.params.ticks.quantum_ns;
-        self.stats.detection_ns.push(at_ns.saturating_sub(down_ns));
-        self.pending.remove(&server.0);
-    }
-
-    /// Records the servers that have actually gone down or come up in this control step.
-    pub(crate) fn on_actual_changes(&mut self, step: &ControlStep<'_>, view: &View) {
-        for &(server, up) in &step.actual.changed {
-            self.scanned_changes = None;
-            self.resolve_pending(step, view, server);
-            let record = view.current_record(server);
-            if !up {
-                if step.actual.started_at(server) <= record.version {
-                    self.record_overdue_heartbeat(step, &record);
+        let mut enter_truth = |server: ServerId| {
+            let truth = step.truth(node, server);
+            if truth != self.truth(step.params, server) {
+                self.polls_policy |= policy.has_marked_down(server, step.now_ns()).is_some();
+                self.enter_belief(step, view, policy, server);
+                let is_new_belief = reassessed.binary_search(&server).is_ok();
+                self.set_truth(step, server, truth);
+                if !view.is_outside_subset(server) {
+                    let belief = step.belief(view, policy, server);
+                    self.await_notice(step, server, belief, is_new_belief);
                 }
-                self.end_false_failure(step.now_ns(), server);
             }
-            let undetected = self.pending.remove(&server.0);
-            if record.reasons.has(BlockReasons::UNUSABLE) || step.actual.is_leaving(server) {
-                continue;
-            }
-            if up && undetected.is_some_and(|change| !change.is_up) {
-                self.stats.missed_failures += 1;
-            } else if step.is_available(view, server) != up {
-                self.pending.insert(
-                    server.0,
-                    UndetectedChange {
-                        is_up: up,
-                        quantum: step.quantum,
-                    },
-                );
-            } else if record.reasons.has(BlockReasons::DOWN) {
-                // With an oracle view, the node detects a crash immediately.
-                self.stats.detection_ns.push(0);
-            } else if !up {
-                self.stats.crashed_unused += 1;
-            }
-        }
-    }
-
-    /// Records the pending crashes and recoveries that `view` now reflects.
-    pub(crate) fn observe(&mut self, step: &ControlStep<'_>, view: &View) {
-        if self.scanned_changes == Some(view.changes())
-            && self.next_timeout.is_none_or(|due| due > step.quantum)
-        {
-            debug_assert_eq!(self.detected(step, view).0, [], "detected too early");
-            return;
-        }
-        self.scanned_changes = Some(view.changes());
-        let (detected, oldest) = self.detected(step, view);
-        for server in detected {
-            self.resolve_pending(step, view, server);
-        }
-        let quantum_ns = step.params.ticks.quantum_ns;
-        self.next_timeout =
-            oldest.map(|sent_quantum| step.heartbeat_timeout_ns(sent_quantum) / quantum_ns + 1);
-    }
-
-    /// Returns the servers whose pending change `view` reflects, sorted by ID, and the oldest
-    /// heartbeat timestamp among the crashed servers that are still undetected.
-    fn detected(&self, step: &ControlStep<'_>, view: &View) -> (Vec<ServerId>, Option<u32>) {
-        let oldest_live = step.oldest_live();
-        let (mut detected, mut oldest) = (Vec::new(), None);
-        for (&server, &UndetectedChange { is_up, .. }) in &self.pending {
-            let sent_quantum = view.states[ServerId(server)].sent_quantum;
-            if (sent_quantum >= oldest_live) == is_up {
-                detected.push(ServerId(server));
-            } else if !is_up {
-                oldest = Some(oldest.map_or(sent_quantum, |oldest: u32| oldest.min(sent_quantum)));
-            }
-        }
-        (detected, oldest)
-    }
-
-    /// Records the detection or recovery time of `server` if `view` reflects its pending change.
-    fn resolve_pending(&mut self, step: &ControlStep<'_>, view: &View, server: ServerId) {
-        let Some(&UndetectedChange {
-            is_up,
-            quantum: change_quantum,
-        }) = self.pending.get(&server.0)
-        else {
-            return;
         };
-        if step.is_available(view, server) != is_up {
-            return;
-        }
-        if is_up {
-            self.stats
-                .recovery_ns
-                .push(step.now_ns() - change_quantum * step.params.ticks.quantum_ns);
-            self.pending.remove(&server.0);
+        if step.links.changes_in(step.quantum) {
+            all_servers().for_each(enter_truth);
         } else {
-            let sent_quantum = view.states[server].sent_quantum;
-            let at_ns = if sent_quantum == BLOCKED {
-                step.now_ns()
-            } else {
-                step.heartbeat_timeout_ns(sent_quantum)
-            };
-            self.record_detection(step, server, at_ns, change_quantum);
+            step.actual.affected.iter().for_each(|&id| enter_truth(id));
         }
     }
 
     /// Stops tracking a server that has left the node's subset.
-    pub(crate) fn forget(&mut self, at_ns: Nanos, server: ServerId) {
+    pub(crate) fn forget(&mut self, params: &RunParams, at_ns: Nanos, server: ServerId) {
         self.entered.remove(&server.0);
-        self.pending.remove(&server.0);
-        self.end_false_failure(at_ns, server);
+        self.close(params, server, at_ns, MismatchEnd::Obsolete);
     }
 
-    /// Ends all false failures and clears everything but the statistics. Call it when the node
-    /// stops or the run ends.
-    pub(crate) fn stop(&mut self, step: &ControlStep<'_>, view: &View) {
-        let oldest_live = step.oldest_live();
-        for (server, _) in view
-            .states
-            .iter()
-            .filter(|(_, state)| state.sent_quantum < oldest_live)
-        {
-            if step.actual.is_up_since(server, view.versions[server]) {
-                self.record_overdue_heartbeat(step, &view.current_record(server));
-            }
+    /// Ends all mismatches, and tracks nothing until the node starts again.
+    pub(crate) fn stop(&mut self, step: &ControlStep<'_>, view: &View, end: MismatchEnd) {
+        if std::mem::replace(&mut self.is_stopped, true) {
+            return;
         }
-        while let Some((&server, _)) = self.false_failure_since_ns.first_key_value() {
-            self.end_false_failure(step.now_ns(), ServerId(server));
+        for server in view.timed_out(step.oldest_live()) {
+            self.enter_timeout(step, &view.current_record(server));
         }
-        *self = Self {
-            stats: std::mem::take(&mut self.stats),
-            ..Self::default()
+        while let Some((&server, _)) = self.mismatches.first_key_value() {
+            self.close(step.params, server, step.now_ns(), end);
+        }
+        self.entered.clear();
+    }
+
+    fn truth(&self, params: &RunParams, server: ServerId) -> Truth {
+        match self.truths.get(server.index()) {
+            Some(&truth) => truth,
+            None if server.0 < params.initial_servers => Truth::Serving,
+            None => Truth::Withdrawn,
+        }
+    }
+
+    /// Stores a new truth, and ends the mismatch with the previous one.
+    fn set_truth(&mut self, step: &ControlStep<'_>, server: ServerId, truth: Truth) {
+        let params = step.params;
+        if self.truths.is_empty() {
+            let initial = (0..params.servers).map(|id| self.truth(params, ServerId(id)));
+            self.truths = initial.collect();
+        }
+        let previous = std::mem::replace(&mut self.truths[server.index()], truth);
+        let end = if (previous, truth) == (Truth::Withdrawn, Truth::Failed) {
+            MismatchEnd::Obsolete
+        } else {
+            MismatchEnd::Reverted
         };
+        self.close(params, server, step.now_ns(), end);
+    }
+
+    /// Begins a mismatch after the truth has changed, unless the node held the right belief all
+    /// along. If it has reached that belief in this very step, it took no time to notice.
+    fn await_notice(
+        &mut self,
+        step: &ControlStep<'_>,
+        server: ServerId,
+        belief: Belief,
+        is_new_belief: bool,
+    ) {
+        let mismatch = match (self.truth(step.params, server), belief) {
+            (Truth::Failed, _) => Mismatch::Failure,
+            (Truth::Withdrawn, _) => Mismatch::Withdrawal,
+            (Truth::Serving, Belief::Down | Belief::Ejected) => Mismatch::Recovery,
+            (Truth::Serving, Belief::Up | Belief::Unlisted) => Mismatch::Arrival,
+        };
+        if is_new_belief || !mismatch.ends_with(belief) {
+            self.mismatches.insert(server, (mismatch, step.now_ns()));
+            self.compare(step.params, server, belief, step.now_ns());
+        } else if mismatch == Mismatch::Failure && belief != Belief::Unlisted {
+            self.stats.crashed_unused += 1;
+        }
+    }
+
+    /// Records the time until the first news of a server, if it was unknown `before`.
+    fn record_discovery(&mut self, step: &ControlStep<'_>, before: &MergeRecord) {
+        if before.reasons.has(BlockReasons::UNKNOWN) {
+            let entered = self.entered.remove(&before.server.0).max(self.started);
+            let since = u64::from(step.actual.started_at(before.server)).max(entered.unwrap_or(0));
+            let elapsed_ns = step.quantum.saturating_sub(since) * step.params.ticks.quantum_ns;
+            self.stats.discovery_ns.push(elapsed_ns);
+        }
+    }
+
+    /// Enters the moment at which the heartbeat in `record` timed out, if that has passed.
+    fn enter_timeout(&mut self, step: &ControlStep<'_>, record: &MergeRecord) {
+        let timeout_ns = step.heartbeat_timeout_ns(record.heard_quantum);
+        if timeout_ns < step.now_ns() && !record.reasons.has(BlockReasons::UNUSABLE) {
+            self.compare(step.params, record.server, Belief::Down, timeout_ns);
+        }
+    }
+
+    fn enter_belief(
+        &mut self,
+        step: &ControlStep<'_>,
+        view: &View,
+        policy: &PolicyState,
+        server: ServerId,
+    ) {
+        self.enter_timeout(step, &view.current_record(server));
+        let belief = step.belief(view, policy, server);
+        self.compare(step.params, server, belief, step.now_ns());
+    }
+
+    /// Begins or ends a mismatch, given that the node holds `belief` from `at_ns`.
+    fn compare(&mut self, params: &RunParams, server: ServerId, belief: Belief, at_ns: Nanos) {
+        if let Some((mismatch, _)) = self.mismatches.get(&server) {
+            if mismatch.ends_with(belief) {
+                self.close(params, server, at_ns, MismatchEnd::Noticed);
+            }
+            return;
+        }
+        let mismatch = match (self.truth(params, server), belief) {
+            (Truth::Serving, Belief::Down) => Mismatch::FalseFailure,
+            (Truth::Failed, Belief::Up) => Mismatch::FalseRecovery,
+            _ => return,
+        };
+        self.mismatches.insert(server, (mismatch, at_ns));
+    }
+
+    /// Ends the mismatch about `server`, if there is one, and adds it to the statistics.
+    fn close(&mut self, params: &RunParams, server: ServerId, at_ns: Nanos, end: MismatchEnd) {
+        use Mismatch::{Arrival, Failure, FalseFailure, FalseRecovery, Recovery, Withdrawal};
+        use MismatchEnd::{Noticed, Obsolete, Reverted, RunEnded};
+
+        let Some((mismatch, since_ns)) = self.mismatches.remove(&server) else {
+            return;
+        };
+        let (stats, elapsed_ns) = (&mut self.stats, at_ns.saturating_sub(since_ns));
+        let in_window_ns =
+            (at_ns.min(params.window_end_ns)).saturating_sub(since_ns.max(params.window_start_ns));
+        match mismatch {
+            Failure | FalseRecovery => stats.undetected_failure_ns += u128::from(in_window_ns),
+            Recovery | FalseFailure => stats.false_failure_ns += u128::from(in_window_ns),
+            Withdrawal | Arrival => {}
+        }
+        match (mismatch, end) {
+            (FalseFailure, _) => stats.false_failures += 1,
+            (Failure, Noticed) => stats.detection_ns.push(elapsed_ns),
+            (Recovery, Noticed) => stats.recovery_ns.push(elapsed_ns),
+            (Failure, Reverted | RunEnded) => {
+                stats.missed_failures += 1;
+                stats.longest_missed_ns = stats.longest_missed_ns.max(elapsed_ns);
+            }
+            _ => {}
+        }
+
+        let is_up = match (mismatch, end) {
+            (FalseFailure | FalseRecovery, _) | (_, Obsolete) => return,
+            (Failure | Withdrawal, _) => false,
+            (Recovery | Arrival, _) => true,
+        };
+        for event in events::find_causes(&params.events, server.0, is_up, since_ns) {
+            let notices = self.notices.entry(event).or_default();
+            notices.record((end == Noticed).then_some(elapsed_ns));
+        }
     }
 }

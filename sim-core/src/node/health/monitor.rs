@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use bevy_ecs::prelude::Component;
 
 use super::checks::{CheckResult, HealthChecker};
-use super::detection::{ControlStep, DetectionTracker};
+use super::detection::{ControlStep, DetectionTracker, MismatchEnd};
 use super::outlier_detection::{OutlierDetector, Verdict};
 use super::pacing::Pacing;
 use super::panic::{HEALTH_REASONS, PanicDetector};
@@ -19,10 +19,12 @@ use crate::config::fault_schedule::Planned;
 use crate::config::params::RunParams;
 use crate::config::{OnNoServer, OutlierAction};
 use crate::messages::Status;
+use crate::model::events::EventResult;
 use crate::model::failure::FailureKind;
 use crate::model::result::DetectionTimes;
 use crate::node::service_discovery;
 use crate::node::subset::{self, Subset};
+use crate::policy::PolicyState;
 use crate::policy::view::blocklist::BlockReasons;
 use crate::policy::view::merge_log::MergeRecord;
 use crate::policy::view::{self, View};
@@ -137,7 +139,7 @@ impl HealthMonitor {
             view.set_subset(subset.pick(params, subset::listed_servers(params, quantum)));
         for &server in &removed {
             self.tracker
-                .forget(quantum * params.ticks.quantum_ns, server);
+                .forget(params, quantum * params.ticks.quantum_ns, server);
         }
         self.tracker
             .entered
@@ -153,14 +155,15 @@ impl HealthMonitor {
     /// Returns the first quantum after `quantum` in which [`Self::apply`] has scheduled work.
     pub(crate) fn next_due(&self, params: &RunParams, quantum: u64) -> Option<u64> {
         let can_exclude = self.checks.is_some() || self.detector.is_some();
-        let has_pending = !self.tracker.pending.is_empty() || !self.tombstones.is_empty();
+        let tracker_due = self.tracker.next_due(params, quantum);
+        let has_pending = tracker_due.is_some() || !self.tombstones.is_empty();
         if !can_exclude && !has_pending && !self.has_outlier_changes {
             return self.panic.due;
         }
         // This chain of `min` calls is ten times as fast as an iterator over an array.
         let or_never = |due: Option<u64>| due.unwrap_or(u64::MAX);
         let due = or_never(self.has_outlier_changes.then_some(quantum + 1))
-            .min(or_never(self.tracker.next_timeout))
+            .min(or_never(tracker_due))
             .min(or_never(self.panic.due))
             .min(or_never(
                 client_errors(params)
@@ -191,12 +194,13 @@ impl HealthMonitor {
 
     /// Runs one control step: processes heartbeats, health checks and outlier detection, and
     /// updates `view`. While the node is down, only its timers advance.
-    pub(crate) fn apply(&mut self, step: &ControlStep<'_>, view: &mut View) {
+    pub(crate) fn apply(&mut self, step: &ControlStep<'_>, view: &mut View, policy: &PolicyState) {
+        let merged = view.take_merge_records();
         if self.is_running {
-            for record in view.take_merge_records() {
-                self.on_heartbeat(step, &record, view);
+            for record in &merged {
+                self.on_heartbeat(step, record, view);
             }
-            self.on_actual_changes(step, view);
+            self.on_actual_changes(step);
             self.count_client_errors(step, view);
         }
         self.run_checks(step, view);
@@ -205,7 +209,7 @@ impl HealthMonitor {
             self.flush_updates(step, view);
             self.expire_tombstones(step, view);
             self.update_panic(step, view);
-            self.tracker.observe(step, view);
+            self.tracker.observe(step, self.node, &merged, view, policy);
         }
     }
 
@@ -234,12 +238,10 @@ impl HealthMonitor {
     /// Reacts to a heartbeat that was merged into the view. `record` is the server's state before
     /// the merge.
     fn on_heartbeat(&mut self, step: &ControlStep<'_>, record: &MergeRecord, view: &mut View) {
-        self.tracker.on_heartbeat(step, record, view);
         let MergeRecord {
             server,
             reasons: before,
-            sent_quantum,
-            ..
+            heard_quantum,
         } = *record;
         if let Some(checks) = self
             .checks
@@ -251,7 +253,7 @@ impl HealthMonitor {
         }
         let reasons = view.reasons(server);
         let was_available =
-            before.is_empty() && step.heartbeat_timeout_ns(sent_quantum) >= step.now_ns();
+            before.is_empty() && step.heartbeat_timeout_ns(heard_quantum) >= step.now_ns();
         if reasons.is_empty() && !was_available {
             self.begin_slow_start(server, step.now_ns());
         }
@@ -349,13 +351,11 @@ impl HealthMonitor {
                     self.readmit(view, ServerId(server), reason, step.now_ns());
                 }
             }
-            self.tracker.update_false_failure(step, &before, view);
         }
     }
 
     /// Reacts to the servers that have actually gone down or come up in this control step.
-    fn on_actual_changes(&mut self, step: &ControlStep<'_>, view: &View) {
-        self.tracker.on_actual_changes(step, view);
+    fn on_actual_changes(&mut self, step: &ControlStep<'_>) {
         let Some(checks) = &mut self.checks else {
             return;
         };
@@ -449,7 +449,6 @@ impl HealthMonitor {
             health,
             step.now_ns(),
         );
-        self.tracker.update_false_failure(step, &before, view);
     }
 
     /// Records that an attempt was sent. If it is the trial of an ejected server, excludes the
@@ -641,8 +640,20 @@ impl HealthMonitor {
         self.has_outlier_changes = true;
     }
 
-    /// Stops the node at the end of the run, and takes its detection statistics.
-    pub(crate) fn finish(&mut self, step: &ControlStep<'_>, view: &View) -> DetectionTimes {
+    /// Stops the node at the end of the run, and takes its detection statistics. Adds its notices
+    /// to `events`.
+    pub(crate) fn finish(
+        &mut self,
+        step: &ControlStep<'_>,
+        view: &View,
+        events: &mut [EventResult],
+    ) -> DetectionTimes {
+        if self.is_running {
+            self.tracker.stop(step, view, MismatchEnd::RunEnded);
+        }
+        for (&event, notices) in &self.tracker.notices {
+            events[event].notices.add(notices);
+        }
         self.stop(step, view);
         std::mem::take(&mut self.tracker.stats)
     }
@@ -666,7 +677,7 @@ impl HealthMonitor {
         self.pacing.iter_mut().for_each(Pacing::reset);
         self.batcher.iter_mut().for_each(UpdateBatcher::reset);
         self.tombstones.clear();
-        self.tracker.stop(step, view);
+        self.tracker.stop(step, view, MismatchEnd::Obsolete);
         self.readmitted.clear();
         self.panic = PanicDetector::default();
         self.in_panic_mode = false;
@@ -675,6 +686,6 @@ impl HealthMonitor {
     /// Records that the node starts in `quantum`.
     pub(crate) const fn start(&mut self, quantum: u64) {
         self.is_running = true;
-        self.tracker.started = quantum;
+        self.tracker.start(quantum);
     }
 }

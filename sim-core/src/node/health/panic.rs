@@ -43,16 +43,16 @@ impl PanicDetector {
         let Some(spare) = (known - required).checked_sub(view.count_blocked(counted)) else {
             return true;
         };
-        if !params.silence_can_cause_panic || params.has_status_gossip {
+        if !params.silence_can_cause_panic || params.has_status_reports {
             return false;
         }
         // A panic starts when one server more than the spare ones has timed out.
-        let mut sent_quanta = view.unblocked_heartbeat_times();
-        if sent_quanta.len() <= spare as usize {
+        let mut heard_quanta = view.unblocked_heartbeat_times();
+        if heard_quanta.len() <= spare as usize {
             return false;
         }
-        let (_, &mut sent_quantum, _) = sent_quanta.select_nth_unstable(spare as usize);
-        let start = step.heartbeat_timeout_ns(sent_quantum) / params.ticks.quantum_ns + 1;
+        let (_, &mut heard_quantum, _) = heard_quanta.select_nth_unstable(spare as usize);
+        let start = step.heartbeat_timeout_ns(heard_quantum) / params.ticks.quantum_ns + 1;
         if start > quantum {
             self.due = Some(start);
         }

@@ -413,17 +413,19 @@ impl Membership {
         }
     }
 
-    /// Returns the dead members and, unless this node is isolated, the seeds that it has never
-    /// heard of.
+    /// Returns the dead members, the seeds that have left and, unless this node is isolated, the
+    /// seeds that it has never heard of. A seed that returns may know nobody to contact.
     fn missing<'a>(&'a self, rules: &'a MembershipTiming) -> impl Iterator<Item = u32> + 'a {
-        let is_dead = |&node: &u32| self.state_of(node) == Some(MemberState::Dead);
+        let is_awaited = |node: &u32| {
+            self.state_of(*node) == Some(MemberState::Dead) || rules.config.seeds.contains(node)
+        };
         let is_unknown = |&seed: &u32| {
             seed != self.me && self.state_of(seed).is_none() && !self.others.is_empty()
         };
         self.gone
             .iter()
             .copied()
-            .filter(is_dead)
+            .filter(is_awaited)
             .chain(rules.config.seeds.clone().filter(is_unknown))
     }
 

@@ -80,13 +80,11 @@ impl Parameters for ExpressionConfig {
                 zones.node_zones[node.0 as usize],
             )
         };
-        let (weights, quantum_ns) = (Arc::clone(&context.weights), context.ticks.quantum_ns);
         boxed(ExpressionPolicy {
             config: self.clone(),
             inputs: StaticInputs {
-                weights,
+                weights: Arc::clone(&context.weights),
                 zones: context.zones.as_ref().map(zones),
-                quantum_ns,
             },
             ranking: is_ranked.then(|| Ranking::new(context, TieBreak::First)),
             // Random initial values give each load balancer a different tie-breaking order.
@@ -129,7 +127,6 @@ struct StaticInputs {
     weights: Arc<[f64]>,
     /// The zone of each server and the zone of this load balancer.
     zones: Option<(Arc<[u8]>, u8)>,
-    quantum_ns: Nanos,
 }
 
 impl StaticInputs {
@@ -141,8 +138,7 @@ impl StaticInputs {
             "load" => candidates.load_from_state(state).into(),
             "latency_ms" => f64::from(state.latency_ns) / 1e6,
             "age_ms" => {
-                let heartbeat_ns = Nanos::from(state.sent_quantum) * self.quantum_ns;
-                let sent_ns = heartbeat_ns.max(candidates.reported_at_ns(server));
+                let sent_ns = candidates.reported_at_ns(server);
                 candidates.at_ns().saturating_sub(sent_ns) as f64 / 1e6
             }
             "weight" => self.weights[server as usize],
@@ -433,6 +429,7 @@ mod tests {
             server: 1,
             version: 1,
             sent_quantum: 3,
+            heard_quantum: 4,
             ..Heartbeat::default()
         };
         view.merge(&Heartbeat {
@@ -445,7 +442,6 @@ mod tests {
         let inputs = StaticInputs {
             weights: Arc::from([1.0, 4.0]),
             zones,
-            quantum_ns: MILLISECOND,
         };
         let candidates = candidates(&view, 10 * MILLISECOND, None);
         let variables = VARIABLES

@@ -309,7 +309,7 @@ impl Policy for PerSetPolicy {
         }
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> bool {
+    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
         self.policies[self.set(server.0)].has_marked_down(server, at_ns)
     }
 }

@@ -51,7 +51,7 @@ impl Policy for LeastConnectionsInTurns {
         self.0.on_response(server, state, response);
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> bool {
+    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
         self.0.has_marked_down(server, at_ns)
     }
 }

@@ -566,7 +566,7 @@ impl Policy for Peers {
         self.mark_checked(server.0, response.at_ns);
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> bool {
-        self.is_in_fail_timeout(server.0, at_ns) && !self.is_single
+    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
+        Some(self.is_in_fail_timeout(server.0, at_ns) && !self.is_single)
     }
 }

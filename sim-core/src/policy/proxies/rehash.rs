@@ -114,7 +114,7 @@ impl<T: HashTable + Debug + Send + Sync> Policy for Rehash<T> {
         self.peers.accept_sticky(candidates, server)
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> bool {
+    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
         self.peers.has_marked_down(server, at_ns)
     }
 

@@ -81,7 +81,7 @@ impl Policy for WeightedTwoChoices {
         self.peers.on_response(server, state, response);
     }
 
-    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> bool {
+    fn has_marked_down(&self, server: ServerId, at_ns: Nanos) -> Option<bool> {
         self.peers.has_marked_down(server, at_ns)
     }
 }

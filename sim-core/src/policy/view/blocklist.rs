@@ -1,15 +1,15 @@
 //! Tracks servers that must not be used, however recent their heartbeats are.
 //!
-//! A selection tests availability with one comparison: `sent_quantum >= oldest_live`, where
-//! `oldest_live` is the earliest send time that has not timed out. A *blocked* server has the
-//! sentinel [`BLOCKED`] as its `sent_quantum`, which is below every `oldest_live`. A side table
-//! holds the true send time and the reasons for these few servers.
+//! A selection tests availability with one comparison: `heard_quantum >= oldest_live`, where
+//! `oldest_live` is the earliest arrival time that has not timed out. A *blocked* server has the
+//! sentinel [`BLOCKED`] as its `heard_quantum`, which is below every `oldest_live`. A side table
+//! holds the true arrival time and the reasons for these few servers.
 //!
 //! Invariants:
 //!
-//! 1. `sent_quantum` is `BLOCKED` exactly while the server has a reason that is not waived.
+//! 1. `heard_quantum` is `BLOCKED` exactly while the server has a reason that is not waived.
 //! 2. A blocked server without a table entry has the single reason `UNKNOWN`.
-//! 3. While all reasons of an entry are waived, the entry's `sent_quantum` may be outdated and the
+//! 3. While all reasons of an entry are waived, the entry's `heard_quantum` may be outdated and the
 //!    server's state has the true value.
 
 use std::collections::BTreeMap;
@@ -18,10 +18,10 @@ use super::{ServerState, View};
 use crate::messages::Lifecycle;
 use crate::util::ids::ServerId;
 
-/// The `sent_quantum` of a blocked server. No real heartbeat has this value.
+/// The `heard_quantum` of a blocked server. No real heartbeat has this value.
 pub(crate) const BLOCKED: u32 = 0;
 
-/// The `sent_quantum` of a server that is known from the start but has not yet sent a heartbeat. It
+/// The `heard_quantum` of a server that is known from the start but has not yet sent a heartbeat. It
 /// is treated as if it had sent one at time 0.
 pub(crate) const KNOWN_AT_START: u32 = 1;
 
@@ -42,7 +42,7 @@ impl BlockReasons {
     pub(crate) const CHECKS_FAILED: Self = Self(8);
     /// Outlier detection ejected the server.
     pub const EJECTED: Self = Self(16);
-    /// A monitor has reported the server as down.
+    /// A monitor or the registry has reported the server as down.
     pub(crate) const REPORTED_DOWN: Self = Self(32);
     /// The server is down. Only a view with perfect information has this reason.
     pub(crate) const DOWN: Self = Self(64);
@@ -87,8 +87,8 @@ impl BlockReasons {
 /// The information about a server that its [`ServerState`] hides while it is blocked.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BlockEntry {
-    /// The true send time of the newest heartbeat, in quanta.
-    pub(super) sent_quantum: u32,
+    /// The true arrival time of the newest heartbeat, in quanta.
+    pub(super) heard_quantum: u32,
     pub(super) reasons: BlockReasons,
 }
 
@@ -103,42 +103,44 @@ pub(crate) struct Blocklist {
     pub(super) waived: BlockReasons,
     /// See [`View::reason_changes`].
     pub(super) changes: u64,
+    /// See [`View::take_reassessed`].
+    pub(super) reassessed: Vec<ServerId>,
 }
 
 impl View {
     /// Returns the reasons not to use `server`, including waived ones. O(log blocked servers).
     pub(crate) fn reasons(&self, server: ServerId) -> BlockReasons {
-        self.block_entry(server, self.states[server].sent_quantum)
+        self.block_entry(server, self.states[server].heard_quantum)
             .reasons
     }
 
-    /// Returns when the server's newest heartbeat was sent, in quanta by its clock, or 0 before the
-    /// first. Unlike [`ServerState::sent_quantum`], this is also valid for a blocked server.
+    /// Returns when the server's newest heartbeat arrived, in quanta, or 0 before the
+    /// first. Unlike [`ServerState::heard_quantum`], this is also valid for a blocked server.
     #[inline]
-    pub(crate) fn sent_quantum(&self, server: ServerId) -> u32 {
+    pub(crate) fn heard_quantum(&self, server: ServerId) -> u32 {
         if self.versions[server] == 0 {
             return 0;
         }
-        match self.states[server].sent_quantum {
-            BLOCKED => self.block_entry(server, BLOCKED).sent_quantum,
-            sent_quantum => sent_quantum,
+        match self.states[server].heard_quantum {
+            BLOCKED => self.block_entry(server, BLOCKED).heard_quantum,
+            heard_quantum => heard_quantum,
         }
     }
 
-    /// Returns the true send time and the reasons of a server whose state has this `sent_quantum`.
-    pub(super) fn block_entry(&self, server: ServerId, sent_quantum: u32) -> BlockEntry {
+    /// Returns the true arrival time and the reasons of a server whose state has this `heard_quantum`.
+    pub(super) fn block_entry(&self, server: ServerId, heard_quantum: u32) -> BlockEntry {
         match self.blocklist.table.get(&server.0) {
-            Some(&entry) if sent_quantum == BLOCKED => entry,
+            Some(&entry) if heard_quantum == BLOCKED => entry,
             Some(&entry) => BlockEntry {
-                sent_quantum,
+                heard_quantum,
                 ..entry
             },
-            None if sent_quantum == BLOCKED => BlockEntry {
-                sent_quantum: BLOCKED,
+            None if heard_quantum == BLOCKED => BlockEntry {
+                heard_quantum: BLOCKED,
                 reasons: BlockReasons::UNKNOWN,
             },
             None => BlockEntry {
-                sent_quantum,
+                heard_quantum,
                 reasons: BlockReasons::NONE,
             },
         }
@@ -164,15 +166,22 @@ impl View {
         self.blocklist.changes
     }
 
-    /// Returns the `sent_quantum` of each server that has no reason to be blocked, not even a
+    /// Removes and returns the known servers whose reasons have changed since the last call, sorted.
+    pub(crate) fn take_reassessed(&mut self) -> Vec<ServerId> {
+        let mut servers = std::mem::take(&mut self.blocklist.reassessed);
+        servers.sort_unstable();
+        servers
+    }
+
+    /// Returns the `heard_quantum` of each server that has no reason to be blocked, not even a
     /// waived one. O(servers).
     pub(crate) fn unblocked_heartbeat_times(&self) -> Vec<u32> {
         let is_unblocked = |(server, state): &(ServerId, &ServerState)| {
-            state.sent_quantum != BLOCKED
+            state.heard_quantum != BLOCKED
                 && !(self.has_waived_reasons() && self.blocklist.table.contains_key(&server.0))
         };
         let unblocked = self.states.iter().filter(is_unblocked);
-        unblocked.map(|(_, state)| state.sent_quantum).collect()
+        unblocked.map(|(_, state)| state.heard_quantum).collect()
     }
 
     /// Returns whether any reasons are currently waived.
@@ -192,8 +201,8 @@ impl View {
 
     /// Adds reasons not to use a server.
     pub fn block(&mut self, server: ServerId, reasons: BlockReasons) {
-        let before = self.block_entry(server, self.states[server].sent_quantum);
-        self.set_reasons(server, before.sent_quantum, before.reasons.with(reasons));
+        let before = self.block_entry(server, self.states[server].heard_quantum);
+        self.set_reasons(server, before.heard_quantum, before.reasons.with(reasons));
     }
 
     /// Removes reasons not to use a server. Returns `true` if this unblocked the server; the caller
@@ -203,10 +212,10 @@ impl View {
         if !self.blocklist.table.contains_key(&server.0) {
             return false;
         }
-        let before = self.states[server].sent_quantum;
+        let before = self.states[server].heard_quantum;
         let entry = self.block_entry(server, before);
-        self.set_reasons(server, entry.sent_quantum, entry.reasons.without(reasons));
-        before == BLOCKED && self.states[server].sent_quantum != BLOCKED
+        self.set_reasons(server, entry.heard_quantum, entry.reasons.without(reasons));
+        before == BLOCKED && self.states[server].heard_quantum != BLOCKED
     }
 
     /// Makes exactly these reasons ineffective, replacing any earlier waiver. Returns the servers
@@ -240,6 +249,7 @@ impl View {
             ..ServerState::default()
         };
         self.versions[server] = 0;
+        self.sent_quanta[server] = 0;
         if let Some(reports) = &mut self.response_reports {
             reports.forget(server);
         }
@@ -251,12 +261,13 @@ impl View {
     pub(super) fn set_lifecycle(
         &mut self,
         server: ServerId,
-        sent_quantum: u32,
+        heard_quantum: u32,
         lifecycle: Lifecycle,
         before: BlockReasons,
     ) {
         if before.has(BlockReasons::UNKNOWN) {
             self.blocklist.unknown -= 1;
+            self.blocklist.reassessed.push(server);
             self.blocklist.changes += 1;
             if server.0 >= self.id_limit {
                 self.id_limit = server.0 + 1;
@@ -266,14 +277,14 @@ impl View {
         let reasons = before
             .without(BlockReasons::UNUSABLE)
             .with(BlockReasons::for_stage(lifecycle));
-        self.set_reasons(server, sent_quantum, reasons);
+        self.set_reasons(server, heard_quantum, reasons);
     }
 
     /// Stores a server's reasons, and blocks or unblocks it accordingly.
     pub(super) fn set_reasons(
         &mut self,
         server: ServerId,
-        sent_quantum: u32,
+        heard_quantum: u32,
         reasons: BlockReasons,
     ) {
         let before = if reasons.is_empty() || reasons == BlockReasons::UNKNOWN {
@@ -282,17 +293,20 @@ impl View {
             self.blocklist.table.insert(
                 server.0,
                 BlockEntry {
-                    sent_quantum,
+                    heard_quantum,
                     reasons,
                 },
             )
         };
         let before = before.map_or(BlockReasons::NONE, |entry| entry.reasons);
         let [before, after] = [before, reasons].map(|reasons| reasons.without(BlockReasons::TRIED));
-        self.blocklist.changes += u64::from(before != after);
+        if before != after {
+            self.blocklist.changes += 1;
+            self.blocklist.reassessed.push(server);
+        }
         self.changes += 1;
         let in_effect = !reasons.without(self.blocklist.waived).is_empty();
-        self.states[server].sent_quantum = if in_effect { BLOCKED } else { sent_quantum };
+        self.states[server].heard_quantum = if in_effect { BLOCKED } else { heard_quantum };
         if !in_effect
             && let Some(recent) = self.recently_seen.get_mut()
             && let Err(index) = recent.binary_search(&server.0)
@@ -312,7 +326,7 @@ mod tests {
     const SERVERS: usize = 4;
 
     proptest! {
-        /// The reference model stores the version, send time and reasons of every server directly.
+        /// The reference model stores the version, arrival time and reasons of every server directly.
         #[test]
         fn blocking_agrees_with_a_reference_model(
             known_count in 0..=SERVERS,
@@ -334,16 +348,16 @@ mod tests {
                 let mut unblocked = None;
                 match action {
                     0..4 => {
-                        // The server's clock is wrong, so send times do not order heartbeats.
-                        let sent_quantum = 1 + crate::util::rng::mix(number.into()) as u32 % 50;
+                        // Delays vary, so arrival times do not order heartbeats.
+                        let heard_quantum = 1 + crate::util::rng::mix(number.into()) as u32 % 50;
                         let stages = [Lifecycle::Serving, Lifecycle::Draining, Lifecycle::Leaving];
                         let stage = stages[number as usize / 2 % 3];
                         if number > model[s].0 {
                             let kept = model[s].2.without(BlockReasons(7 | 32));
-                            model[s] = (number, sent_quantum, kept.with(BlockReasons::for_stage(stage)));
+                            model[s] = (number, heard_quantum, kept.with(BlockReasons::for_stage(stage)));
                         }
                         let (server, version, rest) = (s as u32, number, Heartbeat::default());
-                        view.merge(&Heartbeat { server, version, sent_quantum, lifecycle: stage, ..rest });
+                        view.merge(&Heartbeat { server, version, heard_quantum, lifecycle: stage, ..rest });
                     }
                     4..7 => {
                         model[s].2 = model[s].2.with(detected);
@@ -367,11 +381,11 @@ mod tests {
                     let expected = (0..SERVERS).filter(|&s| usable[s] && !before[s]).map(id);
                     prop_assert_eq!(unblocked, expected.collect::<Vec<_>>(), "{} {}", action, s);
                 }
-                for (server, &(version, sent_quantum, reasons)) in model.iter().enumerate() {
-                    let expected = if usable[server] { sent_quantum.max(KNOWN_AT_START) } else { BLOCKED };
-                    let actual = view.states[id(server)].sent_quantum;
+                for (server, &(version, heard_quantum, reasons)) in model.iter().enumerate() {
+                    let expected = if usable[server] { heard_quantum.max(KNOWN_AT_START) } else { BLOCKED };
+                    let actual = view.states[id(server)].heard_quantum;
                     prop_assert_eq!(actual, expected, "{} {}", action, server);
-                    prop_assert_eq!(view.sent_quantum(id(server)), sent_quantum, "{} {}", action, server);
+                    prop_assert_eq!(view.heard_quantum(id(server)), heard_quantum, "{} {}", action, server);
                     prop_assert_eq!(view.versions[id(server)], version);
                     prop_assert_eq!(view.reasons(id(server)), reasons, "{} {}", action, server);
                 }

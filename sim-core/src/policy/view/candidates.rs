@@ -18,7 +18,7 @@ pub const MAX_RANDOM_DRAWS: u32 = 16;
 pub struct ScanValidity {
     /// The value of [`Candidates::changes`] that has been accounted for.
     changes: u64,
-    /// Send time of the oldest heartbeat among the available servers, in quanta.
+    /// Arrival time of the oldest heartbeat among the available servers, in quanta.
     oldest: u32,
     /// The value of [`Candidates::panic_changes`] at the time of the scan.
     panic_changes: u32,
@@ -29,8 +29,8 @@ impl ScanValidity {
     #[inline]
     pub fn record_change(&mut self, state: &ServerState) {
         self.changes += 1;
-        if state.sent_quantum != BLOCKED {
-            self.oldest = self.oldest.min(state.sent_quantum);
+        if state.heard_quantum != BLOCKED {
+            self.oldest = self.oldest.min(state.heard_quantum);
         }
     }
 }
@@ -198,7 +198,7 @@ impl<'a> Candidates<'a> {
 
     #[inline]
     fn is_available_with_state(&self, server: u32, state: &ServerState) -> bool {
-        let is_live = state.sent_quantum >= self.oldest_live;
+        let is_live = state.heard_quantum >= self.oldest_live;
         match &self.scope {
             None => is_live,
             Some(scope) => self.is_in_scope(scope, server, is_live),
@@ -226,7 +226,7 @@ impl<'a> Candidates<'a> {
         let reasons = self.view.reasons(ServerId(server));
         reasons.has(LEAVES)
             && reasons.without(LEAVES).is_empty()
-            && self.view.sent_quantum(ServerId(server)) >= self.oldest_live
+            && self.view.heard_quantum(ServerId(server)) >= self.oldest_live
             && server != self.exclude
     }
 
@@ -307,7 +307,7 @@ impl<'a> Candidates<'a> {
 
     /// Returns a record of how long a scan of all servers, made now, stays valid. O(servers).
     pub fn scan_validity(&self) -> ScanValidity {
-        let stamps = (0..self.len()).map(|server| self.state(server).sent_quantum);
+        let stamps = (0..self.len()).map(|server| self.state(server).heard_quantum);
         let oldest = stamps.filter(|&stamp| stamp >= self.oldest_live).min();
         ScanValidity {
             changes: self.changes(),

@@ -20,16 +20,14 @@ pub(crate) struct MergeRecord {
     pub server: ServerId,
     /// Why the server was blocked, if it was.
     pub reasons: BlockReasons,
-    /// When the previous heartbeat was sent, in quanta.
-    pub sent_quantum: u32,
-    /// The version of the previous heartbeat, or 0 if there was none.
-    pub version: u32,
+    /// When the previous heartbeat arrived, in quanta.
+    pub heard_quantum: u32,
 }
 
 /// The state of a view's slow merge path.
 #[derive(Clone, Debug)]
 pub(crate) struct MergeLog {
-    /// A merge takes the slow path if the previous heartbeat was sent before this quantum.
+    /// A merge takes the slow path if the previous heartbeat arrived before this quantum.
     /// `u32::MAX` sends every merge there. Always greater than [`super::blocklist::BLOCKED`].
     pub(super) slow_path_below: u32,
     /// The same limit for logging a merge. It is lower if only reports in responses need the slow
@@ -79,20 +77,20 @@ impl View {
     /// Returns what the view currently knows about `server`, in the form of a log record.
     pub(crate) fn current_record(&self, server: ServerId) -> MergeRecord {
         let BlockEntry {
-            sent_quantum,
+            heard_quantum,
             reasons,
-        } = self.block_entry(server, self.states[server].sent_quantum);
+        } = self.block_entry(server, self.states[server].heard_quantum);
         MergeRecord {
             server,
             reasons,
-            sent_quantum,
-            version: self.versions[server],
+            heard_quantum,
         }
     }
 
-    /// Returns whether [`Self::take_merge_records`] would return any records.
-    pub(crate) const fn has_merge_records(&self) -> bool {
-        !self.merge_log.records.is_empty()
+    /// Returns whether [`Self::take_merge_records`] or [`Self::take_reassessed`] would return
+    /// anything.
+    pub(crate) const fn has_news(&self) -> bool {
+        !self.merge_log.records.is_empty() || !self.blocklist.reassessed.is_empty()
     }
 
     /// Returns the plausibility checker for modification, if checks are enabled.
@@ -131,9 +129,9 @@ impl View {
     ) -> bool {
         let server = ServerId(heartbeat.server);
         let BlockEntry {
-            sent_quantum,
+            heard_quantum,
             reasons,
-        } = self.block_entry(server, before.sent_quantum);
+        } = self.block_entry(server, before.heard_quantum);
         let Some(mut state) = self.checked_state(heartbeat, before) else {
             self.states[server] = *before;
             self.versions[server] = version;
@@ -143,17 +141,17 @@ impl View {
             checker.record_content(heartbeat);
         }
         let is_serving = heartbeat.lifecycle == Lifecycle::Serving;
-        if before.sent_quantum < self.merge_log.logged_below || !is_serving {
+        if before.heard_quantum < self.merge_log.logged_below || !is_serving {
             self.merge_log.records.push(MergeRecord {
                 server,
                 reasons,
-                sent_quantum,
-                version,
+                heard_quantum,
             });
         }
+        self.sent_quanta[server] = heartbeat.sent_quantum;
         if self.has_report_since(server, heartbeat.sent_quantum) {
             state = ServerState {
-                sent_quantum: heartbeat.sent_quantum,
+                heard_quantum: heartbeat.heard_quantum,
                 ..*before
             };
         }
@@ -161,11 +159,16 @@ impl View {
         if reasons.is_empty() && is_serving {
             return true;
         }
-        if self.has_status_gossip {
+        if self.has_status_reports {
             // The status table alone decides, or this view could disagree with it forever.
-            self.set_reasons(server, heartbeat.sent_quantum, reasons);
+            self.set_reasons(server, heartbeat.heard_quantum, reasons);
         } else {
-            self.set_lifecycle(server, heartbeat.sent_quantum, heartbeat.lifecycle, reasons);
+            self.set_lifecycle(
+                server,
+                heartbeat.heard_quantum,
+                heartbeat.lifecycle,
+                reasons,
+            );
         }
         true
     }

@@ -39,10 +39,9 @@ use subset::ServerSubset;
 /// The struct is kept to 16 bytes so that comparing two servers reads only two cache lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct ServerState {
-    /// When the heartbeat was sent, in quanta by the server's clock. While the server is blocked,
-    /// this is [`blocklist::BLOCKED`] and [`View::sent_quantum`] returns the true value. The load
-    /// is newer if it came with a response: see [`Candidates::reported_at_ns`].
-    pub sent_quantum: u32,
+    /// When the heartbeat arrived, in quanta. While the server is blocked, this is
+    /// [`blocklist::BLOCKED`]. For the age of the load, see [`Candidates::reported_at_ns`].
+    pub heard_quantum: u32,
     /// The mean latency that the server reported, or 0 if it has not completed a request.
     pub latency_ns: f32,
     /// Number of requests that this load balancer has in flight to the server. It is always exact.
@@ -61,7 +60,7 @@ impl ServerState {
     fn new(heartbeat: &Heartbeat, in_flight: u32, corrects_load: bool) -> Self {
         let counted = if corrects_load { in_flight } else { 0 };
         Self {
-            sent_quantum: heartbeat.sent_quantum,
+            heard_quantum: heartbeat.heard_quantum,
             latency_ns: heartbeat.latency_ns,
             local_in_flight: in_flight,
             remote_load: u32::from(heartbeat.load).saturating_sub(counted) as u16,
@@ -96,6 +95,8 @@ pub struct View {
     /// The version of each server's newest heartbeat, or 0 before the first. It is stored apart
     /// from `states` because selections never read it.
     pub versions: ByServer<u32>,
+    /// When each server's newest heartbeat was sent, in quanta, or 0 before the first.
+    sent_quanta: ByServer<u32>,
     blocklist: Blocklist,
     merge_log: MergeLog,
     /// The subset of servers that this load balancer uses, or `None` if it uses all.
@@ -113,13 +114,13 @@ pub struct View {
     /// Whether reported loads are corrected for the requests that this load balancer has sent and
     /// completed since the heartbeat.
     pub corrects_load: bool,
-    /// Whether servers send heartbeats.
+    /// See [`PolicyContext::has_heartbeats`].
     has_heartbeats: bool,
     /// Present if responses carry load reports.
     response_reports: Option<Box<ResponseReports>>,
     quantum_ns: Nanos,
-    /// See [`PolicyContext::has_status_gossip`].
-    has_status_gossip: bool,
+    /// See [`PolicyContext::has_status_reports`].
+    has_status_reports: bool,
 }
 
 /// The cutoff below which heartbeats have timed out. It is precomputed for one tick, so that a
@@ -189,9 +190,9 @@ impl View {
             .map(ServerId)
             .zip(&*context.assumed_capacities)
         {
-            let sent_quantum = KNOWN_AT_START;
+            let heard_quantum = KNOWN_AT_START;
             view.states[server] = ServerState {
-                sent_quantum,
+                heard_quantum,
                 capacity,
                 ..ServerState::default()
             };
@@ -208,6 +209,7 @@ impl View {
                 ServerState::default(),
             ),
             versions: ByServer::new(&context.column_layout, context.servers, 0),
+            sent_quanta: ByServer::new(&context.column_layout, context.servers, 0),
             blocklist: Blocklist {
                 unknown: context.servers,
                 ..Blocklist::default()
@@ -223,7 +225,7 @@ impl View {
             has_heartbeats: context.has_heartbeats,
             response_reports: ResponseReports::new(context),
             quantum_ns: context.ticks.quantum_ns,
-            has_status_gossip: context.has_status_gossip,
+            has_status_reports: context.has_status_reports,
         }
     }
 
@@ -235,7 +237,9 @@ impl View {
         if is_scattered {
             let touch = |sum, heartbeat: &Heartbeat| {
                 let server = ServerId(heartbeat.server);
-                sum ^ self.versions[server] ^ self.states[server].sent_quantum
+                sum ^ self.versions[server]
+                    ^ self.sent_quanta[server]
+                    ^ self.states[server].heard_quantum
             };
             std::hint::black_box(heartbeats.iter().fold(0, touch));
         }
@@ -260,23 +264,31 @@ impl View {
         let before = *state;
         *state = ServerState::new(heartbeat, before.local_in_flight, self.corrects_load);
         // `BLOCKED` is below every threshold, so blocked servers also take the slow path.
-        if before.sent_quantum < self.merge_log.slow_path_below
+        if before.heard_quantum < self.merge_log.slow_path_below
             || heartbeat.lifecycle != Lifecycle::Serving
         {
             return self.merge_slow(heartbeat, version_before, &before);
         }
+        *self.sent_quanta.at_position_mut(index) = heartbeat.sent_quantum;
         true
+    }
+
+    /// Merges a heartbeat that a peer has passed on. It never brings the server's timeout forward,
+    /// which it could if an older heartbeat has since arrived late.
+    pub(crate) fn merge_relayed(&mut self, heartbeat: &Heartbeat) -> bool {
+        let known = self.heard_quantum(ServerId(heartbeat.server));
+        self.merge(&heartbeat.arriving_in(known.max(heartbeat.heard_quantum).into()))
     }
 
     /// Returns the servers that are not blocked but whose newest heartbeat is older than
     /// `oldest_live`. O(servers).
     pub(crate) fn timed_out(&self, oldest_live: u32) -> impl Iterator<Item = ServerId> + '_ {
         let has_timed_out =
-            move |sent_quantum: u32| sent_quantum != BLOCKED && sent_quantum < oldest_live;
+            move |heard_quantum: u32| heard_quantum != BLOCKED && heard_quantum < oldest_live;
         let servers = self
             .states
             .iter()
-            .filter(move |(_, state)| has_timed_out(state.sent_quantum));
+            .filter(move |(_, state)| has_timed_out(state.heard_quantum));
         servers.map(|(server, _)| server)
     }
 
@@ -284,15 +296,9 @@ impl View {
     /// `oldest_live`. The list is computed at most once per control step.
     fn recently_seen(&self, oldest_live: u32) -> &[u32] {
         self.recently_seen.get_or_init(|| {
-            let is_recent = |&id: &u32| self.states[ServerId(id)].sent_quantum >= oldest_live;
+            let is_recent = |&id: &u32| self.states[ServerId(id)].heard_quantum >= oldest_live;
             (0..self.id_limit).filter(is_recent).collect()
         })
-    }
-
-    /// Returns the number of changes to the known states, excluding requests that were sent or have
-    /// ended.
-    pub(crate) const fn changes(&self) -> u64 {
-        self.changes
     }
 
     /// Returns an exclusive upper bound on the IDs of known servers. Without autoscalers, this is
@@ -378,13 +384,13 @@ mod tests {
         view
     }
 
-    /// Returns a heartbeat whose content is derived from its version. Its send time is random, as
-    /// if the server's clock were wrong, because only the version may decide which is newer.
+    /// Returns a heartbeat whose content is derived from its version. Its arrival time is random,
+    /// because only the version may decide which is newer.
     fn heartbeat(version: u32) -> Heartbeat {
         let bits = crate::util::rng::mix(u64::from(version));
         Heartbeat {
             version,
-            sent_quantum: 1 + (bits >> 40) as u32 % 30,
+            heard_quantum: 1 + (bits >> 40) as u32 % 30,
             load: (bits % 50) as u16,
             capacity: 1 + (bits >> 8) as u16 % 9,
             latency_ns: (bits >> 20) as f32,
@@ -408,10 +414,31 @@ mod tests {
             };
             let newest = *versions.iter().max().unwrap();
             let expected = merged(&[newest]);
-            prop_assert_eq!(expected.0.sent_quantum, heartbeat(newest).sent_quantum);
+            prop_assert_eq!(expected.0.heard_quantum, heartbeat(newest).heard_quantum);
             prop_assert_eq!(merged(&versions), expected);
             prop_assert_eq!(merged(&[&versions[..], &versions].concat()), expected);
         }
+    }
+
+    #[test]
+    fn the_timeout_runs_from_the_arrival_and_the_age_of_the_load_from_the_sending() {
+        let (mut view, server) = (view(0, false), ServerId(0));
+        let sent_in = |version| Heartbeat {
+            sent_quantum: version,
+            ..heartbeat(version)
+        };
+        let times = |view: &View| {
+            (
+                view.reported_at_ns(server) / view.quantum_ns,
+                view.heard_quantum(server),
+            )
+        };
+        view.merge(&sent_in(10).arriving_in(50));
+        assert_eq!(times(&view), (10, 50));
+        view.merge_relayed(&sent_in(20).arriving_in(21));
+        assert_eq!(times(&view), (20, 50));
+        view.merge_relayed(&sent_in(60).arriving_in(61));
+        assert_eq!(times(&view), (60, 61));
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl View {
     /// response. Returns 0 before the first of them.
     #[inline]
     pub(crate) fn reported_at_ns(&self, server: ServerId) -> Nanos {
-        let heartbeat_ns = Nanos::from(self.sent_quantum(server)) * self.quantum_ns;
+        let heartbeat_ns = Nanos::from(self.sent_quanta[server]) * self.quantum_ns;
         match &self.response_reports {
             Some(reports) => heartbeat_ns.max(reports.sent_ns[server]),
             None => heartbeat_ns,
@@ -86,7 +86,7 @@ impl View {
             return false;
         };
         self.states[server] = ServerState {
-            sent_quantum: before.sent_quantum,
+            heard_quantum: before.heard_quantum,
             ..state
         };
         self.changes += 1;
@@ -142,6 +142,7 @@ mod tests {
         Heartbeat {
             version: quantum,
             sent_quantum: quantum,
+            heard_quantum: quantum,
             load,
             capacity: load + 1,
             latency_ns: load.into(),
@@ -173,7 +174,7 @@ mod tests {
             let newest = *times.iter().max().unwrap();
             let version = times.iter().filter(|time| *time % 2 == 0).max().map_or(0, |time| u32::from(time / 2));
             let expected = ServerState {
-                sent_quantum: version.max(1),
+                heard_quantum: version.max(1),
                 ..ServerState::new(&heartbeat(1, newest), 0, true)
             };
             prop_assert_eq!(view.states[SERVER], expected);

@@ -1,4 +1,4 @@
-//! How a view changes if nodes gossip only the status of servers (`gossip.payload = "status"`).
+//! How a view changes if monitors or a registry report the status of the servers.
 //!
 //! Status reports alone then decide which servers are available, and nothing times out. Heartbeats
 //! and responses supply only the load. [`View::reported_at_ns`] returns its time.
@@ -15,14 +15,14 @@ impl View {
         let server = ServerId(report.server);
         let before = self.current_record(server);
         self.merge_log.records.push(before);
-        self.versions[server] = before.version.max(report.version);
+        self.versions[server] = self.versions[server].max(report.version);
         self.states[server].capacity = report.capacity;
         let mut reasons = before.reasons.without(BlockReasons::REPORTED_DOWN);
         if report.is_down {
             reasons = reasons.with(BlockReasons::REPORTED_DOWN);
         }
-        let sent_quantum = before.sent_quantum.max(KNOWN_AT_START);
-        self.set_lifecycle(server, sent_quantum, report.lifecycle, reasons);
+        let heard_quantum = before.heard_quantum.max(KNOWN_AT_START);
+        self.set_lifecycle(server, heard_quantum, report.lifecycle, reasons);
     }
 
     /// Resets the loads and latencies that were reported before `at_ns`. Returns their servers,

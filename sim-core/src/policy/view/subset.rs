@@ -101,11 +101,9 @@ impl View {
         Some(self.versions[server]).filter(|_| !self.is_outside_subset(server))
     }
 
-    /// Increments `counts[server]` for each server in the subset. Does nothing without a subset.
-    pub(crate) fn count_subset_members(&self, counts: &mut [u64]) {
-        for &server in self.subset.iter().flat_map(|subset| &subset.members) {
-            counts[server as usize] += 1;
-        }
+    /// Returns the IDs of the servers in the subset. There are none without a subset.
+    pub(crate) fn subset_members(&self) -> &[u32] {
+        self.subset.as_ref().map_or(&[], |subset| &subset.members)
     }
 
     /// Returns whether a server has joined the subset since the last call.

@@ -16,8 +16,8 @@ use crate::diagnosis::{Cause, Diagnosis, Evidence, Observations, Remedy};
 /// Failed servers attract requests if they get more than this multiple of an even share.
 const MIN_ATTRACTION: f64 = 1.5;
 /// Servers that are marked as down explain failures if their share of the time exceeds this
-/// fraction of the failures' share of the requests. It is below 1 because `false_failure_share`
-/// covers the whole run rather than the measurement window.
+/// fraction of the failures' share of the requests. It is below 1 because the remaining servers
+/// fail requests too, from overload.
 const MIN_COVERAGE: f64 = 0.8;
 
 /// Returns whether requests mostly fail at servers that are down or return errors.
@@ -453,18 +453,19 @@ fn find_ejections(run: &Observations<'_>) -> Option<Diagnosis> {
 
 fn find_false_failures(run: &Observations<'_>) -> Option<Diagnosis> {
     let threshold = MIN_COVERAGE * run.failure_share();
-    let share = run.metric_above(MetricId::FalseFailureShare, threshold)?;
+    let share = run.metric_above(MetricId::FalseFailureShare, threshold);
     if let Some(fault) = total_error_fault(run) {
         let Fault { at_ns, for_ns, .. } = fault.fault;
         let diagnosis = match for_ns {
             Some(for_ns) if at_ns + for_ns <= run.scenario.warmup_ns => {
-                Diagnosis::new(Cause::LateReadmission, share)
+                Diagnosis::new(Cause::LateReadmission, share?)
             }
+            _ if !run.fails_with(&[Rejected]) => return None,
             _ => Diagnosis::new(Cause::AllServersReturnErrors, run.failure_evidence()?),
         };
         return Some(diagnosis.with([fault.evidence()]));
     }
-    let diagnosis =
-        Diagnosis::new(Cause::FalseFailures, share).with(run.metric(MetricId::FalseFailuresTotal));
+    let count = run.metric_above(MetricId::FalseFailuresTotal, 0.0)?;
+    let diagnosis = Diagnosis::new(Cause::FalseFailures, share?).with([count]);
     Some(diagnosis.suggest([Remedy::RelaxHealthChecks, Remedy::RelaxHeartbeatTimeout]))
 }

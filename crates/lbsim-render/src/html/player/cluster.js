@@ -41,7 +41,7 @@ function describeView({ sides }, i, node) {
   if (withNode.every(side => side.heartbeat_ms === null))
     return `${rows} ${name} counts only its own.`;
   if (!ages.length) return `${rows} ${name} has no load reports.`;
-  const isPartial = withNode.some(({ sharing }) => ['monitors', 'partial'].includes(sharing)),
+  const isPartial = withNode.some(({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing)),
     range = [Math.min(...ages), Math.max(...ages)].map(ms => formatDuration(+ms.toPrecision(1))),
     age = [...new Set(range)].join(' to ');
   return `${rows} ${name} has load reports${isPartial ? ' from some servers' : ''}, on average ${age} old.`;

@@ -60,7 +60,15 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             let measured = is_measured(response);
             match FailureKind::from_status(response.arrival.status()) {
                 None => self.record(usize::from(measured), std::slice::from_ref(response)),
-                Some(kind) => self.counters.record_outcome(measured, kind.outcome()),
+                Some(kind) => {
+                    let at_ns =
+                        self.start_ns + Nanos::from(response.arrival.offset_ns(&self.params.ticks));
+                    self.counters.record_failure(
+                        self.params,
+                        response.request..at_ns,
+                        kind.outcome(),
+                    );
+                }
             }
         }
     }
@@ -116,7 +124,7 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             Some(server) => self.record_send(at_ns, server),
             None => self
                 .counters
-                .record_outcome(self.is_measured(at_ns), Outcome::Rejected),
+                .record_failure(self.params, at_ns..at_ns, Outcome::Rejected),
         }
         chosen
     }
@@ -150,7 +158,8 @@ impl<P: Policy + ?Sized> BalancerStep<'_, P> {
             self.counters
                 .record_completion(latency_ns, is_measured, Outcome::Ok, self.worker);
         } else if let Some(kind) = FailureKind::from_status(response.arrival.status()) {
-            self.counters.record_outcome(is_measured, kind.outcome());
+            self.counters
+                .record_failure(self.params, response.request..at_ns, kind.outcome());
         }
         self.update_view(response);
     }

@@ -493,6 +493,10 @@ impl BalancerStep<'_, dyn Policy> {
         self.worker
             .kinds
             .record(self.params, (work, origin), arrived_ns..at_ns, outcome);
+        if outcome != Outcome::Ok {
+            self.counters
+                .count_for_event(self.params, arrived_ns..at_ns, outcome);
+        }
         if outcome != Outcome::Ok && is_measured {
             self.record_failure(request, outcome);
         }

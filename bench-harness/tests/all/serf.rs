@@ -1,0 +1,114 @@
+//! Simulates the recorded runs of real Serf clusters in `data/calibration/serf.csv`, with the
+//! defaults of `[membership]`. Run it with `--nocapture` to print both sides.
+
+use std::ops::RangeInclusive;
+
+use sim_core::{MetricId, Simulation};
+
+/// Returns the mean of a recorded metric.
+fn real(members: u32, setting: &str, metric: &str) -> f64 {
+    let file = include_str!("../../../data/calibration/serf.csv").as_bytes();
+    let rows = csv::Reader::from_reader(file).into_deserialize();
+    let values: Vec<f64> = rows
+        .map(|row| row.expect("a valid row"))
+        .filter(|row: &(u32, String, String, String, String, f64)| {
+            (row.0, &*row.3, &*row.4) == (members, setting, metric)
+        })
+        .map(|row| row.5)
+        .collect();
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+/// Returns each of `metrics` in each of `runs` runs of `seconds`. `settings` are further keys.
+fn simulate<const N: usize>(
+    members: u32,
+    (runs, seconds): (u32, u32),
+    settings: &str,
+    metrics: [MetricId; N],
+) -> Vec<[f64; N]> {
+    let scenario = format!(
+        "duration = '{seconds}s'\nwarmup = '10s'\npolicy = 'round_robin'\nheartbeat = 'off'
+         nodes.count = {members}\nnetwork.node_server.constant.mean = '2ms'
+         engine.sample_interval = '1s'\nworkload.arrivals.poisson.rate = '2/s'
+         servers = [{{ count = 1, concurrency = 64, service_time.constant.mean = '1ms' }}]
+         membership.seeds = '0..1'\n{settings}"
+    );
+    let run = |replication| {
+        let run = Simulation::builder(&scenario)
+            .replication(replication)
+            .run();
+        let values = run.expect("a valid scenario").metrics();
+        metrics.map(|metric| values.value(metric).expect("a known metric"))
+    };
+    (0..runs).map(run).collect()
+}
+
+fn mean<const N: usize>(runs: &[[f64; N]], index: usize) -> f64 {
+    runs.iter().map(|run| run[index]).sum::<f64>() / runs.len() as f64
+}
+
+#[test]
+fn membership_matches_real_serf() {
+    use MetricId::{
+        FalseDeathsTotal, FalseSuspicionsTotal, FirstSuspicionMsMax, MemberBytesPerS,
+        MemberMessagesPerS, MembersKnownMsMax,
+    };
+
+    let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
+    for members in [8, 16, 32, 64]
+        .into_iter()
+        .take(if is_campaign { 4 } else { 1 })
+    {
+        let compare = |setting: &str, metric: &str, simulated: f64, ratios: RangeInclusive<f64>| {
+            let real = real(members, setting, metric);
+            println!("{members} members, {metric} {setting}: Serf {real:.1}, lbsim {simulated:.1}");
+            assert!((ratios.start() * real..=ratios.end() * real).contains(&simulated));
+        };
+        let fault = |keys: &str| format!("faults = [{{ at = '10s', {keys}.nodes = '3..4' }}]");
+
+        let kills = simulate(
+            members,
+            (30, 30),
+            &fault("node_crash"),
+            [FirstSuspicionMsMax, MembersKnownMsMax],
+        );
+        compare("", "first_suspicion_ms", mean(&kills, 0), 0.85..=1.15);
+        compare("", "death_known_ms", mean(&kills, 1), 0.93..=1.07);
+
+        let joins = simulate(members, (30, 14), &fault("node_join"), [MembersKnownMsMax]);
+        compare("", "join_known_ms", mean(&joins, 0), 0.7..=1.0);
+
+        let idle = simulate(members, (2, 70), "", [MemberMessagesPerS, MemberBytesPerS]);
+        compare("", "packets_per_s", mean(&idle, 0), 0.92..=1.08);
+        // A known difference, which the documentation states: Serf's messages are larger.
+        compare("", "bytes_per_s", mean(&idle, 1), 1.0 / 2.8..=1.0 / 1.9);
+
+        for seconds in [3, 12] {
+            let pause = fault(&format!("for = '{seconds}s', pause"));
+            let runs = simulate(members, (5, 13 + seconds), &pause, [FalseDeathsTotal]);
+            let died: Vec<_> = runs.iter().map(|[deaths]| [deaths.min(1.0)]).collect();
+            compare(
+                &format!("{seconds}s"),
+                "declared_dead",
+                mean(&died, 0),
+                1.0..=1.0,
+            );
+        }
+
+        // Packet loss was not recorded for the largest cluster.
+        if members < 64 {
+            let lossy = simulate(
+                members,
+                (10, 60),
+                "membership.loss = 0.25",
+                [FalseSuspicionsTotal],
+            );
+            compare(
+                "25%",
+                "false_suspicions_per_min",
+                mean(&lossy, 0),
+                0.9..=1.6,
+            );
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Writes `events.csv`: one row per run and event.
+
+use std::io::{self, Write};
+
+use sim_core::config::Model;
+use sim_core::metrics::columns::{DETAIL_KEYS, EVENT_COLUMNS, KeyColumn};
+
+use super::{Table, column_names, number_cell};
+use crate::results::Results;
+
+/// The columns of `events.csv` that say what happened.
+pub const EVENT_KEYS: [KeyColumn; 4] = [
+    KeyColumn {
+        name: "service",
+        meaning: "`front`, or the dependency that has the fault. The requests of a dependency are the calls to it.",
+    },
+    KeyColumn {
+        name: "fault",
+        meaning: "The kind of fault, or `chaos` for all random faults.",
+    },
+    KeyColumn {
+        name: "phase",
+        meaning: "`start` or `end`.",
+    },
+    KeyColumn {
+        name: "event",
+        meaning: "The event in words, as on the screen.",
+    },
+];
+
+/// Returns whether any run has kept the results of an event.
+pub(super) fn are_recorded(results: &Results) -> bool {
+    let mut runs = results.runs().filter_map(|run| run.details.as_deref());
+    runs.any(|run| {
+        !run.events.is_empty() || run.dependencies.iter().any(|it| !it.events.is_empty())
+    })
+}
+
+pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
+    let mut names = column_names(&[&DETAIL_KEYS[..], &EVENT_KEYS].concat(), &[], &[]);
+    names.extend(EVENT_COLUMNS.iter().map(|column| column.name.to_owned()));
+    let mut table = Table::new(results, &names, out)?;
+    for (number, point) in results.points.iter().enumerate() {
+        let front: &Model = &point.scenario;
+        for run in point.details() {
+            let dependencies = run.dependencies.iter().map(|result| &**result);
+            for (service, result) in [run].into_iter().chain(dependencies).enumerate() {
+                let model = front.service(service);
+                for (index, event) in model.events().iter().enumerate() {
+                    let mut cells = vec![
+                        point.policy.clone(),
+                        run.replication.to_string(),
+                        front.service_name(service).to_owned(),
+                        event
+                            .fault
+                            .map_or("chaos", |fault| model.faults[fault].kind.name())
+                            .to_owned(),
+                        if event.is_end { "end" } else { "start" }.to_owned(),
+                        event.describe(model),
+                    ];
+                    for column in EVENT_COLUMNS {
+                        cells.push(match (column.get)(model, result, index) {
+                            Some(f64::INFINITY) => "inf".to_owned(),
+                            value => number_cell(value, column.is_integer),
+                        });
+                    }
+                    table.write_row(number, &cells)?;
+                }
+            }
+        }
+    }
+    table.csv.flush()
+}

@@ -1,0 +1,257 @@
+//! The key `design`: one word for a way to share the state of the servers, with its recommended
+//! settings. It is expanded into other keys before the scenario is read.
+
+use crate::config::{Fanout, Model};
+use crate::settings::prelude::*;
+use crate::settings::toml_tree::SourceLayer;
+use crate::util::time::Nanos;
+
+settings! {
+    /// How load balancers learn which servers are up.
+    #[derive(Copy, Eq)]
+    pub enum Design {
+        /// Each heartbeat goes to every load balancer.
+        "broadcast" => Broadcast;
+        /// Each heartbeat goes to one load balancer, and gossip passes it on.
+        "gossip" => Gossip;
+        /// Each load balancer uses a subset of the servers, and gets only their heartbeats.
+        "subsets" => Subsets;
+        /// Each server reports to a few monitors, which gossip only changes of status.
+        "monitors" => Monitors;
+        /// A central registry gets the heartbeats, and pushes changes of status.
+        "registry" => Registry;
+        /// There are no heartbeats. Each load balancer checks every server.
+        "health_checks" => HealthChecks;
+    }
+}
+
+/// The keys that tell the designs apart. Any other key can be combined with every design.
+const DEFINING_KEYS: [&str; 6] = [
+    "heartbeat",
+    "heartbeat.periodic",
+    "heartbeat.fanout",
+    "gossip",
+    "gossip.payload",
+    "subset",
+];
+
+/// Outlier detection may eject half of the servers, because Envoy's 10% is less than a zone.
+const EJECTION: &str = "outlier_detection.max_ejected = 0.5";
+/// Panic only if no server is left. The usual 50% would make the smaller side of a partition use
+/// servers that it cannot reach.
+const LAST_RESORT_PANIC: &str = "panic_threshold = 0.000001";
+/// A health check may take at least this many times as long as a request to an idle server, because
+/// it waits in the same queue.
+const MIN_CHECK_TIMEOUT_RATIO: f64 = 3.0;
+
+impl Design {
+    /// Returns the recommended settings for `fleet`, as TOML.
+    fn settings(self, fleet: &Model) -> String {
+        // News from a third party says nothing about the path from this load balancer to a server.
+        let indirect = format!("{EJECTION}\n{LAST_RESORT_PANIC}");
+        let specific = match self {
+            Self::Broadcast => String::new(),
+            Self::Gossip => {
+                format!("heartbeat.fanout.random = 1\ngossip = {{}}\nmembership = {{}}\n{indirect}")
+            }
+            Self::Subsets => "subset.deterministic_aperture = {}".to_owned(),
+            Self::Monitors => format!(
+                "heartbeat.fanout.monitors = {}\ngossip.payload = 'status'\nmembership = {{}}\n{indirect}",
+                fleet.nodes.count.min(3)
+            ),
+            // The delay is the time for which Istio collects changes before it pushes them.
+            Self::Registry => {
+                format!("heartbeat.fanout = 'registry'\ndiscovery.delay = '100ms'\n{indirect}")
+            }
+            Self::HealthChecks => {
+                let checks = fleet.health.health_checks;
+                let interval_ns = checks.map_or(fleet.heartbeat.interval_ns, |it| it.interval_ns);
+                let latency_ns = fleet.mean_service_ns() + fleet.network.round_trip_ns();
+                let timeout_ns = interval_ns.max((MIN_CHECK_TIMEOUT_RATIO * latency_ns) as Nanos);
+                format!(
+                    "heartbeat.periodic = false\n{EJECTION}\n[health_checks]\nkind = 'request'\n\
+                     next = 'beat'\ninterval = '{interval_ns}ns'\ntimeout = '{timeout_ns}ns'"
+                )
+            }
+        };
+        format!("heartbeat.piggyback = true\n{specific}")
+    }
+
+    /// Returns the dotted keys in the table of a fleet that belong to another design. A table is
+    /// listed before its keys.
+    pub fn conflicts(self, fleet: &Value) -> Vec<&'static str> {
+        let conflicts = |key: &&str| fleet.at(key).is_some_and(|node| !self.allows(key, node));
+        DEFINING_KEYS.into_iter().filter(conflicts).collect()
+    }
+
+    /// Returns whether the design allows `value` for one of [`DEFINING_KEYS`].
+    fn allows(self, key: &str, value: &Value) -> bool {
+        let is = |word: &str| value.as_str() == Some(word) || value.has(word);
+        match (key, self) {
+            ("heartbeat.periodic", _) => *value != Value::Bool(self == Self::HealthChecks),
+            ("heartbeat.fanout", Self::Gossip) => is("random") || is("home"),
+            ("heartbeat.fanout", Self::Monitors) => is("monitors"),
+            ("heartbeat.fanout", Self::Registry) => is("registry"),
+            ("heartbeat.fanout", _) => is("all"),
+            ("gossip.payload", _) => is("status") == (self == Self::Monitors),
+            ("gossip", _) => is("off") != matches!(self, Self::Gossip | Self::Monitors),
+            ("subset", _) => is("off") != (self == Self::Subsets),
+            _ => !is("off") || self == Self::HealthChecks,
+        }
+    }
+}
+
+/// Returns the table of a fleet with the settings of `design` in place of that key. `fleet` is what
+/// `root` describes without them.
+///
+/// The keys of `root` take precedence, unless they belong to another design. If the design comes
+/// from a sweep or the command line, it replaces those. If it is in the file, they are errors.
+pub(in crate::config) fn expand(
+    design: Design,
+    fleet: &Model,
+    root: &TomlNode,
+    reader: &mut SettingsReader<'_>,
+) -> TomlNode {
+    let is_in_file = (root.get("design")).is_some_and(|it| it.location.layer == SourceLayer::File);
+    // A single load balancer has no peer, and gets every heartbeat.
+    let effective = match design {
+        Design::Gossip | Design::Monitors if fleet.nodes.count < 2 => Design::Broadcast,
+        _ => design,
+    };
+    let (mut given, mut settings) = (root.clone(), TomlNode::built_in(&effective.settings(fleet)));
+    remove(&mut given, "design");
+    for key in DEFINING_KEYS {
+        let Some(node) = given.at(key) else { continue };
+        if is_in_file && !design.allows(key, node) {
+            let problem = format!("contradicts design = \"{}\"", design.word());
+            let error = reader.reject_at(key, Some(&node.location), problem);
+            error.fix = Some("remove this key, or change or remove `design`".to_owned());
+        }
+        if !effective.allows(key, node) {
+            remove(&mut given, key);
+        } else if matches!(key, "heartbeat.fanout" | "subset") {
+            // These tables hold one of several alternatives, so they cannot be merged.
+            remove(&mut settings, key);
+        }
+    }
+    settings.merge(&given);
+    given.value = settings.value;
+    given
+}
+
+/// Removes the key at a dotted `path` from `table`, if it is there.
+fn remove(table: &mut Value, path: &str) {
+    let Some((first, rest)) = path.split_once('.') else {
+        return table.retain(|key| key != path);
+    };
+    if let Some(entry) = table.entry_mut(first) {
+        remove(&mut entry.node, rest);
+    }
+}
+
+impl Model {
+    /// Returns the design that the settings amount to, or `None` if they fit none.
+    pub fn effective_design(&self) -> Option<Design> {
+        if !self.heartbeat.is_on {
+            return self.health.health_checks.and(Some(Design::HealthChecks));
+        }
+        Some(match self.heartbeat.fanout {
+            _ if self.has_status_gossip() => Design::Monitors,
+            _ if self.gossip.is_some() => Design::Gossip,
+            Fanout::Registry => Design::Registry,
+            Fanout::All if self.subset.is_some() => Design::Subsets,
+            Fanout::All => Design::Broadcast,
+            Fanout::Random(_) | Fanout::Home(_) | Fanout::Monitors(_) => return None,
+        })
+    }
+
+    /// Returns whether the heartbeats go to a central registry.
+    pub fn has_registry(&self) -> bool {
+        self.heartbeat.is_on && self.heartbeat.fanout == Fanout::Registry
+    }
+
+    /// Returns whether reports from monitors or a registry decide which servers are available.
+    pub fn has_status_reports(&self) -> bool {
+        self.has_status_gossip() || self.has_registry()
+    }
+
+    /// Checks the keys that a registry requires or excludes.
+    pub(crate) fn check_registry(&self, checker: &mut Checker) {
+        if !self.has_registry() {
+            return;
+        }
+        let message = ErrorMessage::new("cannot be combined with heartbeat.fanout = \"registry\"")
+            .help("remove one of the two");
+        for (key, is_excluded) in [
+            ("gossip", self.gossip.is_some()),
+            ("subset", self.subset.is_some()),
+            ("view.oracle", self.reports.oracle),
+            ("discovery.delay", self.health.discovery.delay_ns.is_none()),
+        ] {
+            checker.check(!is_excluded, key, &[], message.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::ConfigError;
+    use crate::tests::{assert_round_trips, base_scenario_with};
+
+    fn parse(text: &str, design: Option<&str>) -> Result<Model, Vec<ConfigError>> {
+        let overrides = design.map(|word| ("design".to_owned(), word.to_owned()));
+        Model::parse(text, overrides.as_slice(), &|_| Err(String::new()))
+    }
+
+    #[test]
+    fn an_override_turns_a_file_of_any_design_into_any_other() {
+        for first in Design::WORDS {
+            let file = base_scenario_with(&format!("design = '{first}'")).to_toml();
+            for second in Design::WORDS {
+                let model = parse(&file, Some(second)).expect("a valid scenario");
+                assert_eq!(model.effective_design(), Design::named(second), "{first}");
+                assert_round_trips(&model);
+            }
+        }
+    }
+
+    #[test]
+    fn a_design_keeps_the_settings_that_fit_it() {
+        let model = base_scenario_with(
+            "design = 'gossip'\nheartbeat = { fanout.home = 2, piggyback = false }\ngossip.loss = 0.5",
+        );
+        assert_eq!(model.heartbeat.fanout, Fanout::Home(2));
+        assert!(!model.heartbeat.piggyback && model.membership.is_some());
+        assert!(model.gossip.is_some_and(|gossip| gossip.loss > 0.0));
+    }
+
+    #[test]
+    fn a_file_must_not_contradict_its_design() {
+        let file = base_scenario_with("design = 'gossip'").to_toml();
+        let errors = parse(&format!("design = 'monitors'\n{file}"), None).expect_err("a conflict");
+        let keys: Vec<&str> = errors.iter().map(|error| error.key.as_str()).collect();
+        assert_eq!(keys, ["heartbeat.fanout", "gossip.payload"]);
+    }
+
+    #[test]
+    fn one_load_balancer_needs_no_gossip() {
+        let model = base_scenario_with("design = 'monitors'\nnodes.count = 1\ngossip.loss = 0.5");
+        assert_eq!(model.effective_design(), Some(Design::Broadcast));
+    }
+
+    #[test]
+    fn checks_replace_the_heartbeats_and_may_take_three_latencies() {
+        // A request takes 11 ms.
+        for (interval_ms, timeout_ms) in [(32, 33), (34, 34)] {
+            let changes =
+                format!("design = 'health_checks'\nheartbeat.interval = '{interval_ms}ms'");
+            let checks = base_scenario_with(&changes)
+                .health
+                .health_checks
+                .expect("checks");
+            let actual = [checks.interval_ns, checks.timeout_ns].map(|ns| ns.div_ceil(1_000_000));
+            assert_eq!(actual, [interval_ms, timeout_ms]);
+        }
+    }
+}

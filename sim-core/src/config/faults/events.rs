@@ -1,0 +1,223 @@
+//! The events of a scenario: the start and the end of each scheduled fault. A run measures their
+//! effects one by one.
+
+use std::ops::Range;
+
+use super::fault_schedule::{OTHER_SIDE, PartitionSide};
+use super::{Fault, FaultKind, overlap};
+use crate::config::Model;
+use crate::util::time::Nanos;
+
+/// The start or the end of a fault.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// When it happens: a multiple of the quantum, before the end of the measurement window.
+    pub at_ns: Nanos,
+    /// The index of the fault in [`Model::faults`]. `None` stands for all random faults, which
+    /// differ between replications.
+    pub fault: Option<usize>,
+    /// Whether the fault ends.
+    pub is_end: bool,
+    /// Whether the fleet gains by it: a fault ends, or machines are added.
+    pub is_up: bool,
+    /// The IDs of the affected servers.
+    pub servers: Vec<Range<u32>>,
+    /// The IDs of the affected load balancers, except for a partition.
+    pub nodes: Vec<Range<u32>>,
+    /// The time of the previous event at any of its servers, its time, and that of the next such
+    /// event. The start of the run and the end of the window take the place of a missing one.
+    pub share_times_ns: [Nanos; 3],
+    /// When it takes servers into or out of service. That is an instant for most faults, a period
+    /// for those that repeat, and empty for those that leave the servers in service.
+    changes_ns: Range<Nanos>,
+}
+
+impl Model {
+    /// Returns the events of this fleet in time order, without those of its dependencies. Of
+    /// simultaneous events, those that harm the fleet come first.
+    pub fn events(&self) -> Vec<Event> {
+        let end_ns = self.window().end;
+        let mut events = Vec::new();
+        if self.chaos.is_some() {
+            events.push(Event {
+                at_ns: 0,
+                fault: None,
+                is_end: false,
+                is_up: false,
+                servers: Vec::new(),
+                nodes: Vec::new(),
+                share_times_ns: [0; 3],
+                changes_ns: 0..0,
+            });
+        }
+        for (index, fault) in self.faults.iter().enumerate() {
+            events.extend(fault.events(self, index));
+        }
+        events.retain(|event| event.at_ns < end_ns);
+        events.sort_by_key(|event| (event.at_ns, event.is_up));
+        for index in 0..events.len() {
+            let event = &events[index];
+            let related_ns = |other: &Event| {
+                (other.at_ns != event.at_ns && overlap(&event.servers, &other.servers))
+                    .then_some(other.at_ns)
+            };
+            let previous_ns = events[..index].iter().rev().find_map(related_ns);
+            let next_ns = events[index..].iter().find_map(related_ns);
+            events[index].share_times_ns = [
+                previous_ns.unwrap_or(0),
+                event.at_ns,
+                next_ns.unwrap_or(end_ns),
+            ];
+        }
+        events
+    }
+}
+
+impl Fault {
+    /// Returns the start and the end of the fault. Without `for`, it ends after every run.
+    fn events(&self, scenario: &Model, index: usize) -> [Event; 2] {
+        let (servers, nodes) = match &self.kind {
+            FaultKind::Partition { a, b, .. } => {
+                let sides = [(a, index), (b, index + OTHER_SIDE)];
+                let servers =
+                    sides.map(|(side, index)| PartitionSide::new(side, scenario, index).servers);
+                (servers.concat(), Vec::new())
+            }
+            kind if kind.targets_nodes() => (Vec::new(), self.target_ids(scenario, index)),
+            _ => (self.target_ids(scenario, index), Vec::new()),
+        };
+        let quantum_ns = scenario.engine.quantum_ns;
+        let end_ns = self.at_ns.saturating_add(self.for_ns.unwrap_or(Nanos::MAX));
+        let [start_ns, end_ns] =
+            [self.at_ns, end_ns].map(|ns| ns.div_ceil(quantum_ns).saturating_mul(quantum_ns));
+        let adds = matches!(
+            self.kind,
+            FaultKind::Add { .. } | FaultKind::NodeJoin { .. }
+        );
+        [(start_ns, false), (end_ns, true)].map(|(at_ns, is_end)| Event {
+            at_ns,
+            fault: Some(index),
+            is_end,
+            is_up: is_end || adds,
+            servers: servers.clone(),
+            nodes: nodes.clone(),
+            share_times_ns: [at_ns; 3],
+            changes_ns: match self.kind {
+                FaultKind::Flap { .. } | FaultKind::Restart { .. } if !is_end => at_ns..end_ns,
+                FaultKind::Crash { .. }
+                | FaultKind::Flap { .. }
+                | FaultKind::FailFast { .. }
+                | FaultKind::Add { .. }
+                | FaultKind::Drain { .. }
+                | FaultKind::Remove { .. }
+                | FaultKind::Partition { .. } => at_ns..at_ns.saturating_add(1),
+                _ => at_ns..at_ns,
+            },
+        })
+    }
+}
+
+/// Returns the indices of the `events` that took `server` into service (`is_up`) or out of it at
+/// `at_ns`. There are several only if they are simultaneous, and none for an unscheduled change.
+pub(crate) fn find_causes(
+    events: &[Event],
+    server: u32,
+    is_up: bool,
+    at_ns: Nanos,
+) -> impl Iterator<Item = usize> {
+    let possible = (0..events.len()).rev().filter(move |&index| {
+        let event = &events[index];
+        event.is_up == is_up
+            && event.changes_ns.contains(&at_ns)
+            && event.servers.iter().any(|ids| ids.contains(&server))
+    });
+    let latest_ns = possible.clone().next().map(|index| events[index].at_ns);
+    possible.take_while(move |&index| Some(events[index].at_ns) == latest_ns)
+}
+
+/// Returns the index of the event for which a request counts that arrived at `arrived_ns` and
+/// failed at `failed_ns`.
+///
+/// That is the last event before its arrival, so that a timeout is not blamed on the recovery that
+/// precedes it. But if that event did no harm, a fault that began while the request was in flight
+/// takes its place. The first of several simultaneous events stands for all.
+pub(crate) fn attribute_failure(
+    events: &[Event],
+    arrived_ns: Nanos,
+    failed_ns: Nanos,
+) -> Option<usize> {
+    let earlier = &events[..events.partition_point(|event| event.at_ns <= arrived_ns)];
+    let last = (earlier.last()).map(|last| earlier.partition_point(|it| it.at_ns < last.at_ns));
+    if last.is_some_and(|index| !events[index].is_up) {
+        return last;
+    }
+    (earlier.len()..events.len())
+        .take_while(|&index| events[index].at_ns <= failed_ns)
+        .find(|&index| !events[index].is_up)
+        .or(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::base_scenario_with;
+    use crate::util::time::SECOND;
+
+    fn events() -> Vec<Event> {
+        let faults = "{ at = '10s', for = '10s', crash.servers = '0..2' }, \
+             { at = '30s', for = '90s', flap = { servers = '1..3', period = '2s' } }, \
+             { at = '30s', slow = { servers = '2..3', factor = 2 } }, \
+             { at = '41s', drain.servers = '2..3' }";
+        base_scenario_with(&format!("duration = '60s'\nfaults = [{faults}]")).events()
+    }
+
+    #[test]
+    fn shares_are_measured_between_the_events_at_the_same_servers() {
+        let events = events();
+        let times_s = events
+            .iter()
+            .map(|it| it.share_times_ns.map(|ns| ns / SECOND));
+        let expected = [
+            [0, 10, 20],
+            [10, 20, 30],
+            [20, 30, 41],
+            [0, 30, 41],
+            [30, 41, 60],
+        ];
+        assert_eq!(times_s.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_change_belongs_to_the_latest_event_that_can_make_it() {
+        let events = events();
+        for (server, is_up, at_s, expected) in [
+            (1, false, 10, &[0][..]),
+            (1, true, 20, &[1]),
+            (1, false, 25, &[]),
+            (2, false, 30, &[2]),
+            (2, true, 31, &[]),
+            (2, false, 32, &[2]),
+            (2, false, 41, &[4]),
+        ] {
+            let causes: Vec<_> = find_causes(&events, server, is_up, at_s * SECOND).collect();
+            assert_eq!(causes, expected, "server {server} at {at_s} s");
+        }
+    }
+
+    #[test]
+    fn a_failed_request_counts_for_the_fault_that_it_met() {
+        let events = events();
+        for (arrived_s, failed_s, expected) in [
+            (8, 9, None),
+            (9, 10, Some(0)),
+            (19, 31, Some(0)),
+            (20, 29, Some(1)),
+            (29, 30, Some(2)),
+            (31, 42, Some(2)),
+            (41, 41, Some(4)),
+        ] {
+            let event = attribute_failure(&events, arrived_s * SECOND, failed_s * SECOND);
+            assert_eq!(event, expected, "{arrived_s} s to {failed_s} s");
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! What was measured about each [`Event`](crate::config::events::Event) of a run.
+
+use serde::{Deserialize, Serialize};
+
+use crate::util::time::{Nanos, seconds};
+
+/// The effects of one event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventResult {
+    /// When the event happened.
+    pub at_ns: Nanos,
+    /// When the load balancers noticed the event.
+    pub notices: Notices,
+    /// The failed requests that count for the event. The first of several simultaneous events has
+    /// those of all.
+    pub failed: u64,
+    /// The attempts that the event's servers had received at each of
+    /// [`Event::share_times_ns`](crate::config::events::Event::share_times_ns).
+    pub attempts: [u64; 3],
+    /// The attempts that all servers had received at the same times.
+    pub all_attempts: [u64; 3],
+}
+
+impl EventResult {
+    /// Returns the share of all attempts that went to the event's servers before it and after it.
+    /// A share is `None` if the event has no servers, or if there were no attempts.
+    pub fn shares(&self) -> [Option<f64>; 2] {
+        [0, 1].map(|period| {
+            let [part, all] = [self.attempts, self.all_attempts]
+                .map(|counts| counts[period + 1].saturating_sub(counts[period]));
+            (all > 0).then(|| part as f64 / all as f64)
+        })
+    }
+}
+
+/// How long the load balancers took to notice the changes that an event made. There is one notice
+/// for each load balancer and each machine about which it had to change its belief.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notices {
+    /// The shortest time from a change to its notice.
+    pub first_ns: Option<Nanos>,
+    /// The longest time from a change to its notice.
+    pub last_ns: Option<Nanos>,
+    /// The number of notices that were still missing when the change was undone or the run ended.
+    pub missed: u64,
+}
+
+impl Notices {
+    /// Adds a notice that took `elapsed_ns`, or a missed one for `None`.
+    pub(crate) fn record(&mut self, elapsed_ns: Option<Nanos>) {
+        self.add(&Self {
+            first_ns: elapsed_ns,
+            last_ns: elapsed_ns,
+            missed: elapsed_ns.is_none().into(),
+        });
+    }
+
+    /// Adds the notices of `other` to these.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.first_ns = self.first_ns.into_iter().chain(other.first_ns).min();
+        self.last_ns = self.last_ns.max(other.last_ns);
+        self.missed += other.missed;
+    }
+
+    /// Returns the seconds until the first notice. They are infinite if there was none, and `None`
+    /// if there was nothing to notice.
+    pub fn first_noticed_s(&self) -> Option<f64> {
+        let first_s = self.first_ns.map(seconds);
+        first_s.or(self.known_to_all_s())
+    }
+
+    /// Returns the seconds until the last notice. They are infinite if any was missed, and `None` if
+    /// there was nothing to notice.
+    pub fn known_to_all_s(&self) -> Option<f64> {
+        if self.missed > 0 {
+            return Some(f64::INFINITY);
+        }
+        self.last_ns.map(seconds)
+    }
+}

@@ -1,0 +1,160 @@
+//! A central registry (`heartbeat.fanout = "registry"`), like an xDS server or the endpoint
+//! controller of Kubernetes.
+//!
+//! The registry is the only monitor of every server. It pushes each change of status to all nodes,
+//! which takes `discovery.delay`. A node that starts fetches the whole list.
+//!
+//! While the registry is down, it hears and pushes nothing, and the nodes keep their last list. Its
+//! list survives the crash, and every server then gets a new timeout. The registry is assumed to be
+//! replicated across the network, so no partition cuts it off.
+
+use std::collections::VecDeque;
+
+use bevy_ecs::prelude::Resource;
+
+use super::counters::NodeCounters;
+use super::gossip::status_message_bytes;
+use super::peer_messages::{MAX_PAYLOAD_BYTES, Transmission};
+use crate::config::params::RunParams;
+use crate::messages::Heartbeat;
+use crate::messages::status_report::StatusReport;
+use crate::policy::PolicyState;
+use crate::policy::view::View;
+use crate::util::ids::ServerId;
+
+/// The address of the registry among the receivers of heartbeats. No node has this ID.
+pub(crate) const REGISTRY_ID: u32 = u32::MAX;
+
+/// The state of the registry. It is empty if the scenario has none.
+#[derive(Resource, Clone, Debug, Default)]
+pub struct Registry {
+    /// The status of each server that the registry knows, with the version of its last heartbeat.
+    statuses: Vec<Option<StatusReport>>,
+    /// The status of each server as the nodes have been told it.
+    published: Vec<Option<StatusReport>>,
+    /// The reports in order of arrival, each with the quantum in which it times out.
+    deadlines: VecDeque<(u64, StatusReport)>,
+    /// The changes on their way to the nodes, each with the quantum of its arrival.
+    in_transit: VecDeque<(u64, StatusReport)>,
+    /// The changes that reach the nodes in the current step.
+    pushed: Vec<StatusReport>,
+    is_up: bool,
+}
+
+impl Registry {
+    /// Creates a registry that knows the same servers as the nodes do at time 0.
+    pub(crate) fn new(params: &RunParams) -> Self {
+        if !params.has_registry {
+            return Self::default();
+        }
+        let configured = |(server, &capacity)| {
+            (server < params.servers_known_at_start()).then(|| StatusReport {
+                server,
+                capacity,
+                ..StatusReport::default()
+            })
+        };
+        let statuses: Vec<_> = (0..)
+            .zip(&*params.assumed_capacities)
+            .map(configured)
+            .collect();
+        Self {
+            published: statuses.clone(),
+            statuses,
+            ..Self::default()
+        }
+    }
+
+    /// Processes the `heartbeats` that arrive in `quantum` and the timeouts. Returns the number of
+    /// heartbeats that the registry has received.
+    pub(crate) fn advance(
+        &mut self,
+        params: &RunParams,
+        quantum: u64,
+        mut heartbeats: Vec<Heartbeat>,
+    ) -> u64 {
+        self.pushed.clear();
+        let is_down = (params.plan.registry_outages.iter()).any(|outage| outage.contains(&quantum));
+        let was_up = std::mem::replace(&mut self.is_up, !is_down);
+        if is_down {
+            return 0;
+        }
+        let after = |ns| quantum + params.ticks.quantum_from(ns);
+        let deadline = after(params.heartbeat.failure_timeout_ns);
+        let arrival = after(params.health.discovery.delay_ns.unwrap_or(0));
+        if !was_up {
+            let known = self.statuses.iter().flatten();
+            self.deadlines = known.map(|&report| (deadline, report)).collect();
+        }
+        heartbeats.sort_by_key(Heartbeat::sort_key);
+        for report in heartbeats.iter().map(StatusReport::from) {
+            let known = self.statuses[report.server as usize];
+            let is_plausible = params.trust.is_none() || report.capacity > 0;
+            if is_plausible && known.is_none_or(|known| known.version < report.version) {
+                self.deadlines.push_back((deadline, report));
+                self.store(report, arrival);
+            }
+        }
+        while let Some(&(due, mut report)) = self.deadlines.front() {
+            if self.statuses[report.server as usize] == Some(report) {
+                if due > quantum {
+                    break;
+                }
+                report.is_down = true;
+                self.store(report, arrival);
+            }
+            self.deadlines.pop_front();
+        }
+        while let Some((_, report)) = self.in_transit.pop_front_if(|(due, _)| *due <= quantum) {
+            self.published[report.server as usize] = Some(report);
+            self.pushed.push(report);
+        }
+        heartbeats.len() as u64
+    }
+
+    /// Stores a report. If it changes the server's status, it reaches the nodes in `arrival`.
+    fn store(&mut self, report: StatusReport, arrival: u64) {
+        let previous = self.statuses[report.server as usize].replace(report);
+        if previous.is_none_or(|previous| !previous.agrees_with(&report)) {
+            self.in_transit.push_back((arrival, report));
+        }
+    }
+
+    /// Gives a running node the changes of this step, or the whole list if it has none.
+    pub(crate) fn update_node(
+        &self,
+        view: &mut View,
+        policy: &mut PolicyState,
+        counters: &mut NodeCounters,
+    ) {
+        let whole_list: Vec<StatusReport>;
+        let reports = if self.is_up && view.known_count() == 0 {
+            whole_list = self.published.iter().flatten().copied().collect();
+            &whole_list
+        } else {
+            &self.pushed
+        };
+        if reports.is_empty() {
+            return;
+        }
+        Transmission::new(status_message_bytes(reports), MAX_PAYLOAD_BYTES, 0.0).count(counters);
+        for report in reports {
+            view.merge_status(report);
+            let server = ServerId(report.server);
+            policy.on_heartbeat(server, &view.states[server]);
+        }
+    }
+
+    /// Returns the first quantum after `quantum` with a timeout, a push, a crash or a recovery.
+    pub(crate) fn next_due(&self, params: &RunParams, quantum: u64) -> Option<u64> {
+        let outages = params.plan.registry_outages.iter();
+        let edges = outages.flat_map(|outage| [outage.start, outage.end]);
+        let timers = self
+            .deadlines
+            .front()
+            .into_iter()
+            .chain(self.in_transit.front());
+        let times = edges.chain(timers.map(|&(due, _)| due));
+        times.filter(|&due| due > quantum).min()
+    }
+}
