@@ -241,7 +241,8 @@ fn failure_counts_match_real_proxies() {
         "timed_out",
         "failed",
         "retried_total",
-        "detection_ms_max",
+        // A log has only the detected failures, and their p99 is the slowest of so few.
+        "detection_ms_p99",
         "recovery_ms_max",
         "latency_ms_mean",
     ];

@@ -261,7 +261,7 @@ fn metric(name: &str, run: &TrialResult, program: &Value, params: &RunParams) ->
             .iter()
             .filter_map(|(_, line)| retries(line))
             .sum::<usize>() as f64,
-        "detection_ms_max" => ms(detection_time_ns(
+        "detection_ms_p99" => ms(detection_time_ns(
             run,
             program.get("out"),
             params,
