@@ -288,6 +288,7 @@ fn failure_tests_match_real_proxies() {
         let name = format!("{cell} {test}");
         deviation.is_empty() && (REAL.is_none() || real::is_selected(&name, &file["cells"][cell]))
     });
+    let rows = real::sample(rows);
     let mismatches = rows.par_iter().filter_map(|(cell, test, real, ..)| {
         let settings = [&file["tests"][test], &file["cells"][cell]["lbsim"]];
         let scenario = scenario(&file, &settings);

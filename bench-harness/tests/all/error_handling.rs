@@ -157,7 +157,7 @@ fn check_recording(file: &Table, recording: &Recording) -> Option<String> {
     }
 }
 
-/// Checks all recordings in `NAME.csv`, whose cells are in `NAME.toml`.
+/// Checks the recordings in `NAME.csv`, whose cells are in `NAME.toml`.
 fn check_file(name: &str) {
     let [cells, rows] = ["toml", "csv"].map(|extension| {
         let path = format!("../data/calibration/{name}.{extension}");
@@ -174,7 +174,7 @@ fn check_file(name: &str) {
         }
     });
     // A real run takes seconds, so any idle thread must be able to take the next one.
-    let problems: Vec<String> = recordings
+    let problems: Vec<String> = real::sample(recordings)
         .par_iter()
         .with_max_len(1)
         .filter_map(|recording| check_recording(&file, recording))

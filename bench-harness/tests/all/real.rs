@@ -330,3 +330,16 @@ fn detection_time_ns(
     };
     changes.filter_map(after).max().unwrap_or(0)
 }
+
+/// Returns every fifth of the recorded runs, or all of them in the complete check and when the
+/// environment selects some.
+pub fn sample<T>(runs: Vec<T>) -> Vec<T> {
+    let variables = ["LBSIM_COMPLETE", "LBSIM_REAL", "LBSIM_CASE"];
+    if variables
+        .iter()
+        .any(|name| std::env::var_os(name).is_some())
+    {
+        return runs;
+    }
+    runs.into_iter().step_by(5).collect()
+}

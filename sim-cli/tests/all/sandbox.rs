@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// The root directory of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -25,6 +26,12 @@ pub const SILENT: (i32, String, String) = (0, String::new(), String::new());
 ///
 /// Progress lines are removed from stderr, because they appear only if the machine is slow.
 pub fn run(command: &mut Command) -> (i32, String, String) {
+    static PROGRESS: LazyLock<regex::Regex> = LazyLock::new(|| {
+        regex::Regex::new(
+            r"(?m)^(Simulating: .* done|About .* remaining\.{3}|\d+%  \d+ of \d+ runs done.*)\n",
+        )
+        .expect("a regular expression")
+    });
     let output = command.output().expect("started");
     let text = |bytes| {
         let text = String::from_utf8(bytes).expect("UTF-8");
@@ -34,17 +41,11 @@ pub fn run(command: &mut Command) -> (i32, String, String) {
             text
         }
     };
-    let progress = regex::Regex::new(
-        r"(?m)^(Simulating: .* done|About .* remaining\.{3}|\d+%  \d+ of \d+ runs done.*)\n",
-    );
     let stderr = text(output.stderr);
     (
         output.status.code().expect("an exit code"),
         text(output.stdout),
-        progress
-            .expect("a regular expression")
-            .replace_all(&stderr, "")
-            .into_owned(),
+        PROGRESS.replace_all(&stderr, "").into_owned(),
     )
 }
 

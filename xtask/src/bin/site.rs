@@ -96,7 +96,10 @@ fn main() -> Result<()> {
 fn build_wasm(root: &Path, site: &Path, is_test: bool) -> Result<()> {
     // Tests simulate only a few seconds, so build time matters more than run time.
     let (profile, folder) = if is_test {
-        ("dev --config profile.dev.opt-level=0", "debug")
+        (
+            "dev --config profile.dev.package.sim-core.opt-level=0",
+            "debug",
+        )
     } else {
         ("web", "web")
     };

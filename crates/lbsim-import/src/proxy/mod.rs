@@ -213,26 +213,21 @@ impl NotHttp {
 /// The comparison ignores case, `_` and `-`. A trailing `*` in `words` matches anything. The result
 /// is empty for such a match, and for a key that is nested below `words`.
 pub fn strip_directive<'t>(text: &'t str, words: &str) -> Option<&'t str> {
-    // Every directive is compared with every row of a table, and most differ in the first letter.
-    if let ([first @ (b'a'..=b'z' | b'A'..=b'Z'), ..], [other @ (b'a'..=b'z' | b'A'..=b'Z'), ..]) =
-        (text.as_bytes(), words.as_bytes())
-        && !first.eq_ignore_ascii_case(other)
-    {
-        return None;
-    }
-    let (mut remaining, is_significant) = (text.chars(), |c: &char| !matches!(c, '_' | '-'));
-    for word in words.chars().filter(is_significant) {
-        if word == '*' {
-            return Some("");
-        }
-        let is_same = remaining
-            .find(is_significant)
-            .is_some_and(|c| c.eq_ignore_ascii_case(&word));
-        if !is_same {
-            return None;
+    // This works on bytes, because every directive is compared with every row of a table.
+    let (mut remaining, mut expected) = (text.as_bytes(), words.as_bytes());
+    loop {
+        match (remaining, expected) {
+            (_, []) => break,
+            (_, [b'*', ..]) => return Some(""),
+            (_, [b'_' | b'-', rest @ ..]) => expected = rest,
+            ([b'_' | b'-', rest @ ..], _) => remaining = rest,
+            ([a, text_rest @ ..], [b, rest @ ..]) if *a == *b || a.eq_ignore_ascii_case(b) => {
+                (remaining, expected) = (text_rest, rest);
+            }
+            _ => return None,
         }
     }
-    match remaining.as_str() {
+    match &text[text.len() - remaining.len()..] {
         // A nested key.
         inner if inner.starts_with(['.', '/']) => Some(""),
         value if value.is_empty() || value.starts_with([' ', '(']) => {
