@@ -89,8 +89,8 @@ const UNFINISHED: [&str; 4] = [
 ];
 
 /// The entries allowed in the repository root. This catches output that was committed by mistake.
-const ROOT_ENTRIES: &str = ".cargo .ci .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
-                    SECURITY.md bench-harness clippy.toml crates data deny.toml docs notebooks sim-cli sim-core xtask";
+const ROOT_ENTRIES: &str = ".cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
+                    SECURITY.md bench-harness clippy.toml crates data deny.toml docs notebooks ruff.toml sim-cli sim-core xtask";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

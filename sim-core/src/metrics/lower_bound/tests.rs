@@ -18,7 +18,7 @@ fn bound(changes: &str) -> Option<LowerBound> {
 #[track_caller]
 fn assert_bound(changes: &str, includes_waiting: bool, expected_ms: &[(MetricId, f64)]) {
     let bound = bound(changes).expect("a bound");
-    let scenario = base_scenario_with(changes);
+    let scenario = base_scenario_with(&format!("policy = 'random'\n{changes}"));
     let timeout_ns = scenario
         .workload
         .attempts

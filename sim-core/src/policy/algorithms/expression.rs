@@ -428,8 +428,9 @@ mod tests {
         let report = Heartbeat {
             server: 1,
             version: 1,
-            sent_quantum: 3,
-            heard_quantum: 4,
+            // A quantum is 0.5 ms.
+            sent_quantum: 6,
+            heard_quantum: 8,
             ..Heartbeat::default()
         };
         view.merge(&Heartbeat {
