@@ -641,9 +641,10 @@ impl Builder {
 
     fn add_routing(&mut self) {
         let Traits { servers, nodes, .. } = self.traits;
-        match self.traits.hazard {
-            Hazard::OneZone => add!(self.keys, "nodes.count.a = {nodes}"),
-            _ => add!(self.keys, "nodes.count = {}", self.by_zone(nodes)),
+        if self.traits.hazard == Hazard::OneZone {
+            add!(self.keys, "nodes.count.a = {nodes}");
+        } else {
+            add!(self.keys, "nodes.count = {}", self.by_zone(nodes));
         }
         let heartbeat_ms = f64::from(self.traits.heartbeat_ms);
         // Enough sessions or connections that each server has several.

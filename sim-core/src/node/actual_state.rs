@@ -100,7 +100,7 @@ impl ActualState {
                     ServerChange::Drain => state.is_draining = true,
                     ServerChange::Resume | ServerChange::Open => state.is_draining = false,
                     ServerChange::FailFast { share, .. } => {
-                        state.is_broken = share >= MIN_BROKEN_SHARE
+                        state.is_broken = share >= MIN_BROKEN_SHARE;
                     }
                     ServerChange::EndFailFast => state.is_broken = false,
                     _ => {}

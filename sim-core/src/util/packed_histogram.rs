@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn packing_loses_nothing() {
-        let cases: [&[Nanos]; 5] = [&[], &[0], &[1, 2, 4, 69, Nanos::MAX], &[7; 64], &[7; 9_000]];
+        let many = vec![7; 9_000];
+        let cases: [&[Nanos]; 5] = [&[], &[0], &[1, 2, 4, 69, Nanos::MAX], &[7; 64], &many];
         for durations in cases {
             let histogram: LatencyHistogram = durations.iter().copied().collect();
             assert_eq!(PackedHistogram::from(&histogram).unpack(), histogram);

@@ -355,13 +355,13 @@ impl Builder<'_> {
         for mark in Mark::of(point) {
             match mark {
                 Mark::Errors if is_matrix && !self.shows_errors() => {
-                    symbols += self.explain(ERRORS_SYMBOL, mark.meaning())
+                    symbols += self.explain(ERRORS_SYMBOL, mark.meaning());
                 }
                 Mark::Overload if self.metric.id.needs_steady_state() => {
                     self.explain("( )", mark.meaning());
                 }
                 Mark::Overload if is_matrix => {
-                    symbols += self.explain(OVERLOAD_SYMBOL, mark.meaning())
+                    symbols += self.explain(OVERLOAD_SYMBOL, mark.meaning());
                 }
                 Mark::TooShort => symbols += TOO_SHORT_SYMBOL,
                 Mark::Errors | Mark::Overload => {}

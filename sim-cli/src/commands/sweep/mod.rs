@@ -147,7 +147,7 @@ fn present(
         }
         // Saved results may be read-only.
         Err(error) if experiment.is_none() => {
-            print_status(format_args!("warning: {}", UserError::from(error)))
+            print_status(format_args!("warning: {}", UserError::from(error)));
         }
         Err(error) => return Err(store_error(error)),
     }

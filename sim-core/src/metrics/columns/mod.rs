@@ -292,9 +292,9 @@ macro_rules! metrics {
         impl MetricId {
             /// Returns the index in [`METRICS`], or `None` for [`Self::LatencyMsAt`].
             pub(crate) const fn index(self) -> Option<usize> {
-                enum Index { $($id),+ }
+                enum Position { $($id),+ }
                 match self {
-                    $(Self::$id => Some(Index::$id as usize),)+
+                    $(Self::$id => Some(Position::$id as usize),)+
                     Self::LatencyMsAt(_) => None,
                 }
             }
