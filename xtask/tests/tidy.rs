@@ -23,7 +23,13 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
     ),
     (
         "crates/lbsim-render/src/",
-        &[&["reference"], &["format"], &["text"], &["json"], &["html"]],
+        &[
+            &["reference"],
+            &["format"],
+            &["text"],
+            &["json", "figure"],
+            &["html"],
+        ],
     ),
     (
         "crates/lbsim-drill/src/",

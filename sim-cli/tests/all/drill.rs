@@ -84,7 +84,7 @@ fn a_drill_finds_the_problems_and_their_remedies() {
     let (results, animations) = body.split_once("<section hidden>").expect("an animation");
     let (start, rest) = results.split_once("<svg").expect("a chart");
     let (chart, end) = rest.split_once("</svg>").expect("a chart");
-    assert_eq!(chart.matches("<g class").count(), 2);
+    assert_contains(chart, &[">now<", ">with "]);
     assert_snapshot!("html", format!("{start}{end}"));
     assert_contains(animations, &["<div class=\"stage\" data-from=\"4\">"]);
 }

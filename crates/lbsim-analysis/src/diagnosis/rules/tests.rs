@@ -213,7 +213,7 @@ fn rejections_are_traced_to_what_takes_servers_out() {
     let rejected = (&[][..], Rejected, &[][..]);
     check_boundary(
         Cause::FalseFailures,
-        rejected,
+        (&[][..], Rejected, &[(FalseFailuresTotal, 1.0)][..]),
         (FalseFailureShare, 0.1, 0.101),
     );
     check_boundary(

@@ -21,6 +21,7 @@ const FAULT_EFFECTS = {
   lie: 'reporting a false load',
   inconsistent: 'reporting impossible values',
   node_crash: 'down',
+  registry_crash: 'down',
   node_leave: 'removed',
   node_join: 'added',
   partition: 'cut off',
