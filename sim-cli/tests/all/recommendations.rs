@@ -86,7 +86,7 @@ fn least_connections_gets_the_decisions_that_halve_its_errors() {
 fn a_rule_that_cannot_be_selected_is_an_error() {
     let sandbox = with_case("01-plain.cfg", "haproxy.cfg");
     for (option, expected) in [
-        ("--with two-choice", "did you mean `two-choices`"),
+        ("--with two-choice", "did you mean\n`two-choices`"),
         ("--with mass-ejection", "does not apply"),
         ("--with health-check", "--set drill.health_check_path=PATH"),
         (

@@ -27,6 +27,9 @@ use crate::util::timing_wheel::TimingWheel;
 use load_signal::SignalMessage;
 use work::Work;
 
+/// The address of the registry among the receivers of heartbeats. No node has this ID.
+pub(crate) const REGISTRY_ID: u32 = u32::MAX;
+
 /// The content of a message from a node to a server.
 ///
 /// Simultaneous messages with the same attempt number are processed in the order of the variants.

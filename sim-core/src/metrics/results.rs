@@ -18,7 +18,10 @@ use crate::util::statistics::{
 
 /// Number of metrics, from the start of [`METRICS`], that are also recorded for each request kind:
 /// outcomes and latencies.
-pub const KIND_METRICS: usize = MetricId::UnfinishedMsMin.index().unwrap() + 1;
+pub const KIND_METRICS: usize = MetricId::UnfinishedMsMin
+    .index()
+    .expect("a declared metric")
+    + 1;
 /// The mean latency is a lower bound if unfinished requests contribute more than this share of it.
 const MAX_UNFINISHED_CONTRIBUTION: f64 = 0.01;
 

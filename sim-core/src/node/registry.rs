@@ -22,9 +22,6 @@ use crate::policy::PolicyState;
 use crate::policy::view::View;
 use crate::util::ids::ServerId;
 
-/// The address of the registry among the receivers of heartbeats. No node has this ID.
-pub(crate) const REGISTRY_ID: u32 = u32::MAX;
-
 /// The state of the registry. It is empty if the scenario has none.
 #[derive(Resource, Clone, Debug, Default)]
 pub struct Registry {

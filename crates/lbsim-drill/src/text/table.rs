@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 
 use lbsim_render::format::table::Table;
-use lbsim_render::format::{max_width, style, wrap};
+use lbsim_render::format::{style, wrap};
 use lbsim_study::Verdict;
 
 use super::format::{error_rate, p99, whole_seconds};
@@ -184,11 +184,7 @@ impl<'a> ResultsTable<'a> {
 
 impl Display for ResultsTable<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}",
-            self.layout(self.layout(true).width() <= max_width())
-        )?;
+        write!(f, "{}", self.layout(self.layout(true).fits_unwrapped()))?;
         let rows = self.groups.iter().flat_map(|(_, rows)| rows);
         let results =
             rows.flat_map(|row| row.results.iter().flatten().map(|it| (row.verdict, *it)));

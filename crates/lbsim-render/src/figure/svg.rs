@@ -7,7 +7,7 @@ use std::fmt::Write;
 use super::palette::Stroke;
 use super::scale::{Kind, Scale};
 use crate::format::break_line;
-use crate::html::escape;
+use crate::format::markup::escape;
 use crate::text::results_table::Mark;
 
 const PLOT_WIDTH: f64 = 520.0;

@@ -5,6 +5,7 @@ pub(crate) mod error_hints;
 pub mod errors;
 pub(crate) mod excerpt;
 pub mod facts;
+pub(crate) mod markup;
 pub mod metrics;
 pub mod number;
 pub mod style;

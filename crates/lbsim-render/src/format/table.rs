@@ -3,6 +3,7 @@
 use std::fmt::{self, Display};
 use std::ops::RangeBounds;
 
+use super::markup::escape;
 use super::wrap::break_line;
 use super::{max_width, style};
 
@@ -164,6 +165,18 @@ impl Table {
         self.width_with(&self.column_widths())
     }
 
+    /// Returns whether the table fits in [`max_width`] without wrapping a cell.
+    pub fn fits_unwrapped(&self) -> bool {
+        let widths = self.column_widths();
+        let fits = |(cell, width): (&String, &usize)| {
+            cell.lines().all(|line| style::width(line) <= *width)
+        };
+        self.width() <= max_width()
+            && self
+                .cell_rows()
+                .all(|cells| cells.iter().zip(&widths).all(fits))
+    }
+
     fn width_with(&self, widths: &[usize]) -> usize {
         self.indent + total_width(widths).saturating_sub(GAP.len())
     }
@@ -179,7 +192,7 @@ impl Table {
                     (_, 0) => ("<th scope=\"row\">", "</th>"),
                     _ => ("<td>", "</td>"),
                 };
-                html.extend([start, &crate::html::escape(style::plain(cell).trim()), end]);
+                html.extend([start, &escape(style::plain(cell).trim()), end]);
             }
             html += "</tr>\n";
         }

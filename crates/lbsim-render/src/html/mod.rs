@@ -28,6 +28,7 @@ use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
 use crate::error::CliError;
 use crate::format::facts::Facts;
+pub use crate::format::markup::escape;
 
 use crate::format::{shell_quote, style};
 use crate::text;
@@ -294,12 +295,4 @@ fn csv_section(results: &Results) -> String {
         format!("<p>The data is too large for a report. See {name} in the results directory.</p>")
     };
     format!("<details><summary>All metrics ({name})</summary>{content}</details>\n")
-}
-
-/// Escapes text for use in an HTML element or a double-quoted attribute.
-pub fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
 }
