@@ -414,7 +414,7 @@ impl Membership {
     }
 
     /// Returns the dead members, the seeds that have left and, unless this node is isolated, the
-    /// seeds that it has never heard of. A seed that returns may know nobody to contact.
+    /// seeds that it has never heard of. A seed that returns may know no node to contact.
     fn missing<'a>(&'a self, rules: &'a MembershipTiming) -> impl Iterator<Item = u32> + 'a {
         let is_awaited = |node: &u32| {
             self.state_of(*node) == Some(MemberState::Dead) || rules.config.seeds.contains(node)
