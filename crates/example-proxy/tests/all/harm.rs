@@ -43,6 +43,10 @@ struct Shares {
     first_server: f64,
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "no assertion depends on the last bit of a logarithm"
+)]
 async fn measure(rate_per_s: f64, requests: u32, reply_of: fn(usize, Call) -> Reply) -> Shares {
     let seconds = Duration::from_secs_f64;
     let servers = (0..SERVERS).map(move |server| {
