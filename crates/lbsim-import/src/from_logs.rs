@@ -287,12 +287,7 @@ impl LogSummary {
         let mut assumptions = Vec::new();
         let (span_ns, count) = (requests.span_ns().max(1), requests.count);
         let percent = |share: f64| format!("{:.1}%", 100.0 * share);
-        let rate = count as f64 / seconds(span_ns);
-        let rate = if rate < 100.0 {
-            format!("{rate:.1}")
-        } else {
-            group_digits(rate.round() as u64)
-        };
+        let rate = format_rate(count as f64 / seconds(span_ns));
         notes.push(Diagnostic::note(format!(
             "Traffic: {rate} req/s over {}, with {} errors",
             format_rounded_duration(span_ns as f64),
@@ -388,5 +383,25 @@ impl LogSummary {
         };
         imported.explain_cores(fit.model, stated);
         imported.with_idempotent(idempotent)
+    }
+}
+
+/// Formats a positive number of requests per second, with at least two significant digits.
+fn format_rate(rate: f64) -> String {
+    if rate >= 100.0 {
+        return group_digits(rate.round() as u64);
+    }
+    let decimals = (1.0 - libm::floor(libm::log10(rate))).clamp(1.0, 9.0) as usize;
+    format!("{rate:.decimals$}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::format_rate;
+
+    #[test]
+    fn a_low_rate_is_not_rounded_to_zero() {
+        let rates = [0.007_3, 0.02, 1.0, 99.9, 4_200.0].map(format_rate);
+        assert_eq!(rates, ["0.0073", "0.020", "1.0", "99.9", "4,200"]);
     }
 }

@@ -527,6 +527,9 @@ impl Load {
             imported.confirm_server_count(count)?;
         }
         imported.assume_idempotent();
+        if self.balancers.is_none() {
+            imported.assume_http2_clients();
+        }
         if let Some(front) = proxy::import_front_tier(config.upstreams(), self.backend.as_deref())?
         {
             imported = imported.with_front_tier(front);

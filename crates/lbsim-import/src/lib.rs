@@ -124,6 +124,11 @@ const POLICY_KEY: &str = "policy";
 const DEFAULT_UTILIZATION: f64 = 0.6;
 /// The scenario key for the number of load balancers.
 const NODES_KEY: &str = "nodes.count";
+/// The number of connections that each client of a Kubernetes Service keeps open.
+const CONNECTIONS_KEY: &str = "policy.kubernetes.workload.connections.per_node";
+/// The assumed number of HTTP/2 clients for each pod. Each selects a pod at random, and with this
+/// many, only one pod in a million gets twice its share.
+const HTTP2_CLIENTS_PER_POD: i64 = 32;
 
 /// The hint for a utilization that the traffic cannot explain.
 const BACKGROUND_LOAD_HINT: &str = "the traffic is too low to explain the utilization; pass the \
@@ -287,6 +292,21 @@ impl ImportedScenario {
     pub fn set(&mut self, key: &str, value: Value) {
         set(&mut self.settings, key, value);
         self.remove_assumption(key);
+    }
+
+    /// Assumes enough HTTP/2 clients for the pods behind a Service, unless their number is known. A
+    /// Service keeps no state per client, so one load balancer holds the connections of all.
+    fn assume_http2_clients(&mut self) {
+        if self.is_assumed(NODES_KEY) && get(&self.settings, CONNECTIONS_KEY).is_some() {
+            let clients = HTTP2_CLIENTS_PER_POD * server_count(&self.settings);
+            let clients = clients.min(u16::MAX.into());
+            set(&mut self.settings, CONNECTIONS_KEY, clients);
+            let message = format!(
+                "assumed {clients} HTTP/2 clients; with few clients, some pods get no requests"
+            );
+            let warning = Diagnostic::new(DiagnosticKind::Approximated, message);
+            self.warnings.push(warning.about([NODES_KEY]));
+        }
     }
 
     /// Sets the number of servers if it is only assumed, and if they are one group.

@@ -403,8 +403,10 @@ impl Node<'_> {
             Avoid::Redraw(draws) => {
                 let tried: Vec<ServerId> = request.sent.iter().map(|sent| sent.server).collect();
                 let mut chosen = self.choose(at_ns, key, origin, None);
+                let mut key = key;
                 for _ in 0..draws {
                     if chosen.is_some_and(|server| tried.contains(&server)) {
+                        key = crate::util::rng::mix(!key);
                         chosen = self.choose(at_ns, key, origin, None);
                     }
                 }

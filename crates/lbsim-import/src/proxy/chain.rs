@@ -138,7 +138,7 @@ impl Configuration {
 }
 
 impl ServerEntry {
-    fn address(&self) -> &str {
+    pub(super) fn address(&self) -> &str {
         if self.address.is_empty() {
             &self.name
         } else {

@@ -32,7 +32,7 @@ pub enum Place {
     /// HAProxy's `backend` or `listen`, NGINX's `upstream`, Caddy's `reverse_proxy`, Envoy's
     /// cluster, the `loadBalancer` of a Traefik service, or an ALB's target group.
     Backend,
-    /// The options of every server, in HAProxy.
+    /// The options of every server, in HAProxy and NGINX.
     Servers,
     /// Everything that sends requests to the upstream: NGINX's locations, Envoy's route actions and
     /// TCP proxies, the middlewares of Traefik's routers, and the routes of a VirtualService.

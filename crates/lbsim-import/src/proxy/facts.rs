@@ -5,6 +5,7 @@ use sim_core::config::SystemId;
 use super::directives::{Effect, time_ns};
 use super::report::DirectiveReport;
 use super::{Directive, Upstream, keep};
+use crate::syntax::nginx::FAMILIES;
 use crate::{Diagnostic, Mechanism};
 
 /// The directives that list the failures which are retried.
@@ -42,6 +43,12 @@ pub struct UpstreamFacts {
     pub has_one_try: bool,
     /// The failures that are retried, in the words of the proxy. Empty if no directive lists them.
     pub retry_conditions: Vec<String>,
+    /// Whether any Envoy route to the cluster retries a request that a server may have received.
+    pub retries_sent_requests: bool,
+    /// Whether an Envoy cluster states its `max_retries` or a `retry_budget`.
+    pub has_retry_limit: bool,
+    /// Whether NGINX has a `proxy_read_timeout`, or that of another protocol.
+    pub has_read_timeout: bool,
     /// Whether NGINX connects to the servers with TLS.
     pub uses_tls: bool,
     /// Whether the files have a directive of NGINX Plus.
@@ -166,6 +173,9 @@ impl Upstream {
             has_one_try: self.directives.iter().any(is_one_try),
             retry_conditions: conditions.map(str::to_owned).collect(),
             has_unchecked_servers: keep::has_unchecked_servers(self),
+            has_retry_limit: has("cluster.circuit_breakers.thresholds.max_retries")
+                || has("cluster.circuit_breakers.thresholds.retry_budget"),
+            has_read_timeout: (FAMILIES.iter()).any(|it| has(&format!("{it}read_timeout"))),
             uses_tls: has("TLS") || has("proxy_ssl on"),
             is_nginx_plus: NGINX_PLUS.into_iter().any(has),
             has_unlimited_connect: connect_timeout.and_then(|it| time_ns(it, SystemId::Haproxy))

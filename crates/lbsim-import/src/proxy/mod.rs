@@ -5,6 +5,7 @@
 //! keys.
 
 mod alb;
+mod algorithms;
 mod broken_route;
 pub mod caddy;
 mod chain;

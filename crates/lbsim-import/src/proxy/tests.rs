@@ -10,6 +10,7 @@ use sim_core::UserError;
 use sim_core::settings::tables::built_in;
 
 mod sensitivity;
+mod simulated;
 mod yaml_edits;
 
 use super::directives::DirectiveTable;
@@ -68,17 +69,26 @@ pub fn read(text: &str) -> Option<Result<Vec<Upstream>, UserError>> {
     Some(parsed.map(|config| config.upstreams().to_vec()))
 }
 
-/// Parses the files of a test case: its `text`, or its `files` as pairs of a name and a text. A
+/// Returns the files of a test case: its `text`, or its `files` as pairs of a name and a text. A
 /// text can be the name of a file in `cases`.
-fn parse_case(case: &mut toml::Table) -> Result<ConfigFiles, UserError> {
-    let files: Vec<(String, String)> = match (take(case, "text"), take(case, "files")) {
+fn case_files(case: &mut toml::Table) -> Vec<(String, String)> {
+    let mut files: Vec<(String, String)> = match (take(case, "text"), take(case, "files")) {
         (Some(text), None) => vec![("config".to_owned(), text.try_into().expect("a text"))],
         (None, Some(files)) => files.try_into().expect("pairs of a name and a text"),
         _ => panic!("a case has either `text` or `files`"),
     };
+    for (_, text) in &mut files {
+        if let Some([file, _]) = CASES.get(text) {
+            text.clone_from(file);
+        }
+    }
+    files
+}
+
+/// Parses the [`case_files`] of a test case.
+fn parse_case(case: &mut toml::Table) -> Result<ConfigFiles, UserError> {
     let mut inputs = Inputs::default();
-    for (name, text) in files {
-        let text = CASES.get(&text).map_or(text, |[file, _]| file.clone());
+    for (name, text) in case_files(case) {
         let bytes = Box::new(std::io::Cursor::new(text));
         inputs.add(Input { name, bytes })?;
     }

@@ -2,6 +2,7 @@
 //! the load balancer's defaults.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 
 use lbsim_redact::host;
 use lbsim_study::KeptSetting;
@@ -267,6 +268,7 @@ impl Upstream {
             ..
         } = self;
         self.reject_invalid_alb()?;
+        self.reject_unknown_algorithm()?;
         let system = system.system();
         let (mut report, mut warnings) = (DirectiveReport::default(), Vec::new());
         let mut assumptions = to_assumptions(&ASSUMPTIONS);
@@ -291,6 +293,7 @@ impl Upstream {
                 .with_help(help));
         }
         warnings.extend(warn_about_differences(&servers));
+        warnings.extend(warn_about_same_address(&servers));
         let leader = ServerEntry {
             count: 1,
             ..servers[0].0.clone()
@@ -672,6 +675,25 @@ fn warn_about_differences(servers: &[(&ServerEntry, Vec<Effect>)]) -> Option<Dia
         )),
         None => warning,
     })
+}
+
+/// Returns a warning if two lines list the same address. A host name is left out, because each line
+/// can get another address from DNS.
+fn warn_about_same_address(servers: &[(&ServerEntry, Vec<Effect>)]) -> Option<Diagnostic> {
+    let mut addresses = BTreeSet::new();
+    let mut servers = servers.iter().map(|(server, _)| server);
+    let repeated = servers.find(|server| {
+        let address = server.address();
+        let is_ip = address.parse::<SocketAddr>().is_ok() || address.parse::<IpAddr>().is_ok();
+        is_ip && server.count == 1 && !addresses.insert(address)
+    })?;
+    let message = "two servers have the same address, so they fail together; lbsim simulates them \
+                   as independent";
+    let warning = match &repeated.location {
+        Some(location) => Diagnostic::at(DiagnosticKind::Suspicious, location, message),
+        None => Diagnostic::new(DiagnosticKind::Suspicious, message),
+    };
+    Some(warning.with_help("correct the address, or list the server once with a higher weight"))
 }
 
 /// Returns the top-level scenario keys in which two servers differ, without [`PER_SERVER_KEYS`].

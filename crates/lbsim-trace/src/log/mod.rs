@@ -61,12 +61,15 @@ settings! {
         "method" => Method;
         /// The kind of line, for programs that write several lines per request.
         "kind" => Kind;
+        /// The first part of the logged response time, in which the client still sends its request.
+        /// It does not count, because simulated clients are never slow.
+        "receiving" => Receiving;
     }
 }
 
 const PARTS: usize = Part::WORDS.len();
 /// The parts that are durations.
-const DURATIONS: [Part; 3] = [Part::Latency, Part::Waited, Part::Service];
+const DURATIONS: [Part; 4] = [Part::Latency, Part::Waited, Part::Service, Part::Receiving];
 
 /// A log field that the user names with `--field`.
 #[derive(Clone, Debug)]
@@ -414,6 +417,9 @@ impl LogFormat {
                 .filter(|ns| *ns < MAX_DURATION_NS),
             None => duration(Part::Latency)?,
         };
+        let receiving_ns = duration(Part::Receiving)?.unwrap_or(0);
+        let took_ns = took_ns.map(|ns| ns.saturating_sub(receiving_ns));
+        stamp_ns += receiving_ns.cast_signed();
         let waited_ns = duration(Part::Waited)?.unwrap_or(0);
         let after_wait_ns = took_ns.map(|ns| ns.saturating_sub(waited_ns));
         let at_server_ns = duration(Part::Service)?.or(after_wait_ns);

@@ -65,6 +65,9 @@ settings! {
         /// Whether service discovery also reports crashes and recoveries, as Kubernetes does when a
         /// container exits. Silent crashes are never reported. Applies only without heartbeats.
         "crashes" => reports_crashes: bool = false, Flag;
+        /// The `grace` of each `restart` and `remove` fault that states none, such as the
+        /// deregistration delay of an ALB.
+        "grace" => grace_ns: Option<Nanos> = None, optional(TIME), "until the nodes know";
         /// After health checks or ejections change the set of available servers, further changes
         /// are batched for this long. Failed servers stay in use in the meantime.
         "merge_window" => merge_window_ns: Option<Nanos> = None, OrWord("off", POSITIVE_TIME);
@@ -97,8 +100,9 @@ settings! {
     #[derive(Copy)]
     pub struct HealthChecks {
         /// What a check tests. `connection`: the kernel accepts a connection, so busy and hung
-        /// servers pass. `request`: the check queues and fails like a request, so overloaded
-        /// servers are marked down.
+        /// servers pass. `handshake`: the process completes a TLS handshake, so a hung or paused
+        /// server fails, and one that returns errors passes. `request`: the check queues and fails
+        /// like a request, so overloaded servers are marked down.
         "kind" => kind: CheckKind = CheckKind::Connection, OneOf;
         /// When the next check is sent. `after_end`: one interval after the last check ended
         /// (HAProxy, Envoy). `beat`: one interval after it was sent (AWS, Kubernetes). `rounds`:
@@ -144,6 +148,8 @@ settings! {
     pub enum CheckKind {
         /// The server's kernel accepts a connection.
         "connection" => Connection;
+        /// The server's process completes a TLS handshake, which does not queue.
+        "handshake" => Handshake;
         /// The server responds to a request that queues like any other.
         "request" => Request;
     }
@@ -428,7 +434,12 @@ impl HealthChecks {
     /// Returns whether the server's kernel alone can pass a check. This is false for gRPC and
     /// Linkerd, whose new connections also wait for the process.
     pub fn are_connect_only(&self) -> bool {
-        !self.are_requests() && !matches!(self.next, NextCheck::Reconnect(_))
+        self.kind == CheckKind::Connection && !matches!(self.next, NextCheck::Reconnect(_))
+    }
+
+    /// Returns whether a check waits while the server's process is paused or has no free core.
+    pub(crate) fn need_running_process(&self) -> bool {
+        self.kind != CheckKind::Connection
     }
 
     /// Returns the time from the end of one check to the next.

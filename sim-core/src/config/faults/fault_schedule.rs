@@ -260,6 +260,7 @@ impl Shutdown {
         };
         let group = scenario.groups_by_id().find(|(ids, _)| is_first(ids));
         let pre_stop_ns = group.and_then(|(_, group)| group.pre_stop_ns).unwrap_or(0);
+        let grace_ns = grace_ns.or(scenario.health.discovery.grace_ns);
         let serves_ns = pre_stop_ns.saturating_add(grace_ns.unwrap_or(0));
         let (after_ns, end) = match (grace_ns, scenario.notification_delay_ns()) {
             (None, Some(known_ns)) => (known_ns, ServerChange::Close),
@@ -421,6 +422,7 @@ impl FaultSchedule {
                     batch,
                     grace_ns,
                     down_ns,
+                    startup_ns,
                     ..
                 } => {
                     for (turn, server) in (0..).zip(restart_order(scenario, &target_ids)) {
@@ -438,6 +440,7 @@ impl FaultSchedule {
                         shutdown.add_changes(&mut servers, &span, ServerChange::Drain);
                         let back_ns = shutdown.ends_ns.saturating_add(*down_ns);
                         span.apply_at(&mut servers, back_ns, ServerChange::Open);
+                        span.add_startup(&mut servers, back_ns, *startup_ns);
                     }
                 }
                 FaultKind::FlushCache { .. } => {
@@ -633,6 +636,20 @@ impl Span<'_> {
         self.start_at(drafts, self.at_ns, start);
         if let Some(end_ns) = self.end_ns {
             self.apply_at(drafts, end_ns, end);
+        }
+    }
+
+    /// Makes the servers that start at `at_ns` refuse connections for `startup_ns`.
+    fn add_startup(
+        &self,
+        drafts: &mut Vec<Draft<ServerChange>>,
+        at_ns: Nanos,
+        startup_ns: Option<Nanos>,
+    ) {
+        if let Some(startup_ns) = startup_ns {
+            self.start_at(drafts, at_ns, ServerChange::Crash(CrashMode::Exit));
+            let listens_ns = at_ns.saturating_add(startup_ns);
+            self.apply_at(drafts, listens_ns, ServerChange::Recover);
         }
     }
 

@@ -152,6 +152,10 @@ settings! {
             "grace" => grace_ns: Option<Nanos> = None, optional(TIME), "until the nodes know";
             /// Time for which each server is down.
             "down" => down_ns: Nanos = 5 * SECOND, INTERVAL;
+            /// Time for which each new process then still refuses connections, like a pod without a
+            /// readiness probe. Load balancers send it requests, unless `discovery.crashes` is set
+            /// or they notice it themselves.
+            "startup" => startup_ns: Option<Nanos> = None, optional(INTERVAL), "0s";
             /// Number of extra servers to start first (`maxSurge` in Kubernetes). The restarts
             /// begin one `every` later, and the extra servers are removed at the end.
             "surge" => surge: Option<u32> = None, optional(count(1..=1_000_000).with_unit("servers"));
@@ -306,7 +310,7 @@ impl Side {
 }
 
 /// Expands each restart with a `surge` into three faults: add the extra servers, restart the
-/// original ones, and remove the extra servers.
+/// original ones, and remove the extra servers. With `startup`, a fourth one delays the extra servers.
 pub(super) fn expand_surges(scenario: &mut Model) {
     let count = |group: &ServerGroup| u64::from(group.count);
     for index in 0..scenario.faults.len() {
@@ -317,12 +321,14 @@ pub(super) fn expand_surges(scenario: &mut Model) {
             every_ns,
             grace_ns,
             down_ns,
+            startup_ns,
             ..
         } = &mut fault.kind
         else {
             continue;
         };
-        let (every_ns, grace_ns, down_ns) = (*every_ns, *grace_ns, *down_ns);
+        let (every_ns, grace_ns, startup_ns) = (*every_ns, *grace_ns, *startup_ns);
+        let down_ns = down_ns.saturating_add(startup_ns.unwrap_or(0));
         let batch = batch.unwrap_or(1) as usize;
         let Some(surge) = surge.take() else { continue };
         // Validation rejects a fleet this large.
@@ -356,6 +362,16 @@ pub(super) fn expand_surges(scenario: &mut Model) {
             for_ns: None,
             kind: add,
         });
+        if startup_ns.is_some() {
+            scenario.faults.push(Fault {
+                at_ns: fault.at_ns,
+                for_ns: startup_ns,
+                kind: FaultKind::Crash {
+                    servers: Targets::Ids(servers..servers + surge),
+                    mode: CrashMode::Exit,
+                },
+            });
+        }
         fault.at_ns += every_ns;
         let end_ns = fault.at_ns.saturating_add(last_ns).saturating_add(down_ns);
         if end_ns < scenario.duration_ns {

@@ -152,7 +152,8 @@ settings! {
         /// Every server except that of the last attempt, whatever its state.
         "others" => Others;
         /// Repeat the selection up to this many times while it returns a server that was already
-        /// tried. The last selection is used regardless.
+        /// tried. The last selection is used regardless. A hashing policy looks up another
+        /// position each time, and the same ones for each retry.
         "redraw" => Redraw(draws: u32 = 5, count(1..=100).with_unit("selections"), "required: none");
     }
 

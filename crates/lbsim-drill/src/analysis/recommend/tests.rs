@@ -2,6 +2,7 @@
 
 mod cases;
 mod conditions;
+mod error_rates;
 mod evidence;
 mod harness;
 mod proxies;

@@ -1,7 +1,7 @@
 //! The rule `health-check`.
 
 use lbsim_import::Mechanism;
-use lbsim_import::proxy::Place;
+use lbsim_import::proxy::{Place, ROLLOUT_TEST_ID, Rollout};
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::proxy::Proxy;
@@ -23,12 +23,12 @@ pub const RULE: Rule = Rule {
     kind: "A decision. Its patch needs `drill.health_check_path`, which for pods defaults to the \
            path of the liveness probe. HAProxy and Envoy also need `drill.health_check_host`, \
            unless the file sets the `Host` header.",
-    cases: &[NO_REQUEST],
+    cases: &[NO_REQUEST, NO_TCP_CHECK],
     edits: &[
         (
             "HAProxy",
             "`option httpchk`, `http-check send` and `timeout check 5s`. Servers without `check` \
-             get `check inter 5s`.",
+             get `check inter 5s`, which is the whole edit for TCP.",
         ),
         (
             "NGINX Plus",
@@ -67,21 +67,37 @@ const NO_REQUEST: Case = Case {
     condition: "The servers speak HTTP, no health check sends a request, and at most 10 load \
                 balancers would each run the check.",
     remedy: "Takes a server out of rotation if it hangs or fails its health check.",
-    evidence: &["server-5xx", "server-hang"],
+    evidence: &["server-5xx", "server-hang", ROLLOUT_TEST_ID],
     price: &["all-stall", "outage-recovery"],
 };
 
+const NO_TCP_CHECK: Case = Case {
+    condition: "HAProxy forwards TCP, no server has `check`, and at most 10 load balancers would each \
+                run the check.",
+    remedy: "Takes a server out of rotation if it does not accept connections.",
+    evidence: &["host-down", "server-crash"],
+    price: &[],
+};
+
 fn check(tier: &Tier<'_>) -> Option<Proposal> {
-    if !tier.has_other_server() || !tier.is_http() || tier.has_many_checkers() {
+    let pods = tier.facts.pods.as_ref();
+    // During a rolling update, even a single pod has another one beside it.
+    let has_rollout = pods.is_some_and(|pods| pods.rollout == Rollout::RollingDeployment);
+    if !(tier.has_other_server() || has_rollout) || tier.has_many_checkers() {
         return None;
     }
-    let pods = tier.facts.pods.as_ref();
+    if !tier.is_http() {
+        return check_tcp(tier);
+    }
     if tier.checks().is_some_and(|checks| checks.are_requests())
         || pods.is_some_and(|pods| pods.has_proxy_checks || !pods.has_service)
     {
         return None;
     }
     let cause = match tier.checks() {
+        Some(checks) if !checks.are_connect_only() => {
+            "The health check sends no request, so a failing server passes it."
+        }
         Some(_) => "The health check only connects, so a hung or failing server passes it.",
         None => "No health check notices a hung or failing server.",
     };
@@ -128,6 +144,18 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         ));
     }
     proposal.caution("A check that fails on every server, as with a wrong path, is an outage.");
+    Some(proposal)
+}
+
+fn check_tcp(tier: &Tier<'_>) -> Option<Proposal> {
+    if tier.proxy != Proxy::Haproxy || tier.checks().is_some() {
+        return None;
+    }
+    let cause = "No health check notices a server that is down.";
+    let mut proposal = Proposal::new(&NO_TCP_CHECK, cause);
+    proposal.set(Place::Servers, "check inter 5s");
+    let question = "Do the servers tolerate connections that close without a request?";
+    proposal.question = Some(question.to_owned());
     Some(proposal)
 }
 

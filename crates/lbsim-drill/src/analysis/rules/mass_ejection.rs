@@ -7,7 +7,7 @@ use sim_core::util::time::{Nanos, SECOND};
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
-use super::settings::{ERROR_RESPONSES, can_eject_most};
+use super::settings::{ERROR_RESPONSES, can_eject_most, has_max_fails};
 use super::syntax::{retry_conditions, set_next_upstream};
 use super::tier::Tier;
 
@@ -15,15 +15,20 @@ use super::tier::Tier;
 const MIN_TOLERANCE_NS: Nanos = 15 * SECOND;
 /// The time that Kubernetes tolerates by default: 3 probes, 10 s apart.
 const DEFAULT_TOLERANCE_NS: Nanos = 30 * SECOND;
+/// A read timeout below half of NGINX's default of 60 s is one that ordinary slow URLs reach.
+const MIN_READ_TIMEOUT_NS: Nanos = 30 * SECOND;
 
 pub const RULE: Rule = Rule {
     id: "mass-ejection",
     summary: "Keep one failing URL or one stall from removing all servers",
     kind: "A decision. It is listed first.",
-    cases: &[ERRORS, LIVENESS],
+    cases: &[ERRORS, TIMEOUTS, LIVENESS],
     edits: &[
         ("HAProxy", "`observe layer4` in place of `layer7`"),
-        ("NGINX", "No `http_5xx` in `proxy_next_upstream`"),
+        (
+            "NGINX",
+            "No `http_5xx` in `proxy_next_upstream`. With a short read timeout, `max_fails=0` on each server.",
+        ),
         (
             "Envoy, Envoy Gateway, Istio",
             "At most 10% of the servers are ejected, or one server if that is more.",
@@ -38,6 +43,8 @@ pub const RULE: Rule = Rule {
     question: "Can a client make a URL fail on every server?",
     known_problems: &[
         "A single server that returns errors may no longer be ejected.",
+        "With `max_fails=0`, NGINX keeps trying a server that hangs or is unreachable, so its share \
+         of the requests waits for the timeout.",
         "A pod that is stuck is restarted later.",
     ],
     source: "The Amazon Builders' Library, [Implementing health checks](https://aws.amazon.com/\
@@ -54,8 +61,16 @@ const ERRORS: Case = Case {
     price: &["server-5xx-gray"],
 };
 
+const TIMEOUTS: Case = Case {
+    condition: "NGINX has a read timeout below 30 s, and `max_fails` is not 0.",
+    remedy: "Keeps all servers in rotation, however many requests time out.",
+    evidence: &["all-timeouts", "slow-url"],
+    price: &["server-hang", "host-down"],
+};
+
 const LIVENESS: Case = Case {
-    condition: "The period of a liveness probe times its failure threshold is below 15 s.",
+    condition: "A liveness probe sends a request, and its period times its failure threshold is \
+                below 15 s. A TCP probe does not count, because the kernel passes it during a stall.",
     remedy: "Restarts a pod only after it has failed its liveness probe for 30 s.",
     evidence: &["all-stall", "all-pause"],
     price: &["server-hang"],
@@ -70,6 +85,16 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
     if !proposal.edits.is_empty() {
         let cause = "One client that calls a failing URL can get most servers marked down.";
         proposal.add_case(&ERRORS, cause);
+    }
+    if let Some(timeout_ns) = short_read_timeout_ns(tier) {
+        let timeout = format_duration(timeout_ns);
+        if proposal.cases.is_empty() {
+            proposal.question = Some(format!("Can any URL take longer than {timeout}?"));
+        }
+        let cause =
+            format!("A URL that takes longer than {timeout} can get all servers marked down.");
+        proposal.add_case(&TIMEOUTS, cause);
+        proposal.set(Place::Servers, "max_fails=0");
     }
     if let Some(probe) = tier.scenario.servers[0].behavior.liveness
         && let tolerance_ns = probe.interval_ns.saturating_mul(probe.fall.into())
@@ -87,6 +112,16 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         }
     }
     (!proposal.cases.is_empty()).then_some(proposal)
+}
+
+/// Returns the read timeout of NGINX if it is short, and counts toward `max_fails`. The timeout of a
+/// `stream` is for idle connections, and does not count.
+fn short_read_timeout_ns(tier: &Tier<'_>) -> Option<Nanos> {
+    let timeout_ns = tier.retries().attempt_timeout_ns?;
+    let is_counted = tier.proxy == Proxy::Nginx
+        && (tier.is_http() || tier.facts.has_read_timeout)
+        && has_max_fails(tier.scenario);
+    (is_counted && timeout_ns < MIN_READ_TIMEOUT_NS).then_some(timeout_ns)
 }
 
 fn limit_ejections(tier: &Tier<'_>, proposal: &mut Proposal) {

@@ -64,6 +64,7 @@ impl Proxy {
             (_, Place::IngressAnnotations) => "in the `annotations` of the Ingress",
             (Self::Haproxy, Place::Servers) => "on each `server` line, or in `default-server`",
             (Self::Haproxy, _) => "in the `backend` section",
+            (Self::Nginx, Place::Servers) => "on each `server` line of the `upstream` block",
             (Self::Nginx, Place::Routes) => {
                 "in each `location` that passes requests to the upstream"
             }

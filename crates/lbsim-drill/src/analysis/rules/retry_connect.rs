@@ -7,12 +7,16 @@ use sim_core::model::failure::FailureKind;
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
+use super::settings::retried;
 use super::syntax::{ENVOY_OTHER_SERVER, INGRESS_NGINX, retry_conditions_with, set_next_upstream};
 use super::tier::Tier;
 use super::two_choices::prefers_failing_servers;
 
 /// The retries of Istio's default policy.
 const RETRIES: u32 = 2;
+/// The concurrent retries that Envoy Gateway allows. Envoy's default of 3 covers only the requests
+/// of a nearly idle server.
+const ENVOY_MAX_RETRIES: u32 = 1_024;
 
 pub const RULE: Rule = Rule {
     id: "retry-connect",
@@ -27,8 +31,8 @@ pub const RULE: Rule = Rule {
         ("NGINX, ingress-nginx", "`error` in `proxy_next_upstream`"),
         (
             "Envoy",
-            "`retry_on: connect-failure` with 2 retries and the `previous_hosts` predicate. For \
-             TCP, `max_connect_attempts: 3`.",
+            "`retry_on: connect-failure` with 2 retries and the `previous_hosts` predicate, and \
+             `max_retries: 1024` unless the cluster has a limit or other retries. For TCP, `max_connect_attempts: 3`.",
         ),
         (
             "Envoy Gateway",
@@ -47,6 +51,7 @@ pub const RULE: Rule = Rule {
         "With a failover order, a short restart of the first server sends requests to the standby.",
         "NGINX and Caddy also repeat an idempotent request whose connection broke after it was \
          sent.",
+        "Envoy's `max_retries` also limits the retries that you add later, such as after a 5xx.",
         "Caddy's `fail_duration` has no limit on the number of servers that it marks down.",
     ],
     source: "The defaults of NGINX and Istio; the HAProxy manual, `option redispatch`",
@@ -79,10 +84,7 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
     match tier.proxy {
         Proxy::Haproxy => edit_haproxy(tier, &mut proposal),
         Proxy::Nginx | Proxy::IngressNginx => edit_nginx(tier, &mut proposal),
-        Proxy::Envoy if tier.is_http() => proposal.set(
-            Place::Routes,
-            format!("retry_policy: {{retry_on: connect-failure, {ENVOY_OTHER_SERVER}}}"),
-        ),
+        Proxy::Envoy if tier.is_http() => edit_envoy(tier, &mut proposal),
         Proxy::Envoy if tier.facts.is_behind_other_filter => return None,
         Proxy::Envoy => proposal.set(Place::Routes, "max_connect_attempts: 3"),
         Proxy::EnvoyGateway => edit_envoy_gateway(tier, &mut proposal),
@@ -145,6 +147,28 @@ fn edit_nginx(tier: &Tier<'_>, proposal: &mut Proposal) {
     } else if tier.facts.has_one_try {
         let annotation = format!("{INGRESS_NGINX}/proxy-next-upstream-tries: \"3\"");
         proposal.set(Place::IngressAnnotations, annotation);
+    }
+}
+
+fn edit_envoy(tier: &Tier<'_>, proposal: &mut Proposal) {
+    let policy = format!("retry_policy: {{retry_on: connect-failure, {ENVOY_OTHER_SERVER}}}");
+    proposal.set(Place::Routes, policy);
+    let Some(limit) = tier.retries().concurrency else {
+        return;
+    };
+    if limit.min >= ENVOY_MAX_RETRIES {
+        return;
+    }
+    // A higher limit would also allow more of the retries that add load to the servers.
+    let adds_load = tier.facts.retries_sent_requests || retried(&tier.retries()).next().is_some();
+    if adds_load || tier.facts.has_retry_limit || limit.share_ppm > 0 {
+        proposal.caution("The cluster's limit on concurrent retries stays, and can reject some.");
+    } else {
+        let thresholds = format!("thresholds: [{{max_retries: {ENVOY_MAX_RETRIES}}}]");
+        proposal.set(
+            Place::Backend,
+            format!("circuit_breakers: {{{thresholds}}}"),
+        );
     }
 }
 

@@ -3,12 +3,19 @@
 use lbsim_redact::UserText;
 use lbsim_redact::host;
 use sim_core::config::SystemId;
+use sim_core::settings::units::format_duration;
+use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::model::{Caddyfile, RetriedMethods, ReverseProxy};
 use crate::proxy::directives::time_ns;
 use crate::proxy::{Directive, Include, NotHttp, ServerEntry, Upstream};
 use crate::syntax::statement::Statement;
 use crate::{Diagnostic, DiagnosticKind, Mechanism};
+
+/// With this many sweeps, an ejection lasts at most 10% longer than `fail_duration`.
+const SWEEPS_PER_EJECTION: u64 = 10;
+/// The time between sweeps for a `fail_duration` of 1 s or more.
+const MAX_SWEEP_NS: Nanos = 100 * MILLISECOND;
 
 /// The arguments of `unhealthy_status` that match a response of a simulated server.
 const SIMULATED_STATUSES: [&str; 5] = ["5xx", "500", "502", "503", "504"];
@@ -70,6 +77,7 @@ fn to_upstream(caddyfile: &Caddyfile, proxy: &ReverseProxy<'_>) -> Upstream {
     if upstream.arguments_of("lb_policy") == Some("first") && has_request_limit(proxy) {
         upstream.set_default("policy", "caddy_first");
     }
+    shorten_sweep_interval(&mut upstream);
     add_weights(proxy, &mut upstream);
     add_unhealthy_statuses(proxy, &mut upstream);
     add_health_status(proxy, &mut upstream);
@@ -80,6 +88,15 @@ fn to_upstream(caddyfile: &Caddyfile, proxy: &ReverseProxy<'_>) -> Upstream {
         upstream.directives.push(directive_at(idle, text));
     }
     upstream
+}
+
+/// A simulated ejection ends at the next sweep, so a short `fail_duration` needs frequent sweeps.
+fn shorten_sweep_interval(upstream: &mut Upstream) {
+    let duration = upstream.arguments_of("fail_duration");
+    if let Some(duration_ns) = duration.and_then(|it| time_ns(it, SystemId::Caddy)) {
+        let interval_ns = (duration_ns / SWEEPS_PER_EJECTION).clamp(MILLISECOND, MAX_SWEEP_NS);
+        upstream.set_default("outlier_detection.interval", format_duration(interval_ns));
+    }
 }
 
 fn directive_at(statement: &Statement, text: impl Into<UserText>) -> Directive {

@@ -29,6 +29,12 @@ pub(super) fn read(cluster: Node<'_>, priority: &str, upstream: &mut Upstream) {
     read_policy(cluster, upstream);
     read_thresholds(cluster, priority, upstream);
     read_expected_statuses(cluster, upstream);
+    // A check uses the transport socket of its cluster, and is connected only after the handshake.
+    if cluster.repeated("health_checks").next().is_some()
+        && (cluster.text_at("transport_socket.typed_config.@type")).ends_with("UpstreamTlsContext")
+    {
+        upstream.set_default("health_checks.kind", "handshake");
+    }
     if let Some(detection) = cluster.get("outlier_detection") {
         read_outlier_detection(detection, upstream);
     }
@@ -78,6 +84,9 @@ fn read_policy(cluster: Node<'_>, upstream: &mut Upstream) {
             upstream.directives.extend(value.to_directives(&name));
         }
     }
+    // The name of an extension is that of `lb_policy` in another spelling, if it has one there.
+    let older = (POLICY_CONFIGS.iter()).find(|(name, _)| is_same_key(name, kind));
+    let kind = older.map_or(kind, |(name, _)| name);
     let text = format!("cluster.lb_policy {kind:.100}");
     upstream.directives.push(directive(extension, text));
 }

@@ -2,7 +2,7 @@
 
 use sim_core::util::format::unique;
 
-use super::cluster::{POLICY_CONFIGS, policy};
+use super::cluster::{POLICY_CONFIGS, policy, thresholds};
 use super::route::{conditions, has_no_retries, matches_unsent};
 use super::{Resources, Route};
 use crate::SourceFile;
@@ -127,8 +127,21 @@ impl Editor<'_> {
             }
             "lb_policy" => self.set_policy(value.text()),
             "health_checks" => self.set_health_check(value),
+            "circuit_breakers" => self.set_thresholds(value),
             _ => self.edit_cluster(|cluster| yaml::merge(cluster, &format_entry(key, value))),
         }
+    }
+
+    /// Merges `circuit_breakers` into the thresholds of the default routing priority.
+    fn set_thresholds(&mut self, breakers: Node<'_>) -> Result<(), EditError> {
+        let new = breakers.repeated("thresholds").next().ok_or(MALFORMED)?;
+        self.edit_cluster(|cluster| match thresholds(cluster, "DEFAULT") {
+            Some(old) => yaml::merge(old, &new.to_flow_style(&[])),
+            None if thresholds(cluster, "HIGH").is_some() => Err(EditError::Unsafe(
+                "the cluster has thresholds only for the priority `HIGH`",
+            )),
+            None => yaml::merge(cluster, &format_entry("circuit_breakers", breakers)),
+        })
     }
 
     /// Changes the policy. Slow start moves to the parameters of the new one.

@@ -89,6 +89,7 @@ fn build_upstream<'t>(cluster: Node<'t>, resources: &Resources<'t>) -> Upstream 
     let priority = routes.first().map(|route| route.action.text_at("priority"));
     cluster::read(cluster, priority.unwrap_or_default(), &mut upstream);
     route::read(&routes, &mut upstream);
+    upstream.stated_facts.retries_sent_requests = routes.iter().any(route::retries_sent_requests);
     if routes.is_empty() {
         read_tcp_proxies(&resources.tcp_proxies_to(name), &mut upstream);
     }

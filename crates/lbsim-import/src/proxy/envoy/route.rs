@@ -79,6 +79,13 @@ pub(super) fn matches_unsent(condition: &str) -> bool {
     condition != "retriable-status-codes" && SIMULATED_CONDITIONS.contains(&condition)
 }
 
+/// Returns whether `route` retries a request that a server may have received.
+pub(super) fn retries_sent_requests(route: &Route<'_>) -> bool {
+    const UNSENT: [&str; 3] = ["connect-failure", "refused-stream", "reset-before-request"];
+    let mut words = route.retry_policy().into_iter().flat_map(conditions);
+    words.any(|word| !UNSENT.contains(&word))
+}
+
 fn flatten(route: Route<'_>) -> Vec<Directive> {
     let mut directives = route.action.to_directives("route");
     for key in ["retry_policy", "hedge_policy"] {

@@ -202,10 +202,19 @@ impl<'t> SectionEditor<'_, 't> {
         let adds_mysql_checks = |server: &Server<'_>| {
             server.check_port() == Some(MYSQL_PORT) && adds_checks(server, new)
         };
+        let has_shorter_interval = |server: &Server<'_>| {
+            server.has("check") && !adds_checks(server, new) && !applies(server, new)
+        };
         let reason = match new.name() {
             _ if !logs_in && servers.iter().any(adds_mysql_checks) => {
                 "`check` on port 3306 does not log in, and MySQL blocks a host after \
                  `max_connect_errors` such connections"
+            }
+            "inter"
+                if servers.iter().any(has_shorter_interval)
+                    && servers.iter().any(|server| adds_checks(server, new)) =>
+            {
+                "some servers have a shorter `inter`, and would be checked less often"
             }
             "check" if servers.iter().any(lacks_port) => "a server has no port to check",
             _ => return Ok(()),

@@ -478,30 +478,61 @@ impl<'t> Importer<'_, 't> {
 
     fn add_servers(&mut self) {
         let uses_all_backups = self.backend.get(Setting::Option("allbackups")).is_some();
-        let mut backups = 0;
+        let mut priority = 0;
         for server in self.backend.servers() {
-            let mut directives = Vec::new();
-            for option in self.effective_options(&server) {
-                let value = if option.name() == "backup" {
-                    // A backup server is used only if all earlier ones are down.
-                    backups += usize::from(!uses_all_backups);
-                    &backups.clamp(1, MAX_PRIORITY).to_string()
-                } else {
-                    option.value()
-                };
-                let text = format!("{} {value}", label(option));
-                directives.push(directive_at(option.line, text.trim_end()));
-            }
+            let options = self.effective_options(&server);
             self.warn_about_server(&server);
-            self.upstream.servers.push(ServerEntry {
-                name: server.name().to_owned(),
-                address: server.address().to_owned(),
-                location: Some(server.line.location()),
-                count: server.count().unwrap_or(1),
-                directives,
-                ..ServerEntry::default()
-            });
+            let mut remaining = server.count().unwrap_or(1);
+            loop {
+                // A backup server is used only if all earlier ones are down, also within a template.
+                let is_ranked = server.has("backup") && !uses_all_backups;
+                priority = MAX_PRIORITY.min(priority + usize::from(is_ranked));
+                let count = if is_ranked && priority < MAX_PRIORITY {
+                    remaining.min(1)
+                } else {
+                    remaining
+                };
+                self.upstream.servers.push(ServerEntry {
+                    name: server.name().to_owned(),
+                    address: server.address().to_owned(),
+                    location: Some(server.line.location()),
+                    count,
+                    directives: self.server_directives(&server, &options, priority.max(1)),
+                    ..ServerEntry::default()
+                });
+                remaining -= count;
+                if remaining == 0 {
+                    break;
+                }
+            }
         }
+    }
+
+    /// Returns a directive for each of `options`. `priority` is the rank of a backup server.
+    fn server_directives(
+        &self,
+        server: &Server<'t>,
+        options: &[ServerOption<'t>],
+        priority: usize,
+    ) -> Vec<Directive> {
+        let mut directives = Vec::new();
+        for option in options {
+            let text = match option.name() {
+                "check-ssl" => continue,
+                "backup" => format!("{} {priority}", label(*option)),
+                _ => format!("{} {}", label(*option), option.value()),
+            };
+            directives.push(directive_at(option.line, text.trim_end()));
+        }
+        let uses_tls = match self.config.tracked(self.backend, server) {
+            Some((_, tracked)) => tracked.has_tls_check(),
+            None => server.has_tls_check(),
+        };
+        let backend = self.config.checked_backend(self.backend);
+        if uses_tls && !backend.checks_expect_response() {
+            directives.push(directive_at(server.line, "server check-ssl"));
+        }
+        directives
     }
 
     /// Returns the options of `server` that have an effect, and warns about the others.
@@ -560,13 +591,6 @@ impl<'t> Importer<'_, 't> {
         }
         if server.has("id") && self.backend.value("balance") == Some("first") {
             let message = "`balance first` is simulated in the order of the file, not by `id`";
-            self.warn(DiagnosticKind::Approximated, server.line, message);
-        }
-        let has_port = server.has("port") || server.has("addr");
-        let uses_tls = server.has("check-ssl") || server.has("ssl") && !has_port;
-        if server.has("check") && uses_tls && !self.backend.checks_expect_response() {
-            let message = "the health check is simulated as a TCP connection, but its TLS \
-                           handshake can also detect a hung server";
             self.warn(DiagnosticKind::Approximated, server.line, message);
         }
     }

@@ -153,6 +153,16 @@ impl<'t> Server<'t> {
         self.check_port() != self.port() || self.value("addr").is_some_and(|it| it != host)
     }
 
+    /// Returns whether the server has health checks that start with a TLS handshake. Source: HAProxy
+    /// configuration.txt, `check-ssl`.
+    pub(super) fn has_tls_check(&self) -> bool {
+        let uses_tls = match self.options.get("check-ssl") {
+            Some(option) => !option.is_off(),
+            None => self.has("ssl") && !self.has("port") && !self.has("addr"),
+        };
+        self.has("check") && uses_tls
+    }
+
     /// Returns the number of servers that the line defines. `None` if a template's range is neither
     /// like `5` nor like `1-5`.
     pub fn count(&self) -> Option<u32> {

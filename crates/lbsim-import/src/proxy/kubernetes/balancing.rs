@@ -8,6 +8,7 @@ use super::routes::{Route, Rule};
 use super::seconds;
 use super::specs::{BackendPolicySpec, IstioRetries, PolicyRetry};
 use super::target::Target;
+use crate::CONNECTIONS_KEY;
 use crate::DiagnosticKind::{Approximated, NotSimulated, Suspicious};
 use crate::proxy::{Directive, Upstream};
 
@@ -20,10 +21,6 @@ const ALB_DEREGISTRATION_S: u64 = 18;
 /// The time for which CoreDNS lets clients cache the addresses of a headless Service. Source: the
 /// Corefile that kubeadm installs, `ttl 30`.
 const DNS_TTL_S: u64 = 30;
-/// An HTTP/2 port is assumed to have this many clients per pod, each with one connection.
-const HTTP2_CLIENTS_PER_POD: u32 = 4;
-/// The most clients that are assumed, which keeps the simulation fast.
-const MAX_HTTP2_CLIENTS: u32 = 200;
 /// The retries of Istio and Envoy Gateway if a retry policy gives no number.
 const DEFAULT_RETRIES: u32 = 2;
 /// The default of `minRetryConcurrency` in a retry budget.
@@ -82,10 +79,13 @@ impl<'a> Target<'a> {
             self.read_route(route, upstream);
         }
         match decision.plane {
-            DataPlane::KubeProxy | DataPlane::IstioAmbient => self.read_connections(upstream),
+            DataPlane::KubeProxy | DataPlane::IstioAmbient | DataPlane::OtherIngress => {
+                self.read_connections(decision, upstream);
+            }
             DataPlane::ClientSide => {
                 balancing.notice_s = DNS_TTL_S;
                 read_headless(decision, upstream);
+                self.read_connections(decision, upstream);
             }
             DataPlane::GrpcClient => read_grpc_client(decision, upstream),
             DataPlane::Istio => self.read_istio(decision.route, upstream),
@@ -104,7 +104,7 @@ impl<'a> Target<'a> {
             DataPlane::F5Nginx => upstream.set_default("policy", "nginx_random_two"),
             // Unready pods are not among the endpoints, so they cannot cause a panic.
             DataPlane::OtherGateway => upstream.set_default("panic_threshold", 0.0),
-            DataPlane::EnvoyGateway | DataPlane::Traefik | DataPlane::OtherIngress => {}
+            DataPlane::EnvoyGateway | DataPlane::Traefik => {}
         }
         balancing
     }
@@ -173,25 +173,22 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// A Service balances connections, and an HTTP/2 client sends all its requests on one.
-    fn read_connections(&self, upstream: &mut Upstream) {
-        let Some(port) = self.multiplexed_port() else {
-            return;
-        };
-        upstream.derive(
-            "workload.connections.per_node",
-            1,
-            ("ports", &port.location),
-        );
-        if upstream.servers.iter().all(|server| server.zone.is_empty()) {
-            let pods: u32 = upstream.servers.iter().map(|server| server.count).sum();
-            let clients = pods.saturating_mul(HTTP2_CLIENTS_PER_POD);
-            upstream.set_default("nodes.count", clients.min(MAX_HTTP2_CLIENTS));
+    /// A Service balances connections. An HTTP/2 client sends all its requests on one, whereas other
+    /// clients need one for each concurrent request.
+    fn read_connections(&self, decision: &Decision<'_>, upstream: &mut Upstream) {
+        if let Some(port) = self.multiplexed_port() {
+            upstream.set_default("workload.connections.per_node", 1);
+            let message = "a client of this HTTP/2 or gRPC port sends all its requests to one pod, \
+                           because a Service balances only connections";
+            let help = "pass the number of calling pods as --balancers N";
+            upstream.add_warning(Approximated, &port.location, message, help);
+        } else {
+            upstream.set_default("workload.connections", "off");
+            let message = "assumed that each request opens a new connection; a client that keeps \
+                           its connections open stays with a pod that is not ready";
+            let help = format!("to simulate such clients, set `{CONNECTIONS_KEY}`");
+            upstream.add_warning(Approximated, &decision.location, message, &help);
         }
-        let message = "a client of this HTTP/2 or gRPC port sends all its requests to one pod, \
-                       because a Service balances only connections";
-        let help = "set `nodes.count` to the number of calling pods";
-        upstream.add_warning(Approximated, &port.location, message, help);
     }
 
     fn read_istio(&self, route: Option<&'a Route<'a>>, upstream: &mut Upstream) {

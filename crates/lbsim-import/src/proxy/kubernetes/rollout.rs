@@ -18,6 +18,19 @@ const MAX_TEST_S: u64 = 120;
 const MAX_READY_S: u64 = 120;
 /// The time between the restarts of pods that stop together. It must be above zero.
 const TOGETHER: &str = "1ms";
+/// The assumed time from the creation of a pod until its container runs.
+const CONTAINER_START_S: u64 = 1;
+
+/// The times of a pod's replacement, in seconds.
+#[derive(Clone, Copy)]
+struct Timing {
+    /// From the creation of a pod until Kubernetes considers it ready.
+    ready_s: u64,
+    /// From then until it accepts connections. It is 0 if a probe waits for that.
+    startup_s: u64,
+    /// Until the load balancer learns that a pod is ready or is stopping.
+    notice_s: u64,
+}
 
 /// How many pods a rollout may add, and how many of them may be missing.
 #[derive(Clone, Copy)]
@@ -36,11 +49,23 @@ fn resolve_pods(count: u32, text: &str, round: fn(f64) -> f64) -> Option<u32> {
 }
 
 /// Returns a test with one `restart` fault. The process exits as soon as its `preStop` hook ends.
-fn restart_test(id: &str, description: &str, duration_s: u64, mut restart: Table) -> Value {
+fn restart_test(
+    id: &str,
+    description: &str,
+    duration_s: u64,
+    startup_s: u64,
+    mut restart: Table,
+) -> Value {
     restart.insert("grace".to_owned(), "0s".into());
-    let duration = seconds(duration_s);
-    let fault = Table::from_iter([("restart".to_owned(), restart.into())]);
+    let duration = seconds(duration_s + startup_s);
     let mut test = toml! { id = id  description = description  duration = duration };
+    if startup_s > 0 {
+        restart.insert("startup".to_owned(), seconds(startup_s).into());
+        // The container runs, so Kubernetes reports no crash.
+        let settings = toml! { "discovery.crashes" = false };
+        test.insert("set".to_owned(), settings.into());
+    }
+    let fault = Table::from_iter([("restart".to_owned(), restart.into())]);
     test.insert("faults".to_owned(), vec![fault].into());
     test.into()
 }
@@ -77,27 +102,44 @@ impl Target<'_> {
     /// learns that a pod has started or is stopping.
     pub fn add_tests(&self, upstream: &mut Upstream, notice_s: u64) {
         let count = upstream.servers.iter().map(|server| server.count).sum();
-        let ready_s = (POD_START_S + self.initial_delay_s()).min(MAX_READY_S);
-        let mut tests = vec![self.rollout_test(count, ready_s, notice_s)];
-        tests.extend(self.drain_test(upstream, count, ready_s, notice_s));
+        let (_, container) = self.main_container();
+        let has_probe = container.readiness().is_some()
+            || (container.startup_probe.as_ref()).is_some_and(|probe| probe.has_handler());
+        let (ready_s, startup_s) = if has_probe {
+            ((POD_START_S + self.initial_delay_s()).min(MAX_READY_S), 0)
+        } else {
+            (CONTAINER_START_S, POD_START_S - CONTAINER_START_S)
+        };
+        let timing = Timing {
+            ready_s,
+            startup_s,
+            notice_s,
+        };
+        let mut tests = vec![self.rollout_test(count, timing)];
+        tests.extend(self.drain_test(upstream, count, timing));
         let (field, location) = match &self.workload.spec.strategy {
             Some(strategy) => ("strategy", strategy.location.clone()),
             None => (self.workload.object.kind, self.workload.object.location()),
         };
         upstream.derive("drill.tests", tests, (field, &location));
-        let message = match self.main_container().1.readiness() {
-            Some(_) => format!(
+        let (message, key) = if has_probe {
+            let message = format!(
                 "the rollout test assumes that a new pod is ready after {POD_START_S} s, plus \
                  initialDelaySeconds"
-            ),
-            None => format!(
-                "without a readiness probe, a new pod gets requests before it listens; the rollout \
-                 test assumes that it gets none for {POD_START_S} s, so see `server-not-listening`"
-            ),
+            );
+            (message, "down")
+        } else {
+            let message = format!(
+                "without a readiness probe, a new pod gets requests as soon as its container runs; \
+                 the rollout test assumes that it listens {startup_s} s later"
+            );
+            (message, "startup")
         };
-        let help = "for another startup time, save the scenario with `lbsim import`, and change \
-                    `down` in its rollout test";
-        upstream.add_warning(Approximated, &location, message, help);
+        let help = format!(
+            "for another startup time, save the scenario with `lbsim import`, and change `{key}` \
+             in its rollout test"
+        );
+        upstream.add_warning(Approximated, &location, message, &help);
         if self.strategy_type() == "OnDelete" {
             let message =
                 "`OnDelete` is not simulated; the rollout test replaces one pod at a time";
@@ -105,7 +147,12 @@ impl Target<'_> {
         }
     }
 
-    fn rollout_test(&self, count: u32, ready_s: u64, notice_s: u64) -> Value {
+    fn rollout_test(&self, count: u32, timing: Timing) -> Value {
+        let Timing {
+            ready_s,
+            startup_s,
+            notice_s,
+        } = timing;
         let RolloutLimits { surge, unavailable } = self.rollout_limits(count);
         if unavailable >= count {
             // With `Recreate`, no new pod starts before the hooks of the old ones have ended. The
@@ -125,6 +172,7 @@ impl Target<'_> {
                 ROLLOUT_TEST_ID,
                 "Rollout stops all pods",
                 duration_s,
+                startup_s,
                 restart,
             );
         }
@@ -143,7 +191,13 @@ impl Target<'_> {
         }
         let steps = u64::from(count.div_ceil(batch) + u32::from(surge > 0));
         let duration_s = (steps * step_s).min(MAX_TEST_S.max(2 * step_s));
-        restart_test(ROLLOUT_TEST_ID, "Rolling update", duration_s, restart)
+        restart_test(
+            ROLLOUT_TEST_ID,
+            "Rolling update",
+            duration_s,
+            startup_s,
+            restart,
+        )
     }
 
     /// Returns how many of `count` pods the PodDisruptionBudget allows to be evicted together.
@@ -169,13 +223,12 @@ impl Target<'_> {
 
     /// Returns the drain of the fullest node, if the manifests show the pods per node or have a
     /// disruption budget.
-    fn drain_test(
-        &self,
-        upstream: &mut Upstream,
-        count: u32,
-        ready_s: u64,
-        notice_s: u64,
-    ) -> Option<Value> {
+    fn drain_test(&self, upstream: &mut Upstream, count: u32, timing: Timing) -> Option<Value> {
+        let Timing {
+            ready_s,
+            startup_s,
+            notice_s,
+        } = timing;
         let mut pods_by_node = BTreeMap::<&str, u32>::new();
         for endpoint in self.endpoints() {
             *pods_by_node.entry(&endpoint.node_name).or_default() += 1;
@@ -203,6 +256,7 @@ impl Target<'_> {
             "k8s-node-drain",
             description,
             duration_s,
+            startup_s,
             restart,
         ))
     }

@@ -43,7 +43,8 @@ const SERVICE_KEYS: [&str; 4] = [
     "deployment_maximum_percent",
 ];
 /// The attributes whose values the simulation needs. A warning names those that are unknown.
-const SIMULATED_KEYS: [&str; 13] = [
+const SIMULATED_KEYS: [&str; 14] = [
+    "deregistration_delay",
     "idle_timeout",
     "load_balancing_algorithm_type",
     "load_balancing_anomaly_mitigation",

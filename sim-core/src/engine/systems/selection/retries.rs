@@ -24,6 +24,7 @@ use crate::policy::Policy;
 use crate::policy::view::blocklist::BlockReasons;
 use crate::server::event::calls::call_status;
 use crate::util::ids::ServerId;
+use crate::util::rng::mix;
 use crate::util::time::Nanos;
 
 impl BalancerStep<'_, dyn Policy> {
@@ -185,9 +186,10 @@ impl BalancerStep<'_, dyn Policy> {
     }
 
     /// Selects a server, and selects again up to `draws` times while the choice has already had the
-    /// request.
+    /// request. Each further selection hashes another key, because Envoy moves on in its ring or
+    /// table. Source: `chooseHost` in Envoy's `ring_hash_lb.cc` and `maglev_lb.cc`.
     fn redraw(&mut self, at_ns: Nanos, slot: u32, draws: u32) -> Option<ServerId> {
-        let request = self.in_flight.attempts.history(slot).request;
+        let mut request = self.in_flight.attempts.history(slot).request;
         let mut server = self.choose(at_ns, &request, None)?;
         for _ in 0..draws {
             if !self
@@ -198,6 +200,7 @@ impl BalancerStep<'_, dyn Policy> {
             {
                 break;
             }
+            request.key = mix(!request.key);
             server = self.choose(at_ns, &request, None)?;
         }
         Some(server)

@@ -9,7 +9,8 @@ resource "aws_lb_listener" "app" {
   }
 }
 resource "aws_lb_target_group" "app" {
-  protocol = "HTTP"
+  protocol             = "HTTP"
+  deregistration_delay = 0
   health_check {
     interval            = 293
     timeout             = 2

@@ -29,6 +29,9 @@ fn each_threshold_holds_at_its_boundary() {
         ("07-inter-is-timeout.cfg", "30s fall 3", DetectionTime, [("19s fall 3", None), ("20s fall 3", Some(Decision))]),
         ("07-inter-is-timeout.cfg", "30s fall 3", DetectionTime, [("10s fall 9", None), ("11s fall 9", Some(Decision))]),
         ("25-hair-trigger.yaml", "Threshold: 1", MassEjection, [("Threshold: 2", Some(Decision)), ("Threshold: 3", None)]),
+        ("short-read-timeout.conf", "timeout 5s", MassEjection, [("timeout 29s", Some(Decision)), ("timeout 30s", None)]),
+        ("short-read-timeout.conf", ":8080;", MassEjection, [(":8080 max_fails=3;", Some(Decision)), (":8080 max_fails=0;", None)]),
+        ("alb-no-draining.tf", "delay = 0", GracefulShutdown, [("delay = \"0\"", Some(Decision)), ("delay = 1", None)]),
         ("31-alb-timeout.tf", "timeout = 10", DetectionTime, [("timeout = 28", Some(Fix)), ("timeout = 29", None)]),
     ] {
         assert_eq!(kind(&case(name).replace(old, below), rule), expected_below, "{below}");
@@ -207,6 +210,31 @@ fn retries_that_were_turned_off_can_be_selected() {
         assert_eq!(kind(&sample, RetryConnect), Some(Decision), "{name}");
         let text = patched(&sample.with_arguments("--with retry-connect"));
         assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
+fn the_retry_limit_of_envoy_is_raised_only_for_retries_that_add_no_load() {
+    let with = |old: &str, more: &str| {
+        patched(&case("envoy-retry-limit.yaml").replace(old, &format!("{old}{more}")))
+    };
+    let with_thresholds = |entries: &str| {
+        let breakers = format!("\n    circuit_breakers: {{thresholds: [{entries}]}}");
+        with("connect_timeout: 2s", &breakers)
+    };
+    let text = with_thresholds("{priority: HIGH}, {max_requests: 900}");
+    assert!(
+        text.contains("{max_requests: 900, max_retries: 1024}"),
+        "{text}"
+    );
+    let other_route = "\n              - {match: {prefix: /a}, route: {cluster: app, retry_policy: {retry_on: 5xx}}}";
+    for text in [
+        with_thresholds("{max_retries: 3}"),
+        with("routes:", other_route),
+    ] {
+        assert!(text.contains("connect-failure"), "{text}");
+        assert!(!text.contains("- max_retries"), "{text}");
+        assert!(!text.contains("1024}"), "{text}");
     }
 }
 

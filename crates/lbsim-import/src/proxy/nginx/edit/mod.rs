@@ -24,11 +24,15 @@ pub fn edit(
         (Place::Routes, Action::Set(text)) => {
             routes::edit(files, upstream, &parse_statement(text)?)?
         }
-        (Place::Backend, Action::Set(text)) => {
+        (Place::Backend | Place::Servers, Action::Set(text)) => {
             let tree = load(files)?;
             let pools = Pools::new(&tree.statements).map_err(|_| MALFORMED)?;
             let pool = pools.find(upstream).ok_or(EditError::NoPlace)?;
-            upstream::edit_block(&tree, &pools, pool, &parse_statement(text)?)?.apply(files)
+            let changes = match edit.place {
+                Place::Servers => upstream::edit_servers(&tree, &pools, pool, text)?,
+                _ => upstream::edit_block(&tree, &pools, pool, &parse_statement(text)?)?,
+            };
+            changes.apply(files)
         }
         _ => return Err(EditError::NoPlace),
     };

@@ -2,6 +2,7 @@
 
 use super::check_complete;
 use super::layout::{Changes, is_same_text, is_written_in};
+use crate::Splice;
 use crate::proxy::EditError;
 use crate::proxy::nginx::METHODS;
 use crate::proxy::nginx::pool::{Pool, Pools};
@@ -68,6 +69,34 @@ pub fn edit_block(
             Some(anchor) => changes.insert_after(anchor, text),
             None => changes.prepend(block, text),
         }
+    }
+    Ok(changes)
+}
+
+/// Gives each server a `parameter` with a value, such as `max_fails=0`.
+pub fn edit_servers(
+    tree: &Tree,
+    pools: &Pools<'_>,
+    pool: &Pool<'_>,
+    parameter: &str,
+) -> Result<Changes, EditError> {
+    let (name, _) = parameter.split_once('=').ok_or(EditError::NoPlace)?;
+    if pool.block().is_none() || pool.servers().next().is_none() {
+        return Err(EditError::NoPlace);
+    }
+    check_complete(tree, pool.statements())?;
+    let mut changes = Changes::default();
+    for server in pool.servers() {
+        let mut words = server.words.iter();
+        let old = words.rfind(|word| word.value.split_once('=').is_some_and(|it| it.0 == name));
+        let splice = match (old, server.words.last()) {
+            (Some(old), _) if old.value == parameter => continue,
+            (Some(old), _) => Splice::replace(old.span.clone(), parameter),
+            (None, Some(last)) => Splice::insert(last.span.end, format!(" {parameter}")),
+            (None, None) => continue,
+        };
+        check_unshared(pools, server)?;
+        changes.push(server, splice);
     }
     Ok(changes)
 }
