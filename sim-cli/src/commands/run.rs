@@ -33,7 +33,8 @@ use crate::terminal;
 pub struct RunArgs {
     #[command(flatten)]
     shared: ExperimentArgs,
-    /// Write an access log of the first run of the first policy, which `lbsim import` can read
+    /// Write an access log of the first run of the first policy, with the believed and the true load
+    /// of each chosen server. `lbsim import` can read it
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
     /// Also show a table of all metrics

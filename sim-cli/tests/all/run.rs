@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use serde_json::Value;
 
-use crate::sandbox::{SMALL, Sandbox, files};
+use crate::sandbox::{Row, SMALL, Sandbox, files, number};
 
 /// Returns the contents of every file under `folder`, keyed by path.
 fn contents(folder: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -224,4 +224,44 @@ fn the_calls_between_services_are_in_json_csv_and_html() {
             .read("report.html")
             .contains("front -&gt; ads (optional)")
     );
+}
+
+/// All requests go to the first of two servers, which always has two of them.
+#[test]
+fn the_log_has_the_believed_and_the_true_load() {
+    let sandbox = Sandbox::with_scenario(
+        "name = 'log'\nduration = '2s'\nwarmup = '0s'\nreplications = 1\npolicy = 'first_available'\n\
+         nodes.count = 1\nworkload.arrivals.constant.rate = '100/s'\n\
+         servers = [{ count = 2, concurrency = 100, service_time.constant.mean = '25ms' }]\n",
+    );
+    let log = |options: &str| {
+        sandbox.run_quietly(&format!("run small.toml --log log.csv {options}"));
+        sandbox.table("log.csv").split_off(50)
+    };
+    let cells = |row: &Row| {
+        ["active", "believed_load", "true_load", "lowest_true_load"].map(|it| row[it].clone())
+    };
+    for row in log("--set heartbeat=off") {
+        assert_eq!(cells(&row), ["2", "2", "2", "0"], "{row:?}");
+        assert_eq!(row["report_age_ms"], "");
+    }
+
+    // Each of several load balancers learns of the others' requests only from a heartbeat.
+    let rows = log("--balancers 4 --rate 1000/s --set heartbeat.interval=20ms");
+    let mean = |column| rows.iter().map(|row| number(row, column)).sum::<f64>() / rows.len() as f64;
+    for (column, range) in [
+        ("active", 5.0..8.0),
+        ("believed_load", 22.0..28.0),
+        ("true_load", 23.0..26.0),
+        ("report_age_ms", 8.0..13.0),
+    ] {
+        assert!(range.contains(&mean(column)), "{column}: {}", mean(column));
+    }
+
+    let rows = log("--set faults=[{at=\"1s\",crash.servers=\"0..1\"}]");
+    let refused = rows
+        .iter()
+        .rfind(|row| row["status"] == "502")
+        .expect("an error");
+    assert_eq!([&refused["server"], &refused["true_load"]], ["server0", ""]);
 }

@@ -10,6 +10,7 @@ use super::keys::{MODEL_KEYS, explain_misplaced};
 use super::traffic::load::lookahead_ns;
 use super::*;
 use crate::messages::load_signal::SignalTrigger;
+use crate::policy::IdleServer;
 use crate::policy::settings::policies;
 use crate::settings::checker::Limits;
 use crate::settings::overrides::apply_overrides;
@@ -532,8 +533,26 @@ impl Model {
                 checker.check(has_needed_reports, "", &["heartbeat"], message);
                 policy.clone().keys(&mut KeyVisitor::Check(checker));
                 policy.check(checker);
+                if let PolicyConfig::Expression(expression) = policy.underlying() {
+                    expression.check_is_defined(&self.idle_servers(), checker);
+                }
             });
         }
+    }
+
+    /// Describes an idle server of each group.
+    fn idle_servers(&self) -> Vec<IdleServer> {
+        let has_reports = self.heartbeat.is_on && !self.has_registry()
+            || self.heartbeat.piggyback
+            || self.reports.oracle;
+        let has_zones = !self.zone_names().is_empty();
+        let servers = self.all_groups().map(|group| IdleServer {
+            weight: group.weight,
+            concurrency: group.concurrency,
+            has_reports,
+            has_zones,
+        });
+        servers.collect()
     }
 
     /// Returns the measurement window in nanoseconds. Both ends are rounded up to a quantum

@@ -56,12 +56,43 @@ pub struct LoggedRequest {
     pub node: u32,
     /// When the request arrived at the load balancer.
     pub arrived_ns: Nanos,
-    /// When the successful attempt was sent, and to which server. `None` if no attempt succeeded.
-    pub sent: Option<(Nanos, u32)>,
+    /// The attempt that succeeded, or else the last one. `None` if no server was selected.
+    pub attempt: Option<LoggedAttempt>,
     /// How the request ended.
     pub outcome: Outcome,
     /// The request's key.
     pub key: u64,
+}
+
+/// Identifies an attempt among those of one load balancer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LoggedAttempt {
+    /// When it was sent.
+    pub sent_ns: Nanos,
+    /// Its sequence number at the load balancer.
+    pub number: u32,
+    /// The server that it was sent to.
+    pub server: u32,
+}
+
+/// What a load balancer believed when it sent an attempt, and what was true. A load counts the
+/// requests in service and queued, without this attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The load balancer.
+    pub node: u32,
+    /// The attempt.
+    pub attempt: LoggedAttempt,
+    /// The requests that the load balancer had in flight to the server.
+    pub active: u32,
+    /// The load of the server in the load balancer's view.
+    pub believed_load: u32,
+    /// The time since the server sent the report in that view. `None` if there is no report.
+    pub report_age_ns: Option<Nanos>,
+    /// The load of the server at the end of the tick. `None` if it was down.
+    pub true_load: Option<u32>,
+    /// The lowest such load among the servers that were up and not draining, if there were any.
+    pub lowest_true_load: Option<u32>,
 }
 
 /// The number of requests that arrived, and of those that ended with each outcome.

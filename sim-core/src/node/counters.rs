@@ -14,7 +14,7 @@ use crate::messages::{DispatchOutbox, Response, Status};
 use crate::model::node_frame::Message;
 use crate::model::origin::{CallerId, Origin};
 use crate::model::result::{
-    CallerResult, Counts, KindResult, LoggedRequest, NodeResult, Outcome, RunResult,
+    CallerResult, Counts, Decision, KindResult, LoggedRequest, NodeResult, Outcome, RunResult,
 };
 use crate::util::event_order::EventSorter;
 use crate::util::histogram::{LatencyHistogram, bucket_index, bucket_upper_bound};
@@ -167,6 +167,8 @@ pub(crate) struct WorkerBuffers {
     pub(crate) needs_control_step: bool,
     /// The requests that have ended. `None` unless the caller asked for a request log.
     pub(crate) log: Option<Vec<LoggedRequest>>,
+    /// The attempts that were sent, without the true loads. `None` unless the caller asked for them.
+    pub(crate) decisions: Option<Vec<Decision>>,
     /// The attempts and failures that were sampled for the current frame of an animation.
     pub(crate) sampled_attempts: Vec<Message>,
     /// In a multi-tier run, the calls that have ended and are not yet forwarded to the calling

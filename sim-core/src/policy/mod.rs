@@ -25,6 +25,7 @@ pub(crate) mod registry;
 pub(crate) mod settings;
 pub mod view;
 
+pub(crate) use algorithms::expression::IdleServer;
 pub use registry::{Parameters, Requirements, SelectionCost};
 
 use std::ops::{Deref, DerefMut};

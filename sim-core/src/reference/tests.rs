@@ -96,7 +96,7 @@ const TUNED_POLICIES: &[&str] = &[
     "pick_first.shuffle = false",
     "adaptive = { capacity_gate = true }",
     "expression.lowest = '(load + 1) * latency_ms / weight - same_zone'",
-    "expression = { lowest = 'active + age_ms / 10', choices = 2 }",
+    "expression = { lowest = 'active + age_ms / k', constants.k = 10, choices = 2 }",
 ];
 
 const SERVICES: &[&str] = &[

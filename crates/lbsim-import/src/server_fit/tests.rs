@@ -35,7 +35,8 @@ impl Log {
         while is_running {
             is_running = simulation.advance().expect("no trace");
             spans.extend(simulation.take_log().into_iter().filter_map(|request| {
-                let (sent_ns, server) = request.sent?;
+                let attempt = request.attempt?;
+                let (sent_ns, server) = (attempt.sent_ns, attempt.server);
                 let [start_ns, end_ns] = [sent_ns + 100_000, request.end_ns - 100_000];
                 Some(span(server, start_ns.cast_signed(), end_ns.cast_signed()))
             }));

@@ -1,5 +1,7 @@
-//! `lbsim run --log`: writes a CSV access log with one line per simulated request.
+//! `lbsim run --log`: writes a CSV access log with one line per simulated request. The line also
+//! has the believed and the true load of the request's server.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -8,13 +10,14 @@ use lbsim_runner::files::write_atomically;
 use lbsim_study::Study;
 use sim_core::config::Arrivals;
 use sim_core::engine::simulation::{Options, Simulation};
-use sim_core::model::result::{LoggedRequest, Outcome};
+use sim_core::model::result::{Decision, LoggedRequest, Outcome};
 use sim_core::util::time::Nanos;
 
 use crate::input::ScenarioInput;
 
 /// The first line of the log.
-pub const HEADER: &str = "start_s,took_ms,waited_ms,status,server,balancer,key";
+pub const HEADER: &str = "start_s,took_ms,waited_ms,status,server,balancer,key,\
+                          active,believed_load,report_age_ms,true_load,lowest_true_load";
 
 /// Simulates the first replication of the first policy again, and logs its requests in the order in
 /// which they end. Requests that are still in flight at the end of the run are omitted.
@@ -28,34 +31,58 @@ pub fn write(path: &Path, scenario: &Study, input: &ScenarioInput) -> Result<(),
         let options = Options {
             trace,
             log: true,
+            decisions: true,
             ..Options::default()
         };
         let mut simulation = Simulation::new(scenario, 0, 0, options).map_err(io::Error::other)?;
         writeln!(log, "{HEADER}")?;
-        let mut is_running = true;
+        let (mut decisions, mut is_running) = (BTreeMap::new(), true);
         while is_running {
             is_running = simulation.advance().map_err(io::Error::other)?;
-            simulation
-                .take_log()
-                .iter()
-                .try_for_each(|request| write_line(log, request))?;
+            for decision in simulation.take_decisions() {
+                decisions.insert((decision.node, decision.attempt), decision);
+            }
+            for request in simulation.take_log() {
+                let key = request.attempt.map(|attempt| (request.node, attempt));
+                write_line(log, &request, key.and_then(|key| decisions.remove(&key)))?;
+            }
         }
         Ok(())
     })
 }
 
-fn write_line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
+fn milliseconds(ns: Nanos) -> String {
+    format!("{}.{:06}", ns / 1_000_000, ns % 1_000_000)
+}
+
+fn write_line(
+    log: &mut dyn Write,
+    request: &LoggedRequest,
+    decision: Option<Decision>,
+) -> io::Result<()> {
     let LoggedRequest {
         end_ns,
         node,
         arrived_ns,
-        sent,
+        attempt,
         outcome,
         key,
     } = *request;
-    let ms = |ns: Nanos| format!("{}.{:06}", ns / 1_000_000, ns % 1_000_000);
-    let (waited, server) = sent.map_or((String::new(), String::new()), |(sent_ns, server)| {
-        (ms(sent_ns - arrived_ns), format!("server{server}"))
+    let [waited, server] = attempt.map_or_else(Default::default, |attempt| {
+        [
+            milliseconds(attempt.sent_ns - arrived_ns),
+            format!("server{}", attempt.server),
+        ]
+    });
+    let optional = |load: Option<u32>| load.map(|load| load.to_string()).unwrap_or_default();
+    let loads = decision.map_or_else(Default::default, |decision| {
+        [
+            decision.active.to_string(),
+            decision.believed_load.to_string(),
+            decision.report_age_ns.map(milliseconds).unwrap_or_default(),
+            optional(decision.true_load),
+            optional(decision.lowest_true_load),
+        ]
     });
     let status = match outcome {
         Outcome::Ok => 200,
@@ -65,9 +92,9 @@ fn write_line(log: &mut dyn Write, request: &LoggedRequest) -> io::Result<()> {
         Outcome::TimedOut => 504,
     };
     let (start_s, start_ns) = (arrived_ns / 1_000_000_000, arrived_ns % 1_000_000_000);
-    let latency = ms(end_ns - arrived_ns);
+    let (latency, loads) = (milliseconds(end_ns - arrived_ns), loads.join(","));
     writeln!(
         log,
-        "{start_s}.{start_ns:09},{latency},{waited},{status},{server},{node},{key:x}"
+        "{start_s}.{start_ns:09},{latency},{waited},{status},{server},{node},{key:x},{loads}"
     )
 }

@@ -517,8 +517,11 @@ pub(crate) fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisito
 /// own requests does not need them.
 fn needs_load_reports(policy: &PolicyConfig) -> bool {
     let needs = policy.requirements();
-    let uses_only_reports = matches!(policy.underlying(), PolicyConfig::LowestLatency(_))
-        || needs.reported_load && !policy.corrects_reported_load();
+    let uses_only_reports = match policy.underlying() {
+        PolicyConfig::LowestLatency(_) => true,
+        PolicyConfig::Expression(_) => needs.reported_load,
+        _ => needs.reported_load && !policy.corrects_reported_load(),
+    };
     let uses_signals = needs.push_signals == Some(SignalTrigger::Heartbeats);
     needs.heartbeats || uses_only_reports || uses_signals
 }

@@ -3,6 +3,7 @@
 
 use super::waiting::ClientRequest;
 use crate::model::failure::FailureKind;
+use crate::model::result::LoggedAttempt;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
@@ -17,6 +18,16 @@ pub(crate) struct Attempt {
     pub(crate) sent_ns: Nanos,
     /// Whether the attempt is a hedge, as opposed to a first attempt or a retry.
     pub(crate) is_hedge: bool,
+}
+
+impl From<&Attempt> for LoggedAttempt {
+    fn from(attempt: &Attempt) -> Self {
+        Self {
+            sent_ns: attempt.sent_ns,
+            number: attempt.number,
+            server: attempt.server.0,
+        }
+    }
 }
 
 /// An attempt, and whether the node is still waiting for its response.
@@ -56,6 +67,11 @@ pub(crate) struct RequestHistory {
 }
 
 impl RequestHistory {
+    /// Returns the newest attempt, in flight or not.
+    pub(crate) const fn newest(&self) -> Attempt {
+        self.newest.attempt
+    }
+
     /// Returns all attempts, newest first.
     #[inline]
     fn attempts(&self) -> impl Iterator<Item = &TrackedAttempt> {

@@ -16,7 +16,7 @@ use super::two_choices::MinTracker;
 use crate::policy::common::ranking::{Ranking, TieBreak};
 use crate::policy::prelude::*;
 use crate::policy::view::sets::Zones;
-use crate::settings::prelude::{CustomType, Item, SettingsReader, nearest, text};
+use crate::settings::prelude::{ByName, Item, SettingsReader, Value, ValueType, nearest, text};
 use crate::util::format::intern;
 
 const VARIABLES: [&str; 7] = [
@@ -28,25 +28,30 @@ const VARIABLES: [&str; 7] = [
     "concurrency",
     "same_zone",
 ];
-/// The variables that need heartbeats.
-const HEARTBEAT_VARIABLES: [&str; 3] = ["load", "latency_ms", "age_ms"];
+/// The variables that load reports change.
+const REPORTED_VARIABLES: [&str; 3] = ["load", "latency_ms", "age_ms"];
 const FUNCTIONS: [&str; 7] = ["min", "max", "abs", "floor", "sqrt", "ln", "exp"];
+/// The largest magnitude of a constant. The limit excludes infinity and NaN.
+const MAX_CONSTANT: f64 = 1e12;
+/// The latencies and ages, in ms, at which an expression is tried before the run. They span the
+/// times that scenarios have.
+const TRIED_TIMES_MS: [f64; 9] = [0.0, 0.01, 0.1, 1.0, 10.0, 100.0, 1e3, 1e4, 1e6];
+
+/// The names and values of an expression's constants.
+type Constants = Vec<(String, f64)>;
 
 settings! {
     /// Settings of the `expression` policy.
     pub struct ExpressionConfig {
+        /// Named numbers that `lowest` can use, such as { gain = 0.5 }. A sweep can vary each of them.
+        "constants" => constants: Constants = Vec::new(), ByName(at_least(-MAX_CONSTANT).to(MAX_CONSTANT)), "none";
         /// Expression to evaluate for each server; the lowest value gets the request. Variables:
         /// `active` (this load balancer's in-flight requests), `load` (all requests, based on
         /// heartbeats), `latency_ms` (as reported), `age_ms` (age of the last heartbeat), `weight`,
-        /// `concurrency` and `same_zone` (1 or 0). A [policy.NAME] table with this key can have any
-        /// name.
-        "lowest" => lowest: Expression = Expression::new("(active + 1) / weight").expect("it is valid"),
-            CustomType {
-                unit: "",
-                range_text: "an expression",
-                read: Expression::read,
-                write: |expression| Some(expression.text.into()),
-            };
+        /// `concurrency` and `same_zone` (1 or 0). Without load reports, `load` equals `active` and
+        /// `latency_ms` is 0. A [policy.NAME] table with this key can have any name.
+        "lowest" => lowest: Expression = Expression::new("(active + 1) / weight", &[]).expect("it is valid"),
+            ExpressionWith(constants);
         /// Number of random servers compared for each request. Fewer choices reduce herding when
         /// heartbeats are stale.
         "choices" => choices: Option<u32> = None, OrWord("all", count(1..=1_000).with_unit("servers"));
@@ -55,17 +60,97 @@ settings! {
     }
 }
 
+/// What an expression can know about the servers of one group before the run.
+#[derive(Clone, Copy)]
+pub(crate) struct IdleServer {
+    pub(crate) weight: f64,
+    pub(crate) concurrency: u32,
+    /// Whether the server reports its load and latency.
+    pub(crate) has_reports: bool,
+    /// Whether it can be in another zone than the load balancer.
+    pub(crate) has_zones: bool,
+}
+
+impl ExpressionConfig {
+    /// Rejects an expression that has no value for any of the `servers` while they are idle. Only
+    /// the tie rule would then select among them.
+    pub(crate) fn check_is_defined(&self, servers: &[IdleServer], checker: &mut Checker) {
+        let is_defined = servers.iter().any(|server| self.is_defined_for(*server));
+        let lacks_latency =
+            self.lowest.uses("latency_ms") && servers.iter().all(|server| !server.has_reports);
+        let zeros = if lacks_latency {
+            "`active` and `load` are 0 there, and so is `latency_ms` without load reports"
+        } else {
+            "`active` and `load` are 0 there"
+        };
+        let message = ErrorMessage::new("is undefined or infinite for every idle server").help(
+            format!("{zeros}; check each division, `ln` and `sqrt`, or write `max(x, 1)` for `x`"),
+        );
+        checker.check(
+            is_defined || servers.is_empty(),
+            "lowest",
+            &["constants", "servers"],
+            message,
+        );
+    }
+
+    fn is_defined_for(&self, server: IdleServer) -> bool {
+        let latencies_ms: &[f64] = if server.has_reports {
+            &TRIED_TIMES_MS
+        } else {
+            &[0.0]
+        };
+        let is_defined_at = |latency_ms: f64, age_ms: f64, same_zone: bool| {
+            let value = self.value(|name| {
+                Some(match name {
+                    "active" | "load" => 0.0,
+                    "latency_ms" => latency_ms,
+                    "age_ms" => age_ms,
+                    "weight" => server.weight,
+                    "concurrency" => server.concurrency.into(),
+                    "same_zone" => same_zone.into(),
+                    _ => return None,
+                })
+            });
+            value < f64::INFINITY
+        };
+        latencies_ms.iter().any(|&latency_ms| {
+            TRIED_TIMES_MS.iter().any(|&age_ms| {
+                is_defined_at(latency_ms, age_ms, true)
+                    || server.has_zones && is_defined_at(latency_ms, age_ms, false)
+            })
+        })
+    }
+
+    /// Evaluates the expression with its constants and the given variables.
+    #[inline]
+    fn value(&self, variable: impl Fn(&str) -> Option<f64>) -> f64 {
+        self.lowest.value(|name| {
+            variable(name).or_else(|| Some(self.constants.iter().find(|it| it.0 == name)?.1))
+        })
+    }
+}
+
 impl Parameters for ExpressionConfig {
+    fn check(&self, checker: &mut Checker) {
+        for (name, _) in &self.constants {
+            let key = format!("constants.{name}");
+            let message = ErrorMessage::new("has the name of a variable").help("rename it");
+            checker.check(!VARIABLES.contains(&name.as_str()), &key, &[], message);
+            let message = ErrorMessage::new("is not used by `lowest`").help("use it or remove it");
+            checker.check(self.lowest.uses(name), &key, &["lowest"], message);
+        }
+    }
+
     fn requirements(&self) -> Requirements {
         Requirements {
-            heartbeats: self.lowest.needs_heartbeats,
-            reported_load: self.lowest.needs_heartbeats,
+            reported_load: REPORTED_VARIABLES.iter().any(|name| self.lowest.uses(name)),
             ..Requirements::default()
         }
     }
 
     fn selection_cost(&self) -> SelectionCost {
-        if self.lowest.uses_age && self.choices.is_none() {
+        if self.lowest.uses("age_ms") && self.choices.is_none() {
             SelectionCost::Linear
         } else {
             SelectionCost::Sublinear
@@ -73,7 +158,8 @@ impl Parameters for ExpressionConfig {
     }
 
     fn build(&self, context: &PolicyContext, node: NodeId, stream: &mut SimRng) -> PolicyState {
-        let is_ranked = self.choices.is_none() && !self.lowest.uses_age;
+        let uses_age = self.lowest.uses("age_ms");
+        let is_ranked = self.choices.is_none() && !uses_age;
         let zones = |zones: &Zones| {
             (
                 zones.server_zones.clone(),
@@ -88,14 +174,14 @@ impl Parameters for ExpressionConfig {
             },
             ranking: is_ranked.then(|| Ranking::new(context, TieBreak::First)),
             // Random initial values give each load balancer a different tie-breaking order.
-            last_used: (0..context.servers)
+            last_changed: (0..context.servers)
                 .map(|_| stream.next_u32().into())
                 .collect(),
             sequence: u32::MAX.into(),
             drawn: Vec::new(),
             cached_values: vec![
                 [None; 2];
-                if self.lowest.uses_age {
+                if uses_age {
                     0
                 } else {
                     context.servers as usize
@@ -111,9 +197,10 @@ struct ExpressionPolicy {
     inputs: StaticInputs,
     /// The servers ordered by value, unless they are sampled or the expression uses `age_ms`.
     ranking: Option<Ranking>,
-    /// The sequence number of the last request to each server. The least recently used server wins
-    /// a tie.
-    last_used: Vec<u64>,
+    /// The sequence number of each server's last request or response. The lowest wins a tie, as in
+    /// HAProxy's `leastconn`. Counting only requests would approach round robin, which gives slow
+    /// servers as much as fast ones.
+    last_changed: Vec<u64>,
     sequence: u64,
     drawn: Vec<ServerId>,
     /// Each server's last state and value, for even and for odd in-flight counts. Two entries
@@ -153,24 +240,27 @@ impl StaticInputs {
     }
 }
 
+impl ExpressionPolicy {
+    fn record_change(&mut self, server: ServerId) {
+        self.sequence += 1;
+        self.last_changed[server.index()] = self.sequence;
+    }
+}
+
 impl Policy for ExpressionPolicy {
     fn choose(&mut self, candidates: &Candidates<'_>, stream: &mut SimRng) -> Option<ServerId> {
         let Self {
             config,
             inputs,
             ranking,
-            last_used,
+            last_changed,
             drawn,
             cached_values,
             ..
         } = self;
         let gate = config.capacity_gate;
         let mut key = |server: u32| {
-            let value = || {
-                config
-                    .lowest
-                    .value(|name| inputs.variable(name, candidates, server))
-            };
+            let value = || config.value(|name| inputs.variable(name, candidates, server));
             let state = *candidates.state(server);
             let value = match cached_values
                 .get_mut(server as usize)
@@ -180,7 +270,11 @@ impl Policy for ExpressionPolicy {
                 Some(last) => last.insert((state, value())).1,
                 None => value(),
             };
-            (value, last_used[server as usize])
+            // Among random choices, the first one drawn wins a tie.
+            match config.choices {
+                Some(_) => (value, 0),
+                None => (value, last_changed[server as usize]),
+            }
         };
         if let Some(ranking) = ranking {
             return ranking.choose(candidates, gate, stream, |server, _| key(server));
@@ -210,14 +304,14 @@ impl Policy for ExpressionPolicy {
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
-        self.sequence += 1;
-        self.last_used[server.index()] = self.sequence;
+        self.record_change(server);
         if let Some(ranking) = &mut self.ranking {
             ranking.tracker.mark(server);
         }
     }
 
     fn on_response(&mut self, server: ServerId, state: &ServerState, response: &AttemptResult) {
+        self.record_change(server);
         if let Some(ranking) = &mut self.ranking {
             ranking.tracker.mark_response(server, state, response);
         }
@@ -230,19 +324,16 @@ pub struct Expression {
     text: &'static str,
     /// The evaluation stack has only 12 entries, because each evaluation clears it.
     program: Program<'static, 'static, Real, 12>,
-    needs_heartbeats: bool,
-    uses_age: bool,
+    /// The variables and constants that it names.
+    names: &'static [&'static str],
 }
 
 impl Expression {
-    fn new(text: &str) -> Result<Self, Error> {
+    /// Compiles `text`, which may name the variables and `constants`.
+    fn new(text: &str, constants: &[&str]) -> Result<Self, Error> {
         // A program borrows its code, which is therefore leaked. Drills and the web page parse the
         // same text many times, so cache it to leak only once.
         static COMPILED: Mutex<BTreeMap<&str, Expression>> = Mutex::new(BTreeMap::new());
-        let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(cached) = compiled.get(text) {
-            return Ok(*cached);
-        }
         let code = || vec![Instruction::default(); text.len() + 1];
         nanoexpr::compile::<Real, 12>(text, &mut code())?;
         // Names are resolved only when evaluation reaches them. Replacing conditionals with
@@ -251,30 +342,53 @@ impl Expression {
             .replace(['?', ':'], "+")
             .replace("&&", "+ ")
             .replace("||", "+ ");
-        let used = RefCell::new(Vec::new());
+        let names = RefCell::new(Vec::new());
         let variable = |name: &str| {
-            used.borrow_mut()
-                .push(*VARIABLES.iter().find(|variable| **variable == name)?);
+            if !VARIABLES.contains(&name) && !constants.contains(&name) {
+                return None;
+            }
+            names.borrow_mut().push(intern(name));
             Some(Real(1.0))
         };
         nanoexpr::evaluate_with(&branchless, &(Variables(variable), MathFunctions))?;
-        let (text, used) = (intern(text), used.take());
-        let program = nanoexpr::compile(text, code().leak())?;
-        let needs_heartbeats = used.iter().any(|name| HEARTBEAT_VARIABLES.contains(name));
+        let mut compiled = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = compiled.get(text) {
+            return Ok(*cached);
+        }
+        let text = intern(text);
         let new = Self {
             text,
-            program,
-            needs_heartbeats,
-            uses_age: used.contains(&"age_ms"),
+            program: nanoexpr::compile(text, code().leak())?,
+            names: names.take().leak(),
         };
         compiled.insert(text, new);
         Ok(new)
     }
 
-    /// Reads an expression from a scenario, and reports any error at its position in the text.
-    fn read(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Self> {
+    /// Returns whether the expression names a variable or a constant.
+    fn uses(&self, name: &str) -> bool {
+        self.names.contains(&name)
+    }
+
+    /// Evaluates the expression. An error or NaN yields infinity, so that the server comes last.
+    #[inline]
+    fn value(&self, variable: impl Fn(&str) -> Option<f64>) -> f64 {
+        let variables = Variables(|name: &str| variable(name).map(Real));
+        self.program
+            .evaluate(&(variables, MathFunctions))
+            .map_or(f64::INFINITY, Real::ordered)
+    }
+}
+
+/// The value type of an expression that may name these constants.
+struct ExpressionWith<'c>(&'c Constants);
+
+impl ValueType<Expression> for ExpressionWith<'_> {
+    /// Reports any error at its position in the text.
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Expression> {
         let text = text(reader, item)?;
-        let Error { kind, span } = match Self::new(&text) {
+        let constants: Vec<&str> = self.0.iter().map(|(name, _)| name.as_str()).collect();
+        let Error { kind, span } = match Expression::new(&text, &constants) {
             Ok(expression) => return Some(expression),
             Err(error) => error,
         };
@@ -294,7 +408,11 @@ impl Expression {
             )
         };
         let (allowed, suggestion) = match kind {
-            ErrorKind::UnknownVariable => names(&VARIABLES),
+            ErrorKind::UnknownVariable => {
+                let (_, suggestion) = names(&[&VARIABLES, &constants[..]].concat());
+                let allowed = format!("{}, or a name in `constants`", VARIABLES.join(", "));
+                (allowed, suggestion)
+            }
             ErrorKind::UnknownFunction => names(&FUNCTIONS),
             ErrorKind::ArgumentCount | ErrorKind::TooManyArguments => {
                 ("2 to 8 for min and max, 1 for the others".to_owned(), None)
@@ -311,13 +429,12 @@ impl Expression {
         None
     }
 
-    /// Evaluates the expression. An error or NaN yields infinity, so that the server comes last.
-    #[inline]
-    fn value(&self, variable: impl Fn(&str) -> Option<f64>) -> f64 {
-        let variables = Variables(|name: &str| variable(name).map(Real));
-        self.program
-            .evaluate(&(variables, MathFunctions))
-            .map_or(f64::INFINITY, Real::ordered)
+    fn write(&self, expression: &mut Expression) -> Option<Value> {
+        Some(expression.text.into())
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("", "an expression".to_owned())
     }
 }
 
@@ -460,7 +577,7 @@ mod tests {
             ("-(0 / same_zone)", f64::INFINITY),
             ("min(sqrt(-1), 3) + (max(ln(-1), 3) > 1e300)", 4.0),
         ]) {
-            let expression = Expression::new(text).expect(text);
+            let expression = Expression::new(text, &[]).expect(text);
             let actual = expression.value(|name| inputs.variable(name, &candidates, 1));
             assert_eq!(actual.to_bits(), expected.to_bits(), "{text}: {actual}");
         }

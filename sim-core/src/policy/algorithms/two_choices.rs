@@ -15,9 +15,10 @@ settings! {
     /// Settings of the `two_choices` policy.
     pub struct TwoChoicesConfig {
         /// Number of servers drawn for each request. More choices balance better if load data is
-        /// fresh, but cause herding if it is stale.
+        /// fresh, but cause herding if it is stale. Without `replacement`, a smaller fleet has all its
+        /// servers compared.
         "choices" => choices: Option<u32> = Some(2),
-            OrWord("all", WithRangeText("1 to the servers", count(..).with_unit("servers")));
+            OrWord("all", count(1..).with_unit("servers"));
         /// Whether the same server can be drawn twice, which balances slightly worse. `next`:
         /// replace a repeated draw with the next server in the list, as Traefik does.
         "replacement" => replacement: Option<bool> = Some(false), OrWord("next", Flag);
@@ -66,19 +67,6 @@ impl LoadMetric {
 }
 
 impl Parameters for TwoChoicesConfig {
-    fn check(&self, checker: &mut Checker) {
-        let message = ErrorMessage::new("must be at least 1")
-            .allowed("a whole number, at least 1, or \"all\"");
-        checker.check(self.choices != Some(0), "choices", &[], message);
-        let servers = checker.limits.servers;
-        let is_valid = self.replacement != Some(false)
-            || self.choices.is_none_or(|drawn| u64::from(drawn) <= servers);
-        let message = ErrorMessage::new("exceeds the number of servers")
-            .allowed(format!("1 to {servers}, or \"all\""))
-            .help("set choices = \"all\" or replacement = true");
-        checker.check(is_valid, "choices", &SERVER_COUNT_KEYS, message);
-    }
-
     fn requirements(&self) -> Requirements {
         Requirements {
             reported_load: self.signal != LoadMetric::Own,

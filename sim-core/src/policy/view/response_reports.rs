@@ -63,6 +63,13 @@ impl View {
         }
     }
 
+    /// Returns the age at `at_ns` of the newest report of `server`, or `None` if it has not reported
+    /// since the start of the run.
+    pub(crate) fn report_age_ns(&self, server: ServerId, at_ns: Nanos) -> Option<Nanos> {
+        let sent_ns = self.reported_at_ns(server);
+        (sent_ns > 0).then(|| at_ns.saturating_sub(sent_ns))
+    }
+
     /// Returns whether a response has reported the load of `server` since the start of `quantum`.
     pub(super) fn has_report_since(&self, server: ServerId, quantum: u32) -> bool {
         let since_ns = Nanos::from(quantum) * self.quantum_ns;

@@ -13,13 +13,13 @@ use crate::messages::{Response, ServerMessage, Status};
 use crate::model::failure::FailureKind;
 use crate::model::node_frame::{Message, MessageKind};
 use crate::model::origin::Origin;
-use crate::model::result::{LoggedRequest, Outcome};
+use crate::model::result::{Decision, LoggedAttempt, LoggedRequest, Outcome};
 use crate::node::requests::attempts::Attempt;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::node::requests::waiting::ClientRequest;
 use crate::node::traffic::Arrival;
 use crate::policy::Policy;
-use crate::policy::view::Candidates;
+use crate::policy::view::{Candidates, View};
 use crate::server::event::calls::call_status;
 use crate::util::ids::ServerId;
 use crate::util::rng::mix;
@@ -37,6 +37,21 @@ pub(super) enum AttemptKind {
 /// Returns the time of the next event, or `Nanos::MAX` if there is none.
 fn first_ns<T>(events: &mut Peekable<impl Iterator<Item = (Nanos, T)>>) -> Nanos {
     events.peek().map_or(Nanos::MAX, |&(at_ns, _)| at_ns)
+}
+
+/// Records what `node` believes about the server of an attempt that it is about to send.
+#[inline(never)]
+fn describe_decision(node: u32, view: &View, attempt: &Attempt) -> Decision {
+    let state = &view.states[attempt.server];
+    Decision {
+        node,
+        attempt: attempt.into(),
+        active: state.local_in_flight,
+        believed_load: view.load(state),
+        report_age_ns: view.report_age_ns(attempt.server, attempt.sent_ns),
+        true_load: None,
+        lowest_true_load: None,
+    }
 }
 
 impl BalancerStep<'_, dyn Policy> {
@@ -282,6 +297,10 @@ impl BalancerStep<'_, dyn Policy> {
             self.record_call_attempt(slot);
         }
         self.sample_attempt(at_ns, &attempt, MessageKind::Attempt);
+        if let Some(decisions) = &mut self.worker.decisions {
+            std::hint::cold_path();
+            decisions.push(describe_decision(self.id, self.view, &attempt));
+        }
         self.record_send(at_ns, server);
         self.health.on_send(server, at_ns, self.view);
         let connect_ns = self.params.connect_delay_ns(server, at_ns).unwrap_or(0);
@@ -439,21 +458,22 @@ impl BalancerStep<'_, dyn Policy> {
     /// Ends the request in `slot` without a successful attempt.
     #[inline]
     pub(super) fn fail_request(&mut self, at_ns: Nanos, slot: u32, outcome: Outcome) {
+        let last = self.in_flight.attempts.history(slot).newest();
         let request = self.close_request(slot);
-        self.end(at_ns, &request, outcome, None);
+        self.end(at_ns, &request, outcome, Some(&last));
     }
 
-    /// Records the outcome of a request. `winner` is the attempt that succeeded, if any.
+    /// Records the outcome of a request. `attempt` is the one that succeeded, or else the last.
     #[inline(always)]
     pub(super) fn end(
         &mut self,
         at_ns: Nanos,
         request: &ClientRequest,
         outcome: Outcome,
-        winner: Option<&Attempt>,
+        attempt: Option<&Attempt>,
     ) {
         let status = call_status(outcome, None);
-        self.end_with_status(at_ns, request, (outcome, status), winner);
+        self.end_with_status(at_ns, request, (outcome, status), attempt);
     }
 
     /// Records the outcome of a request. `status` is what a calling tier receives.
@@ -463,7 +483,7 @@ impl BalancerStep<'_, dyn Policy> {
         at_ns: Nanos,
         request: &ClientRequest,
         (outcome, status): (Outcome, Status),
-        winner: Option<&Attempt>,
+        attempt: Option<&Attempt>,
     ) {
         let ClientRequest {
             arrived_ns,
@@ -476,13 +496,12 @@ impl BalancerStep<'_, dyn Policy> {
             return;
         }
         if let Some(log) = &mut self.worker.log {
-            let sent = winner.map(|attempt| (attempt.sent_ns, attempt.server.0));
             let (end_ns, node) = (at_ns, self.id);
             log.push(LoggedRequest {
                 end_ns,
                 node,
                 arrived_ns,
-                sent,
+                attempt: attempt.map(LoggedAttempt::from),
                 outcome,
                 key,
             });

@@ -85,9 +85,10 @@ impl BalancerStep<'_, dyn Policy> {
 
     /// Ends the request in `slot` with the failure of its last attempt.
     fn pass_on_failure(&mut self, at_ns: Nanos, slot: u32, kind: FailureKind) {
+        let last = self.in_flight.attempts.history(slot).newest();
         let request = self.close_request(slot);
         let status = call_status(kind.outcome(), Some(kind));
-        self.end_with_status(at_ns, &request, (kind.outcome(), status), None);
+        self.end_with_status(at_ns, &request, (kind.outcome(), status), Some(&last));
     }
 
     /// Returns the start time of a request's retry, unless a deadline or a limit prevents it.
