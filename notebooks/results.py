@@ -7,8 +7,8 @@ from pathlib import Path
 import polars as pl
 
 DATA = Path(__file__).resolve().parent.parent / "data"
-# The results of `bench-harness`, and the file that identifies each. Those of `lbsim` have a manifest.
-BENCHMARKS = {"fleets": "fleets.csv", "scalability": "scale.csv"}
+# The benchmarks, and the file that identifies the results of each. Other results have a manifest.
+BENCHMARKS = {"fleets": "league.csv", "scalability": "scale.csv"}
 UNITS_MS = {"ns": 1e-6, "us": 1e-3, "ms": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6}
 
 

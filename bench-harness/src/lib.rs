@@ -2,9 +2,7 @@
 //!
 //! - The `bench-harness` binary and the Criterion benchmarks measure the speed of the engine on the
 //!   scenario in [`bench_workload`].
-//! - [`fleets`] compares policies on generated fleets.
 //! - [`validate`] compares the simulator with known results, for `bench-harness selftest`.
 
 pub mod bench_workload;
-pub mod fleets;
 pub mod validate;

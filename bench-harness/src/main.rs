@@ -1,7 +1,5 @@
-//! The `bench-harness` binary: measures the speed and accuracy of the engine, and compares policies on
-//! generated fleets.
+//! The `bench-harness` binary: measures the speed and accuracy of the engine.
 
-mod fleets_command;
 mod grid;
 mod instructions;
 mod measure;
@@ -13,7 +11,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Measures the speed and accuracy of the lbsim engine, and compares policies on generated fleets.
+/// Measures the speed and accuracy of the lbsim engine.
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 enum Command {
@@ -23,8 +21,6 @@ enum Command {
     Speed(speed::SpeedArgs),
     /// Compare instructions per request with the recorded ones; exit 1 if they rose, 77 if skipped
     Instructions(instructions::InstructionsArgs),
-    /// Compare policies with the best established one on random fleets, and write the results as CSV
-    Fleets(fleets_command::FleetsArgs),
     /// Check the simulator against queueing theory and published results; exit 1 if it disagrees
     Selftest(selftest::SelftestArgs),
 }
@@ -40,7 +36,6 @@ fn main() -> ExitCode {
         Command::Scale(args) => scale::run(&args),
         Command::Speed(args) => speed::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Instructions(args) => instructions::run(&args),
-        Command::Fleets(args) => fleets_command::run(&args).map(|()| ExitCode::SUCCESS),
         Command::Selftest(args) => selftest::run(&args),
     };
     result.unwrap_or_else(|error| {

@@ -1,9 +1,7 @@
 //! The integration tests of this crate. They share one binary to save link time.
 
-mod adaptive;
 mod calibration;
 mod error_handling;
-mod fleets;
 mod instructions;
 mod real;
 mod scale;

@@ -16,7 +16,7 @@ use sim_core::{RunError, UserError};
 pub type Overrides = [(String, String)];
 
 /// Separates the names of several policies on the command line.
-pub const POLICY_SEPARATOR: char = ',';
+const POLICY_SEPARATOR: char = ',';
 
 /// Resolves a name that the user typed to an existing file, or else to a sample in one of
 /// `folders`.

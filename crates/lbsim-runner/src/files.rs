@@ -2,7 +2,8 @@
 //!
 //! Paths that start with `lbsim:` refer to embedded files, and [`open`] accepts both kinds of path.
 //! A sample scenario therefore finds its trace, and a sample sweep its base scenario, by the same
-//! relative paths as in the repository.
+//! relative paths as in the repository. A generated fleet such as `fleet-17` counts as a sample
+//! scenario, but is not listed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -102,12 +103,10 @@ pub fn samples_by_question() -> Vec<(String, Vec<Sample>)> {
 
 /// Returns the path of a sample in the form that [`open`] accepts, or `None` if it does not exist.
 pub fn sample_path(directory: &str, name: &str) -> Option<PathBuf> {
-    let sample = samples(directory).find(|sample| sample.name == name)?;
-    Some(
-        Path::new(EMBEDDED_PREFIX)
-            .join(directory)
-            .join(format!("{}.toml", sample.name)),
-    )
+    let exists = samples(directory).any(|sample| sample.name == name)
+        || directory == SCENARIOS && lbsim_fleets::seed_of(name).is_some();
+    let directory = Path::new(EMBEDDED_PREFIX).join(directory);
+    exists.then(|| directory.join(format!("{name}.toml")))
 }
 
 /// Returns the proxy configuration that belongs to the sample scenario at `scenario`, if it has
@@ -156,6 +155,10 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read + Send + Sync>> {
         } else {
             resolved.push(part);
         }
+    }
+    let name = resolved.file_stem().unwrap_or_default();
+    if let Some(seed) = lbsim_fleets::seed_of(&name.to_string_lossy()) {
+        return Ok(Box::new(io::Cursor::new(lbsim_fleets::generate(seed).text)));
     }
     let entry = EMBEDDED_FILES
         .iter()

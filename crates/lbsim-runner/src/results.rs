@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use lbsim_fleets::league::League;
+use lbsim_fleets::score::Score;
 use lbsim_study::Study;
 use serde::{Deserialize, Serialize};
 use sim_core::config::{CustomPolicy, Dependency, PolicyConfig};
@@ -21,6 +23,7 @@ use sim_core::util::histogram::LatencyHistogram;
 use sim_core::util::statistics::{CONFIDENCE, Interval, PairedDifference, mean_interval};
 use sim_core::util::time::Nanos;
 
+use crate::sweep::fleets::{Entry, FLEET};
 use crate::sweep::options::OptionAxis;
 
 /// The results of a scenario or a sweep.
@@ -38,6 +41,8 @@ pub struct Results {
     pub metrics: Vec<&'static Metric>,
     /// Metrics that tables and JSON have in addition, such as those of `--metric`.
     pub extra_metrics: Vec<&'static Metric>,
+    /// The user's policies, if the sweep is of the generated fleets.
+    pub entry: Option<Entry>,
     /// One point for each policy in each setting. The points of one setting are adjacent.
     pub points: Vec<Point>,
 }
@@ -263,6 +268,12 @@ impl Point {
         LowerBound::new(&self.scenario.resolved_for(self.policy_index))
     }
 
+    /// Scores the runs as the suite of generated fleets does.
+    pub fn score(&self) -> Score {
+        let runs: Vec<&RunMetrics> = self.run_metrics().collect();
+        Score::new(&self.policy, &self.scenario, &runs)
+    }
+
     /// Returns the policy with its parameters.
     pub fn config(&self) -> &PolicyConfig {
         &self.scenario.policies[self.policy_index]
@@ -281,8 +292,11 @@ fn distinct(metrics: impl Iterator<Item = &'static Metric>) -> Vec<&'static Metr
 }
 
 impl Results {
-    /// Returns the name and the results of each dependency.
+    /// Returns the name and the results of each dependency. Generated fleets have none in common.
     pub fn dependencies(&self) -> Vec<(String, Self)> {
+        if self.entry.is_some() {
+            return Vec::new();
+        }
         let all: Vec<Vec<Point>> = self.points.iter().map(Point::dependencies).collect();
         let fleets = self
             .points
@@ -302,6 +316,18 @@ impl Results {
             )
         };
         fleets.iter().enumerate().map(results).collect()
+    }
+
+    /// Returns the scores of all policies, or `None` if the sweep is not of the generated fleets.
+    pub fn league(&self) -> Option<League> {
+        self.entry.as_ref()?;
+        let axis = self.axes.iter().position(|key| key == FLEET)?;
+        let mut league = League::default();
+        for point in &self.points {
+            let seed = point.axis_values[axis].parse().ok()?;
+            league.add(seed, point.score());
+        }
+        Some(league)
     }
 
     /// Returns the metrics for `points.csv` and JSON: the requested ones if the sweep file names

@@ -246,6 +246,7 @@ impl Runs {
                 .map(|(metric, _)| *metric)
                 .collect(),
             extra_metrics: Vec::new(),
+            entry: plan.entry.clone(),
             points: plan.points.iter().map(point).collect(),
         }
     }

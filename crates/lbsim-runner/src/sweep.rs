@@ -2,9 +2,10 @@
 //!
 //! [`mod@file`] parses a sweep file, [`grid`] enumerates the combinations of its axes, and [`plan`]
 //! turns them into runs. [`identity`] gives each run an ID, and [`replications`] decides how many
-//! runs a point gets.
+//! runs a point gets. [`fleets`] has what is special about a sweep of the generated fleets.
 
 pub mod file;
+pub mod fleets;
 pub mod grid;
 pub mod identity;
 pub mod options;

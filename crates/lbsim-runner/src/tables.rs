@@ -5,6 +5,7 @@
 
 mod axes;
 pub mod events;
+mod league;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -108,6 +109,9 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     }
     if (results.points.iter()).any(|point| !point.scenario.dependencies.is_empty()) {
         files.push(("edges.csv", Box::new(write_edges_csv)));
+    }
+    if results.entry.is_some() {
+        files.extend(league::files());
     }
     if events::are_recorded(results) {
         files.push(("events.csv", Box::new(events::write_csv)));

@@ -204,7 +204,7 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
 /// Runs the kind of drill that the arguments ask for.
 fn run(args: &DrillArgs) -> Result<Outcome, CliError> {
     args.fleet.flags.reject_lists()?;
-    if args.fleet.flags.policies.len() > 1 {
+    if args.fleet.flags.policies().len() > 1 {
         let error = UserError::new("a drill tests one policy, and --policy names several");
         return Err(error
             .with_help("use `lbsim run`, or run one drill for each")
@@ -465,7 +465,7 @@ impl LoadedFleet {
     /// Returns the files that a recommendation edits.
     fn user_config(&self, args: &DrillArgs) -> Option<UserConfig> {
         // The files describe another policy, so an edit of them is not what would be simulated.
-        if !args.fleet.flags.policies.is_empty() {
+        if !args.fleet.flags.policies().is_empty() {
             return None;
         }
         let mut config = match &self.import {

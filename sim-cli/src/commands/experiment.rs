@@ -17,6 +17,7 @@ use sim_core::util::time::Nanos;
 
 use super::flags::{FlagOverride, Values, list_of};
 use super::fleet::{Fleet, FleetArgs, LoggedRequests, combine};
+use super::policy_option::PolicyList;
 
 #[derive(clap::Args)]
 pub struct ExperimentArgs {
@@ -139,8 +140,10 @@ impl ExperimentArgs {
         for By { key, values } in self.by.iter().filter(|by| !by.values.is_empty()) {
             let are_names =
                 key == POLICY && !values.iter().any(|it| it.starts_with(['{', '[', '"']));
-            if are_names && args.flags.policies.is_empty() {
-                args.flags.policies.clone_from(values);
+            if are_names && args.flags.policy_lists.is_empty() {
+                let list = PolicyList::parse(&values.join(","));
+                args.flags.policy_lists =
+                    vec![list.map_err(|problem| UserError::new(problem).context("--by"))?];
             } else {
                 axes.push(OptionAxis::by(key, values));
             }

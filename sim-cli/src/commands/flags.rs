@@ -7,7 +7,6 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use lbsim_analysis::comparison::DEFAULT_MAX_ERROR_RATE;
-use lbsim_analysis::scenario::POLICY_SEPARATOR;
 use lbsim_import::settings::get;
 use lbsim_import::{
     ImportOptions, NamedField, Rate, StatedServiceTime, parse_concurrency, parse_utilization,
@@ -25,6 +24,7 @@ use sim_core::settings::{RawRate, parse_rate, path_covers};
 use sim_core::util::time::MILLISECOND;
 use toml::{Table, Value};
 
+use super::policy_option::{self, NamedPolicy, PolicyList};
 use crate::terminal::print_status;
 
 /// The heading of the options that apply to any input.
@@ -113,10 +113,11 @@ pub struct FleetFlags {
     /// Number of load balancers
     #[arg(long, value_name = "N", value_parser = list_of(parse_count), help_heading = FLEET_HEADING)]
     balancers: Option<Values<u32>>,
-    /// Policies to simulate, such as round_robin,adaptive. See `lbsim list policies`
+    /// Policies to simulate, such as round_robin,adaptive. See `lbsim list policies`. Settings
+    /// go in parentheses: 'two_choices(choices=3)', or 'mine(lowest=active/weight)' for a formula
     #[arg(long = "policy", value_name = "NAMES", help_heading = FLEET_HEADING)]
-    #[arg(value_delimiter = POLICY_SEPARATOR)]
-    pub policies: Vec<String>,
+    #[arg(value_parser = PolicyList::parse)]
+    pub policy_lists: Vec<PolicyList>,
     /// Limits to meet, such as errors=0.1%,p99=500ms. A percentage alone is the error
     /// rate, which is 1% unless stated. Latency counts only if it has a limit: the mean or
     /// any percentile
@@ -172,6 +173,11 @@ impl FlagOverride {
 }
 
 impl FleetFlags {
+    /// Returns the policies of `--policy`.
+    pub fn policies(&self) -> Vec<NamedPolicy> {
+        policy_option::resolve(&self.policy_lists)
+    }
+
     /// Returns the options of the importer. It fits the servers to the first value of a list.
     pub fn import_options(&self) -> Result<ImportOptions, UserError> {
         let rate = match self.rate.as_ref().map(Values::first) {
@@ -345,7 +351,7 @@ impl FleetFlags {
             ("--servers", self.servers.is_some()),
             ("--concurrency", self.concurrency.is_some()),
             ("--balancers", self.balancers.is_some()),
-            ("--policy", !self.policies.is_empty()),
+            ("--policy", !self.policy_lists.is_empty()),
             ("--slo", self.slo.is_some()),
             ("--seed", self.seed.is_some()),
         ];
@@ -383,7 +389,8 @@ impl FleetFlags {
         let Some((system, _)) = configured_proxy(imported) else {
             return;
         };
-        for name in self.policies.iter().filter(|it| !is_of(system, it)) {
+        let names = self.policies().into_iter().map(|policy| policy.name);
+        for name in names.filter(|it| !is_of(system, it)) {
             print_status(format_args!(
                 "warning: `{name}` does not get the timeouts, retries and checks of your {} files",
                 system.title
@@ -394,7 +401,7 @@ impl FleetFlags {
     /// Returns the value of `policy`, if `--policy` was given. Another algorithm of the same proxy
     /// keeps the proxy's settings, so that only the algorithm differs.
     fn policy_value(&self, scenario: &Table) -> Option<settings::Value> {
-        let names = &self.policies;
+        let names: Vec<String> = self.policies().into_iter().map(|it| it.name).collect();
         if let Some((system, configured)) = configured_proxy(scenario)
             && names.iter().any(|name| is_of(system, name))
         {
@@ -425,6 +432,9 @@ impl FleetFlags {
         let policy = self.policy_value(scenario);
         let mut overrides =
             Vec::from_iter(policy.map(|it| FlagOverride::new("--policy", "policy", it)));
+        for (key, value) in self.policies().iter().flat_map(NamedPolicy::overrides) {
+            overrides.push(FlagOverride::new("--policy", key, value));
+        }
         for (metric, limit) in self
             .slo
             .iter()

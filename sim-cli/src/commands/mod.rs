@@ -9,6 +9,7 @@ mod fleet;
 mod import;
 mod list;
 mod new;
+mod policy_option;
 mod run;
 mod scenario_config;
 mod sweep;

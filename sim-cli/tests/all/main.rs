@@ -1,5 +1,6 @@
 //! The integration tests of `lbsim`. They form one binary, so that only one has to be linked.
 
+mod adaptive;
 mod applications;
 #[cfg(unix)]
 mod browser;
@@ -14,6 +15,7 @@ mod drill_graph;
 mod errors;
 mod estimates;
 mod events;
+mod fleets;
 mod forecast;
 mod gate;
 mod grid;

@@ -110,16 +110,17 @@ fn the_guide_shows_the_example_and_its_commands_work() {
     let commands = guide.lines().filter_map(|line| line.strip_prefix(start));
     let commands: Vec<&str> = commands.collect();
     assert!(!commands.is_empty());
+    let sandbox = Sandbox::with_files(&[]);
     for command in commands {
         let shorter = "--set duration=300ms --set warmup=50ms --replications 1";
-        let extra_arguments = if command.starts_with("run") {
-            shorter
-        } else {
-            ""
+        let extra_arguments = match command.split(' ').next() {
+            Some("run") => shorter,
+            Some("sweep") => "--by fleet=5",
+            _ => "",
         };
         let (code, _, stderr) = output(
             &program(),
-            Path::new(ROOT),
+            &sandbox.path(""),
             &format!("{command} {extra_arguments}"),
         );
         assert_eq!(code, 0, "{command}: {stderr}");

@@ -2,6 +2,7 @@
 
 pub mod comparison;
 pub mod errors;
+pub mod league;
 pub mod point;
 pub mod run;
 pub mod scenario_schema;

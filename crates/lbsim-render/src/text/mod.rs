@@ -5,6 +5,7 @@ mod conclusion;
 pub mod diagnosis;
 pub mod events;
 pub(crate) mod labels;
+pub mod league;
 mod limits;
 pub mod list;
 pub(crate) mod lower_bound;

@@ -256,6 +256,11 @@ impl<'f> ErrorList<'f> {
         }
     }
 
+    /// Returns whether the scenario of any combination so far has an error.
+    pub const fn has_scenario_errors(&self) -> bool {
+        !self.scenario_errors.is_empty()
+    }
+
     /// Returns all errors of rules and scenarios. `points` is the number of points that were kept.
     pub fn errors(self, points: usize) -> Vec<ConfigError> {
         let mut errors: Vec<ConfigError> = self

@@ -21,6 +21,7 @@ use sim_core::metrics::results::MetricIndex;
 use sim_core::settings::Overlay;
 
 use super::file::{Axis, POLICY, SweepFile, TRAFFIC, VARIANT, sweep_error};
+use super::fleets::{self, Candidate, Entry, FLEET};
 use super::grid::{ErrorList, PlannedPoint};
 use super::identity;
 use super::replications::Replications;
@@ -57,6 +58,8 @@ pub struct Plan {
     pub path: PathBuf,
     /// The axes that another key overrides in some of the points.
     pub shadowed: ShadowedAxes,
+    /// The user's policies, if the sweep is of the generated fleets.
+    pub entry: Option<Entry>,
 }
 
 /// A scenario and one of its policies. Each replication of it is a run.
@@ -249,7 +252,10 @@ fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Stud
 /// Returns `None` if a file is unreadable, which [`Plan::for_sweep`] reports.
 pub fn base_settings(sweep: &str, directory: &Path) -> Option<toml::Table> {
     let (file, _) = SweepFile::parse(sweep).ok()?;
-    let text = files::read_scenario(&find_base(directory, &file.base?.0)).ok()?;
+    let text = match file.base?.0.as_str() {
+        fleets::BASE => lbsim_fleets::generate(0).text,
+        name => files::read_scenario(&find_base(directory, name)).ok()?,
+    };
     let mut document = Document::parse(&text, &[]).ok()?;
     document.set(
         file.settings
@@ -303,6 +309,7 @@ struct PlanBuilder<'c> {
     inputs: Inputs,
     files: ReferencedFiles,
     shadowed: ShadowedAxes,
+    entry: Option<Entry>,
     replications: Replications,
     points: Vec<PlannedPoint>,
     specs: Vec<RunSpec>,
@@ -331,16 +338,19 @@ impl<'c> PlanBuilder<'c> {
     fn add_points(&mut self, directory: &Path) -> ConfigResult<SweepFile> {
         let (mut file, mut errors) =
             SweepFile::parse(self.inputs.sweep.as_deref().unwrap_or_default())?;
-        let Some((name, place)) = &file.base else {
+        let Some((name, place)) = file.base.clone() else {
             return Err(errors);
         };
-        self.files.path = find_base(directory, name);
-        if self.inputs.scenario.is_empty() {
+        let is_generated = name == fleets::BASE && self.inputs.scenario.is_empty();
+        self.files.path = find_base(directory, &name);
+        if is_generated {
+            file.add_fleet_axis();
+        } else if self.inputs.scenario.is_empty() {
             let text = files::read_scenario(&self.files.path);
             let read_error = |error| {
                 sweep_error(
                     "base",
-                    Some(place),
+                    Some(&place),
                     ErrorMessage::new(read_error_message(&self.files.path, &error)),
                 )
             };
@@ -352,8 +362,13 @@ impl<'c> PlanBuilder<'c> {
         let combinations = file.combination_count();
         let combinations = combinations.map_err(|error| [&errors[..], &error].concat())?;
         let mut error_list = ErrorList::new(&file);
-        for combination in 0..combinations {
-            self.add_combination(&file, &base, combination, &mut error_list);
+        if is_generated {
+            self.add_fleets(&file, combinations, &mut error_list)
+                .map_err(|error| [&errors[..], &error].concat())?;
+        } else {
+            for combination in 0..combinations {
+                self.add_combination(&file, &base, combination, &mut error_list);
+            }
         }
         errors.extend(error_list.errors(self.points.len()));
         let scenario = self.specs.first().map(|spec| &spec.scenario);
@@ -383,6 +398,59 @@ impl<'c> PlanBuilder<'c> {
         }
         file.set_baselines(&mut self.points)?;
         Ok(file)
+    }
+
+    /// Adds the points of a sweep of the generated fleets: in each combination the user's policies,
+    /// and then the rivals. It stops at the first fleet with an error, which becomes the base scenario.
+    fn add_fleets(
+        &mut self,
+        file: &SweepFile,
+        combinations: u64,
+        errors: &mut ErrorList<'_>,
+    ) -> ConfigResult<()> {
+        let (axis, seeds) = file.fleet_seeds()?;
+        self.entry = Some(Entry::new(file, &self.inputs));
+        let mut candidate_by_point = Vec::new();
+        for combination in 0..combinations {
+            let values = file.value_indices(combination);
+            let fleet = lbsim_fleets::generate(seeds[values[axis]]);
+            let (base, first) = (Document::parse(&fleet.text, &[])?, self.points.len());
+            self.add_combination(file, &base, combination, errors);
+            let document = self.document(file, &base, &values);
+            let mut rival_labels: Vec<String> = Vec::new();
+            for (index, point) in self.points.iter().enumerate().skip(first) {
+                let spec = &self.specs[point.spec as usize];
+                let candidate =
+                    Candidate::new(spec.scenario.policies[spec.policy].name(), &document);
+                if candidate.table.entries().is_empty() && fleets::is_rival(&candidate.name) {
+                    rival_labels.push(candidate.name.clone());
+                }
+                let entry = self.entry.get_or_insert_default();
+                candidate_by_point.push((index, entry.add(candidate)));
+            }
+            if self.points.len() > first {
+                for (document, labels) in fleets::rival_documents(&fleet, &document) {
+                    let mut missing: Vec<_> = labels.into_iter().enumerate().collect();
+                    missing.retain(|(_, label)| !rival_labels.contains(label));
+                    match Study::resolve(&document, &|name| self.files.read(name), &[], &|_| None) {
+                        Ok(scenario) => self.add_scenario(combination, scenario, None, missing),
+                        Err(scenario_errors) => errors.visit(combination, scenario_errors),
+                    }
+                }
+            }
+            if errors.has_scenario_errors() {
+                self.files.path = lbsim_fleets::name_of(fleet.seed).into();
+                self.inputs.scenario = fleet.text;
+                break;
+            }
+        }
+        let entry = self.entry.get_or_insert_default();
+        entry.label_candidates();
+        for (point, candidate) in candidate_by_point {
+            let label = &entry.candidates[candidate].label;
+            self.points[point].label.clone_from(label);
+        }
+        Ok(())
     }
 
     /// Parses the scenario of a combination, and adds a point for each policy that the rules keep.
@@ -435,9 +503,12 @@ impl<'c> PlanBuilder<'c> {
     /// first, and then the command line's.
     fn document(&self, file: &SweepFile, base: &Document, values: &[usize]) -> Document {
         let mut keys: Vec<_> = file.settings.iter().map(|setting| (setting, 0)).collect();
+        let is_fleet_key = |key: &str| key == FLEET && self.entry.is_some();
         let mut overrides = self.inputs.overrides.clone();
+        overrides.retain(|(key, _)| !is_fleet_key(key));
         for (axis, value) in file.axes.iter().zip(values) {
-            let is_scenario_key = |key: &str| ![VARIANT, TRAFFIC].contains(&key);
+            let is_scenario_key =
+                |key: &str| ![VARIANT, TRAFFIC].contains(&key) && !is_fleet_key(key);
             if let Some(option) = &axis.option {
                 let all = option.values[*value].overrides.iter();
                 overrides.extend(all.filter(|(key, _)| is_scenario_key(key)).cloned());
@@ -557,6 +628,7 @@ impl<'c> PlanBuilder<'c> {
             points,
             path,
             shadowed: self.shadowed,
+            entry: self.entry,
         }
     }
 

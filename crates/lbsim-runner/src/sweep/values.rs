@@ -170,7 +170,7 @@ pub fn parse_list(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// Parses a TOML value. Any other text is a string, because a shell removes quotes.
-pub(super) fn parse_value(text: &str) -> Value {
+pub fn parse_value(text: &str) -> Value {
     match text.parse::<toml::Value>() {
         Ok(value) => (&value).into(),
         Err(_) => text.into(),

@@ -1,5 +1,6 @@
 //! `lbsim sweep`: simulates a grid or a shard of it, or shows saved results again.
 
+mod league;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -70,6 +71,9 @@ pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     let requested = shared.metrics(&plan.specs[0].scenario)?;
     check_column_key(shared, plan.file.shown_keys().map(|axis| &axis.key))?;
     check_load_is_known(&plan)?;
+    if plan.entry.is_some() {
+        league::check_options(shared)?;
+    }
     for warning in text::sweep::describe_shadowed_axes(&plan) {
         print_status(format_args!("warning: {warning}"));
     }
@@ -114,6 +118,10 @@ fn present(
     directory: &Path,
     experiment: Option<&Experiment>,
 ) -> Result<ExitCode, CliError> {
+    if let (Some(entry), Some(scores)) = (&results.entry, results.league()) {
+        let replications = results.replications();
+        return league::present(args, &scores, entry, replications, directory);
+    }
     let grid = Grid::new(results, args.column_key());
     let default = [
         MetricId::LatencyMsP99,

@@ -1,7 +1,7 @@
 //! The traits of a generated fleet, and how often each value is drawn.
 //!
 //! The weights are a judgment of what is common, not a survey. Changing one changes the fleets of
-//! all seeds, so `data/fleets/fleets.csv` must then be recorded again.
+//! all seeds, and needs a new [`VERSION`](crate::VERSION).
 
 use serde::Serialize;
 use sim_core::util::rng::{SimRng, uniform_below};
@@ -111,14 +111,40 @@ weighted! {
 }
 
 weighted! {
-    /// How servers report their load.
-    Reports {
-        /// They do not.
-        Off: 3,
-        /// In heartbeats.
-        Heartbeats: 4,
-        /// In heartbeats, and in each response.
-        Piggyback: 3,
+    /// How load balancers learn the state of the servers. From `Broadcast` on, these are the values
+    /// of the scenario key `design`, with a load report in each response.
+    Design {
+        /// Only from service discovery. Servers report nothing.
+        Discovery: 7,
+        /// Each heartbeat goes to every load balancer, and responses carry no report.
+        Heartbeats: 6,
+        /// Each heartbeat goes to every load balancer.
+        Broadcast: 3,
+        /// Each heartbeat goes to one load balancer, and gossip spreads it.
+        Gossip: 2,
+        /// Each load balancer uses a third of the servers.
+        Subsets: 4,
+        /// A few monitors get a server's heartbeats, and gossip changes of status.
+        Monitors: 2,
+        /// A registry gets the heartbeats, and pushes changes of status.
+        Registry: 2,
+        /// Each load balancer checks every server.
+        HealthChecks: 2,
+    }
+}
+
+impl Design {
+    /// Returns whether servers send heartbeats.
+    pub(super) const fn has_heartbeats(self) -> bool {
+        !matches!(self, Self::Discovery | Self::HealthChecks)
+    }
+
+    /// Returns whether the design includes outlier detection.
+    pub(super) const fn ejects(self) -> bool {
+        matches!(
+            self,
+            Self::Gossip | Self::Monitors | Self::Registry | Self::HealthChecks
+        )
     }
 }
 
@@ -184,10 +210,6 @@ weighted! {
         Skewed: 2,
         /// Two zones, with a delay between them.
         Zones: 2,
-        /// Each load balancer uses a third of the servers.
-        Subsets: 1,
-        /// Each heartbeat goes to one load balancer, and gossip spreads it.
-        Gossip: 1,
         /// Network delays vary, and a fifth of the heartbeats are lost.
         Lossy: 1,
         /// A new connection to a server costs half a service time.
@@ -234,8 +256,8 @@ pub enum Hazard {
 }
 
 impl Hazard {
-    /// The first seed whose fleet has a hazard. From there, the hazards take turns.
-    pub const FIRST_SEED: u32 = 20_000;
+    /// One fleet in this many has a hazard. The hazards take turns.
+    const ONE_IN: u32 = 6;
 
     pub(super) const fn of_seed(seed: u32) -> Self {
         let hazards = [
@@ -245,14 +267,15 @@ impl Hazard {
             Self::AfterFault,
             Self::WrongResponses,
         ];
-        match seed.checked_sub(Self::FIRST_SEED) {
-            Some(index) => hazards[index as usize % hazards.len()],
-            None => Self::None,
+        if seed % Self::ONE_IN == Self::ONE_IN - 1 {
+            hazards[(seed / Self::ONE_IN) as usize % hazards.len()]
+        } else {
+            Self::None
         }
     }
 }
 
-/// The traits of a fleet. They are the first columns of the CSV file.
+/// The traits of a fleet. They are the columns of `fleets.csv`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Traits {
     /// What limits the throughput of a server.
@@ -273,8 +296,8 @@ pub struct Traits {
     pub mix: Mix,
     /// The configured weights.
     pub weights: Weights,
-    /// How servers report their load.
-    pub reports: Reports,
+    /// How load balancers learn the state of the servers.
+    pub design: Design,
     /// The heartbeat interval, or 0 without heartbeats.
     pub heartbeat_ms: u32,
     /// When requests arrive.

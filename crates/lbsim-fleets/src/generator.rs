@@ -4,13 +4,15 @@
 //! multiples of the service time or fractions of the run, so that every trait has an effect in
 //! every fleet.
 
+use sim_core::settings::{TomlNode, Value};
 use sim_core::util::rng::{SeedableRng, SimRng};
 
-use super::NO_WORK_NS;
-use super::traits::{
-    Arrivals, Costs, Event, Hazard, Mix, Queue, Reports, Resilience, Routing, ServerKind, Traits,
+use crate::score::NO_WORK_NS;
+use crate::traits::{
+    Arrivals, Costs, Design, Event, Hazard, Mix, Queue, Resilience, Routing, ServerKind, Traits,
     Weights, pick, pick_weighted,
 };
+use crate::{VERSION, name_of};
 
 const SERVER_COUNTS: &[(u32, u32)] = &[
     (2, 1),
@@ -45,6 +47,11 @@ const MAX_PARALLELISM: f64 = 3_000.0;
 /// The most heartbeats that are sent in one run, and the most that are received. Beyond these,
 /// heartbeats would take longer to simulate than the requests, so the interval is raised.
 const MAX_HEARTBEATS: (f64, f64) = (50_000.0, 1_000_000.0);
+/// The most load balancers that gossip. The cost of a run grows with their number.
+const MAX_GOSSIPING_NODES: u32 = 32;
+/// The most pairs of a load balancer and a server if health checks replace the heartbeats. More
+/// could not be checked [`MIN_HEARTBEATS`] times at the cost of [`MAX_HEARTBEATS`].
+const MAX_CHECKED_PAIRS: u32 = 1_250;
 /// The fewest heartbeats of a server in one run, so that a failure is detected while it lasts.
 const MIN_HEARTBEATS: f64 = 40.0;
 /// The fraction of a run that is not measured.
@@ -64,8 +71,25 @@ pub struct Fleet {
     pub seed: u32,
     /// What kind of fleet it is.
     pub traits: Traits,
-    /// The scenario file, without `policy` and `replications`. Its first line lists the traits.
+    /// The scenario file, without `policy`. Its first comment lists the traits.
     pub text: String,
+    duration_ms: f64,
+}
+
+impl Fleet {
+    /// Returns the value of `outlier_detection` that suits the length of this fleet's run.
+    pub fn ejection(&self) -> Value {
+        let line = TomlNode::built_in(&format_ejection(self.duration_ms));
+        line.entries()[0].node.value.clone()
+    }
+}
+
+/// Formats the line that enables outlier detection in a run of this length.
+fn format_ejection(duration_ms: f64) -> String {
+    let [interval, base] = [0.02, 0.1].map(|fraction| time((duration_ms * fraction).round()));
+    format!(
+        "outlier_detection = {{ interval = {interval}, base_time = {base}, max_ejected = 0.5 }}"
+    )
 }
 
 /// Generates the fleet of a seed. The same seed gives the same fleet on every platform.
@@ -84,7 +108,7 @@ pub fn generate(seed: u32) -> Fleet {
     };
     builder.limit_load();
     builder.add_run(seed);
-    builder.add_reports();
+    builder.add_design();
     builder.add_costs();
     builder.add_queue();
     builder.add_interference();
@@ -92,9 +116,12 @@ pub fn generate(seed: u32) -> Fleet {
     builder.add_event();
     builder.add_routing();
     builder.add_resilience();
-    let text = builder.write_scenario();
-    let traits = builder.traits;
-    Fleet { seed, traits, text }
+    Fleet {
+        seed,
+        text: builder.write_scenario(seed),
+        traits: builder.traits,
+        duration_ms: builder.duration_ms,
+    }
 }
 
 /// Draws the traits, and replaces those that the others rule out.
@@ -109,7 +136,7 @@ fn draw_traits(rng: &mut SimRng, hazard: Hazard) -> Traits {
         costs: pick_weighted(rng, Costs::WEIGHTS),
         mix: pick_weighted(rng, Mix::WEIGHTS),
         weights: pick_weighted(rng, Weights::WEIGHTS),
-        reports: pick_weighted(rng, Reports::WEIGHTS),
+        design: pick_weighted(rng, Design::WEIGHTS),
         heartbeat_ms: pick(rng, &[20, 100, 100, 100, 1000, 1000]),
         arrivals: pick_weighted(rng, Arrivals::WEIGHTS),
         event: pick_weighted(rng, Event::WEIGHTS),
@@ -138,9 +165,17 @@ fn draw_traits(rng: &mut SimRng, hazard: Hazard) -> Traits {
     if !matches!(traits.mix, Mix::Generations | Mix::FewFast | Mix::Sizes) {
         traits.weights = Weights::None;
     }
-    let has_reports = traits.reports != Reports::Off;
+    let is_possible = match traits.design {
+        Design::Subsets => traits.nodes >= 8 && traits.servers >= 20,
+        Design::Gossip | Design::Monitors => (2..=MAX_GOSSIPING_NODES).contains(&traits.nodes),
+        Design::HealthChecks => traits.nodes * traits.servers <= MAX_CHECKED_PAIRS,
+        _ => true,
+    };
+    if !is_possible {
+        traits.design = Design::Broadcast;
+    }
     let is_possible = match traits.event {
-        Event::FalseReports | Event::LateReports => has_reports,
+        Event::FalseReports | Event::LateReports => traits.design.has_heartbeats(),
         Event::NodeCrash => traits.nodes > 1,
         _ => true,
     };
@@ -158,9 +193,8 @@ fn draw_traits(rng: &mut SimRng, hazard: Hazard) -> Traits {
         Routing::Skewed => traits.nodes > 1 && traits.arrivals != Arrivals::Constant,
         Routing::Zones | Routing::Lossy if traits.kind == ServerKind::Database => false,
         Routing::Zones if hazard == Hazard::OneZone => true,
+        _ if traits.design == Design::Subsets => false,
         Routing::Zones => traits.nodes > 1 && traits.event != Event::Autoscale,
-        Routing::Subsets => traits.nodes >= 8 && traits.servers >= 20,
-        Routing::Gossip => (2..=32).contains(&traits.nodes) && has_reports,
         Routing::Handshakes => traits.kind != ServerKind::Cache,
         Routing::Sticky => traits.arrivals != Arrivals::ClosedLoop,
         _ => true,
@@ -171,6 +205,14 @@ fn draw_traits(rng: &mut SimRng, hazard: Hazard) -> Traits {
     if matches!(traits.routing, Routing::Sticky | Routing::Connections)
         && traits.resilience == Resilience::Hedging
     {
+        traits.resilience = Resilience::None;
+    }
+    let is_part_of_design = match traits.resilience {
+        Resilience::HealthChecks => traits.design == Design::HealthChecks,
+        Resilience::OutlierDetection => traits.design.ejects(),
+        _ => false,
+    };
+    if is_part_of_design {
         traits.resilience = Resilience::None;
     }
     traits
@@ -368,8 +410,9 @@ impl Builder {
         }
         if matches!(
             traits.routing,
-            Routing::Subsets | Routing::Handshakes | Routing::Sticky | Routing::Connections
-        ) || traits.arrivals == Arrivals::Burst
+            Routing::Handshakes | Routing::Sticky | Routing::Connections
+        ) || traits.design == Design::Subsets
+            || traits.arrivals == Arrivals::Burst
             || traits.event == Event::Autoscale
             || traits.cold_start
             || traits.hazard == Hazard::AfterFault
@@ -388,7 +431,8 @@ impl Builder {
         let service_times = (REQUESTS / self.busy()).max(shortest);
         let duration_ms = service_times * f64::from(self.traits.service_ms);
         self.duration_ms = (duration_ms / 100.0).ceil() * 100.0;
-        add!(self.keys, "name = \"fleet-{seed}\"\nseed = {seed}");
+        add!(self.keys, "name = \"{}\"\nseed = {seed}", name_of(seed));
+        add!(self.keys, "replications = 1");
         add!(self.keys, "duration = {}", self.of_run(1.0));
         add!(self.keys, "warmup = {}", self.of_run(WARMUP));
         add!(self.keys, "drain = {}", self.service_times(1.1 * TIMEOUT));
@@ -399,25 +443,57 @@ impl Builder {
         add!(self.keys, "workload.timeout = {timeout}");
     }
 
-    fn add_reports(&mut self) {
-        if self.traits.reports == Reports::Off {
-            self.traits.heartbeat_ms = 0;
-            add!(self.keys, "heartbeat = \"off\"");
-            let delay_ms = (self.duration_ms * 0.01).min(1000.0);
-            add!(self.keys, "discovery.delay = {}", time(delay_ms));
-            return;
+    fn add_design(&mut self) {
+        let design = self.traits.design;
+        self.traits.heartbeat_ms = self.heartbeat_interval_ms();
+        let intervals = |count: f64| time(count * f64::from(self.traits.heartbeat_ms));
+        let discovery_delay = |max_ms: f64| time((self.duration_ms * 0.01).min(max_ms));
+        let keys = match design {
+            Design::Discovery => format!(
+                "heartbeat = \"off\"\ndiscovery.delay = {}",
+                discovery_delay(1000.0)
+            ),
+            Design::Heartbeats => String::new(),
+            Design::Broadcast => "design = \"broadcast\"".to_owned(),
+            Design::Gossip => format!("design = \"gossip\"\ngossip.interval = {}", intervals(2.0)),
+            Design::Subsets => format!(
+                "design = \"subsets\"\nsubset.deterministic_aperture.aperture = {}",
+                self.traits.servers / 3
+            ),
+            Design::Monitors => format!(
+                "design = \"monitors\"\ngossip.interval = {}",
+                intervals(2.0)
+            ),
+            Design::Registry => format!(
+                "design = \"registry\"\ndiscovery.delay = {}",
+                discovery_delay(100.0)
+            ),
+            Design::HealthChecks => format!(
+                "design = \"health_checks\"\nhealth_checks.interval = {}\ndiscovery.delay = {}",
+                self.of_run(1.0 / MIN_HEARTBEATS),
+                discovery_delay(1000.0)
+            ),
+        };
+        if design.has_heartbeats() {
+            add!(self.keys, "heartbeat.interval = {}", intervals(1.0));
+        }
+        self.keys.extend(keys.lines().map(str::to_owned));
+        if design.ejects() {
+            self.keys.push(format_ejection(self.duration_ms));
+        }
+    }
+
+    /// Returns the drawn interval, within the limits of the run. Returns 0 without heartbeats.
+    fn heartbeat_interval_ms(&self) -> u32 {
+        if !self.traits.design.has_heartbeats() {
+            return 0;
         }
         let nodes = f64::from(self.traits.nodes);
         let max_sent = MAX_HEARTBEATS.0.min(MAX_HEARTBEATS.1 / nodes);
         let min_interval_ms = f64::from(self.traits.servers) * self.duration_ms / max_sent;
         let max_interval_ms = self.duration_ms / MIN_HEARTBEATS;
         let interval_ms = f64::from(self.traits.heartbeat_ms).min(max_interval_ms);
-        self.traits.heartbeat_ms = interval_ms.max(min_interval_ms).ceil() as u32;
-        let interval = time(self.traits.heartbeat_ms.into());
-        add!(self.keys, "heartbeat.interval = {interval}");
-        if self.traits.reports == Reports::Piggyback {
-            add!(self.keys, "heartbeat.piggyback = true");
-        }
+        interval_ms.max(min_interval_ms).ceil() as u32
     }
 
     /// Adds the distribution of service times. Its mean over all requests is the service time.
@@ -640,13 +716,12 @@ impl Builder {
     }
 
     fn add_routing(&mut self) {
-        let Traits { servers, nodes, .. } = self.traits;
+        let nodes = self.traits.nodes;
         if self.traits.hazard == Hazard::OneZone {
             add!(self.keys, "nodes.count.a = {nodes}");
         } else {
             add!(self.keys, "nodes.count = {}", self.by_zone(nodes));
         }
-        let heartbeat_ms = f64::from(self.traits.heartbeat_ms);
         // Enough sessions or connections that each server has several.
         let clients = (10.0 * self.parallelism()).ceil();
         match self.traits.routing {
@@ -659,20 +734,10 @@ impl Builder {
                 let delay = time(self.pick(&[1.0, 2.0, 10.0]));
                 add!(self.keys, "network.between_zones.constant.mean = {delay}");
             }
-            Routing::Subsets => {
-                let size = servers / 3;
-                add!(self.keys, "subset.deterministic_aperture.aperture = {size}");
-            }
-            Routing::Gossip => {
-                let timeout = time(30.0 * heartbeat_ms);
-                add!(self.keys, "heartbeat.fanout.random = 1");
-                add!(self.keys, "heartbeat.failure_timeout = {timeout}");
-                add!(self.keys, "gossip.interval = {}", time(2.0 * heartbeat_ms));
-            }
             Routing::Lossy => {
                 let delay = "{ min = \"500us\", mean = \"1500us\", cv = 2 }";
                 add!(self.keys, "network.node_server.lognormal = {delay}");
-                if self.traits.reports != Reports::Off {
+                if self.traits.design.has_heartbeats() {
                     add!(self.keys, "heartbeat.loss = 0.2");
                 }
             }
@@ -698,7 +763,7 @@ impl Builder {
     }
 
     fn add_resilience(&mut self) {
-        let [often, seldom] = [0.02, 0.1].map(|fraction| self.of_run(fraction));
+        let seldom = self.of_run(0.1);
         match self.traits.resilience {
             Resilience::None => {}
             Resilience::HealthChecks => {
@@ -708,10 +773,7 @@ impl Builder {
                 add!(self.keys, "health_checks.interval = {interval}");
                 add!(self.keys, "discovery.slow_start.window = {seldom}");
             }
-            Resilience::OutlierDetection => add!(
-                self.keys,
-                "outlier_detection = {{ interval = {often}, base_time = {seldom}, max_ejected = 0.5 }}"
-            ),
+            Resilience::OutlierDetection => self.keys.push(format_ejection(self.duration_ms)),
             Resilience::Retries => {
                 add!(self.keys, "workload.retries = {{ max = 1, budget = 0.2 }}");
             }
@@ -753,7 +815,7 @@ impl Builder {
         }
     }
 
-    fn write_scenario(&mut self) -> String {
+    fn write_scenario(&mut self, seed: u32) -> String {
         // A pool has at least twice the threads that the server can keep busy.
         let threads = self.pick(&[32.0_f64, 200.0]);
         let threads = threads.max((2.0 * self.size.parallelism()).ceil());
@@ -765,7 +827,16 @@ impl Builder {
         let traits: Vec<String> = traits
             .map(|(name, value)| format!("{name}={value}"))
             .collect();
-        let mut lines = vec![format!("# {}", traits.join(" "))];
+        let traits = traits.join(" ");
+        let mut lines = vec![format!(
+            "# Generated fleet {seed} of suite version {VERSION}: {traits}"
+        )];
+        if self.traits.hazard == Hazard::WrongResponses {
+            add!(
+                lines,
+                "# The fault stands for wrong responses. Only `lbsim sweep fleets` counts them as errors."
+            );
+        }
         lines.append(&mut self.keys);
         for (name, group) in ["first", "second"].into_iter().zip(&self.groups) {
             add!(lines, "\n[[servers]]\nname = \"{name}\"");
@@ -815,22 +886,44 @@ impl Builder {
 mod tests {
     use std::collections::BTreeSet;
 
+    use sim_core::config::{self, Model};
+    use sim_core::settings::prelude::SettingsEnum;
+
     use super::*;
-    use crate::fleets::TUNING_SEEDS;
+    use crate::score::has_wrong_responses;
+    use crate::{REPORTING_SEEDS, RIVALS, TUNING_SEEDS};
+
+    fn parse(fleet: &Fleet) -> Model {
+        let overrides = [("policy".to_owned(), format!("{RIVALS:?}"))];
+        Model::parse(&fleet.text, &overrides, &|_| Err(String::new()))
+            .unwrap_or_else(|errors| panic!("{}\n{}", errors[0], fleet.text))
+    }
+
+    /// If this fails, raise the version and record `data/fleets` again.
+    #[test]
+    fn the_fleets_are_those_of_this_version() {
+        let texts = TUNING_SEEDS.chain(REPORTING_SEEDS).map(generate);
+        let bytes = texts.flat_map(|fleet| fleet.text.into_bytes());
+        let digest = bytes.fold(0, |digest, byte| {
+            sim_core::util::rng::mix(digest ^ u64::from(byte))
+        });
+        assert_eq!((VERSION, digest), (1, 3_147_903_785_403_146_791));
+    }
+
+    #[test]
+    fn both_sets_of_seeds_have_every_design() {
+        for seeds in [TUNING_SEEDS, REPORTING_SEEDS] {
+            let designs = seeds.filter_map(|seed| parse(&generate(seed)).effective_design());
+            let words: BTreeSet<&str> = designs.map(|design| design.word()).collect();
+            assert_eq!(words, config::Design::WORDS.iter().copied().collect());
+        }
+    }
 
     /// The stated load is the one that lbsim computes, for the kinds whose capacity it knows.
     #[test]
     fn fleets_are_valid_and_have_their_stated_load() {
-        let hazards = Hazard::FIRST_SEED..Hazard::FIRST_SEED + 100;
-        for fleet in (0..400).chain(hazards).map(generate) {
-            let Fleet { traits, text, .. } = &fleet;
-            let scenario = fleet.scenario(&["adaptive", "lsq", "prequal"], 1);
-            let scenario = scenario.unwrap_or_else(|error| {
-                panic!(
-                    "{error}
-{text}"
-                )
-            });
+        for fleet in (0..1000).map(generate) {
+            let (Fleet { traits, text, .. }, scenario) = (&fleet, parse(&fleet));
             let is_known = !matches!(traits.kind, ServerKind::Slowdown | ServerKind::Cache);
             if is_known && traits.arrivals == Arrivals::Poisson {
                 let load = 100.0 * scenario.arrivals_per_s() / scenario.capacity_per_s();
@@ -843,16 +936,17 @@ mod tests {
 
     #[test]
     fn no_adjustment_undoes_a_hazard() {
-        for fleet in (Hazard::FIRST_SEED..).take(100).map(generate) {
-            let Fleet { traits, text, .. } = &fleet;
-            let scenario = fleet.scenario(&[], 1).unwrap();
+        let seeds = (0..600).filter(|seed| Hazard::of_seed(*seed) != Hazard::None);
+        assert_eq!(seeds.clone().count(), 100);
+        for fleet in seeds.map(generate) {
+            let (Fleet { traits, text, .. }, scenario) = (&fleet, parse(&fleet));
             let is_present = match traits.hazard {
                 Hazard::None => false,
                 Hazard::ShortRequests => traits.service_ms < 5,
                 Hazard::OneZone => text.contains("nodes.count.a") && text.contains("between_zones"),
                 Hazard::ManyFaulty => text.contains(&format!("\"0..{}\"", traits.servers / 2)),
                 Hazard::AfterFault => scenario.faults[0].at_ns < scenario.warmup_ns,
-                Hazard::WrongResponses => crate::fleets::has_wrong_responses(&scenario),
+                Hazard::WrongResponses => has_wrong_responses(&scenario),
             };
             assert!(is_present, "{text}");
         }
@@ -861,7 +955,7 @@ mod tests {
     /// No adjustment rules out a value altogether.
     #[test]
     fn every_value_of_every_trait_occurs() {
-        let pairs = TUNING_SEEDS.flat_map(|seed| generate(seed).traits.to_pairs());
+        let pairs = (0..1000).flat_map(|seed| generate(seed).traits.to_pairs());
         let pairs: BTreeSet<(String, String)> = pairs.collect();
         for (name, count) in [
             ("kind", ServerKind::WEIGHTS.len()),
@@ -871,7 +965,7 @@ mod tests {
             ("costs", Costs::WEIGHTS.len()),
             ("mix", Mix::WEIGHTS.len()),
             ("weights", Weights::WEIGHTS.len()),
-            ("reports", Reports::WEIGHTS.len()),
+            ("design", Design::WEIGHTS.len()),
             ("arrivals", Arrivals::WEIGHTS.len()),
             ("event", Event::WEIGHTS.len()),
             ("cold_start", 2),

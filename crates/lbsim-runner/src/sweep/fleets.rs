@@ -1,0 +1,189 @@
+//! A sweep with `base = "fleets"`. Its axis `fleet` selects a generated scenario, and the rivals of
+//! the suite join the user's policies in each.
+
+use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
+use lbsim_study::{Document, assign};
+use sim_core::config::ConfigError;
+use sim_core::settings::toml_tree::format_key;
+use sim_core::settings::{Value, join, path_covers};
+
+use super::file::{Axis, POLICY, SweepFile, VARIANT};
+use super::values::parse_value;
+use crate::error::ConfigResult;
+use crate::results::Inputs;
+
+/// The value of `base` that stands for the generated fleets.
+pub const BASE: &str = "fleets";
+
+/// The key of the axis whose values are the seeds of the fleets. It is not a scenario key.
+pub const FLEET: &str = "fleet";
+
+/// What the user has entered into the suite.
+#[derive(Clone, Debug, Default)]
+pub struct Entry {
+    /// The user's policies.
+    pub candidates: Vec<Candidate>,
+    /// The other keys that the user sets in every fleet, as `--set` takes them.
+    pub changes: Vec<(String, String)>,
+}
+
+/// A policy with the settings that the user has stated for it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Candidate {
+    /// The name of the policy.
+    pub name: String,
+    /// The table of its stated settings.
+    pub table: Value,
+    /// Its label in the results: its name, and the settings that tell it from its namesakes.
+    pub label: String,
+}
+
+impl Candidate {
+    /// Reads the policy called `name` from a scenario.
+    pub(super) fn new(name: &str, document: &Document) -> Self {
+        let table = (document.root().get(POLICY)).and_then(|policies| policies.get(name));
+        Self {
+            name: name.to_owned(),
+            table: table.map_or_else(Value::default, |table| table.value.clone()),
+            label: name.to_owned(),
+        }
+    }
+
+    /// Returns the option and the argument that select this policy on a command line.
+    pub fn option(&self) -> (&'static str, String) {
+        if format_key(&self.name) == self.name {
+            ("--policy", self.name_with(&self.settings()))
+        } else {
+            let table = Value::table([(&self.name, self.table.clone())]);
+            ("--set", format!("{POLICY}={table}"))
+        }
+    }
+
+    fn name_with(&self, settings: &[String]) -> String {
+        if settings.is_empty() {
+            self.name.clone()
+        } else {
+            format!("{}({})", self.name, settings.join(","))
+        }
+    }
+
+    fn settings(&self) -> Vec<String> {
+        list_settings("", &self.table)
+    }
+}
+
+/// Lists the values in `value`, which has the dotted `path`, as `dotted.key=value`.
+fn list_settings(path: &str, value: &Value) -> Vec<String> {
+    match value {
+        Value::Table(entries) if path.is_empty() || !entries.is_empty() => entries
+            .iter()
+            .flat_map(|entry| list_settings(&join(path, &entry.key), &entry.node))
+            .collect(),
+        Value::Text(text) if parse_value(text) == *value => vec![format!("{path}={text}")],
+        _ => vec![format!("{path}={value:#}")],
+    }
+}
+
+/// Returns whether a policy with this label runs in every fleet.
+pub(super) fn is_rival(label: &str) -> bool {
+    RIVALS.contains(&label) || label == EJECTING_RIVAL.0
+}
+
+impl Entry {
+    /// Creates an entry without candidates.
+    pub(super) fn new(file: &SweepFile, inputs: &Inputs) -> Self {
+        let settings = file.settings.iter();
+        let settings = settings.map(|it| (it.key.clone(), it.values[0].value.to_string()));
+        let mut changes: Vec<_> = settings.chain(inputs.overrides.clone()).collect();
+        changes.retain(|(key, _)| key != FLEET && !path_covers(POLICY, key));
+        Self {
+            candidates: Vec::new(),
+            changes,
+        }
+    }
+
+    /// Adds a candidate unless it is known, and returns its index.
+    pub(super) fn add(&mut self, candidate: Candidate) -> usize {
+        let known = self.candidates.iter().position(|it| *it == candidate);
+        known.unwrap_or_else(|| {
+            self.candidates.push(candidate);
+            self.candidates.len() - 1
+        })
+    }
+
+    /// Labels each candidate with the settings that not all its namesakes have. A rival has none.
+    pub(super) fn label_candidates(&mut self) {
+        let all = self.candidates.clone();
+        for candidate in &mut self.candidates {
+            let namesakes = || all.iter().filter(|other| other.name == candidate.name);
+            let mut settings = candidate.settings();
+            if !is_rival(&candidate.name) {
+                settings.retain(|it| namesakes().any(|other| !other.settings().contains(it)));
+            }
+            candidate.label = candidate.name_with(&settings);
+        }
+    }
+}
+
+/// Returns the scenarios of the rivals in `fleet`, each with the labels of its policies. `document`
+/// is the scenario with the user's policies.
+pub(super) fn rival_documents(fleet: &Fleet, document: &Document) -> [(Document, Vec<String>); 2] {
+    // A list of names would keep the user's settings for them.
+    let policies = |names: &[&str]| {
+        let tables = names.iter().map(|name| (name, Value::default()));
+        assign(POLICY, Value::table(tables))
+    };
+    let (mut plain, mut ejecting) = (document.clone(), document.clone());
+    let (label, policy) = EJECTING_RIVAL;
+    plain.set([policies(&RIVALS)]);
+    ejecting.set([
+        policies(&[policy]),
+        assign("outlier_detection", fleet.ejection()),
+    ]);
+    [
+        (plain, RIVALS.map(str::to_owned).to_vec()),
+        (ejecting, vec![label.to_owned()]),
+    ]
+}
+
+impl SweepFile {
+    /// Adds the axis [`FLEET`] with the seeds for tuning, unless the file has one.
+    pub(super) fn add_fleet_axis(&mut self) {
+        if self.keys().all(|axis| axis.key != FLEET) {
+            let seeds = TUNING_SEEDS.map(Value::from);
+            self.axes.insert(0, Axis::from_values(FLEET, seeds));
+        }
+    }
+
+    /// Returns the index of the axis [`FLEET`] and its seeds.
+    ///
+    /// # Errors
+    /// A value is not a seed, or another axis would give the policies different fleets.
+    pub(super) fn fleet_seeds(&self) -> ConfigResult<(usize, Vec<u32>)> {
+        let (mut seeds, mut errors) = ((0, Vec::new()), Vec::<ConfigError>::new());
+        for (position, axis) in self.axes.iter().enumerate() {
+            for (index, key) in axis.keys.iter().enumerate() {
+                if key.key == FLEET && axis.keys.len() == 1 {
+                    let parsed = key.texts.iter().map(|text| text.parse());
+                    match parsed.collect::<Result<Vec<u32>, _>>() {
+                        Ok(values) => seeds = (position, values),
+                        Err(_) => errors.push(
+                            axis.error(index, "expected seeds such as 0..29".to_owned())
+                                .allowed(format!("whole numbers from 0 to {}", u32::MAX)),
+                        ),
+                    }
+                } else if key.key != VARIANT && !path_covers(POLICY, &key.key) {
+                    let error = axis.error(index, "cannot vary on the generated fleets".to_owned());
+                    errors.push(error.fix(
+                        "vary only `fleet` and the keys of `policy`, or sweep one fleet, such as fleet-17",
+                    ));
+                }
+            }
+        }
+        if errors.is_empty() {
+            Ok(seeds)
+        } else {
+            Err(errors)
+        }
+    }
+}

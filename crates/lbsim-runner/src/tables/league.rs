@@ -1,0 +1,102 @@
+//! The CSV files of a sweep of the generated fleets. `data/fleets/README.md` describes them.
+
+use std::io::{self, Write};
+
+use lbsim_fleets::VERSION;
+use lbsim_fleets::league::League;
+use lbsim_fleets::score::Comparison;
+
+use super::WriteFile;
+
+type Writer<'w> = csv::Writer<&'w mut dyn Write>;
+type WriteRows = fn(&League, &mut Writer<'_>) -> io::Result<()>;
+
+/// Lists the files by name.
+pub(super) fn files() -> [(&'static str, WriteFile); 3] {
+    let files: [(_, WriteRows); 3] = [
+        ("league.csv", write_standings),
+        ("scores.csv", write_scores),
+        ("fleets.csv", write_traits),
+    ];
+    files.map(|(name, write_rows)| {
+        let write: WriteFile = Box::new(move |results, out| {
+            let mut csv = csv::Writer::from_writer(out);
+            write_rows(&results.league().unwrap_or_default(), &mut csv)?;
+            csv.flush()
+        });
+        (name, write)
+    })
+}
+
+fn ratio_cell(ratio: Option<f64>) -> String {
+    ratio.map_or_else(String::new, |ratio| format!("{ratio:.3}"))
+}
+
+fn write_standings(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
+    csv.write_record([
+        "policy",
+        "suite_version",
+        "fleets",
+        "near_best",
+        "worst_p99_ratio",
+        "more_errors",
+        "harmed",
+        "messages_per_request",
+    ])?;
+    for standing in league.standings() {
+        csv.write_record([
+            standing.policy.to_owned(),
+            VERSION.to_string(),
+            standing.fleets.to_string(),
+            standing.near_best.to_string(),
+            ratio_cell(standing.worst_p99_ratio),
+            standing.more_errors.to_string(),
+            standing.harmed.to_string(),
+            format!("{:.2}", standing.messages_per_request),
+        ])?;
+    }
+    Ok(())
+}
+
+fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
+    csv.write_record([
+        "fleet",
+        "policy",
+        "p99_ms",
+        "error_rate",
+        "messages_per_request",
+        "p99_ratio",
+        "near_best",
+        "more_errors",
+        "harmed",
+    ])?;
+    for (seed, scores) in &league.fleets {
+        for score in scores {
+            let comparison = Comparison::new(score, scores);
+            csv.write_record([
+                seed.to_string(),
+                score.policy.clone(),
+                format!("{:.3}", score.p99_ms),
+                format!("{:.6}", score.error_rate),
+                format!("{:.2}", score.messages_per_request),
+                ratio_cell(comparison.p99_ratio()),
+                comparison.is_near_best().to_string(),
+                comparison.has_more_errors().to_string(),
+                comparison.is_harmed.to_string(),
+            ])?;
+        }
+    }
+    Ok(())
+}
+
+fn write_traits(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
+    for (row, &seed) in league.fleets.keys().enumerate() {
+        let mut cells = vec![("fleet".to_owned(), seed.to_string())];
+        cells.extend(lbsim_fleets::generate(seed).traits.to_pairs());
+        if row == 0 {
+            csv.write_record(cells.iter().map(|(name, _)| name))?;
+        }
+        csv.write_record(cells.iter().map(|(_, text)| text))?;
+    }
+    Ok(())
+}

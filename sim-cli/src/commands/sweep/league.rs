@@ -1,0 +1,55 @@
+//! Presents a sweep of the generated fleets, which has a league table in place of a grid.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use lbsim_fleets::league::League;
+use lbsim_render::error::CliError;
+use lbsim_render::format::facts::Facts;
+use lbsim_render::{json, text};
+use lbsim_runner::sweep::fleets::Entry;
+use sim_core::UserError;
+
+use crate::commands::experiment::ExperimentArgs;
+use crate::terminal;
+
+/// Fails if an option applies only to the table or the figure of a grid.
+pub fn check_options(args: &ExperimentArgs) -> Result<(), UserError> {
+    let options = [
+        args.html.is_some().then_some("--html"),
+        (!args.metric.is_empty()).then_some("--metric"),
+        args.fleet.flags.slo.is_some().then_some("--slo"),
+        args.column_key().map(|_| "--by without values"),
+    ];
+    match options.into_iter().flatten().next() {
+        Some(option) => Err(UserError::new(format!(
+            "{option} does not apply to the league table of the generated fleets"
+        ))
+        .with_help("runs.csv has all metrics; for charts, use `lbsim run fleet-17 --html FILE`")),
+        None => Ok(()),
+    }
+}
+
+/// Prints the league of the results in `directory`.
+pub fn present(
+    args: &ExperimentArgs,
+    league: &League,
+    entry: &Entry,
+    replications: usize,
+    directory: &Path,
+) -> Result<ExitCode, CliError> {
+    check_options(args)?;
+    if args.json {
+        return terminal::print(&json::league::document(league, entry, directory));
+    }
+    if args.quiet {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let files = format!(
+        "{}: league.csv, scores.csv, fleets.csv",
+        directory.display()
+    );
+    let footer = Facts::new().row("Files", files);
+    let screen = text::league::screen(league, entry, replications, args.verbose, footer);
+    terminal::print(&screen)
+}

@@ -1,0 +1,175 @@
+//! Tests `lbsim sweep fleets`, its recording in `data/fleets`, and the pages that quote it.
+
+use std::collections::BTreeSet;
+
+use lbsim_fleets::{REPORTING_SEEDS, RIVALS, VERSION};
+
+use crate::sandbox::{ROOT, Row, Sandbox, assert_contains, number};
+
+/// Two fleets of the recording that are quick to simulate. The second has a hazard.
+const CHEAP_FLEETS: &str = "100029,100139";
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(format!("{ROOT}/{path}")).expect(path)
+}
+
+/// Reads a table of the recording.
+fn recorded(name: &str) -> Vec<Row> {
+    Sandbox::with_files(&[(name, &read(&format!("data/fleets/{name}")))]).table(name)
+}
+
+fn find<'r>(rows: &'r [Row], policy: &str) -> &'r Row {
+    let row = rows.iter().find(|row| row["policy"] == policy);
+    row.unwrap_or_else(|| panic!("no {policy} in {rows:?}"))
+}
+
+#[test]
+fn the_recording_is_of_this_suite_and_this_engine() {
+    let sandbox = Sandbox::with_files(&[]);
+    let plan = sandbox.stdout("check fleets-report --json");
+    let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
+    let seeds: Vec<String> = REPORTING_SEEDS.map(|seed| seed.to_string()).collect();
+    assert_eq!(plan["axes"]["fleet"], serde_json::json!(seeds));
+    let fleets = recorded("fleets.csv");
+    assert!(fleets.iter().map(|row| &row["fleet"]).eq(&seeds));
+    assert_eq!(
+        recorded("league.csv")[0]["suite_version"],
+        VERSION.to_string()
+    );
+
+    // Shards must give what one process has recorded.
+    let sweep = format!("sweep fleets-report --by fleet={CHEAP_FLEETS} --out out");
+    sandbox.run_quietly(&format!("{sweep} --shard 1/2"));
+    sandbox.run_quietly(&sweep);
+    let runs = 2 * (RIVALS.len() + 1);
+    assert_eq!(sandbox.table("out/scores.csv").len(), runs);
+    assert!(sandbox.journal("out").len() <= runs, "a run was repeated");
+    let readme = read("data/fleets/README.md");
+    for name in ["scores.csv", "fleets.csv"] {
+        let recording = read(&format!("data/fleets/{name}"));
+        for line in sandbox.read(&format!("out/{name}")).lines() {
+            let is_recorded = recording.lines().any(|recorded| recorded == line);
+            assert!(
+                is_recorded,
+                "{name} lacks {line}. Run `cargo xtask fleets`."
+            );
+        }
+    }
+    for name in ["league.csv", "scores.csv", "fleets.csv"] {
+        for column in sandbox.table(&format!("out/{name}"))[0].keys() {
+            assert!(readme.contains(&format!("`{column}`")), "{column}");
+        }
+    }
+}
+
+#[test]
+fn the_readme_quotes_the_recording() {
+    let (league, scores) = (recorded("league.csv"), recorded("scores.csv"));
+    let readme = read("README.md");
+    let rows: Vec<&str> = (readme.lines())
+        .skip_while(|line| !line.starts_with("| Policy | Within 10% of the best"))
+        .skip(2)
+        .take_while(|line| line.starts_with('|'))
+        .collect();
+    assert!(rows.len() >= 3, "the README has no league table");
+    for row in rows {
+        let policy = row.split('`').nth(1).expect("a policy");
+        let standing = find(&league, policy);
+        let own_scores = || scores.iter().filter(|score| score["policy"] == policy);
+        let count = |column: &str| own_scores().filter(|it| it[column] == "true").count();
+        let share = 100.0 * count("near_best") as f64 / number(standing, "fleets");
+        let expected = format!(
+            "| `{policy}` | {share:.0}% | {:.1}x | {} | {:.1} |",
+            number(standing, "worst_p99_ratio"),
+            count("harmed"),
+            number(standing, "messages_per_request"),
+        );
+        assert_eq!(row, expected);
+    }
+    let adaptive = find(&league, "adaptive");
+    let share = 100.0 * number(adaptive, "near_best") / number(adaptive, "fleets");
+    let claim = format!("{share:.0}% of {} generated fleets", adaptive["fleets"]);
+    for page in [
+        "README.md",
+        "docs/explanation/adaptive.md",
+        "notebooks/README.md",
+    ] {
+        assert!(read(page).contains(&claim), "{page} lacks `{claim}`");
+    }
+}
+
+#[test]
+fn variants_get_their_own_rows_and_leave_the_rivals_unchanged() {
+    let sandbox = Sandbox::with_files(&[]);
+    let plan = sandbox.stdout(
+        "check fleets --set fleet=3 --set policy=two_choices --set policy.two_choices.choices=300 --json",
+    );
+    let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
+    let labels = plan["policies"].as_array().expect("policies").iter();
+    let labels: BTreeSet<&str> = labels.filter_map(|label| label.as_str()).collect();
+    assert!(labels.contains("two_choices(choices=300)") && labels.contains("two_choices"));
+    // Equal runs would be shared.
+    assert_eq!(plan["runs"], RIVALS.len() + 2, "{plan}");
+}
+
+#[test]
+fn what_the_suite_cannot_do_is_refused() {
+    let sandbox = Sandbox::with_files(&[]);
+    for (arguments, message) in [
+        ("--policy adaptve", "did you mean `adaptive`"),
+        ("--policy ring_hash", "needs request keys"),
+        ("--policy mine(lowest=ln(0-1-load))", "undefined"),
+        ("--policy active/weight", "mine(lowest="),
+        ("--balancers 1,2", "cannot vary on the generated fleets"),
+        ("--by fleet=a,b", "expected seeds"),
+        ("--by fleet=0 --metric p95", "does not apply"),
+    ] {
+        sandbox.assert_rejects(&format!("sweep fleets {arguments}"), message);
+    }
+}
+
+/// Returns the arguments of the commands in a section of the guide to custom policies.
+fn commands_in(guide: &str, heading: &str) -> Vec<String> {
+    let (_, rest) = guide.split_once(heading).expect(heading);
+    let lines = rest.lines().skip(1).take_while(|it| !it.starts_with("##"));
+    let commands = lines.filter_map(|line| line.strip_prefix("$ lbsim "));
+    commands.map(str::to_owned).collect()
+}
+
+/// To save time, the sweeps have only the fleet that the guide studies.
+#[test]
+fn the_guide_leads_from_an_idea_to_a_better_formula() {
+    let guide = read("docs/guides/custom-policy.md");
+    let sandbox = Sandbox::with_files(&[]);
+    let [rank, study, improve] =
+        ["### 1. ", "### 2. ", "### 3. "].map(|step| commands_in(&guide, step).remove(0));
+    let fleet = study.split(' ').nth(1).and_then(lbsim_fleets::seed_of);
+    let fleet = fleet.expect("the command runs one fleet");
+    let sweep = |command: &str| {
+        let screen = sandbox.stdout(&command.replace("fleet=0..29", &format!("fleet={fleet}")));
+        (screen, sandbox.table("out/fleets/scores.csv"))
+    };
+
+    let (screen, scores) = sweep(&rank);
+    let (alone, _) = study.split_once(" --log").expect("it writes a log");
+    assert_contains(&screen, &["* idea", &format!("  lbsim {alone}\n")]);
+    let before_ms = number(find(&scores, "idea"), "p99_ms");
+
+    let run = sandbox.stdout(&format!("{study} --out alone --quiet"));
+    let alone_ms = number(&sandbox.table("alone/points.csv")[0], "latency_ms_p99");
+    assert!((alone_ms - before_ms).abs() < 0.001, "{alone_ms} {run}");
+    let log = sandbox.read("decisions.csv");
+    let excerpt = guide.split("```csv\n").nth(1).expect("an excerpt");
+    for line in excerpt.lines().take_while(|line| *line != "```") {
+        assert!(log.lines().any(|it| it == line), "the log lacks {line}");
+    }
+
+    let (_, scores) = sweep(&improve);
+    let variants = scores
+        .iter()
+        .filter(|it| it["policy"].starts_with("better("));
+    let after_ms: Vec<f64> = variants.map(|row| number(row, "p99_ms")).collect();
+    assert!(after_ms.len() > 1, "a constant is swept");
+    let best_ms = after_ms.into_iter().fold(f64::INFINITY, f64::min);
+    assert!(best_ms < before_ms / 2.0, "{best_ms} against {before_ms}");
+}
