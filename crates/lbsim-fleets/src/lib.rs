@@ -17,7 +17,7 @@ pub use generator::{Fleet, generate};
 /// are comparable, so a change to any of them needs a new one.
 pub const VERSION: u32 = 1;
 
-/// The number of fleets in a standard run. With all rivals, they take about two minutes on two cores.
+/// The number of fleets in a standard run. With all rivals, they take two to three minutes on two cores.
 const SIZE: u32 = 150;
 
 /// The fleets on which a policy is tuned by default. Any seed below [`REPORTING_SEEDS`] will do.
