@@ -23,6 +23,7 @@ const CONTAINER_START_S: u64 = 1;
 
 /// The times of a pod's replacement, in seconds.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_field_names, reason = "the suffix is the unit")]
 struct Timing {
     /// From the creation of a pod until Kubernetes considers it ready.
     ready_s: u64,
