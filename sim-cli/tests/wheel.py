@@ -59,16 +59,16 @@ try:
 except lbsim.Error as error:
     assert (error.file, error.line) == ("empty.cfg", 2) and "add servers" in error.fix, error.errors
 os.remove("empty.cfg")
-Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(6)))
+Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(12)))
 
 # A drill prints its summary, and its table is displayed without truncation.
 with contextlib.redirect_stdout(io.StringIO()) as printed:
     selected = ["server-5xx", "server-5xx-gray", "restart-undrained"]
-    tests = lbsim.drill("haproxy.cfg", {"workload.idempotent": 1}, rate=20, utilization=0.45, test=selected, decisions=["retry-errors"])
+    tests = lbsim.drill("haproxy.cfg", {"workload.idempotent": 1}, rate=20, utilization=0.45, test=selected, decisions=["two-choices"])
 assert sorted(tests["test"]) == sorted(["baseline", *selected]), tests
 assert tests["test"][0] in printed.getvalue(), printed.getvalue()
 assert tests.columns[:3] == ["test", "result", "error_rate"] and tests.width == 7, tests
-assert tests["result"][0] == "lasts" and tests["error_rate"][0] > 10 * tests["error_rate_with_change"][0], tests
+assert tests["result"][0] == "lasts" and tests["error_rate"][0] > 2 * tests["error_rate_with_change"][0], tests
 assert all(name in repr(tests) for name in tests["test"]), tests
 assert pickle.loads(pickle.dumps(tests)).equals(tests)
 animation = tests.animation()

@@ -75,7 +75,7 @@ fn test_ids(document: &Value, is_included: impl Fn(&Value) -> bool) -> Vec<&str>
 fn a_drill_finds_the_problems_and_their_remedies() {
     let sandbox = Sandbox::with_files(&[("shop.toml", SHOP)]);
     let (code, text, errors) =
-        sandbox.lbsim("drill shop.toml --with retry-errors --verbose --html page.html");
+        sandbox.lbsim("drill shop.toml --with two-choices --verbose --html page.html");
     assert_eq!(code, 1, "{text}{errors}");
     assert_snapshot!("verbose", text);
 
@@ -143,13 +143,13 @@ fn only_the_selected_tests_the_required_tests_and_the_baseline_run() {
     let sandbox = Sandbox::with_files(&[("shop.toml", SHOP)]);
     let (code, drill) = run_json(
         &sandbox,
-        "drill shop.toml --test server-5xx --test server-hang --with retry-errors --set drill.required=[]",
+        "drill shop.toml --test server-5xx --test server-hang --with health-check \
+         --set drill.health_check_path=/up --set drill.health_check_host=shop --set drill.required=[]",
     );
     assert_eq!(code, 0);
     let mut ids = test_ids(&drill, |_| true);
     ids.sort_unstable();
     assert_eq!(ids, ["baseline", "server-5xx", "server-hang"]);
-    assert_eq!(drill["recommendation"]["fixes"], json!(["server-5xx"]));
     assert_eq!(drill["min_servers"], Value::Null);
     assert_snapshot!("selected", screen(&drill));
 
@@ -249,7 +249,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     // One slow server violates the default SLO, and then no smaller fleet is tried.
     let slo = r#"--set slo={error_rate="<=0.01",latency_ms_p99="<=4500"}"#;
     let drill = json(&format!(
-        "drill access.log haproxy.cfg --concurrency 4 --with retry-errors {slo}"
+        "drill access.log haproxy.cfg --concurrency 4 --with two-choices {slo}"
     ));
     assert_eq!(
         crate::sandbox::files(&sandbox.path("")).len(),
@@ -318,6 +318,15 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         "{text}"
     );
 
+    // Only a fleet that masks a failing server can be smaller.
+    let retries = "  option redispatch\n  retry-on conn-failure 500 502 503 504\n  \
+                   http-request disable-l7-retry unless METH_GET\n";
+    let config = sandbox.read("haproxy.cfg").replace("random", "leastconn");
+    sandbox.write("haproxy.cfg", &(config + retries));
+    import("new.toml");
+    let drill = json(&format!(
+        "drill access.log haproxy.cfg --concurrency 4 {slo}"
+    ));
     let min_servers = &drill["min_servers"];
     let required = number(&min_servers["required"]);
     assert!(required < number(&min_servers["current"]), "{text}");

@@ -35,26 +35,19 @@ fn findings(sandbox: &Sandbox, arguments: &str) -> Vec<String> {
 #[test]
 fn a_patch_has_the_fixes_and_the_selected_decisions() {
     let sandbox = with_case("01-plain.cfg", "haproxy.cfg");
-    let drill = format!("haproxy.cfg {LOAD} --with retry-errors --patch fix.patch");
-    let before = findings(&sandbox, &drill);
-    for finding in [
-        "retry-connect=fix",
-        "retry-errors=decision",
-        "health-check=decision",
-    ] {
-        assert!(before.iter().any(|it| it == finding), "{before:?}");
-    }
+    let check = "--set drill.health_check_path=/up --set drill.health_check_host=shop";
+    let drill = format!("haproxy.cfg {LOAD} --with health-check {check} --patch fix.patch");
+    let mut before = findings(&sandbox, &drill);
+    before.sort();
+    assert_eq!(before, ["health-check=decision", "retry-connect=fix"]);
     apply_diff(&sandbox, "haproxy.cfg", &sandbox.read("fix.patch"));
     let patched = sandbox.read("haproxy.cfg");
     assert_contains(
         &patched,
-        &["    option redispatch\n", "    retry-on conn-failure 500"],
+        &["    option redispatch\n", "    option httpchk\n"],
     );
-    let after = findings(
-        &sandbox,
-        &format!("haproxy.cfg {LOAD} --test server-5xx-gray"),
-    );
-    assert_eq!(after, ["health-check=decision"]);
+    let after = findings(&sandbox, &format!("haproxy.cfg {LOAD} --test server-5xx"));
+    assert_eq!(after, [""; 0]);
 }
 
 #[test]
@@ -75,7 +68,7 @@ fn a_fix_passes_the_gate_with_any_seed() {
 fn least_connections_gets_the_decisions_that_halve_its_errors() {
     let sandbox = with_case("13-leastconn-large.cfg", "haproxy.cfg");
     let drill = "haproxy.cfg --rate 1000/s --utilization 40% --test server-5xx-gray";
-    let expected = ["two-choices", "retry-errors", "health-check"];
+    let expected = ["two-choices", "health-check"];
     assert_eq!(
         findings(&sandbox, drill),
         expected.map(|rule| format!("{rule}=decision"))

@@ -15,7 +15,6 @@ mod pool_limit;
 mod proxy;
 mod retry_budget;
 mod retry_connect;
-mod retry_errors;
 mod rule;
 pub(super) mod settings;
 mod syntax;
@@ -64,7 +63,6 @@ rules! {
     HealthCheck => health_check,
     DetectionTime => detection_time,
     TwoChoices => two_choices,
-    RetryErrors => retry_errors,
     CallTimeout => call_timeout,
     PoolLimit => pool_limit,
     RetryBudget => retry_budget,

@@ -14,9 +14,10 @@ pub fn retried(retries: &Retries) -> impl Iterator<Item = FailureKind> {
     kinds.filter(|kind| retries.max > 0 && kind.may_have_been_processed())
 }
 
-/// Returns whether any error response is retried.
-pub fn retries_responses(retries: &Retries) -> bool {
-    retried(retries).any(|kind| ERROR_RESPONSES.contains(&kind))
+/// Returns whether outlier detection ejects a server of `tier` that returns errors.
+pub fn ejects_after_errors(tier: &Model) -> bool {
+    let detection = tier.balancer(0).health.outlier_detection;
+    detection.is_some_and(|detection| detection.on.contains(FailureKind::Failed))
 }
 
 /// Iterates over the failures after which a non-idempotent request can run twice.

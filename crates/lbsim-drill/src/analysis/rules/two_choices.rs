@@ -6,6 +6,7 @@ use sim_core::config::PolicyConfig;
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
+use super::settings::ejects_after_errors;
 use super::tier::Tier;
 
 /// With fewer servers, two random ones include a hung server so often that least connections is
@@ -49,7 +50,8 @@ const LEAST_CONNECTIONS: Case = Case {
 };
 
 const LOAD_BLIND: Case = Case {
-    condition: "HTTP requests are not pinned, and the algorithm is round robin or random.",
+    condition: "HTTP requests are not pinned, the algorithm is round robin or random, and outlier \
+                detection ejects a server that returns errors.",
     remedy: "Picks the less busy of two random servers, which avoids a slow or hung one.",
     evidence: &["server-hang"],
     price: &["server-5xx-gray"],
@@ -65,6 +67,8 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
             &LEAST_CONNECTIONS,
             "A server that fails instantly looks idle, so least connections keeps selecting it.",
         ),
+        // A server that fails instantly would get twice its share, for as long as it fails.
+        Algorithm::LoadBlind if !ejects_after_errors(tier.scenario) => return None,
         Algorithm::LoadBlind => Proposal::new(
             &LOAD_BLIND,
             "A slow or hung server keeps its full share of the requests.",

@@ -97,10 +97,10 @@ fn a_fix_becomes_a_decision_if_anything_speaks_against_it() {
 fn a_rule_needs_its_version() {
     let sample = |version| {
         let option = format!("--set policy.haproxy_leastconn.version=\"{version}\"");
-        case("12-leastconn-small.cfg").with_arguments(&option)
+        case("13-leastconn-large.cfg").with_arguments(&option)
     };
-    assert_eq!(kind(&sample("2.0"), RetryErrors), Some(Decision));
-    assert_eq!(kind(&sample("1.9"), RetryErrors), None);
+    assert_eq!(kind(&sample("2.0"), TwoChoices), Some(Decision));
+    assert_eq!(kind(&sample("1.9"), TwoChoices), None);
 }
 
 #[test]
@@ -121,9 +121,7 @@ fn a_setting_or_a_comment_silences_a_rule() {
 #[test]
 fn a_decision_is_patched_only_if_it_is_selected_and_complete() {
     let plain = || case("01-plain.cfg");
-    assert!(!patched(&plain()).contains("balance random"));
-    let text = patched(&plain().with_arguments("--with two-choices"));
-    assert!(text.contains("balance random") && text.contains("option redispatch"));
+    assert!(!patched(&plain()).contains("httpchk"));
     for (arguments, has_obstacle) in [
         (
             "--with health-check --set drill.health_check_path=/up",
@@ -143,7 +141,16 @@ fn a_decision_is_patched_only_if_it_is_selected_and_complete() {
         assert_eq!(obstacle.is_some(), has_obstacle);
     }
     let complete = plain().with_arguments("--with health-check");
-    assert!(patched(&complete.with_arguments(CHECK_ARGUMENTS)).contains("hdr Host shop.example"));
+    let text = patched(&complete.with_arguments(CHECK_ARGUMENTS));
+    assert!(text.contains("hdr Host shop.example") && text.contains("option redispatch"));
+}
+
+#[test]
+fn round_robin_gets_two_choices_only_if_a_failing_server_is_ejected() {
+    assert_eq!(kind(&case("01-plain.cfg"), TwoChoices), None);
+    let observed = "default-server check observe layer7 on-error mark-down";
+    let ejecting = case("01-plain.cfg").replace("balance roundrobin", observed);
+    assert_eq!(kind(&ejecting, TwoChoices), Some(Decision));
 }
 
 #[test]
@@ -170,12 +177,9 @@ fn no_edit_lowers_a_retry_count_or_drops_a_condition() {
     let text = patched(&envoy.replace("retry_on: connect-failure, num_retries: 2", policy));
     assert!(text.contains("retriable-4xx,connect-failure") && text.contains("num_retries: 5"));
 
-    let haproxy = case("01-plain.cfg").replace("balance roundrobin", "retry-on conn-failure 425");
-    let text = patched(&haproxy.with_arguments("--with retry-errors"));
-    assert!(
-        text.contains("retry-on conn-failure 425 500 502 503 504"),
-        "{text}"
-    );
+    let haproxy = case("01-plain.cfg").replace("balance roundrobin", "retry-on 425 503");
+    let text = patched(&haproxy.with_arguments("--with retry-connect"));
+    assert!(text.contains("retry-on 425 503 conn-failure"), "{text}");
 }
 
 #[test]

@@ -4,18 +4,19 @@ use sim_core::config::{FaultKind, Model};
 
 use crate::analysis::fixtures::{Metrics, with_fake_simulator};
 use crate::analysis::recommend;
-use crate::analysis::rules::RuleId::{self, HealthCheck, MassEjection, RetryErrors, TwoChoices};
+use crate::analysis::rules::RuleId::{self, HealthCheck, MassEjection, TwoChoices};
 
 /// Returns the reported rules for HAProxy with `leastconn`. Every fault of one server fails 40% of the
-/// requests, or `two_choices_rate` of them with `balance random`, or 10% with retries after errors.
+/// requests, or `two_choices_rate` of them with `balance random`.
 fn reported(settings: &[(&str, &str)], two_choices_rate: f64, with: &[RuleId]) -> Vec<RuleId> {
     let model = |scenario: &Model, _| {
         let has_errors = |kind: &FaultKind| matches!(kind, FaultKind::FailFast { .. });
-        Metrics::errors(match scenario.balancer(0).attempts.retries.on.len() {
-            _ if !scenario.faults.iter().any(|it| has_errors(&it.kind)) => 0.0,
-            _ if scenario.policies[0].kind() == "haproxy_random" => two_choices_rate,
-            1 => 0.4,
-            _ => 0.1,
+        Metrics::errors(if !scenario.faults.iter().any(|it| has_errors(&it.kind)) {
+            0.0
+        } else if scenario.policies[0].kind() == "haproxy_random" {
+            two_choices_rate
+        } else {
+            0.4
         })
     };
     with_fake_simulator(settings, &model, |target| {
@@ -29,14 +30,7 @@ fn reported(settings: &[(&str, &str)], two_choices_rate: f64, with: &[RuleId]) -
 
 #[test]
 fn findings_are_ordered_by_the_loss_that_they_remove() {
-    assert_eq!(
-        reported(&[], 0.05, &[]),
-        [TwoChoices, RetryErrors, HealthCheck]
-    );
-    assert_eq!(
-        reported(&[], 0.19, &[]),
-        [RetryErrors, TwoChoices, HealthCheck]
-    );
+    assert_eq!(reported(&[], 0.19, &[]), [TwoChoices, HealthCheck]);
     let ejects_all = [("outlier_detection.max_ejected", "1")];
     assert_eq!(
         reported(&ejects_all, 0.05, &[])[..2],
@@ -46,9 +40,9 @@ fn findings_are_ordered_by_the_loss_that_they_remove() {
 
 #[test]
 fn a_decision_that_does_not_halve_the_errors_is_reported_only_if_selected() {
-    assert_eq!(reported(&[], 0.21, &[]), [RetryErrors, HealthCheck]);
+    assert_eq!(reported(&[], 0.21, &[]), [HealthCheck]);
     assert_eq!(
         reported(&[], 0.21, &[TwoChoices]),
-        [RetryErrors, TwoChoices, HealthCheck]
+        [TwoChoices, HealthCheck]
     );
 }
