@@ -26,11 +26,12 @@ TITLES = {
     "nodes": "load balancers",
     "nodes.count": "load balancers",
     "ns_per_request": "time per request (ns)",
-    "peak_memory_mb": "peak memory (MB)",
-    "requests_per_s": "throughput (req/s)",
+    "servers.0.count": "servers",
+    "servers.0.service_time.exponential.mean": "mean service time (ms)",
     "time_s": "time (s)",
     "view_age_ms_p50": "median view age (ms)",
     "view_error_mean": "view error (requests)",
+    "workload.arrivals.poisson.rate": "load",
     "workload.arrivals.poisson.rate_per_s": "request rate (req/s)",
     "workload.arrivals.poisson.rate_percent": "load (% of capacity)",
 }
@@ -38,6 +39,7 @@ TITLES = {
 FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_share|utilization|hit_ratio)$")
 # An axis is logarithmic if its largest value is more than this many times its smallest.
 LOG_SPAN = 5
+BOUND_LABEL = "lower bound"
 # The size of the label of a line, and its distance from the line, in pixels.
 LABEL_HEIGHT, LETTER_WIDTH, LABEL_GAP = 14, 6.5, 15
 
@@ -69,6 +71,8 @@ def title_of(column):
     """Returns the axis title for a column, such as "p99 latency (ms)" for `latency_ms_p99`."""
     if column in TITLES:
         return TITLES[column]
+    if "." in column:  # A key of the scenario.
+        return column
     if match := re.fullmatch(r"(.+)_ms_(\w+)", column):
         statistic = "median" if match[2] == "p50" else re.sub(r"^(p\d\d)(?=\d)", r"\1.", match[2])
         return f"{statistic} {match[1].replace('_', ' ')} (ms)"
@@ -178,7 +182,7 @@ def place_labels(curves):
     return dict(zip(names, zip(lefts, heights)))
 
 
-def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, shade=None, marked=None, title="", size=None):
+def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, marked=None, title="", size=None):
     """Plots the column `y` against the column `x`, with one labeled line per value of the column `by`.
 
     If `data` has the columns `{y}_ci_low` and `{y}_ci_high`, a band spans them.
@@ -186,22 +190,24 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
     panel:           A column of titles. Each gets a panel, and all panels have the same axes.
     x_axis, y_axis:  Fields of `Axis` that replace the automatic ones.
     references:      The heights of horizontal lines, by label.
+    bound:           A column of lower bounds. A dotted line shows the lowest at each x in each panel.
     shade:           The start and the end of a period on the x-axis. The lines then have no dots.
     marked:          A Boolean column. A ring marks the points for which it is true.
     size:            The width and the height of a panel, in pixels. Wide panels are stacked.
     """
     low, high = (f"{y}_ci_{end}" if f"{y}_ci_low" in data.columns else y for end in ("low", "high"))
     numbers = {name: pl.col(column).cast(pl.Float64) for name, column in dict(x=x, y=y, low=low, high=high).items()}
+    numbers["bound"] = (pl.col(bound) if bound else pl.lit(None)).cast(pl.Float64)
     rows = data.select(name=by, panel=pl.col(panel) if panel else pl.lit(title), marked=pl.col(marked) if marked else pl.lit(False), **numbers).drop_nulls(["x", "y"])
     if rows.is_empty():
         return Markdown(f"These results have no {title_of(y)}.")
     x_values = sorted(rows["x"].unique())
     is_grid = len(x_values) <= 10
     x_axis = Axis.fit(x, x_values, margin=0.02, **{"ticks": x_values if is_grid else None} | x_axis)
-    y_axis = Axis.fit(y, [*rows["y"], *references.values()], **y_axis)
+    y_axis = Axis.fit(y, [*rows["y"], *rows["bound"], *references.values()], **y_axis)
     width, height = size or ((230, 170) if panel else (520, 280))
     styles = line_styles(rows["name"].unique(maintain_order=True))
-    colors = {name: COLORS.get(name, "#777") for name in references} | {name: color for name, (color, _) in styles.items()}
+    colors = {name: COLORS.get(name, "#777") for name in [*references, BOUND_LABEL]} | {name: color for name, (color, _) in styles.items()}
     dashes = alt.Scale(domain=list(styles), range=[dash for _, dash in styles.values()])
     color = alt.Color("name:N", scale=alt.Scale(domain=list(colors), range=list(colors.values())), legend=None)
     horizontal, vertical = x_axis.encode(alt.X, "x"), y_axis.encode(alt.Y, "y")
@@ -222,10 +228,13 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
         if references:
             levels = pl.DataFrame({"name": list(references), "y": list(map(float, references.values()))})
             layers.insert(0, alt.Chart(levels).mark_rule(strokeDash=[3, 3]).encode(y=vertical, color=color))
+        bounds = part.group_by("x").agg(y=pl.col("bound").min()).drop_nulls().sort("x").with_columns(name=pl.lit(BOUND_LABEL))
+        if len(bounds):
+            layers.insert(0, alt.Chart(bounds).mark_line(strokeWidth=1, strokeDash=[3, 3]).encode(x=horizontal, y=vertical, color=color))
         if by != panel:
             in_pixels = lambda x, y: (x_axis.position_of(x) * width, y_axis.position_of(y) * height)
             curves = {name: [in_pixels(x_values[-1], level)] for name, level in references.items()}
-            for name, *point in part.sort("x", maintain_order=True).select("name", "x", "y").iter_rows():
+            for name, *point in [*bounds["name", "x", "y"].rows(), *part.sort("x", maintain_order=True)["name", "x", "y"].rows()]:
                 curves.setdefault(name, []).append(in_pixels(*point))
             labels = pl.DataFrame(
                 {"name": name, "x": x_axis.value_at(left / width), "y": y_axis.value_at(bottom / height)}

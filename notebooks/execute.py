@@ -12,10 +12,12 @@ The script installs the packages of `requirements.lock` into `target/notebooks-v
 
 import argparse
 import base64
+import colorsys
 import hashlib
 import io
 import json
 import os
+import re
 import subprocess
 import sys
 import venv
@@ -93,6 +95,23 @@ def compress(png):
     return base64.b64encode(compressed.getvalue()).decode()
 
 
+def dark_color(color):
+    """Returns the color that replaces a CSS color on a dark page. It has the same hue, and reverses the order of lightness."""
+    from PIL import ImageColor
+
+    hue, lightness, saturation = colorsys.rgb_to_hls(*(part / 255 for part in ImageColor.getrgb(color)[:3]))
+    # Lines and text have a lightness of up to 0.6, and stay above 0.55. White becomes almost black.
+    lightness = 0.92 - 0.6 * lightness if lightness <= 0.6 else 0.56 - 1.18 * (lightness - 0.6)
+    return "#" + "".join(f"{round(255 * part):02x}" for part in colorsys.hls_to_rgb(hue, lightness, 0.8 * saturation))
+
+
+def with_dark_theme(svg):
+    """Adds a style sheet that replaces every color of an SVG image if the reader prefers dark pages."""
+    colors = sorted(set(re.findall(r' (fill|stroke|stop-color)="(?!none|transparent|url)([^"]+)"', svg)))
+    rules = "".join(f'[{name}="{color}"]{{{name}:{dark_color(color)}}}' for name, color in colors)
+    return svg.replace(">", f"><style>@media(prefers-color-scheme:dark){{{rules}}}</style>", 1)
+
+
 def code_cells(notebook):
     return [cell for cell in notebook["cells"] if cell["cell_type"] == "code"]
 
@@ -111,7 +130,7 @@ def extract_docs(notebook, files):
         for tag in cell.metadata.get("tags", []):
             match tag.split(":"):
                 case ["figure", name]:
-                    files[ROOT / f"docs/figures/{name}.svg"] = cell.outputs[-1].data["image/svg+xml"] + "\n"
+                    files[ROOT / f"docs/figures/{name}.svg"] = with_dark_theme(cell.outputs[-1].data["image/svg+xml"]) + "\n"
                 case ["table", page, name]:
                     path, start = ROOT / f"docs/{page}.md", f"<!-- table: {name} -->\n"
                     before, is_marked, rest = (files.get(path) or path.read_text(encoding="utf-8")).partition(start)
