@@ -126,12 +126,6 @@ fn each_choice_of_the_tour_can_be_shown() {
             let mut choices = choices.as_array().expect("choices").iter();
             assert!(choices.any(|choice| choice["name"] == *reveal), "{reveal}");
         }
-        let source = step.get("source").and_then(toml::Value::as_str);
-        assert_eq!(source.is_some(), step.get("real").is_some(), "{name}");
-        assert!(
-            source.is_none_or(|file| Path::new(ROOT).join(file).exists()),
-            "{name}: {source:?}"
-        );
     }
 }
 

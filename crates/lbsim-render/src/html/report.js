@@ -56,11 +56,11 @@
 
   function drawDistributions(section, { marks, rows, lower_bound }) {
     const anchor = x => (x < 1 ? 'start' : x > AXIS_WIDTH - 1 ? 'end' : 'middle');
-    const head = html`<th scope="col" class="shape"><svg viewBox="0 0 ${SHAPE_WIDTH} 18">${marks.map(
+    const head = html`<td class="shape"><svg viewBox="0 0 ${SHAPE_WIDTH} 18" aria-hidden="true">${marks.map(
       ([position, text]) => html`
     <text x="${position * AXIS_WIDTH}" y="13" text-anchor="${anchor(position * AXIS_WIDTH)}">${text}</text>`,
     )}
-    <text x="${SHAPE_WIDTH}" y="13" text-anchor="end">errors</text></svg></th>`;
+    <text x="${SHAPE_WIDTH}" y="13" text-anchor="end">errors</text></svg></td>`;
     const grid = marks
       .map(([position]) => `M${position * AXIS_WIDTH} 0V${SHAPE_BASELINE}`)
       .join('');
@@ -159,10 +159,10 @@
       section,
       html`<h2>Latency and errors over time</h2>
     <p>Each tile covers ${formatNumber(+tile_s.toFixed(2))} s, and its color shows the p99 latency.${warmup}</p>
-    <div class="scroll" tabindex="0"><svg role="img" aria-label="Latency of each policy over time"></svg></div>
+    <div class="scroll"><svg role="img" aria-label="Latency of each policy over time"></svg></div>
     <ul class="levels">${levels.map(
       (text, level) => html`
-      <li><svg viewBox="0 0 9 9"><path class="l${level}" d="M0 0h9v9h-9"/></svg>${text}</li>`,
+      <li><svg viewBox="0 0 9 9" aria-hidden="true"><path class="l${level}" d="M0 0h9v9h-9"/></svg>${text}</li>`,
     )}</ul>`,
     );
     const svg = section.querySelector('svg'),
@@ -215,8 +215,6 @@
       )}`.text;
     };
   }
-
-  // ---- Startup ------------------------------------------------------------------------------------
 
   // ---- Backtest of a log --------------------------------------------------------------------------
 
@@ -277,6 +275,8 @@
     );
   }
 
+  // ---- Startup ------------------------------------------------------------------------------------
+
   for (const [name, prepare] of Object.entries({
     shapes: drawDistributions,
     time: drawTimeline,
@@ -289,6 +289,9 @@
     draw?.();
     if (draw) addEventListener('resize', draw);
   }
+
+  // The keyboard can scroll only what can get the focus.
+  for (const box of document.querySelectorAll('.scroll, .services, pre')) box.tabIndex = 0;
 
   // Each animation starts when it scrolls into view, at the time in its `data-from` attribute.
   for (const stage of document.querySelectorAll('.stage')) {

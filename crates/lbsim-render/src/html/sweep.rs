@@ -55,8 +55,8 @@ fn figure_and_table(grid: &Grid<'_>, slice: &Slice<'_>, metric: &'static Metric)
         .map(|note| escape(note))
         .collect();
     format!(
-        "<div class=\"scroll chart\" tabindex=\"0\">{}</div>\n\
-         <div class=\"scroll results\" tabindex=\"0\">{}</div>\n<p class=\"note\">{}</p>\n",
+        "<div class=\"scroll chart\">{}</div>\n\
+         <div class=\"scroll results\">{}</div>\n<p class=\"note\">{}</p>\n",
         figure::draw(grid, slice, metric),
         table.to_html(),
         notes.join("<br>")

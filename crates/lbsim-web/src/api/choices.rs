@@ -4,28 +4,18 @@ use lbsim_runner::files;
 use serde::Serialize;
 use sim_core::config::{CustomPolicy, PRESETS, PolicyConfig, Preset, SYSTEMS};
 
-use super::session::{OpenedFile, START_SCENARIO};
+use super::session::OpenedFile;
 
 #[derive(Serialize)]
 pub(super) struct Choices<'s> {
     policies: Vec<PolicyChoice>,
     /// The file that was passed to `lbsim ui`.
     opened: Option<OpenedFile<'s>>,
-    start: StartPage,
     samples: Vec<SampleChoice>,
     /// The steps of `data/tour.toml`.
     tour: toml::Value,
     /// The scenarios of the tour that are not examples, by name.
     tour_scenarios: toml::Value,
-}
-
-#[derive(Serialize)]
-struct StartPage {
-    /// The title and the text from `data/tour.toml`.
-    #[serde(flatten)]
-    story: toml::Value,
-    /// The scenario.
-    toml: &'static str,
 }
 
 #[derive(Serialize)]
@@ -56,10 +46,6 @@ impl<'s> Choices<'s> {
         Self {
             policies: policies(custom),
             opened,
-            start: StartPage {
-                story: tour.remove("start").expect("tour.toml has a start page"),
-                toml: START_SCENARIO,
-            },
             samples: samples(),
             tour: tour.remove("step").expect("tour.toml has steps"),
             tour_scenarios: tour.remove("scenarios").expect("tour.toml has scenarios"),

@@ -23,9 +23,6 @@ use sim_core::settings::Value;
 
 use super::edit;
 
-/// The scenario of the start page, which `lbsim ui` shows if no file is given.
-pub(super) const START_SCENARIO: &str = include_str!("start.toml");
-
 /// A scenario with a single policy is animated next to the first of these that differs from it.
 const FALLBACK_POLICIES: [&str; 2] = ["round_robin", "haproxy_leastconn"];
 
@@ -65,9 +62,9 @@ impl From<Vec<ConfigError>> for InvalidScenario {
 }
 
 impl Session {
-    /// Opens the start scenario.
+    /// Opens no file, so the page starts with the tour.
     pub fn new(custom: &[CustomPolicy]) -> Self {
-        Self::from_text(Path::new(""), START_SCENARIO.to_owned(), custom)
+        Self::from_text(Path::new(""), String::new(), custom)
     }
 
     /// Opens the scenario `toml` from `file`, and writes `overrides` into its text.

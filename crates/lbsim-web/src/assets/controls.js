@@ -101,15 +101,15 @@ function slowdownEdits(factor) {
 }
 
 function showSlider(index, text) {
-  const [output, , input] = $('#sliders').children[index].children;
-  output.textContent = text;
+  const [value, , input] = $('#sliders').children[index].children;
+  value.textContent = text;
   input.setAttribute('aria-valuetext', text);
 }
 
 function initSliders() {
   $('#sliders').append(
     ...SLIDERS.map(({ label, values, format, edits }, index) => {
-      const input = createElement('input', { type: 'range', min: 0, max: values.length - 1 });
+      const input = createElement('input', { type: 'range', ariaLabel: label, min: 0, max: values.length - 1 });
       input.oninput = () => {
         const value = values[input.value];
         showSlider(index, format(value));
@@ -119,7 +119,7 @@ function initSliders() {
         'label',
         {},
         label,
-        createElement('output'),
+        createElement('b'),
         createElement('small'),
         input,
       );

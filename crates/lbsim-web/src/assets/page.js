@@ -44,7 +44,7 @@ const player = new Player($('#animation'), {
 });
 
 /** Matches a URL fragment that names a route. A token or an encoded state may precede the route. */
-const ROUTE = /^(?:(.*)\.)?(start|fleet|tour-\d+|sample\.[\w-]+)$/;
+const ROUTE = /^(?:(.*)\.)?(fleet|tour-\d+|sample\.[\w-]+)$/;
 /** Shows the route in the URL, or the fleet that the history entry has saved. */
 function showRoute() {
   const [name, sample] = location.hash.slice(1).split('.'),
@@ -54,7 +54,7 @@ function showRoute() {
   if (tour[stepIndex]) return showStep(stepIndex);
   const toml = samples.find(({ name }) => name === sample)?.toml;
   const state = saved.toml ? saved : { toml, sides: [], test: null };
-  if (!state.toml) return showStart();
+  if (!state.toml) return showStep(0);
   showView('fleet');
   [undoStack, isUserFleet, followsWorst, player.t] = [
     [],
@@ -79,7 +79,7 @@ async function start() {
   token = secret || saved.token;
   history.replaceState({ ...saved, token }, '', location.pathname + (route && `#${route}`));
   const choices = await (await callApi('/choices')).json();
-  ({ policies, samples, tour, start: startPage } = choices);
+  ({ policies, samples, tour } = choices);
   tourScenarios = choices.tour_scenarios;
   initToolbar();
   initSliders();

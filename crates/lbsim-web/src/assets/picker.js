@@ -21,9 +21,9 @@ function matchRank({ name, title = '', about, toml = '' }, word) {
 
 /**
  * Lets the user pick one of `entries`. Each has a `name`, an `about` and a `group`, and may have a
- * `title`.
+ * `title`. With `isCollapsed`, only the first group is listed until the user searches or asks for all.
  */
-function openPicker(noun, entries, onChoice) {
+function openPicker(noun, entries, onChoice, isCollapsed = false) {
   const dialog = $('#choose'),
     search = dialog.querySelector('input'),
     list = dialog.querySelector('.list');
@@ -56,7 +56,8 @@ function openPicker(noun, entries, onChoice) {
       Math.max(0, ...words.map(word => matchRank(entry, word))),
       entry,
     ]);
-    const matches = ranked.filter(([rank]) => rank < Infinity);
+    const isShort = isCollapsed && !words.length,
+      matches = ranked.filter(([rank, { group }]) => (isShort ? group === entries[0].group : rank < Infinity));
     if (words.length) matches.sort(([a], [b]) => a - b);
     let previousGroup;
     list.replaceChildren(
@@ -68,6 +69,13 @@ function openPicker(noun, entries, onChoice) {
           : [buttons.get(entry)];
       }),
     );
+    const showAll = () => {
+      isCollapsed = false;
+      search.oninput();
+      buttons.get(entries[matches.length]).focus();
+    };
+    if (isShort)
+      list.append(createElement('button', { className: 'more', onclick: showAll }, `Show all ${entries.length} ${noun}`));
     if (!matches.length)
       list.append(
         createElement(
@@ -114,4 +122,4 @@ function choosePolicy(side) {
     requestChange(`side ${side}`, () => changeForPolicy(side, name)),
   );
 }
-const chooseSample = () => openPicker('examples', samples, ({ toml }) => openFleet({ toml }));
+const chooseSample = () => openPicker('examples', samples, ({ toml }) => openFleet({ toml }), true);

@@ -1,10 +1,9 @@
-// The start page and the guided tour, and the description of a scenario. A step of the tour is a
-// scenario with one setting to change.
+// The guided tour, and the description of a scenario. A step of the tour is a scenario with one
+// setting to change.
 'use strict';
 
 let tour = [],
-  tourScenarios,
-  startPage;
+  tourScenarios;
 const isStory = () => document.body.dataset.view === 'story';
 
 /** Returns the first paragraph of the comment at the top of a scenario file. */
@@ -61,25 +60,6 @@ function showView(view) {
   notify('');
 }
 
-function showStart() {
-  showStory({ ...startPage, begin: 3 });
-  $('#begin').append(
-    createElement('a', { className: 'main', href: '#tour-1' }, 'Take the tour'),
-    createElement(
-      'button',
-      { className: 'plain', onclick: () => $('#create').showModal() },
-      'Test your setup',
-    ),
-    createElement(
-      'p',
-      { className: 'on-site' },
-      'The simulator runs in your browser. To use the command line, ',
-      createElement('a', { href: 'README.html' }, 'build lbsim from source'),
-      '.',
-    ),
-  );
-}
-
 /** Shows a step of the tour, counted from 0. */
 function showStep(stepIndex) {
   const step = tour[stepIndex],
@@ -111,7 +91,7 @@ function showStep(stepIndex) {
     { className: 'main', id: 'reveal', onclick: reveal },
     `Next: ${step.next}`,
   );
-  $('#next').append(
+  $('#next').replaceChildren(
     ...(step.conclusion ? [revealButton] : []),
     next,
     createElement('button', { className: 'plain', onclick: openStepFleet }, 'Edit this scenario'),
@@ -150,14 +130,9 @@ function showTried({ compare, sides, choices }, tried) {
 }
 
 /** Shows the conclusion of a step, or hides it if `step` is empty. */
-function showConclusion({ conclusion = '', real = '', source }) {
-  const page = /^(docs.*)md$/.exec(source)?.[1],
-    link =
-      isSite && page
-        ? [' ', createElement('a', { href: `${page}html` }, 'How this was measured')]
-        : [];
+function showConclusion({ conclusion = '' }) {
   $('#learned').replaceChildren(...(conclusion && withCodeSpans(conclusion)));
-  $('#real').replaceChildren(...(real && withCodeSpans(real)), ...link);
+  if (conclusion) $('#learned').scrollIntoView({ block: 'nearest' });
   const reveal = $('#reveal');
   if (!reveal) return;
   const [hasFocus, next] = [reveal.matches(':focus'), reveal.nextSibling];
@@ -165,12 +140,17 @@ function showConclusion({ conclusion = '', real = '', source }) {
   if (hasFocus) next.focus();
 }
 
-/** The step or the start page that is shown. */
+/** Where the controls of a step cover the lower part of the screen, moves the sides above them. */
+function scrollToSides() {
+  if (getComputedStyle($('#outro')).position === 'sticky') $('#animation').scrollIntoView();
+}
+
+/** The step that is shown. */
 let story;
 
-/** Shows a step or the start page. Returns a function that reveals the point of the step. */
+/** Shows a step. Returns a function that reveals the point of the step. */
 function showStory(step) {
-  const { title, text, toml, sides = [], begin = 0, control = '', choices = [] } = (story = step),
+  const { title, text, toml, sides, control = '', choices = [] } = (story = step),
     first = choices.find(({ name }) => name === step.first) ?? choices[0],
     tried = new Map();
   showView('story');
@@ -179,8 +159,7 @@ function showStory(step) {
   if (!choices.length) player.options.onNode = () => showConclusion(step);
   $('#title').textContent = title;
   $('#story-text').replaceChildren(...paragraphs(text));
-  $('#steps').replaceChildren();
-  for (const buttons of document.querySelectorAll('.next')) buttons.replaceChildren();
+  $('#next').replaceChildren();
   $('#try').hidden = !step.try;
   $('#try p').textContent = step.try;
   $('#try small').textContent = control;
@@ -189,26 +168,26 @@ function showStory(step) {
     [...$('#try .choice').children].forEach((button, index) => {
       button.ariaPressed = choices[index] === choice;
     });
-    playFrom(begin);
-    const edits = Object.entries(choice?.set ?? {}).map(([path, value]) => ({
-      set: path,
-      to: JSON.stringify(value),
-    }));
+    playFrom(0);
+    // The scenario gets exactly the policies on the screen, in case the reader edits it.
+    const shown = choice?.sides ?? sides;
+    const edits = [
+      ...setEdit('policy', `{ ${shown.map(name => `${name} = {}`).join(', ')} }`),
+      ...Object.entries(choice?.set ?? {}).flatMap(([path, value]) => setEdit(path, JSON.stringify(value))),
+    ];
     const onResults = ({ results }) => {
       if (story !== step) return;
       showTried(step, tried.set(choice, results));
       if (choice !== first) showConclusion(step);
     };
-    requestChange('open', () => ({
-      toml,
-      sides: choice?.sides ?? sides,
-      edits,
-      test: null,
-      onResults,
-    }));
+    requestChange('open', () => ({ toml, sides: shown, edits, test: null, onResults }));
+  };
+  const choose = choice => {
+    play(choice);
+    scrollToSides();
   };
   $('#try .choice').replaceChildren(
-    ...choices.map(choice => createElement('button', { onclick: () => play(choice) }, choice.name)),
+    ...choices.map(choice => createElement('button', { onclick: () => choose(choice) }, choice.name)),
   );
   showTried(step, tried);
   showConclusion({});
@@ -219,5 +198,6 @@ function showStory(step) {
     if (revealing) play(revealing);
     else if (choices.length) showConclusion(step);
     else player.selectNode(0);
+    scrollToSides();
   };
 }

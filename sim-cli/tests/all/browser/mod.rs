@@ -1,5 +1,6 @@
 //! Tests the page of `lbsim ui` and HTML reports in a real Chromium, through its DevTools protocol.
 
+mod layout;
 mod site;
 
 use std::io::{BufRead, BufReader, Write};
@@ -9,6 +10,9 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use serde_json::{Value, json};
 
 const LBSIM: &str = env!("CARGO_BIN_EXE_lbsim");
+/// The width and the height of a page, in CSS pixels.
+const PHONE: [u32; 2] = [360, 760];
+const LAPTOP: [u32; 2] = [1280, 650];
 const SCENARIO: &str = r#"
 name = "twelve"
 duration = "10s"
@@ -198,6 +202,13 @@ impl Browser {
         ))
     }
 
+    /// Sets the size of the page, in CSS pixels.
+    fn resize(&mut self, [width, height]: [u32; 2]) {
+        let size =
+            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        self.call("Emulation.setDeviceMetricsOverride", size);
+    }
+
     /// Sends a pair of input events, such as key down and key up.
     fn send(&mut self, method: &str, kinds: [&str; 2], mut event: Value) {
         for kind in kinds {
@@ -370,8 +381,7 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
         ),
         false
     );
-    let phone = json!({ "width": 360, "height": 800, "deviceScaleFactor": 1, "mobile": false });
-    page.call("Emulation.setDeviceMetricsOverride", phone);
+    page.resize(PHONE);
     page.call("Page.navigate", json!({ "url": "about:blank" }));
     page.call("Page.navigate", json!({ "url": link }));
     page.wait(
@@ -416,6 +426,11 @@ fn try_the_control_of_herding(page: &mut Browser) {
     let [trusting, random] = p99(page, 1);
     assert!(trusting > 1.5 * random, "{trusting} {random}");
     has(&page.run("$('#learned').textContent"), "herding");
+    // "Edit this scenario" compares the policies on the screen.
+    assert_eq!(
+        page.run("policySections(current.toml)"),
+        json!(["lowest_latency", "random"])
+    );
 }
 
 /// News of a crash reaches the load balancers one after the other. The reader then crashes one of
@@ -428,6 +443,10 @@ fn watch_gossip_and_change_the_cluster(page: &mut Browser) {
     page.run("player.seek(8)");
     wait_for_sentence(page, &["4", r"\d+", "4", "8", "8"]);
     has(&page.run("$('.key').textContent"), "news of a crash");
+    // While playing, the sentence does not wait for the next update of the text.
+    let informed = "player.play(true); [1.5, 8].map(t => (player.t = t, player.draw(player.lastTextUpdate ?? 1), $('.sentence').textContent)).at(-1)";
+    has(&page.run(informed), "8\u{a0}of\u{a0}8");
+    page.run("player.play(false)");
     assert_eq!(
         page.run("timelineCharts(animation)[0].marks"),
         json!([0.2, 0.1, 0])
@@ -477,17 +496,13 @@ fn press_only_next(page: &mut Browser) {
     page.wait("story.title === tour.at(-1).title");
 }
 
-/// A new user can click from the start page through the tour to a drill of their own fleet.
+/// A new user can click through the tour to a drill of their own fleet.
 #[test]
 #[ignore = "needs chromium"]
 fn the_tour_leads_to_a_drill_of_a_new_fleet() {
     let folder = tempfile::tempdir().expect("a folder");
     let (_server, mut page) = open(folder.path(), &[]);
-    page.wait("typeof player === 'object' && player.animation?.sides[0].failed.some(Boolean)");
-    // The broken server, and the failed requests of the first policy.
-    wait_for_sentence(&mut page, &["0", r"[1-9]\d*"]);
-    page.run("$('#begin a').click()");
-    page.wait("location.hash === '#tour-1' && $('#title').textContent === tour[0].title");
+    page.wait("typeof player === 'object' && player.animation");
     select_a_load_balancer(&mut page);
     page.run("$('#next a').click()");
     try_the_control_of_herding(&mut page);
@@ -540,11 +555,20 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("twelve.toml");
     let (_server, mut page) = open(folder.path(), &[]);
-    page.wait("document.querySelector('.events')?.textContent");
+    page.wait("typeof player === 'object' && player.animation");
     let toml = "document.querySelector('#toml').textContent";
     let open = |toml: &str| format!("openFleet({{ toml: {} }})", json!(toml));
     page.run(&open(SCENARIO));
     page.wait(&format!("{toml}.includes('twelve')"));
+
+    // A screen reader can name each slider.
+    let tree = page.call("Accessibility.getFullAXTree", json!({}));
+    let nodes = tree["nodes"].as_array().expect("nodes").iter();
+    let names: Vec<_> = nodes
+        .filter(|node| node["role"]["value"] == "slider")
+        .map(|node| node["name"]["value"].as_str().unwrap_or_default())
+        .collect();
+    assert!(names.contains(&"Load") && !names.contains(&""), "{names:?}");
 
     // The arrow key raises the load by one step.
     page.wait("document.querySelector('#toml')?.textContent.includes('60%')");
@@ -632,22 +656,22 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
         "haproxy: none, round_robin: 100 ms"
     );
 
-    // While paused, the sentence and the metrics show the same moment.
-    page.run("player.t = 2; player.play(false)");
-    page.run("player.t = 3; player.play(false)");
-    let p99 = "document.querySelector('.animation dd').textContent";
-    page.wait(&format!(
-        "document.querySelector('.sentence').textContent.includes({p99})"
-    ));
+    // A stuck request counts at once, although no timeout has ended it. HAProxy sends one in twelve
+    // to the server that hangs.
+    page.run("player.play(false); player.seek(5.9)");
+    wait_for_sentence(&mut page, &["3"]);
+    let counters = "[...$('.side').querySelectorAll('dd')].map(cell => cell.textContent)";
+    let shown_counters = page.run(counters);
+    has(&shown_counters[0], "over");
+    let percent = page.run(&format!("parseFloat({counters}[1])"));
+    let percent = percent.as_f64().expect("a number");
+    assert!((percent - 100.0 / 12.0).abs() < 1.0, "{shown_counters}");
 
     // Hanging requests are reported during the run, and counted as by `lbsim run` at its end.
     page.run("player.seek(7)");
     // The server, then HAProxy's failed requests and its stuck requests.
     wait_for_sentence(&mut page, &["3", "0", r"\d{2,}"]);
-    let counters = "[...$('.side').querySelectorAll('dd')].map(cell => cell.textContent)";
-    let shown_counters = page.run(counters);
-    assert_ne!(shown_counters[2], "0", "stuck requests count as errors");
-    assert_eq!(shown_counters[2], shown_counters[3]);
+    assert_eq!(page.run(counters)[1], "0%", "no more requests get stuck");
     page.run("player.seek(10)");
     let run = Command::new(LBSIM)
         .args(["run", "--json", "--replications=1"])

@@ -13,6 +13,9 @@ const SIGNIFICANT_DEVIATIONS = 3;
 const MAX_SMOOTH_SERVERS = 5000;
 /** The most crosses that rise from one node for the failed requests of one frame. */
 const MAX_FAILURE_MARKS = 8;
+/** The height of a row of fault labels above the timeline in rem, and the most rows with full labels. */
+const LANE_HEIGHT = 1.5,
+  MAX_LANES = 8;
 const SPEEDS = [0.1, 0.5, 1, 2, 10];
 const PLAY_ICON = 'M4 2l10 6-10 6z',
   PAUSE_ICON = 'M3 2h4v12H3zM9 2h4v12H9z';
@@ -63,8 +66,7 @@ const SIDE_HTML = `
   <dl>
     <div class="main"><dt></dt><dd></dd></div>
     <div class="main errors"><dt></dt><dd></dd></div>
-    <div class="failed"><dt>Failed or stuck</dt><dd></dd></div>
-    <div><dt>Stuck</dt><dd></dd></div>
+    <div class="stuck"><dt>Stuck</dt><dd></dd></div>
     <div><dt>In flight</dt><dd></dd></div>
     <div><dt>Median</dt><dd></dd></div>
     <div><dt>Utilization</dt><dd></dd></div>
@@ -205,7 +207,9 @@ function decodeFrame(bytes, { servers, view_stride }) {
  * - `p50`, `p99`: the latency over the last second, in milliseconds
  * - `failures`, `failed`: the requests that failed in the frame, and up to the frame
  * - `ended`: the requests that ended up to the frame
- * - `error_rate`: the fraction of the requests that failed, of those that ended in the last second
+ * - `got_stuck`: the net growth of `stuck` during faults, up to the frame
+ * - `error_rate`: the fraction of the requests that failed or got stuck in the last second
+ * - `stuck_rate`: the part of it that got stuck
  * - `in_flight`, `held`: the open requests, and those of them that wait at load balancers
  * - `stuck`: the open requests that wait in vain because of a hang or a partition
  * - `shares`, `busy`: the utilization in the frame, and over the last second
@@ -245,7 +249,9 @@ class AnimationData {
             'failures',
             'failed',
             'ended',
+            'got_stuck',
             'error_rate',
+            'stuck_rate',
             'in_flight',
             'held',
             'stuck',
@@ -271,8 +277,7 @@ class AnimationData {
     this.minP99 = Infinity;
     this.maxP99 = 0;
     this.maxErrorRate = 0;
-    this.maxInFlight = 0;
-    this.hasStuck = false;
+    this.canGetStuck = this.events.some(swallowsRequests);
     /** The kinds of the messages that have occurred. */
     this.messageKinds = new Set();
   }
@@ -304,9 +309,6 @@ class AnimationData {
     side.failed[i] = side.failed[previous] + failed;
     side.ended[i] = side.ended[previous] + ended;
     side.in_flight[i] = side.in_flight[previous] + arrived - ended;
-    const inLastSecond = column => column[i] - (column[secondAgo] ?? 0);
-    side.error_rate[i] = inLastSecond(side.failed) / (inLastSecond(side.ended) || 1);
-    this.maxErrorRate = Math.max(this.maxErrorRate, side.error_rate[i]);
     // In the first second, only the fastest requests have ended.
     if (secondAgo >= 0 && side.p99[i] < this.minP99) this.minP99 = side.p99[i];
     if (side.p99[i] > this.maxP99) this.maxP99 = side.p99[i];
@@ -321,8 +323,19 @@ class AnimationData {
     }
     this.maxWaiting = Math.max(this.maxWaiting, side.longest[i]);
     side.stuck[i] = Math.min(side.in_flight[i], hanging || this.lostBacklog(side, i));
-    this.hasStuck ||= side.stuck[i] > 0;
-    this.maxInFlight = Math.max(this.maxInFlight, side.in_flight[i]);
+    // A request counts from the moment that it is stuck, because its timeout may be minutes away.
+    // After the fault, `stuck` is only an estimate, whose noise would look like errors.
+    const isSwallowing = this.events.some(
+      event => swallowsRequests(event) && isActive(event, (i + 1) * this.step_s),
+    );
+    side.got_stuck[i] =
+      side.got_stuck[previous] + (isSwallowing ? side.stuck[i] - side.stuck[previous] : 0);
+    const inLastSecond = column => column[i] - (column[secondAgo] ?? 0),
+      gotStuck = Math.max(0, inLastSecond(side.got_stuck)),
+      total = inLastSecond(side.ended) + gotStuck || 1;
+    side.error_rate[i] = (inLastSecond(side.failed) + gotStuck) / total;
+    side.stuck_rate[i] = gotStuck / total;
+    this.maxErrorRate = Math.max(this.maxErrorRate, side.error_rate[i]);
     side.shares[i] = busy / (slots || 1);
     const lastSecond = side.shares.subarray(Math.max(0, secondAgo + 1), i + 1);
     side.busy[i] = sumOf(lastSecond) / lastSecond.length;
@@ -401,7 +414,7 @@ class Player {
       options,
       t: 0,
       animation: null,
-      hitTests: [],
+      drawings: [],
       queueScale: 0,
       selection: [0, -1],
       selectedNode: null,
@@ -482,6 +495,7 @@ class Player {
 
   activate(animation) {
     this.animation = animation;
+    this.parts.hidden.textContent = '';
     if (!animation.sides.some(side => side.frames[0].nodes[this.selectedNode]))
       this.selectedNode = null;
     this.showSides();
@@ -533,27 +547,46 @@ class Player {
     });
   }
 
-  /** Shows the faults as bands above the timeline, in up to three lanes. */
+  /** Creates the labels of the faults above the timeline. */
   showEvents() {
-    const { events, duration_s } = this.animation,
-      { onFault } = this.options,
-      lanes = [];
+    const { onFault } = this.options;
     this.parts.events.replaceChildren(
-      ...events.slice(0, 50).map(event => {
+      ...this.animation.events.slice(0, 50).map(event => {
         const label = document.createElement(onFault && event.fault !== null ? 'button' : 'span');
-        const freeLane = lanes.findIndex(end_s => end_s <= event.from_s),
-          lane = freeLane < 0 ? Math.min(2, lanes.length) : freeLane;
-        const end_s = (lanes[lane] = event.to_s ?? duration_s);
         label.textContent = `${capitalize(describeTargets(event))}: ${describeEffect(event)}${event.kind === 'restart' ? ' in turn' : ''}`;
         label.title = event.text;
-        label.style.left = `${(100 * event.from_s) / duration_s}%`;
-        label.style.width = `${(100 * (Math.min(end_s, duration_s) - event.from_s)) / duration_s}%`;
-        label.style.marginTop = `${1.35 * lane}rem`;
         label.onclick = () => onFault?.(event);
         return label;
       }),
     );
-    this.lanes = lanes.length;
+  }
+
+  /**
+   * Moves each label to the start of its fault, in the highest lane that has room for both the
+   * label and the fault. Labels beyond `MAX_LANES` share one more lane as short marks.
+   *
+   * Returns the lane of each label.
+   */
+  placeEvents() {
+    const { events, duration_s } = this.animation,
+      { rem } = this.theme,
+      { clientWidth: width } = this.parts.plot,
+      x = time_s => width * Math.min(1, time_s / duration_s),
+      laneEnds = [];
+    const lanes = [...this.parts.events.children].map((label, index) => {
+      const event = events[index],
+        fittedLeft = () => Math.min(x(event.from_s), width - label.offsetWidth);
+      label.className = '';
+      const freeLane = laneEnds.findIndex(end => end <= fittedLeft()),
+        lane = freeLane < 0 ? Math.min(MAX_LANES, laneEnds.length) : freeLane;
+      label.classList.toggle('mark', lane === MAX_LANES);
+      const left = fittedLeft();
+      laneEnds[lane] = Math.max(left + label.offsetWidth + rem / 2, x(endOf(event, duration_s)));
+      Object.assign(label.style, { left: `${left}px`, top: `${LANE_HEIGHT * lane}rem` });
+      return lane;
+    });
+    this.parts.line.style.setProperty('--labels', `${LANE_HEIGHT * laneEnds.length}rem`);
+    return lanes;
   }
 
   /** Shows the view of a load balancer, or of none if `node` is `null`. */
@@ -567,7 +600,7 @@ class Player {
   enableSelection(canvas, index) {
     let from = null;
     const pick = ({ offsetX, offsetY }) => {
-      const to = this.hitTests[index](offsetX, offsetY);
+      const to = this.drawings[index].serversAt(offsetX, offsetY);
       from ??= to;
       this.options.onServers(Math.min(from[0], to[0]), Math.max(from[1], to[1]));
     };
@@ -589,12 +622,13 @@ class Player {
   play(isPlaying) {
     if (isPlaying && this.animation && this.t >= this.animation.duration_s) this.t = 0;
     Object.assign(this, { isPlaying, previousTick: null });
-    const { play, hidden, sentence } = this.parts;
+    const { play, hidden, sentence, sides } = this.parts;
     play.querySelector('path').setAttribute('d', isPlaying ? PAUSE_ICON : PLAY_ICON);
     play.setAttribute('aria-label', isPlaying ? 'Pause' : 'Play');
     if (!isPlaying && this.animation) {
       this.draw(performance.now());
-      hidden.textContent = `At ${this.t.toFixed(1)} seconds. ${sentence.textContent}`;
+      const fleets = [...sides.querySelectorAll('canvas')].map(canvas => canvas.ariaLabel);
+      hidden.textContent = `At ${this.t.toFixed(1)} seconds. ${sentence.textContent || fleets.join(' ')}`;
     }
     this.requestDraw();
   }
@@ -670,7 +704,7 @@ class Player {
       this.theme[name] = style.color;
     }
     probe.remove();
-    this.lastTextUpdate = null;
+    this.lastTextUpdate = this.lanes = null;
     this.requestDraw();
   }
 
@@ -678,12 +712,14 @@ class Player {
     const { animation, theme, parts, range } = this,
       t = Math.min(this.t, animation.end_s),
       i = animation.frame(t);
-    // While playing, text changes only five times per second, so that it can be read.
-    const updatesText = !this.isPlaying || !this.lastTextUpdate || now - this.lastTextUpdate > 200;
+    // While playing, text changes only five times per second, so that it can be read. The news of
+    // a crash cannot wait, because the picture shows it too.
+    const news = describeNews(animation, i),
+      updatesText =
+        !this.isPlaying || !this.lastTextUpdate || now - this.lastTextUpdate > 200 || news !== this.news;
     if (updatesText) {
-      this.lastTextUpdate = now;
-      this.showSentence(describeMoment(animation, i) + describeNews(animation, i));
-      this.showNotes(i);
+      Object.assign(this, { lastTextUpdate: now, news });
+      this.showSentence(describeMoment(animation, i) + news);
       this.options.onFrame?.(animation, i);
     }
     this.queueScale = Math.max(this.queueScale, animation.maxWaiting);
@@ -692,9 +728,10 @@ class Player {
       animation.sides.some(side => side.servers <= MAX_SMOOTH_SERVERS) ||
       i !== this.drawnFrame
     ) {
-      this.hitTests = animation.sides.map((_, index) => this.drawSide(index, i, t, updatesText));
+      this.drawings = animation.sides.map((_, index) => this.drawSide(index, i, t, updatesText));
       this.drawnFrame = i;
     }
+    if (updatesText) this.showNotes(i);
     const progress =
       animation.framesLoaded < animation.frames
         ? `, ${Math.floor(animation.end_s)} s simulated`
@@ -702,12 +739,13 @@ class Player {
     setText(parts.clock, `${t.toFixed(2)} s of ${+animation.duration_s.toFixed(2)} s${progress}`);
     Object.assign(range, { max: animation.duration_s, step: animation.step_s, value: t });
     range.setAttribute('aria-valuetext', `${t.toFixed(1)} seconds`);
+    this.lanes ??= this.placeEvents();
     const { offsetLeft: left, clientWidth: width } = parts.plot;
     const pen = new Pen(parts.line.querySelector('canvas'), theme);
-    drawTimeline(pen, animation, t, left, left + width, theme.rem * 1.35 * this.lanes);
+    drawTimeline(pen, animation, t, left, left + width, this.lanes);
   }
 
-  /** Draws one side. Returns a function from a position on its canvas to the servers there. */
+  /** Draws one side. Returns what `drawFleet` does. */
   drawSide(index, i, t, updatesText) {
     const { animation, theme } = this,
       side = animation.sides[index];
@@ -717,12 +755,13 @@ class Player {
       const { labels, values, errorRate } = describeMetrics(animation, index, i);
       labels.forEach((label, k) => setText(element.querySelectorAll('dt')[k], label));
       element.querySelectorAll('dd').forEach((cell, k) => setText(cell, values[k]));
-      element.classList.toggle('has-errors', animation.maxErrorRate > 0 || animation.hasStuck);
+      element.classList.toggle('has-errors', animation.maxErrorRate > 0 || animation.canGetStuck);
+      element.classList.toggle('has-stuck', animation.canGetStuck);
       element.querySelector('.errors').classList.toggle('alarm', errorRate > 0);
-      element.querySelector('.failed').classList.toggle('alarm', side.stuck[i] > 0);
+      element.querySelector('.stuck').classList.toggle('alarm', side.stuck[i] > 0);
       canvas.setAttribute('aria-label', describeCanvas(animation, side, i, this.selectedNode));
     }
-    const { boxes, serversAt } = drawFleet(new Pen(canvas, theme), animation, index, i, {
+    const drawing = drawFleet(new Pen(canvas, theme), animation, index, i, {
       ...this,
       t,
       selection: animation.editableSides[index] ? this.selection : [0, -1],
@@ -731,19 +770,19 @@ class Player {
     if (updatesText) {
       element.querySelectorAll('.nodes button').forEach((button, node) => {
         const [left, top, width, height] = ['x', 'y', 'width', 'height'].map(
-          name => `${boxes[node][name]}px`,
+          name => `${drawing.boxes[node][name]}px`,
         );
         Object.assign(button.style, { left, top, width, height });
         button.ariaPressed = node === this.selectedNode;
       });
     }
-    return serversAt;
+    return drawing;
   }
 
   /** Shows the line about the selected load balancer, and the legend. */
   showNotes(i) {
     const { animation, selectedNode } = this,
-      { sides, messageKinds, maxErrorRate } = animation,
+      { sides, messageKinds } = animation,
       [text, crash] = this.parts.view.children;
     const partial = sides.find(side => side.nodes > side.frames[i].nodes.length),
       drawn =
@@ -754,19 +793,18 @@ class Player {
     crash.hidden = !this.options.onCrashNode || !sides[0].frames[i].nodes[selectedNode];
     crash.disabled = !sides[0].frames[i].nodes[selectedNode]?.isRunning;
 
-    const scales = new Set(sides.map(side => side.frames[i].attemptsPerMessage)),
-      [scale] = scales;
-    const requests =
-      scales.size > 1
-        ? 'sampled request'
-        : scale > 1
-          ? `${formatCount(scale)} requests`
-          : 'request';
+    /** Says what a mark stands for, given the number of requests per mark on each side. */
+    const requests = ([scale, ...others], state) => {
+      if (others.some(other => other !== scale)) return `requests ${state}`;
+      return `${formatCount(scale)} request${scale > 1 ? 's' : ''} ${state}`;
+    };
+    const perDot = sides.map(side => side.frames[i].attemptsPerMessage),
+      perSquare = this.drawings.flatMap(drawing => drawing.perSquare ?? []);
     const entries = [
-      ['dot', requests, true],
-      ['square pale', 'in progress', true],
-      ['square', 'queued', animation.maxWaiting],
-      ['cross', 'failure', maxErrorRate || messageKinds.has(FAILURE)],
+      ['dot', requests(perDot, 'sent'), true],
+      ['square pale', 'busy worker', perSquare.length],
+      ['square', requests(perSquare, 'queued'), perSquare.length && animation.maxWaiting],
+      ['cross', 'failure', sides.some(side => side.failed[animation.framesLoaded - 1]) || messageKinds.has(FAILURE)],
       ['heart', 'heartbeat', messageKinds.has(HEARTBEAT)],
       ['diamond', 'gossip', messageKinds.has(GOSSIP)],
       ['alert', 'news of a crash', messageKinds.has(DOWN_REPORT)],

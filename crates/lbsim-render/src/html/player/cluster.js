@@ -35,16 +35,15 @@ function describeView({ sides }, i, node) {
     name = nodeName(node);
   if (!side) return 'Select a load balancer (LB) to see its view of the servers.';
   if (!side.frames[i].nodes[node].isRunning) return `${name} is not running, and has no view.`;
-  const rows = 'The two rows count requests per server.',
-    withNode = sides.filter(({ frames }) => frames[i].nodes[node]),
+  const withNode = sides.filter(({ frames }) => frames[i].nodes[node]),
     ages = withNode.flatMap(({ frames }) => frames[i].nodes[node].age_ms ?? []);
   if (withNode.every(side => side.heartbeat_ms === null))
-    return `${rows} ${name} counts only its own.`;
-  if (!ages.length) return `${rows} ${name} has no load reports.`;
+    return `${name} counts only the requests that it has sent.`;
+  if (!ages.length) return `${name} has no load reports.`;
   const isPartial = withNode.some(({ sharing }) => !['broadcast', 'gossip', 'none'].includes(sharing)),
     range = [Math.min(...ages), Math.max(...ages)].map(ms => formatDuration(+ms.toPrecision(1))),
     age = [...new Set(range)].join(' to ');
-  return `${rows} ${name} has load reports${isPartial ? ' from some servers' : ''}, on average ${age} old.`;
+  return `${name} has load reports${isPartial ? ' from some servers' : ''}, on average ${age} old.`;
 }
 
 /**
@@ -222,7 +221,7 @@ function drawCrosses(pen, points, size) {
 
 /** The height of the two rows of a view, and the width of their labels, in rem. */
 const VIEW_HEIGHT = 3,
-  VIEW_LABEL_WIDTH = 4.1;
+  VIEW_LABEL_WIDTH = 4.6;
 
 /**
  * Draws two rows at `top`: the requests at each server, and what a node believes. Both cells are
@@ -291,7 +290,7 @@ function drawView(pen, animation, index, i, node, top) {
     });
   });
   pen.bar('line', -rem * VIEW_LABEL_WIDTH, top + rowHeight, pen.width + rem * VIEW_LABEL_WIDTH, 1);
-  [['Actual'], [`${nodeName(node)} view`, 'View']].forEach((label, row) =>
+  [['Actual load', 'Actual'], [`${nodeName(node)} view`, 'View']].forEach((label, row) =>
     pen.write(label, -rem * VIEW_LABEL_WIDTH, top + (row + 0.72) * rowHeight, {
       size: 0.78,
       color: 'ink',

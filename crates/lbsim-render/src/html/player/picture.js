@@ -101,6 +101,11 @@ function describeEffect({ kind, silent, factor }) {
 const swallowsRequests = event => event.silent || event.kind === 'partition';
 /** Returns whether the event happens in the tier that the side shows. */
 const affectsSide = (event, { fleet }) => event.fleet === fleet?.name;
+/** The kinds of events that are over at once. Only their effect lasts. */
+const INSTANT_CHANGES = ['flush_cache', 'add', 'node_join'];
+/** Returns when an event ends, but at most `limit_s`. */
+const endOf = ({ kind, from_s, to_s }, limit_s) =>
+  INSTANT_CHANGES.includes(kind) ? from_s : Math.min(to_s ?? Infinity, limit_s);
 const isActive = (event, time_s) => event.from_s <= time_s && time_s < (event.to_s ?? Infinity);
 
 /**
@@ -130,16 +135,15 @@ function describeMetrics(animation, index, i) {
     `${Math.round(side.busy[i] * 100)}%`,
   ];
   if (!isOutcome(animation, i)) {
-    const counts = [side.failed[i] + side.stuck[i], side.stuck[i]].map(formatCount);
+    // If more than 1% of the requests are stuck, the p99 is one of them, and is still growing.
+    const p99 =
+      side.stuck_rate[i] > 0.01 && side.p99[i] >= 0
+        ? `over ${formatDuration(side.p99[i])}`
+        : formatLatency(side, side.p99[i]);
     return {
       errorRate: side.error_rate[i],
-      labels: ['p99, last second', 'Errors, last second'],
-      values: [
-        formatLatency(side, side.p99[i]),
-        formatPercentage(side.error_rate[i]),
-        ...counts,
-        ...others,
-      ],
+      labels: ['p99, last 1 s', `${animation.canGetStuck ? 'Failed or stuck' : 'Errors'}, last 1 s`],
+      values: [p99, formatPercentage(side.error_rate[i]), formatCount(side.stuck[i]), ...others],
     };
   }
   const [arrived, ok, stuck, p99] = ['arrived', 'ok', 'in_flight', 'latency_ms_p99'].map(
@@ -152,7 +156,7 @@ function describeMetrics(animation, index, i) {
     values: [
       formatLatency(side, p99 ?? NaN),
       formatPercentage(errorRate),
-      ...[arrived - ok, stuck].map(formatCount),
+      formatCount(stuck),
       ...others,
     ],
   };
@@ -189,20 +193,15 @@ function describeOutcome({ results, warmup_s, isMultiTier }) {
 
 /**
  * Describes frame `i`: the latest fault and its effect on each side. `{0}`, `{1}` and so on stand
- * for the names of the sides.
+ * for the names of the sides. It is empty if the scenario has no fault.
  */
 function describeMoment(animation, i) {
   const { sides } = animation,
     time_s = (i + 1) * animation.step_s;
+  if (!animation.events.length) return '';
   if (isOutcome(animation, i)) return describeOutcome(animation);
-  const latencies = listBySide(
-    'p99 latency in the last second',
-    sides.map(side => formatLatency(side, side.p99[i])),
-  );
   const newest = animation.events.findLast(event => event.from_s <= time_s);
-  const note =
-    sides.length > 1 && !animation.isMultiTier ? 'Each side gets the same requests. ' : '';
-  if (!newest) return note + latencies;
+  if (!newest) return `The first fault begins at ${+animation.events[0].from_s.toFixed(1)} s.`;
   const event = withCurrentTargets(
       newest,
       sides.find(side => affectsSide(newest, side)),
@@ -236,7 +235,8 @@ function describeMoment(animation, i) {
       failed.map((count, k) => `${formatCount(count)} failed and ${stuck[k]} stuck`),
     )}`;
   }
-  return `${what} ${Math.max(...failed) ? listBySide('Failed requests since the fault', failed.map(formatCount)) : latencies}`;
+  if (!Math.max(...failed)) return what;
+  return `${what} ${listBySide('Failed requests since the fault', failed.map(formatCount))}`;
 }
 
 /**
@@ -412,8 +412,8 @@ function layoutStack(count, columns, size, room) {
  * Draws frame `i` of a side: the nodes, the servers, the messages between them, and the view of
  * the selected node.
  *
- * Returns the `boxes` of the nodes, and `serversAt`, a function from a position on the canvas to
- * the range of servers there.
+ * Returns the `boxes` of the nodes, the queued requests `perSquare` if squares are drawn, and
+ * `serversAt`, a function from a position on the canvas to the range of servers there.
  */
 function drawFleet(pen, animation, index, i, moment) {
   const { rem } = pen.theme,
@@ -427,7 +427,8 @@ function drawFleet(pen, animation, index, i, moment) {
     drawServers = side.servers < MIN_OVERVIEW_SERVERS ? drawColumns : drawOverview;
   const drawTraffic = serverPoint =>
     moment.showsMessages && drawMessages(pen, animation, index, boxes, serverPoint, moment);
-  const serversAt = drawServers(pen, animation, index, i, { ...moment, node, area, drawTraffic });
+  const options = { ...moment, node, area, drawTraffic },
+    { serversAt, perSquare } = drawServers(pen, animation, index, i, options);
   drawNodes(pen, animation, side, i, boxes, node);
   if (node !== null) drawView(pen, animation, index, i, node, bottom + 1);
   if (side.held[i]) {
@@ -436,6 +437,7 @@ function drawFleet(pen, animation, index, i, moment) {
   }
   return {
     boxes: boxes.map(box => ({ ...box, x: box.x + margin })),
+    perSquare,
     serversAt: (x, y) => serversAt(x - margin, y),
   };
 }
@@ -444,7 +446,7 @@ function drawFleet(pen, animation, index, i, moment) {
  * Draws one column per server and one square per request. Requests in service are at the bottom,
  * and waiting requests are above them.
  *
- * Returns a function from a position on the canvas to the range of servers there.
+ * Returns `serversAt` and `perSquare`, as `drawFleet` does.
  */
 function drawColumns(pen, animation, index, i, { t, queueScale, selection, area, drawTraffic }) {
   const {
@@ -506,11 +508,6 @@ function drawColumns(pen, animation, index, i, { t, queueScale, selection, area,
     crossScale = clamp(0.7, pitch / 11, rem / 9);
   pen.stamp('cross', 'page', crosses, crossScale * 1.35);
   pen.stamp('cross', 'red', crosses, crossScale);
-  if (waiting.perSquare > 1 && side.longest[i])
-    pen.write(`1 square = ${waiting.perSquare} queued requests`, 0, area.top + rem, {
-      halo: 8,
-      size: 0.78,
-    });
   const style = {
     align: 'center',
     color: `${hue}-text`,
@@ -539,7 +536,10 @@ function drawColumns(pen, animation, index, i, { t, queueScale, selection, area,
   );
   if (selectedWidth) frame.roundRect(start, baseline + 4, frameWidth, rem * 1.05, 3);
   pen.outline('soft', frame);
-  return x => Array(2).fill(clamp(0, Math.floor(x / pitch), side.servers - 1));
+  return {
+    perSquare: waiting.perSquare,
+    serversAt: x => Array(2).fill(clamp(0, Math.floor(x / pitch), side.servers - 1)),
+  };
 }
 
 /** Draws the server numbers, the zones and the active faults below the columns. */
@@ -590,7 +590,7 @@ function drawServerLabels(pen, { events }, side, i, t, pitch, baseline) {
  * Draws a large fleet: a grid of tiles, and below it a load profile. The view of a selected node
  * takes the place of the profile.
  *
- * Returns a function from a position on the canvas to the range of servers there.
+ * Returns `serversAt`, as `drawFleet` does.
  */
 function drawOverview(
   pen,
@@ -610,7 +610,7 @@ function drawOverview(
     drawProfile(pen, animation, index, i, end + rem * 1.3, area.bottom, maxSlots + queueScale);
   else
     pen.write(`Load of one server in ${view_stride}`, 0, area.bottom - rem * 0.2, { size: 0.78 });
-  return tiles.serversAt;
+  return tiles;
 }
 
 /** Draws the open requests of each server as an area, with the busiest server on the left. */

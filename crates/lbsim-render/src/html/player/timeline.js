@@ -14,10 +14,10 @@ function roundUpEven(value) {
 /**
  * Returns the charts from top to bottom. Each has a `title`, the `column` of the sides that it
  * draws, `marks` from high to low with their `format`, the `position` of a value between 0 and 1,
- * and its `share` of the height. A chart without a share is only a title.
+ * and its `share` of the height.
  */
 function timelineCharts(animation) {
-  const { maxErrorRate, hasStuck, maxInFlight, minP99, maxP99 } = animation;
+  const { maxErrorRate, canGetStuck, minP99, maxP99 } = animation;
   const linear = (title, column, max, format) => ({
     title,
     column,
@@ -28,7 +28,8 @@ function timelineCharts(animation) {
     isFilled: true,
   });
   const maxRate = roundUpEven(100 * maxErrorRate) / 100,
-    errors = linear('Error rate', 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
+    errorTitle = canGetStuck ? 'Failed or stuck requests' : 'Error rate',
+    errors = linear(errorTitle, 'error_rate', maxRate, rate => `${+(100 * rate).toFixed(1)}%`);
   const maxLatency = roundUpEven(maxP99),
     latency = { ...linear('p99 latency', 'p99', maxLatency, formatDuration), isFilled: false };
   if (maxP99 > MAX_LINEAR_RANGE * minP99) {
@@ -38,28 +39,26 @@ function timelineCharts(animation) {
     latency.position = ms => Math.log(Math.max(min, ms) / min) / Math.log(max / min);
     latency.title += ' (log scale)';
   }
-  return [
-    maxErrorRate ? { ...errors, share: 1.3 } : { title: 'Error rate: 0%', share: 0 },
-    // Requests that are stuck have not failed, so the error rate does not show them.
-    ...(hasStuck
-      ? [linear('Requests in flight', 'in_flight', roundUpEven(maxInFlight), formatCount)]
-      : []),
-    latency,
-  ];
+  return maxErrorRate ? [{ ...errors, share: 1.3 }, latency] : [latency];
 }
 
-/** Draws the charts between the x coordinates `left` and `right`, and below `top`. */
-function drawTimeline(pen, animation, t, left, right, top) {
+/**
+ * Draws the charts between the x coordinates `left` and `right`. Above them, a bar below the label
+ * of each fault shows how long it lasts. `lanes` has the row of each label.
+ */
+function drawTimeline(pen, animation, t, left, right, lanes) {
   const { rem } = pen.theme,
+    belowLane = lane => rem * LANE_HEIGHT * (lane + 1),
+    top = belowLane(Math.max(-1, ...lanes)),
     bottom = pen.height - rem * 1.5,
     titleHeight = rem * 1.5;
   const x = time_s => left + ((right - left) * time_s) / animation.duration_s;
-  for (const { kind, from_s, to_s } of animation.events) {
-    // A flush takes no time. Only its effect can last.
-    const end_s =
-      kind === 'flush_cache' ? from_s : Math.min(to_s ?? Infinity, animation.duration_s);
-    pen.bar('faint', x(from_s), 0, Math.max(2, x(end_s) - x(from_s)), bottom);
-  }
+  animation.events.forEach((event, index) => {
+    const from = x(event.from_s),
+      width = Math.max(4, x(endOf(event, animation.duration_s)) - from);
+    pen.bar('faint', from, top, width, bottom - top);
+    if (index < lanes.length) pen.bar('soft', from, belowLane(lanes[index]) - 4, width - 1, 3);
+  });
   const charts = timelineCharts(animation),
     unit = (bottom - top - charts.length * titleHeight) / sumOf(charts.map(chart => chart.share));
   let baseline = top;
@@ -72,7 +71,6 @@ function drawTimeline(pen, animation, t, left, right, top) {
     baseline += titleHeight + chart.share * unit;
     const [zero, height] = [baseline, chart.share * unit],
       y = value => zero - height * chart.position(value);
-    if (!chart.share) continue;
     drawScale(pen, chart, y, left, right);
     animation.sides.forEach((_, index) => drawSeries(pen, animation, index, chart, t, x, y));
   }
