@@ -73,10 +73,11 @@ fn reports_pass_axe_core() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name);
     let hangs = SCENARIO.replace("[policy.round_robin]\n[policy.two_choices]\n", HANGS);
-    std::fs::write(path("twelve.toml"), hangs).expect("written");
+    std::fs::write(path("hangs.toml"), hangs).expect("written");
+    std::fs::write(path("twelve.toml"), SCENARIO).expect("written");
     std::fs::write(path("sweep.toml"), SWEEP).expect("written");
     let mut page = Browser::start(&path("profile"));
-    for arguments in ["run twelve.toml", "sweep sweep.toml --out out"] {
+    for arguments in ["run hangs.toml", "sweep sweep.toml --out out"] {
         let mut command = Command::new(LBSIM);
         command.current_dir(&folder).args(arguments.split(' '));
         let output = command.arg("--html=report.html").output().expect("lbsim");
