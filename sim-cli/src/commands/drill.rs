@@ -10,6 +10,7 @@
 
 mod against;
 mod patch;
+mod selection;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -17,14 +18,10 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use lbsim_analysis::scenario::{self, Overrides};
-use lbsim_drill::analysis::{
-    self, DrillReport, DrillTarget, RuleId, Simulate, TestResult, UserConfig,
-};
+use lbsim_drill::analysis::{self, DrillTarget, Simulate, UserConfig};
 use lbsim_drill::html::DrillPage;
 use lbsim_drill::json::{DrillJson, NamespaceJson};
-use lbsim_drill::text::cli::{
-    DeploymentReport, NamespaceText, PatchHint, SkippedDeployment, VerifyHint,
-};
+use lbsim_drill::text::cli::{DeploymentReport, NamespaceText, SkippedDeployment};
 use lbsim_drill::text::{self, Detail, DrillText};
 use lbsim_import::{ImportOptions, ImportedScenario};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
@@ -39,11 +36,11 @@ use lbsim_runner::sweep::plan::Plan;
 use lbsim_study::{Document, Study};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
-use sim_core::settings::nearest;
 use sim_core::settings::units::parse_duration;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
+pub use self::selection::SelectionArgs;
 use super::fleet::{Fleet, FleetArgs, IMPORTED_NAME, Import, LoggedRequests, is_scenario};
 use super::scenario_config::ScenarioConfig;
 use crate::input::ScenarioInput;
@@ -77,17 +74,15 @@ pub struct DrillArgs {
     /// unless --backend is given, and the other options apply to both versions. A regression is a
     /// test that gets clearly worse, a fix that newly applies or a removed health check, unless
     /// drill.accept lists it
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["with", "health_check"])]
     against: Option<PathBuf>,
-    /// Also show all tests, edits, assumptions and the capacity
+    /// Also show all tests, findings, assumptions and the capacity
     #[arg(long, short)]
     verbose: bool,
-    /// Add the decision with this ID to the patch. It can be repeated. See `lbsim list rules`
-    #[arg(long, value_name = "ID", value_parser = parse_rule, value_delimiter = ',')]
-    #[arg(conflicts_with = "against")]
-    with: Vec<RuleId>,
-    /// Write the recommended changes as a patch. It has the fixes and the selected decisions, and is
-    /// empty if there are none. It quotes lines of your configuration, including any secrets in
+    #[command(flatten)]
+    selection: SelectionArgs,
+    /// Write the fixes and the selected decisions as a patch, which is empty if there are
+    /// none. It quotes lines of your configuration, including any secrets in
     /// them. It needs all tests, so it cannot be combined with --test
     #[arg(long, value_name = "FILE", conflicts_with_all = ["against", "tests", "deployment"])]
     patch: Option<PathBuf>,
@@ -163,17 +158,6 @@ impl DrillArgs {
         };
         Err(text::cli::unknown_test(unknown, known))
     }
-}
-
-/// Parses the value of `--with`.
-pub fn parse_rule(id: &str) -> Result<RuleId, String> {
-    RuleId::parse(id).ok_or_else(|| {
-        let ids: Vec<&str> = RuleId::ALL.iter().map(|rule| rule.as_str()).collect();
-        match nearest(id, &ids) {
-            Some(suggestion) => format!("there is no such rule; did you mean `{suggestion}`?"),
-            None => format!("the rules are {}", ids.join(", ")),
-        }
-    })
 }
 
 fn test_ids<'a>(target: &'a DrillTarget<'_>) -> impl Iterator<Item = &'a str> {
@@ -259,7 +243,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
         args.validate_tests(&test_ids(target).collect::<Vec<_>>())?;
         let mut target = target.with_only(&args.tests);
         target.config = fleet.user_config(args);
-        target.with.clone_from(&args.with);
+        target.with = args.selection.rules();
         let target = &target;
         let mut report = analysis::recommend(target)?;
         let has_log = report.forecast.evidence.is_some();
@@ -270,15 +254,18 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
             report = analysis::complete(target, report)?;
         }
         let failing_required = report.failing_required_tests(target);
-        let results = fleet.text(args, &report, &failing_required);
-        let change = report.recommendation.as_ref().map(|it| &it.change);
-        let patch = match &args.patch {
-            Some(path) => Some(patch::write(path, change)?),
-            None => change
-                .filter(|change| change.files.is_some())
-                .map(|_| PatchHint::Available {
-                    is_partial: args.is_partial(),
-                }),
+        let written = args
+            .patch
+            .as_deref()
+            .map(|it| patch::write(it, report.patch.as_ref()));
+        let mut next = text::cli::next_steps(&report, written.transpose()?);
+        let results = DrillText {
+            report: &report,
+            import: fleet.imported(),
+            failing_required: &failing_required,
+            is_partial: args.is_partial(),
+            next: &next.clone(),
+            detail: args.detail(),
         };
         if let Some(path) = &args.html {
             let page = DrillPage {
@@ -296,15 +283,21 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
         } else if args.markdown {
             text::markdown::drill(&results)
         } else {
-            let verify = verify_hint(fleet, target);
-            let mut footer =
-                text::cli::footer(&results, args.html.as_deref(), patch, verify.as_ref());
             if let Some(config) = &fleet.config
                 && (config.is_from_user() || args.verbose || args.patch.is_some())
             {
-                footer.extend(config.note());
+                next.extend(config.note());
             }
-            format!("{results}{footer}")
+            match &args.html {
+                Some(file) => next.push(format!("Open the report, {}.", file.display())),
+                None if !args.verbose => next.push(text::cli::MORE_OUTPUT.to_owned()),
+                None => {}
+            }
+            DrillText {
+                next: &next,
+                ..results
+            }
+            .to_string()
         };
         Ok(Outcome {
             output,
@@ -313,31 +306,12 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
     })
 }
 
-/// Suggests `lbsim verify` if it can run the fleet's proxy with the user's files.
-fn verify_hint<'a>(fleet: &'a LoadedFleet, target: &'a DrillTarget<'_>) -> Option<VerifyHint<'a>> {
-    // Standard input cannot be read again, and the user has no file for an Ingress controller.
-    let is_stdin = fleet.context.given.file == Path::new("-");
-    let is_in_cluster = target.builder.base.servers[0].pre_stop_ns.is_some();
-    if is_stdin || is_in_cluster {
-        return None;
-    }
-    let proxy = lbsim_verify::system(target.builder.system?.system().name)?;
-    let config = target.config.as_ref();
-    let upstream = config.and_then(|config| config.upstream_in(&config.files));
-    let config_file = upstream.map_or(proxy.file, |upstream| &upstream.location.file);
-    let scenario = fleet.import.is_none().then_some(fleet.name.as_str());
-    Some(VerifyHint {
-        scenario,
-        config_file,
-        proxy_title: proxy.title,
-    })
-}
-
 /// Finds the worst test and its fix for each Deployment of the namespace, and lists the worst
 /// first.
 fn drill_namespace(args: &DrillArgs, prometheus: &str) -> Result<Outcome, CliError> {
-    if args.html.is_some() || args.against.is_some() || !args.with.is_empty() {
-        let error = UserError::new("--html, --against and --with need a single Deployment");
+    if args.html.is_some() || args.against.is_some() || !args.selection.rules().is_empty() {
+        let error =
+            UserError::new("--html, --against, --with and --health-check need a single Deployment");
         return Err(error.with_help("use --deployment NAME").into());
     }
     let cluster = args.read_cluster(prometheus)?;
@@ -456,7 +430,7 @@ impl LoadedFleet {
         Self {
             name,
             context,
-            overrides: fleet.overrides,
+            overrides: [fleet.overrides, args.selection.overrides()].concat(),
             import: fleet.import,
             config: None,
         }
@@ -477,21 +451,6 @@ impl LoadedFleet {
         config.has_diff =
             args.deployment.is_none() && !args.files.iter().any(|file| file == Path::new("-"));
         Some(config)
-    }
-
-    fn text<'a>(
-        &'a self,
-        args: &DrillArgs,
-        report: &'a DrillReport,
-        failing_required: &'a [&'a TestResult],
-    ) -> DrillText<'a> {
-        DrillText {
-            report,
-            import: self.imported(),
-            failing_required,
-            is_partial: args.is_partial(),
-            detail: args.detail(),
-        }
     }
 
     fn imported(&self) -> Option<&ImportedScenario> {

@@ -6,7 +6,6 @@ use lbsim_analysis::scenario::{Overrides, display_name};
 use lbsim_drill::analysis::UserConfig;
 use lbsim_import::proxy::{ConfigFiles, Format};
 use lbsim_import::{SourceFile, sanitize_name};
-use lbsim_render::format::wrap;
 use lbsim_runner::files::sample_config;
 use lbsim_study::Study;
 use sim_core::UserError;
@@ -72,7 +71,7 @@ impl ScenarioConfig {
     /// Says where to get the file of a built-in example, or that a user's file is not simulated.
     pub fn note(&self) -> Option<String> {
         let name = self.config.files.files().next()?.name();
-        Some(wrap(&match self.example_path {
+        Some(match self.example_path {
             Some(path) => {
                 format!("For this example's {name}, copy data/{path} from lbsim's repository.")
             }
@@ -80,7 +79,7 @@ impl ScenarioConfig {
                 "The current results come from the scenario, not from {name}. After you edit that \
                  file, update the scenario with `lbsim import`."
             ),
-        }))
+        })
     }
 }
 

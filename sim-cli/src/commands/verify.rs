@@ -15,7 +15,7 @@ use std::thread;
 
 use lbsim_analysis::scenario::{display_name, parse_override};
 use lbsim_drill::analysis::{
-    self, Change, DrillReport, DrillTarget, RuleId, TestResult, UserConfig, p99_ms,
+    self, Change, DrillReport, DrillTarget, TestResult, UserConfig, p99_ms,
 };
 use lbsim_drill::text;
 use lbsim_drill::verification::{
@@ -42,7 +42,7 @@ use sim_core::settings::toml_tree::format_key;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
-use super::drill::{DrillContext, parse_rule};
+use super::drill::{DrillContext, SelectionArgs};
 use crate::input::ScenarioInput;
 use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{self, signals};
@@ -84,9 +84,8 @@ pub struct VerifyArgs {
     /// Run every failure test that can be emulated, once each
     #[arg(long, conflicts_with = "tests")]
     all: bool,
-    /// Also apply the decision with this ID; can be repeated. See `lbsim list rules`
-    #[arg(long, value_name = "ID", value_parser = parse_rule, value_delimiter = ',')]
-    with: Vec<RuleId>,
+    #[command(flatten)]
+    selection: SelectionArgs,
     /// The backend, upstream, cluster or service to run [default: the one with the scenario's name]
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
@@ -169,7 +168,7 @@ pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
 
         let mut with_files = target.with_only(&[]);
         with_files.config = Some(configuration.config.clone());
-        with_files.with.clone_from(&args.with);
+        with_files.with = args.selection.rules();
         let report = analysis::recommend(&with_files)?;
         let recommended = report.recommendation.as_ref().map(|best| &best.change);
         let parts = recommended.iter().flat_map(|change| &change.parts);

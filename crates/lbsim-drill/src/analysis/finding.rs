@@ -44,11 +44,16 @@ pub struct Finding {
     pub obstacle: Option<String>,
     /// Whether the edit is in the patch.
     pub is_selected: bool,
+    /// Whether the edit is in the recommendation, which includes the patch.
+    pub is_recommended: bool,
     /// The results of the tests that show the gain, with the largest gain first. It is empty if
     /// nothing was simulated.
     pub gain: Vec<Effect>,
     /// The results of the tests that show the price.
     pub price: Vec<Effect>,
+    /// The number of the tier. The front tier has 0.
+    #[serde(skip)]
+    pub(super) tier_number: usize,
     /// The cases of the rule that apply.
     #[serde(skip)]
     pub(super) cases: Vec<&'static Case>,
@@ -69,6 +74,16 @@ pub struct Effect {
 }
 
 impl Finding {
+    /// Returns whether the configuration itself can cause an outage, or run a request twice.
+    pub const fn is_hazard(&self) -> bool {
+        matches!(self.rule, RuleId::MassEjection | RuleId::UnsafeRetry)
+    }
+
+    /// Returns whether the edit is a decision that `--against` judges by its price alone.
+    pub fn is_trade_off(&self) -> bool {
+        self.kind == FindingKind::Decision && !self.is_hazard() && self.rule != RuleId::HealthCheck
+    }
+
     /// Returns the largest fraction of the requests that the edit saves in any of its tests.
     pub fn removed_loss(&self) -> f64 {
         self.gain.first().map_or(0.0, Effect::removed_loss)

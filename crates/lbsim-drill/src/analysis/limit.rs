@@ -46,8 +46,6 @@ pub enum Limit {
     NotHttp,
     /// No rule covers the load balancer with this title.
     NoRules(&'static str),
-    /// The settings that would help need values that only the owner has.
-    OwnerValues,
 }
 
 impl Limit {
@@ -93,7 +91,6 @@ impl Limit {
             ),
         ];
         limits.extend(candidates.into_iter().filter(|it| it.0).map(|it| it.1));
-        limits.push(Self::OwnerValues);
         limits
     }
 
@@ -108,7 +105,6 @@ impl Limit {
             Self::ManyBalancers | Self::ReplacedTargets | Self::PerConnection => &ONE_SERVER_TESTS,
             Self::NoRetries => &LOST_SERVER_TESTS,
             Self::Recreate => &[ROLLOUT_TEST_ID],
-            Self::OwnerValues => &["server-slow", "server-hang", "server-cold", "slow-url"],
         }
     }
 }
@@ -141,10 +137,6 @@ impl fmt::Display for Limit {
             Self::NotHttp => "The load balancer does not read HTTP, so it sees no error responses.",
             Self::NoRules(title) => {
                 return write!(f, "lbsim has no rules for {title}, as configured here.");
-            }
-            Self::OwnerValues => {
-                "A response timeout, a limit per server, slow start or more servers could help, \
-                 but need values that only you know."
             }
         })
     }

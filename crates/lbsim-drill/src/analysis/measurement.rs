@@ -6,7 +6,7 @@ use lbsim_study::{FailureTest, Verdict};
 use serde::{Serialize, Serializer};
 use sim_core::util::time::{Nanos, SECOND};
 
-use super::outcome::Outcome;
+use super::outcome::{Outcome, Symptom};
 
 /// A fault whose impact ends within this time is no problem. No safe setting reacts much sooner.
 const MAX_BRIEF_NS: Nanos = 5 * SECOND;
@@ -58,8 +58,10 @@ pub struct Measurement {
     /// Whether a metric is so close to its SLO bound that more replications could change
     /// `violates_slo`.
     pub is_inconclusive: bool,
-    /// Whether the fault is masked, ends by itself, or lasts.
+    /// The worst outcome of the `symptoms`. See [`Self::outcome_for`] for the result of a test.
     pub outcome: Outcome,
+    /// The ways in which the SLO is violated, errors first, each with its outcome.
+    pub symptoms: Vec<(Symptom, Outcome)>,
     /// The fraction of requests that failed.
     pub error_rate: f64,
     /// The part of `error_rate` that no load balancer can prevent, because all servers fail.
@@ -107,14 +109,22 @@ impl Measurement {
         self.avoidable_error_rate() + SLOW_REQUEST_WEIGHT * self.slow_rate
     }
 
+    /// Returns the result of a test with this `verdict`. One that passes or fails is judged as a whole.
+    pub const fn outcome_for(&self, verdict: Verdict) -> Outcome {
+        match (verdict, self.outcome) {
+            (Verdict::PassFail, _) if !self.violates_slo => Outcome::WithinSlo,
+            (Verdict::PassFail, Outcome::WithinSlo) => Outcome::KeepsFailing,
+            (_, outcome) => outcome,
+        }
+    }
+
     /// Returns whether this result of `test` needs attention: a test that can fail does, or the impact
     /// of a fault is more than brief.
-    pub const fn is_problem_in(&self, test: &FailureTest) -> bool {
-        match (test.verdict, self.outcome) {
-            (Verdict::PassFail, _) => self.violates_slo,
-            (Verdict::None, _) | (_, Outcome::Masked | Outcome::Unavoidable) => false,
-            (_, Outcome::EndsAfter(length_ns)) => length_ns > MAX_BRIEF_NS,
-            (_, Outcome::NotOverAfter(_) | Outcome::UntilRepair | Outcome::Unknown) => true,
+    pub fn is_problem_in(&self, test: &FailureTest) -> bool {
+        match test.verdict {
+            Verdict::PassFail => self.violates_slo,
+            Verdict::Outcome => self.outcome > Outcome::EndsAfter(MAX_BRIEF_NS),
+            Verdict::None => false,
         }
     }
 
@@ -203,7 +213,7 @@ impl TestResult {
     }
 
     /// Returns whether the result with the current configuration needs attention.
-    pub const fn is_problem(&self) -> bool {
+    pub fn is_problem(&self) -> bool {
         self.current.is_problem_in(&self.test)
     }
 
@@ -272,8 +282,8 @@ mod tests {
             (Verdict::PassFail, 0.009, long, false),
             (Verdict::Outcome, 0.011, brief, false),
             (Verdict::Outcome, 0.009, long, true),
-            (Verdict::Outcome, 0.5, Outcome::Unavoidable, false),
-            (Verdict::None, 0.5, Outcome::UntilRepair, false),
+            (Verdict::Outcome, 0.5, Outcome::WithinSlo, false),
+            (Verdict::None, 0.5, Outcome::KeepsFailing, false),
         ] {
             let test = FailureTest {
                 verdict,

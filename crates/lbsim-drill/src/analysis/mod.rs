@@ -6,7 +6,8 @@
 //! 1. It simulates the baseline (no fault) and each failure test with the current configuration,
 //!    and checks the results against the [`Slo`].
 //! 2. It applies each [`Rule`] to the configuration, and simulates the gain and the price of every
-//!    [`Finding`]. The fixes and the selected decisions form the patch.
+//!    [`Finding`]. The fixes and the selected decisions form the patch. The [`Recommendation`] adds the
+//!    decision to make first, and is simulated in all tests.
 //! 3. It searches for the [`Headroom`], checks whether the results depend on an [`Assumption`], and
 //!    searches for the [`MinServers`]. The [`Forecast`] says how far a log supports these results.
 //!
@@ -21,7 +22,6 @@
 mod affinity;
 mod amplification;
 mod change;
-mod effects;
 mod error;
 mod failure_tests;
 mod finding;
@@ -37,6 +37,7 @@ mod measurement;
 mod min_servers;
 mod outcome;
 mod recommend;
+mod recommendation;
 mod regression;
 mod report;
 mod rules;
@@ -53,7 +54,6 @@ mod user_config;
 
 pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
 pub use change::{Change, ChangePart, Directive, EditedFiles, MinVersion};
-pub use effects::Recommendation;
 pub use error::DrillError;
 pub use failure_tests::MatrixFault;
 pub use finding::{Effect, Finding, FindingKind};
@@ -72,10 +72,11 @@ pub use min_servers::{
     InsufficientFleet, MinServers, SLO_MARGIN, SizedFleet, Sizing, SizingUnavailable,
     TRAFFIC_MARGIN, min_servers_in_group,
 };
-pub use outcome::{Outcome, error_rate_over_time};
+pub use outcome::{Outcome, Symptom, error_rate_over_time};
 pub use recommend::{Advice, applicable_rules};
+pub use recommendation::Recommendation;
 pub use regression::{MAX_ATTEMPTS_PER_REQUEST, OptionalCallErrors, Regression};
-pub use report::{DrillReport, MAX_LEADING_PROBLEMS, Problem};
+pub use report::DrillReport;
 pub use rules::{Case, Rule, RuleId, are_pods};
 pub use scenario_builder::{ReadScenario, ScenarioBuilder};
 pub use sensitivity::{
@@ -125,7 +126,7 @@ pub fn complete(
         slo: report.slo.clone(),
     };
     let builder = &target.builder;
-    let best_change = report.recommendation.as_ref().map(|best| &best.change);
+    let best_change = report.patch.as_ref();
 
     if !report.tests.baseline.fails() && !report.forecast.has_replay_mismatch() {
         let unexplored = |axis| Headroom {

@@ -1,4 +1,4 @@
-//! Reads from the time series of a test whether its fault is masked, ends by itself, or lasts.
+//! Reads from the time series of a test whether it stays within the SLO, ends, or keeps failing.
 //!
 //! The impact of a fault ends at the moment from which the SLO holds: no period that starts then has
 //! more errors than the SLO allows. That moment is the peak of the running total of the errors
@@ -11,9 +11,7 @@ use sim_core::metrics::worst_period::Period;
 use sim_core::model::result::{self, Counts, SeriesBin};
 use sim_core::util::time::{Nanos, seconds};
 
-use super::timeline::{
-    LONG_FAULT_NS, disturbed_span, ongoing_disturbance, unavoidable_error_rate_in,
-};
+use super::timeline::{disturbed_span, ongoing_fault_end_ns, unavoidable_error_rate_in};
 
 /// The fraction of requests that are slower than the p99 latency.
 pub const P99_TAIL: f64 = 0.01;
@@ -22,22 +20,29 @@ const MIN_QUIET_FRACTION: f64 = 0.1;
 /// A difference of more standard deviations than this is not attributed to chance.
 const SIGNIFICANT_DEVIATIONS: f64 = 3.0;
 
-/// What becomes of a fault. Times count from its start, or from its end in a test that measures the
-/// recovery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// What becomes of a fault. A worse outcome compares as greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Outcome {
-    /// The SLO holds from the start.
-    Masked,
-    /// Requests fail, but no more than the fault itself dictates, because it hits all servers.
-    Unavoidable,
-    /// The SLO holds again for the requests that arrive after this time.
+    /// The SLO holds from the start. Errors that a fault causes on all servers do not count.
+    WithinSlo,
+    /// The SLO holds again for the requests that arrive after this time. It counts from the start of
+    /// the fault, or from its end in a test that measures the recovery.
     EndsAfter(Nanos),
-    /// The SLO is still violated after this time, which is too short to say whether that lasts.
-    NotOverAfter(Nanos),
-    /// The SLO is violated until someone repairs the fault.
-    UntilRepair,
-    /// The SLO is violated in a metric that has no time series, such as the median latency.
-    Unknown,
+    /// The SLO is still violated when the test ends.
+    KeepsFailing,
+}
+
+/// The way in which a test violates the SLO.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub enum Symptom {
+    /// This fraction of the requests fails avoidably while the violation lasts. It exceeds the limit.
+    Errors(f64),
+    /// Responses are too slow.
+    Latency,
+    /// Calls that never end occupy more and more workers.
+    StuckCalls,
+    /// The metric with this name, which has no time series, is beyond its limit.
+    Metric(String),
 }
 
 /// One interval of the measurement window, with all replications together.
@@ -137,18 +142,24 @@ impl Violation {
         violation
     }
 
-    /// Finds the time in which the avoidable errors exceed `max_error_rate`.
-    pub fn of_error_rate(point: &Point, max_error_rate: f64) -> Option<Self> {
+    /// Finds the time in which the avoidable errors exceed `max_error_rate`, and their rate in it.
+    pub fn of_error_rate(point: &Point, max_error_rate: f64) -> Option<(Self, f64)> {
         let front = &point.scenario;
-        Self::at_peak(failures_by_arrival(point).into_iter().map(|interval| {
-            let arrived = interval.arrived as f64;
-            let unavoidable = unavoidable_error_rate_in(front, &(front.warmup_ns..interval.end_ns));
+        let unavoidable_until =
+            |end_ns| unavoidable_error_rate_in(front, &(front.warmup_ns..end_ns));
+        let intervals = failures_by_arrival(point);
+        let violation = Self::at_peak(intervals.iter().map(|interval| {
+            let (arrived, unavoidable) =
+                (interval.arrived as f64, unavoidable_until(interval.end_ns));
             // Injected errors are binomial.
             let chance =
                 SIGNIFICANT_DEVIATIONS * (arrived * unavoidable * (1.0 - unavoidable)).sqrt();
             let allowed = (max_error_rate + unavoidable) * arrived + chance;
             (interval.end_ns, interval.failed as f64 - allowed)
-        }))
+        }))?;
+        let last = intervals.iter().find(|it| it.end_ns == violation.end_ns)?;
+        let rate = (last.failed as f64 / last.arrived.max(1) as f64).min(1.0);
+        Some((violation, rate - unavoidable_until(last.end_ns)))
     }
 
     /// Finds the longest time in which the p99 latency exceeds `max_p99_ns`.
@@ -168,39 +179,19 @@ impl Violation {
         violation.delay_ns = bins.iter().map(|bin| bin.latency_p99_ns).max()?;
         Some(violation)
     }
-}
 
-impl Outcome {
-    /// Classifies the `violations` of a test. Returns `None` if there are none.
-    pub(super) fn from_violations(point: &Point, violations: &[Violation]) -> Option<Self> {
+    /// Decides whether the violation is over when the test ends.
+    pub fn outcome(self, point: &Point) -> Outcome {
         let scenario = &point.scenario;
         let start_ns = disturbed_span(scenario).start.max(scenario.warmup_ns);
-        let ongoing = ongoing_disturbance(scenario);
-        let end_ns = ongoing
-            .as_ref()
-            .map_or(scenario.duration_ns, |it| it.span.end);
-        let observed_ns = end_ns.saturating_sub(start_ns);
-        let min_quiet_ns = (MIN_QUIET_FRACTION * observed_ns as f64) as Nanos;
+        let end_ns = ongoing_fault_end_ns(scenario).unwrap_or(scenario.duration_ns);
+        let min_quiet_ns = (MIN_QUIET_FRACTION * end_ns.saturating_sub(start_ns) as f64) as Nanos;
         // A server that is marked down and up in a cycle violates the SLO again after each pause.
-        let goes_on = |it: &Violation| it.end_ns + it.longest_pause_ns.max(min_quiet_ns) > end_ns;
-        if !violations.iter().any(goes_on) {
-            let arrivals = violations
-                .iter()
-                .map(|it| it.end_ns.saturating_sub(it.delay_ns));
-            let length_ns = arrivals.max()?.saturating_sub(start_ns);
-            return Some(Self::EndsAfter(
-                length_ns.max(scenario.engine.sample_interval_ns),
-            ));
+        if self.end_ns + self.longest_pause_ns.max(min_quiet_ns) > end_ns {
+            return Outcome::KeepsFailing;
         }
-        Some(match ongoing {
-            Some(fault)
-                if observed_ns >= LONG_FAULT_NS
-                    && fault.detection_ns + min_quiet_ns < observed_ns =>
-            {
-                Self::UntilRepair
-            }
-            _ => Self::NotOverAfter(observed_ns),
-        })
+        let length_ns = self.end_ns.saturating_sub(self.delay_ns + start_ns);
+        Outcome::EndsAfter(length_ns.max(scenario.engine.sample_interval_ns))
     }
 }
 
@@ -230,12 +221,8 @@ mod tests {
         }
     }
 
-    /// Classifies an invented run with a `fault` from 0 s on, for an SLO of 1% and 200 ms.
-    fn outcome(
-        (fault, fault_s): (&str, u64),
-        settings: &[(&str, &str)],
-        second: impl Fn(u64) -> Second,
-    ) -> Option<Outcome> {
+    /// Invents a run with a `fault` from 0 s on.
+    fn invent((fault, fault_s): (&str, u64), second: impl Fn(u64) -> Second) -> Point {
         let faults = format!("[{{ at = '0s', for = '{fault_s}s', {fault} }}]");
         let duration = format!("{}s", fault_s + 5);
         let timeline = [
@@ -243,7 +230,7 @@ mod tests {
             ("duration", &duration),
             ("engine.sample_interval", "1s"),
         ];
-        let mut point = Metrics::default().point_in(&[&timeline, settings].concat());
+        let mut point = Metrics::default().point_in(&timeline);
         let mut run = RunResult::default();
         for Second { ok, failed, p99_ms } in (0..fault_s + 5).map(second) {
             let mut bin = SeriesBin::default();
@@ -254,12 +241,17 @@ mod tests {
             run.series.push(bin);
         }
         point.runs[0].details = Some(Arc::new(run));
-        let violations = [
-            Violation::of_error_rate(&point, 0.01),
-            Violation::of_latency(&point, 200e6),
-        ];
-        let violations: Vec<_> = violations.into_iter().flatten().collect();
-        Outcome::from_violations(&point, &violations)
+        point
+    }
+
+    /// Classifies an invented run, for an SLO of 1% and 200 ms.
+    fn outcome(fault: (&str, u64), second: impl Fn(u64) -> Second) -> Option<Outcome> {
+        let point = invent(fault, second);
+        let errors = Violation::of_error_rate(&point, 0.01).map(|(violation, _)| violation);
+        let violations = errors
+            .into_iter()
+            .chain(Violation::of_latency(&point, 200e6));
+        violations.map(|it| it.outcome(&point)).max()
     }
 
     const CRASH: (&str, u64) = ("crash.servers = '0..1'", 180);
@@ -268,29 +260,30 @@ mod tests {
     fn errors_end_when_they_fall_within_the_slo() {
         for (until_s, afterward, expected) in [
             (0, 9, None),
-            (0, 11, Some(Outcome::UntilRepair)),
+            (0, 11, Some(Outcome::KeepsFailing)),
             (6, 9, Some(Outcome::EndsAfter(6 * SECOND))),
-            (6, 11, Some(Outcome::UntilRepair)),
+            (6, 11, Some(Outcome::KeepsFailing)),
             (162, 0, Some(Outcome::EndsAfter(162 * SECOND))),
-            (163, 0, Some(Outcome::UntilRepair)),
+            (163, 0, Some(Outcome::KeepsFailing)),
         ] {
             let second = |s| failing(if s < until_s { 300 } else { afterward });
-            assert_eq!(outcome(CRASH, &[], second), expected, "{until_s} s");
+            assert_eq!(outcome(CRASH, second), expected, "{until_s} s");
         }
     }
 
     #[test]
     fn errors_that_return_in_a_cycle_last() {
         let second = |s| failing(if s % 70 < 10 { 300 } else { 0 });
-        assert_eq!(outcome(CRASH, &[], second), Some(Outcome::UntilRepair));
+        assert_eq!(outcome(CRASH, second), Some(Outcome::KeepsFailing));
     }
 
     #[test]
-    fn nothing_is_said_to_last_if_the_test_is_too_short_to_tell() {
-        let slow_checks = [("policy.haproxy_leastconn.health_checks.interval", "60s")];
-        for (fault_s, settings) in [(179, &[][..]), (180, &slow_checks)] {
-            let actual = outcome((CRASH.0, fault_s), settings, |_| failing(300));
-            assert_eq!(actual, Some(Outcome::NotOverAfter(fault_s * SECOND)));
+    fn the_error_rate_is_that_of_the_violation_and_not_of_the_whole_test() {
+        // The mean of the first run is 0.97%, which is within the limit.
+        for (until_s, failed) in [(6, 300), (180, 1_000)] {
+            let point = invent(CRASH, |s| failing(if s < until_s { failed } else { 0 }));
+            let (_, rate) = Violation::of_error_rate(&point, 0.01).expect("a violation");
+            assert!((rate - failed as f64 / 1e3).abs() < 1e-9, "{rate}");
         }
     }
 
@@ -303,7 +296,7 @@ mod tests {
                 p99_ms: 100,
             };
             let expected = Some(Outcome::EndsAfter(6 * SECOND));
-            assert_eq!(outcome(CRASH, &[], second), expected, "{timeout_s} s");
+            assert_eq!(outcome(CRASH, second), expected, "{timeout_s} s");
         }
     }
 
@@ -311,22 +304,22 @@ mod tests {
     fn slow_responses_end_with_the_arrival_of_the_last_slow_request() {
         for (slow, expected) in [
             (60..120, Outcome::EndsAfter(60 * SECOND)),
-            (60..185, Outcome::UntilRepair),
+            (60..185, Outcome::KeepsFailing),
         ] {
             let second = |s| Second {
                 p99_ms: if slow.contains(&s) { 60_000 } else { 100 },
                 ..failing(0)
             };
-            assert_eq!(outcome(CRASH, &[], second), Some(expected));
+            assert_eq!(outcome(CRASH, second), Some(expected));
         }
     }
 
     #[test]
     fn errors_that_all_servers_return_are_no_violation() {
         let half_fail = ("fail_fast = { servers = '100%', share = 0.5 }", 20);
-        for (failed, expected) in [(515, None), (530, Some(Outcome::NotOverAfter(20 * SECOND)))] {
+        for (failed, expected) in [(515, None), (530, Some(Outcome::KeepsFailing))] {
             let second = |s| failing(if s < 20 { failed } else { 0 });
-            assert_eq!(outcome(half_fail, &[], second), expected, "{failed}");
+            assert_eq!(outcome(half_fail, second), expected, "{failed}");
         }
     }
 }

@@ -202,7 +202,7 @@ fn trades_errors_for_delay(old: &Measurement, new: &Measurement) -> bool {
 /// Returns whether the impact of a fault ended or was masked, and now ends much later.
 fn ends_much_later(old: &Measurement, new: &Measurement) -> bool {
     match (old.outcome, new.outcome) {
-        (Outcome::Masked, Outcome::EndsAfter(new_ns)) => new_ns > MIN_ADDED_DURATION_NS,
+        (Outcome::WithinSlo, Outcome::EndsAfter(new_ns)) => new_ns > MIN_ADDED_DURATION_NS,
         (Outcome::EndsAfter(old_ns), Outcome::EndsAfter(new_ns)) => {
             new_ns > old_ns + MIN_ADDED_DURATION_NS
         }

@@ -1,12 +1,11 @@
 //! The result of a drill.
 
-use std::mem::discriminant;
-
 use lbsim_analysis::diagnosis::ProblemKind;
 use lbsim_study::{FailureTest, Verdict};
 use serde::Serialize;
+use sim_core::util::format::unique;
 
-use super::effects::Recommendation;
+use super::change::Change;
 use super::finding::{Effect, Finding};
 use super::forecast::Forecast;
 use super::graph::{application_tier, tested_tier};
@@ -14,32 +13,13 @@ use super::headroom::{Headroom, Stress};
 use super::limit::Limit;
 use super::measurement::{Measurement, TestResult};
 use super::min_servers::Sizing;
+use super::outcome::Outcome;
+use super::recommendation::Recommendation;
 use super::scenario_builder::ScenarioBuilder;
 use super::sensitivity::{Assumption, Sensitivity, idempotency};
 use super::slo::Slo;
 use super::suite::{Suite, TestId};
 use super::target::DrillTarget;
-
-/// The number of problems that a summary shows, and in which each finding is simulated.
-pub const MAX_LEADING_PROBLEMS: usize = 4;
-
-/// Tests that need attention and have the same cause and the same result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// The tests, in the order in which they are defined. There is at least one.
-    pub tests: Vec<TestId>,
-}
-
-/// Returns whether two tests look the same to the user, with the recommendation and without it.
-fn have_same_result(a: &TestResult, b: &TestResult) -> bool {
-    let are_alike = |(a, b): (&Measurement, &Measurement)| {
-        discriminant(&a.outcome) == discriminant(&b.outcome)
-            && !a.is_worse_than(b)
-            && !b.is_worse_than(a)
-    };
-    (a.test.verdict, &a.test.dependency) == (b.test.verdict, &b.test.dependency)
-        && a.measurements().zip(b.measurements()).all(are_alike)
-}
 
 /// Everything that a drill has found out.
 #[derive(Clone, Debug, Serialize)]
@@ -48,10 +28,12 @@ pub struct DrillReport {
     pub slo: Slo,
     /// The results of the baseline and of each failure test.
     pub tests: Suite<TestResult>,
-    /// The patch: all fixes and the selected decisions. `None` if there are none.
+    /// All fixes and the selected decisions together. `None` if there are none.
+    pub patch: Option<Change>,
+    /// The patch, and the decision to make first if the user has selected none.
     pub recommendation: Option<Recommendation>,
-    /// The fixes and the decisions. `mass-ejection` comes first, and the others are ordered by the
-    /// loss that they remove.
+    /// The fixes and the decisions. Hazards come first, and the others are ordered by the loss that
+    /// they remove.
     pub findings: Vec<Finding>,
     /// The limits of the load balancer that no rule can remove.
     pub limits: Vec<Limit>,
@@ -60,7 +42,7 @@ pub struct DrillReport {
     pub forecast: Forecast,
     /// How much stress the simulated fleet tolerates. Empty if that was not determined.
     pub headroom: Vec<Headroom>,
-    /// The minimum server count, with the recommendation if there is one. `None` if the search
+    /// The minimum server count, with the patch if there is one. `None` if the search
     /// was not run.
     pub min_servers: Option<Sizing>,
     /// What the drill assumed, and which results depend on it.
@@ -79,6 +61,7 @@ impl DrillReport {
         Self {
             slo,
             tests,
+            patch: None,
             recommendation: None,
             findings: Vec::new(),
             limits: Vec::new(),
@@ -157,51 +140,58 @@ impl DrillReport {
         tests.into_iter()
     }
 
-    /// Returns the problems of the current configuration, worst first.
-    pub fn problems(&self) -> Vec<Problem> {
-        let mut problems: Vec<(Option<ProblemKind>, &TestResult, Problem)> = Vec::new();
-        for (id, result) in self.worst_first().filter(|(_, it)| it.is_problem()) {
-            let cause = ProblemKind::for_violation(&result.current.point);
-            let mut known = problems.iter_mut();
-            match known.find(|(other, first, _)| *other == cause && have_same_result(first, result))
-            {
-                Some((_, _, problem)) => {
-                    problem.tests.push(id);
-                    problem.tests.sort_unstable();
-                }
-                None => problems.push((cause, result, Problem { tests: vec![id] })),
+    /// Iterates over the findings that make up the recommendation.
+    pub fn recommended_findings(&self) -> impl Iterator<Item = &Finding> + Clone {
+        self.findings.iter().filter(|it| it.is_recommended)
+    }
+
+    /// Returns the problems that still fail with the recommendation, worst first. Of several with the
+    /// same cause and a similar result, it has only the one that is defined first.
+    pub fn unsolved(&self) -> Vec<TestId> {
+        let mut unsolved: Vec<(TestId, Option<ProblemKind>, &Measurement)> = Vec::new();
+        for (id, result) in self.tests.entries() {
+            let (test, changed) = (&result.test, result.recommended());
+            let goes_on =
+                test.verdict == Verdict::PassFail || changed.outcome == Outcome::KeepsFailing;
+            if !(result.is_problem() && changed.is_problem_in(test) && goes_on) {
+                continue;
+            }
+            let cause = ProblemKind::for_violation(&changed.point);
+            let is_alike = |(other_id, other_cause, other): &(TestId, _, &Measurement)| {
+                *other_cause == cause
+                    && self.tests[*other_id].test.dependency == test.dependency
+                    && !changed.is_worse_than(other)
+                    && !other.is_worse_than(changed)
+            };
+            if !unsolved.iter().any(is_alike) {
+                unsolved.push((id, cause, changed));
             }
         }
-        problems
-            .into_iter()
-            .map(|(_, _, problem)| problem)
-            .collect()
+        unsolved.sort_by(|(.., a), (.., b)| b.severity().total_cmp(&a.severity()));
+        unsolved.into_iter().map(|(id, ..)| id).collect()
     }
 
-    /// Returns the finding that does most for `problem`, and its effect. Returns `None` if none
-    /// halves the impact. A finding in the patch takes precedence, and then one that can be patched.
-    pub fn remedy(&self, problem: &Problem) -> Option<(&Finding, &Effect)> {
-        let mut candidates = Vec::new();
-        for finding in &self.findings {
-            let effects = finding.gain.iter();
-            let helpful = effects.filter(|it| problem.tests.contains(&it.test) && it.halves_loss());
-            candidates.extend(helpful.map(|effect| (finding, effect)));
-        }
-        let class = |finding: &Finding| (finding.is_selected, finding.obstacle.is_none());
-        candidates
-            .into_iter()
-            .max_by(|(a, a_effect), (b, b_effect)| {
-                let by_loss = a_effect.removed_loss().total_cmp(&b_effect.removed_loss());
-                class(a).cmp(&class(b)).then(by_loss)
-            })
+    /// Returns the tests to illustrate: those that the recommendation improves, and then the problems,
+    /// worst first.
+    pub fn leading_tests(&self) -> Vec<TestId> {
+        let improved = self.recommendation.iter().flat_map(|it| &it.improved);
+        let problems = self.worst_first().filter(|(_, result)| result.is_problem());
+        unique(improved.copied().chain(problems.map(|(id, _)| id)))
     }
 
-    /// Returns the decision to make first: the remedy of the worst problem that has one outside the
-    /// patch, or else the first finding outside the patch.
-    pub fn leading_decision(&self) -> Option<&Finding> {
-        let problems = self.problems();
-        let remedies = problems.iter().filter_map(|it| Some(self.remedy(it)?.0));
-        remedies.chain(&self.findings).find(|it| !it.is_selected)
+    /// Returns the finding outside the recommendation that does most for `test`. Returns `None` if
+    /// none halves its impact.
+    pub fn remedy(&self, test: TestId) -> Option<&Finding> {
+        let removed_loss = |finding: &Finding| {
+            let effect = finding
+                .gain
+                .iter()
+                .find(|it| it.test == test && it.halves_loss());
+            effect.map(Effect::removed_loss)
+        };
+        let others = self.findings.iter().filter(|it| !it.is_recommended);
+        let helpful = others.filter_map(|it| Some((it, removed_loss(it)?)));
+        Some(helpful.max_by(|(_, a), (_, b)| a.total_cmp(b))?.0)
     }
 
     /// Returns the worst test, if it is a problem.
@@ -235,8 +225,8 @@ impl DrillReport {
         headroom.find(|headroom| headroom.axis.stress != Stress::ServerLoss)
     }
 
-    /// Returns whether the recommendation reduces any kind of headroom.
-    pub fn best_reduces_headroom(&self) -> bool {
+    /// Returns whether the patch reduces any kind of headroom.
+    pub fn patch_reduces_headroom(&self) -> bool {
         let mut headroom = self.headroom.iter();
         headroom.any(|headroom| headroom.reduced_by_change().is_some())
     }
@@ -256,25 +246,26 @@ mod tests {
         DrillReport::new(default_slo().clone(), tests, Vec::new(), forecast)
     }
 
-    /// Returns the positions of the tests of each problem, worst problem first.
-    fn problems(report: &DrillReport) -> Vec<Vec<usize>> {
-        let position = |id: &TestId| report.tests.entries().position(|(it, _)| it == *id);
-        let positions = |it: &Problem| it.tests.iter().filter_map(position).collect();
-        report.problems().iter().map(positions).collect()
+    fn positions(report: &DrillReport, ids: impl IntoIterator<Item = TestId>) -> Vec<usize> {
+        let position = |id| report.tests.entries().position(|(it, _)| it == id);
+        ids.into_iter().filter_map(position).collect()
     }
 
     #[test]
-    fn tests_with_the_same_result_are_one_problem_and_the_worst_comes_first() {
+    fn unsolved_tests_are_listed_worst_first_without_similar_ones() {
         let rates = [0.05, 0.29, 0.009, 0.3, 0.9];
         let mut report = report(rates.map(|rate| test_result(with_errors(rate))));
         report.tests.failure_tests[4].test.verdict = Verdict::None;
-        assert_eq!(problems(&report), [vec![2, 4], vec![1]]);
+        assert_eq!(positions(&report, report.unsolved()), [2, 1]);
 
-        // A change that helps in only one of the tests shows that they differ.
-        for (result, rate) in report.tests.iter_mut().zip([0.0, 0.0, 0.29, 0.0, 0.0]) {
+        for (result, rate) in report
+            .tests
+            .iter_mut()
+            .zip([0.0, 0.05, 0.0, 0.5, 0.02, 0.9])
+        {
             result.with_change = Some(with_errors(rate));
         }
-        assert_eq!(problems(&report), [[4], [2], [1]]);
+        assert_eq!(positions(&report, report.unsolved()), [1, 4]);
     }
 
     #[test]
@@ -285,7 +276,8 @@ mod tests {
         };
         let mut report = report([slow, with_errors(0.05), with_errors(0.03)].map(test_result));
         report.tests.baseline.current = with_errors(0.011);
-        assert_eq!(problems(&report), [[0], [2], [1], [3]]);
+        let order = report.worst_first().map(|(id, _)| id);
+        assert_eq!(positions(&report, order), [0, 2, 1, 3]);
     }
 
     #[test]

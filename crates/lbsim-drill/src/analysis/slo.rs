@@ -11,7 +11,7 @@ use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::amplification::attempts_per_request;
 use super::measurement::Measurement;
-use super::outcome::{Outcome, P99_TAIL, Violation};
+use super::outcome::{Outcome, P99_TAIL, Symptom, Violation};
 use super::stuck_calls::has_stuck_calls;
 use super::timeline::{pause_ms, unavoidable_error_rate};
 
@@ -78,15 +78,18 @@ impl Slo {
     /// Evaluates the simulation results of one configuration in one test.
     pub(super) fn evaluate(&self, point: Point) -> Measurement {
         let unavoidable = unavoidable_error_rate(&point.scenario);
-        let is_met = |bound| meets(bound, adjusted_mean(bound, &point, unavoidable));
+        let is_unmet =
+            |bound: &&Expectation| !meets(bound, adjusted_mean(bound, &point, unavoidable));
+        let unmet: Vec<&Expectation> = self.bounds.iter().filter(is_unmet).collect();
         let keeps_growing = self.is_baseline_unstable && !point.is_steady();
         let mut measurement = Measurement {
-            violates_slo: !self.bounds.iter().all(is_met) || keeps_growing,
+            violates_slo: !unmet.is_empty() || keeps_growing,
             is_inconclusive: self
                 .bounds
                 .iter()
                 .any(|bound| is_near_bound(bound, &point, unavoidable)),
-            outcome: Outcome::Masked,
+            outcome: Outcome::WithinSlo,
+            symptoms: Vec::new(),
             error_rate: error_rate(&point),
             unavoidable_error_rate: unavoidable,
             slow_rate: self.slow_rate(&point),
@@ -101,35 +104,57 @@ impl Slo {
             point,
         };
         measurement.impact = measurement.avoidable_error_rate() + measurement.slow_rate;
-        measurement.outcome = self.outcome(&measurement);
+        let other = unmet.into_iter().find(|it| error_budget(it).is_none());
+        let other = match other {
+            Some(bound) if !applies_to(bound, MetricId::LatencyMsP99) => {
+                Some(Symptom::Metric(bound.metric.clone()))
+            }
+            Some(_) => Some(Symptom::Latency),
+            None => keeps_growing.then_some(Symptom::Latency),
+        };
+        measurement.symptoms = self.find_symptoms(&measurement, other);
+        let outcomes = measurement.symptoms.iter().map(|(_, outcome)| *outcome);
+        measurement.outcome = outcomes.max().unwrap_or(Outcome::WithinSlo);
         measurement
     }
 
-    /// Finds out what becomes of the fault in a test.
-    fn outcome(&self, measurement: &Measurement) -> Outcome {
+    /// Finds how a test violates the SLO, and for how long. `other` is what violates it over the
+    /// whole test, apart from errors.
+    fn find_symptoms(
+        &self,
+        measurement: &Measurement,
+        other: Option<Symptom>,
+    ) -> Vec<(Symptom, Outcome)> {
         let point = &measurement.point;
-        if measurement.has_stuck_calls {
-            return Outcome::UntilRepair;
+        let mut symptoms = Vec::new();
+        if let Some((violation, rate)) = Violation::of_error_rate(point, self.max_error_rate()) {
+            symptoms.push((Symptom::Errors(rate), violation.outcome(point)));
         }
-        let mut violations = Vec::from_iter(Violation::of_error_rate(point, self.max_error_rate()));
         // Timeouts raise the p99 too, but they are errors.
-        if measurement.violates_slo && (measurement.slow_rate > P99_TAIL || violations.is_empty()) {
+        if let Some(other) = other
+            && (measurement.slow_rate > P99_TAIL || symptoms.is_empty())
+        {
             let max_p99_ms = self.max_interval_p99_ms + measurement.pause_ms;
-            violations.extend(Violation::of_latency(
-                point,
-                max_p99_ms * MILLISECOND as f64,
+            match Violation::of_latency(point, max_p99_ms * MILLISECOND as f64) {
+                Some(violation) => symptoms.push((Symptom::Latency, violation.outcome(point))),
+                None if symptoms.is_empty() => symptoms.push((other, Outcome::KeepsFailing)),
+                None => {}
+            }
+        }
+        // Where a fault injects errors on all servers, a small excess is due to chance.
+        if symptoms.is_empty()
+            && measurement.violates_slo
+            && measurement.unavoidable_error_rate <= 0.0
+        {
+            symptoms.push((
+                Symptom::Errors(measurement.error_rate),
+                Outcome::KeepsFailing,
             ));
         }
-        match Outcome::from_violations(point, &violations) {
-            Some(outcome) => outcome,
-            None if measurement.violates_slo => Outcome::Unknown,
-            None if measurement.unavoidable_error_rate > 0.0
-                && measurement.error_rate > self.max_error_rate() =>
-            {
-                Outcome::Unavoidable
-            }
-            None => Outcome::Masked,
+        if measurement.has_stuck_calls {
+            symptoms.push((Symptom::StuckCalls, Outcome::KeepsFailing));
         }
+        symptoms
     }
 
     /// Returns the error rate that the SLO allows, or the default if it has no such limit.

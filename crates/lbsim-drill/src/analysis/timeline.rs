@@ -3,8 +3,7 @@
 
 use std::ops::Range;
 
-use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::{Arrivals, Fault, FaultKind, HealthChecks, Model};
+use sim_core::config::{Arrivals, Fault, FaultKind, Model};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
 use super::graph::{client_error_rate, tiers};
@@ -19,11 +18,9 @@ const MIN_ONGOING_FRACTION: f64 = 0.7;
 const RECOVERY_DETECTION_NS: Nanos = SECOND;
 
 /// A fault or a traffic burst.
-pub struct Disturbance {
+struct Disturbance {
     /// When it is active. It ends with the measurement window at the latest.
-    pub span: Range<Nanos>,
-    /// The longest time that active health checks take to notice it, or 0 if they cannot.
-    pub detection_ns: Nanos,
+    span: Range<Nanos>,
     /// Whether it stands for a condition that could go on indefinitely.
     can_go_on: bool,
 }
@@ -40,14 +37,12 @@ fn disturbances(front: &Model) -> Vec<Disturbance> {
         disturbances.extend(tier.faults.iter().map(|fault| Disturbance {
             span: span(fault.at_ns, length_ns(fault)),
             can_go_on: fault.kind.no_duration_hint().is_none(),
-            detection_ns: detection_ns(tier, fault),
         }));
     }
     if let Arrivals::Burst { at_ns, for_ns, .. } = front.workload.arrivals {
         disturbances.push(Disturbance {
             span: span(at_ns, for_ns),
             can_go_on: true,
-            detection_ns: 0,
         });
     }
     disturbances
@@ -61,28 +56,9 @@ pub fn disturbed_span(scenario: &Model) -> Range<Nanos> {
     hull.unwrap_or(0..scenario.duration_ns)
 }
 
-/// Returns the longest time until the active health checks of `tier` notice `fault`, or 0 if they
-/// cannot.
-fn detection_ns(tier: &Model, fault: &Fault) -> Nanos {
-    let checks = tier.balancer(0).health.health_checks;
-    let noticing = match fault.kind {
-        FaultKind::Crash {
-            mode: CrashMode::Hang,
-            ..
-        }
-        | FaultKind::FailFast {
-            passes_checks: false,
-            ..
-        } => checks.filter(HealthChecks::are_requests),
-        FaultKind::Crash { .. } => checks,
-        _ => None,
-    };
-    noticing.and_then(|it| it.max_detection_ns()).unwrap_or(0)
-}
-
-/// Returns the fault or traffic burst that goes on for most of the measurement window. Of several,
-/// it returns the one that is noticed last.
-pub fn ongoing_disturbance(scenario: &Model) -> Option<Disturbance> {
+/// Returns the end of the last fault or traffic burst that goes on for most of the measurement
+/// window, if there is one.
+pub fn ongoing_fault_end_ns(scenario: &Model) -> Option<Nanos> {
     let window = scenario.warmup_ns..scenario.duration_ns;
     let min_overlap_ns = MIN_ONGOING_FRACTION * (window.end - window.start) as f64;
     let is_ongoing = |event: &Disturbance| {
@@ -90,7 +66,7 @@ pub fn ongoing_disturbance(scenario: &Model) -> Option<Disturbance> {
         event.can_go_on && event.span.end.saturating_sub(start_ns) as f64 >= min_overlap_ns
     };
     let ongoing = disturbances(scenario).into_iter().filter(is_ongoing);
-    ongoing.max_by_key(|event| event.detection_ns)
+    ongoing.map(|event| event.span.end).max()
 }
 
 /// Returns the length of the longest pause in any tier, or 0. Requests that wait for a pause to end
@@ -153,11 +129,11 @@ mod tests {
     use super::*;
     use crate::analysis::fixtures::scenario;
 
-    /// Returns the ongoing fault of the test fleet, which is measured from 3 s to 28 s.
-    fn ongoing(policy: &str, fault: &str) -> Option<Disturbance> {
+    /// Returns whether `fault` is ongoing in the test fleet, which is measured from 3 s to 28 s.
+    fn is_ongoing(fault: &str) -> bool {
         let faults = format!("[{{ at = '3s', {fault} }}]");
         let timeline = [("warmup", "3s"), ("duration", "28s"), ("faults", &faults)];
-        ongoing_disturbance(&scenario(&[&timeline[..], &[("policy", policy)]].concat()))
+        ongoing_fault_end_ns(&scenario(&timeline)).is_some()
     }
 
     #[test]
@@ -167,23 +143,7 @@ mod tests {
             ("for = '17s', fail_fast.servers = '0..1'", false),
             ("restart = { servers = '100%', every = '2s' }", false),
         ] {
-            assert_eq!(ongoing("haproxy", fault).is_some(), expected, "{fault}");
-        }
-    }
-
-    #[test]
-    fn health_checks_take_time_only_for_a_fault_that_they_can_notice() {
-        let hang = "crash = { servers = '0..1', mode = 'hang' }";
-        let gray = "fail_fast = { servers = '0..1', checks = 'pass' }";
-        for (policy, fault, expected_s) in [
-            ("aws_alb", "crash.servers = '0..1'", 65),
-            ("aws_alb", hang, 65),
-            ("aws_alb", gray, 0),
-            // HAProxy's default checks only connect.
-            ("haproxy", hang, 0),
-        ] {
-            let detection_ns = ongoing(policy, fault).map(|it| it.detection_ns);
-            assert_eq!(detection_ns, Some(expected_s * SECOND), "{policy}, {fault}");
+            assert_eq!(is_ongoing(fault), expected, "{fault}");
         }
     }
 }

@@ -1,10 +1,12 @@
 //! Draws the error rate of a failure test over time, as an SVG that needs no script.
 
 use lbsim_render::figure::{Chart, Line, Sample, Scale, Stroke};
+use lbsim_render::html::escape;
 use serde::Serialize;
 use sim_core::util::time::seconds;
 
-use crate::analysis::{Measurement, error_rate_over_time};
+use crate::analysis::{DrillReport, Measurement, TestId, error_rate_over_time};
+use crate::text::table::{CHANGED_HEADING, describe_test};
 
 /// The most steps of a curve. With more, each would have too few requests.
 const MAX_STEPS: usize = 40;
@@ -35,12 +37,15 @@ impl ErrorCurve {
     }
 }
 
-/// Returns a figure with one labeled line for each of `curves`. The first is the current
-/// configuration.
-pub(super) fn figure(curves: &[(String, ErrorCurve)]) -> String {
+/// Returns a section with the chart of a test. It has one line for each configuration, and the SLO.
+pub(super) fn section(report: &DrillReport, test: TestId) -> String {
+    let labels = ["now".to_owned(), CHANGED_HEADING.to_lowercase()];
+    let results = report.tests[test].measurements().map(ErrorCurve::new);
+    let curves: Vec<_> = labels.into_iter().zip(results).collect();
+    let limit = report.slo.max_error_rate();
     let steps = || curves.iter().flat_map(|(_, curve)| &curve.steps);
     let end_s = steps().map(|(end_s, _)| *end_s).fold(1.0, f64::max);
-    let highest = steps().map(|(_, rate)| *rate).fold(0.0, f64::max);
+    let highest = steps().map(|(_, rate)| *rate).fold(limit, f64::max);
     let lines = curves.iter().zip(COLORS).map(|((label, curve), color)| {
         let starts_s = [0.0]
             .into_iter()
@@ -57,15 +62,25 @@ pub(super) fn figure(curves: &[(String, ErrorCurve)]) -> String {
             samples: corners.collect(),
         }
     });
+    let slo = Line {
+        label: "SLO".to_owned(),
+        stroke: Stroke::REFERENCE,
+        has_dots: false,
+        samples: [0.0, end_s]
+            .map(|time_s| Sample::new(time_s, Some(100.0 * limit)))
+            .into(),
+    };
     let chart = Chart {
         title: "Error rate over time".to_owned(),
         x: Scale::linear("time from the start of the test (s)", 0.0, end_s),
-        y: Scale::linear("error rate (%)", 0.0, (100.0 * highest).max(1.0)),
-        lines: lines.collect(),
+        y: Scale::linear("error rate (%)", 0.0, 100.0 * highest),
+        lines: lines.chain([slo]).collect(),
         notes: Vec::new(),
     };
     format!(
-        "<figure class=\"errors scroll chart\" tabindex=\"0\">{}</figure>\n",
+        "<section><h2>{}, over time</h2>\n\
+         <figure class=\"errors scroll chart\" tabindex=\"0\">{}</figure></section>\n",
+        escape(&describe_test(report, test)),
         chart.to_svg()
     )
 }

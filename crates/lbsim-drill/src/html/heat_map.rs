@@ -9,6 +9,7 @@ use crate::analysis::{DrillReport, FaultMatrix, MatrixRow, Measurement, TestResu
 use crate::text::matrix::{
     MatrixCell, PROBLEM_MARK, TITLE, describe_fault, edge_mark, legend, outages,
 };
+use crate::text::table::CHANGED_HEADING;
 
 /// The error rates at which the color of a cell gets one step stronger.
 const HEAT_STEPS: [f64; 4] = [0.001, 0.01, 0.1, 0.5];
@@ -21,7 +22,7 @@ pub(super) fn section(report: &DrillReport) -> String {
     };
     let mut tables = table(report, &matrix, "Now", |result| &result.current);
     if report.recommendation.is_some() {
-        tables += &table(report, &matrix, "With the patch", TestResult::recommended);
+        tables += &table(report, &matrix, CHANGED_HEADING, TestResult::recommended);
     }
     let legend = inline_code(&legend(report, &matrix, TestResult::measurements).join("\n"));
     let lead = outages(report, &matrix).map(|text| format!("<p>{}</p>\n", inline_code(&text)));
@@ -37,7 +38,7 @@ fn table(
     select: fn(&TestResult) -> &Measurement,
 ) -> String {
     let mut html = format!(
-        "<div class=\"scroll\"><table class=\"heat\"><thead><tr><th scope=\"col\">{title}</th>"
+        "<div class=\"scroll\" tabindex=\"0\"><table class=\"heat\"><thead><tr><th scope=\"col\">{title}</th>"
     );
     for fault in &matrix.faults {
         let (name, description) = (fault.name(), describe_fault(*fault));

@@ -1,5 +1,5 @@
-//! The HTML report of `lbsim drill`: a chart of the worst problem, the problems and the findings, and
-//! an animation of each problem. Everything else is folded.
+//! The HTML report of `lbsim drill`: the recommendation as on the screen, with a chart and animations.
+//! Everything else is folded.
 
 mod backtest;
 mod error_chart;
@@ -21,16 +21,17 @@ use lbsim_runner::error::StoreError;
 use lbsim_runner::files::write_atomically;
 use sim_core::util::time::seconds;
 
-use crate::analysis::{Change, DrillReport, DrillTarget, MAX_LEADING_PROBLEMS, ScenarioBuilder};
+use crate::analysis::{Change, DrillReport, DrillTarget, ScenarioBuilder, TestId};
 use crate::text::diff::DiffLine;
-use crate::text::findings::{FindingText, NOTHING_TO_CHANGE};
-use crate::text::format::id_or_description;
-use crate::text::page::{ANIMATION_NOTE, Featured};
-use crate::text::problems::{ProblemText, headline};
-use crate::text::sections::Section;
-use crate::text::table::{Cell, report_legend};
-use crate::text::{CAPACITY_TITLE, Detail, DrillText, summary};
+use crate::text::page::ANIMATION_NOTE;
+use crate::text::recommendation::RecommendationText;
+use crate::text::sections::{self, Section};
+use crate::text::steps::Step;
+use crate::text::table::{CHANGED_HEADING, Cell, OutcomeTable, describe_test};
+use crate::text::{CAPACITY_TITLE, Detail, DrillText};
 
+/// The most tests that get an animation.
+const MAX_ANIMATIONS: usize = 4;
 /// How long after the start of the measurement an animation begins to play, in seconds. By then the
 /// two configurations visibly differ.
 const ANIMATION_OFFSET_S: f64 = 1.0;
@@ -53,17 +54,33 @@ impl DrillPage<'_> {
             ..self.text
         };
         let report = text.report;
+        let tests = report.leading_tests();
+        let summary = RecommendationText::new(report, Detail::Brief);
         let results = format!(
             "<p class=\"top\"><strong>lbsim drill</strong><span>{}. No real traffic was sent.</span></p>\n\
-             {}{}{}{}{}",
-            headline(report),
+             {}<h1>{}</h1>\n{}{}{}{}",
+            escape(&text.title()),
             definition_list(&text.differences()),
-            overview(report),
-            problems(report),
-            heat_map::section(report),
-            findings(&text),
+            escape(&headline(report, tests.first().copied())),
+            definition_list(&summary.findings),
+            edit(&summary.steps),
+            summary
+                .table
+                .as_ref()
+                .map(outcome_table)
+                .unwrap_or_default(),
+            definition_list(&summary.facts.append(text.facts())),
         );
-        let mut details = fold("All tests", &results_table(report));
+        let mut details = tests
+            .first()
+            .map(|id| error_chart::section(report, *id))
+            .unwrap_or_default();
+        details += &heat_map::section(report);
+        details += &fold("All tests", &outcome_table(&OutcomeTable::all(report)));
+        for finding in text.other_findings() {
+            let content = edit(&finding.steps) + &definition_list(&finding.facts);
+            details += &fold(&escape(&finding.title), &content);
+        }
         for Section { title, facts } in text.sections() {
             let mut content = definition_list(&facts);
             if title == CAPACITY_TITLE {
@@ -71,27 +88,35 @@ impl DrillPage<'_> {
             }
             details += &fold(title, &content);
         }
-        let scenario = format!("<pre>{}</pre>", escape(self.scenario_toml.trim_end()));
+        let scenario = format!(
+            "<pre tabindex=\"0\">{}</pre>",
+            escape(self.scenario_toml.trim_end())
+        );
         details += &fold("The simulated scenario", &scenario);
         let version = env!("CARGO_PKG_VERSION");
         let _ = writeln!(details, "<p class=\"note\">Made with lbsim {version}.</p>");
         let spare_bytes =
             MAX_PAGE_BYTES.saturating_sub(results.len() + details.len() + PLAYER_BYTES);
-        let body = results + &self.animations(animate, spare_bytes) + &details;
+        let body = results + &self.animations(&tests, animate, spare_bytes) + &details;
         let page = wrap_in_document(&self.target.builder.base.name, &body);
         write_atomically(path, |file| file.write_all(page.as_bytes()))
     }
 
-    /// Returns an animation of each leading problem, worst first, until `spare_bytes` are used up.
-    fn animations(&self, animate: &MakeAnimation<'_>, mut spare_bytes: usize) -> String {
+    /// Returns an animation of the first of `tests`, until `spare_bytes` are used up.
+    fn animations(
+        &self,
+        tests: &[TestId],
+        animate: &MakeAnimation<'_>,
+        mut spare_bytes: usize,
+    ) -> String {
         let report = self.text.report;
         // The report has room for one animation per test.
         let builder = &self.target.builder;
         let sides = animation_sides(report, builder).remove(0);
         let short = self.target.with_short_faults();
         let mut html = String::new();
-        for problem in report.problems().iter().take(MAX_LEADING_PROBLEMS) {
-            let result = &report.tests[problem.tests[0]];
+        for id in tests.iter().take(MAX_ANIMATIONS) {
+            let result = &report.tests[*id];
             let test = short.tests().find(|it| it.id == result.test.id);
             let Ok(scenario) = builder.build_side_by_side(test.unwrap_or(&result.test), &sides)
             else {
@@ -107,22 +132,18 @@ impl DrillPage<'_> {
             }
             spare_bytes -= animation.len();
 
-            let caption = match Featured::find(report) {
-                Some(featured) if sides.len() > 1 => {
-                    format!(
-                        "Now, and {}. {ANIMATION_NOTE}",
-                        featured.label().to_lowercase()
-                    )
-                }
-                _ => ANIMATION_NOTE.to_owned(),
-            };
+            let mut caption = Vec::from_iter(sections::cause(result));
+            if sides.len() > 1 {
+                caption.push(format!("Now, and {}.", CHANGED_HEADING.to_lowercase()));
+            }
+            caption.push(ANIMATION_NOTE.to_owned());
             let start_s = seconds(scenario.warmup_ns) + ANIMATION_OFFSET_S;
             let _ = write!(
                 html,
                 "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE_START_TAG} data-from=\"{start_s}\"></div>\
                  <script type=\"text/plain\">{animation}</script></section>\n",
-                escape(id_or_description(&result.test)),
-                escape(&caption),
+                escape(&describe_test(report, *id)),
+                inline_code(&caption.join(" ")),
             );
         }
         html
@@ -131,18 +152,14 @@ impl DrillPage<'_> {
 
 /// Returns the animations that show a test, each as the configurations that it plays side by side.
 ///
-/// The current configuration and the featured change share one animation if they can be simulated in
+/// The current configuration and the recommendation share one animation if they can be simulated in
 /// one scenario. Otherwise each has its own, and the current configuration comes first.
 pub fn animation_sides(report: &DrillReport, builder: &ScenarioBuilder<'_>) -> Vec<Vec<Change>> {
     let current = builder.current.clone();
-    let Some(featured) = Featured::find(report) else {
+    let Some(recommendation) = &report.recommendation else {
         return vec![vec![current]];
     };
-    let changed = featured.change().clone();
-    // A decision that lbsim cannot simulate has the settings and the name of what precedes it.
-    if changed.name == current.name {
-        return vec![vec![current]];
-    }
+    let changed = recommendation.change.clone();
     if builder.can_run_beside_current(&changed) {
         vec![vec![current, changed]]
     } else {
@@ -150,81 +167,26 @@ pub fn animation_sides(report: &DrillReport, builder: &ScenarioBuilder<'_>) -> V
     }
 }
 
-/// Returns the title and the chart of the worst problem, and what was simulated.
-fn overview(report: &DrillReport) -> String {
-    let setup = definition_list(&summary::setup(report));
-    let problems = report.problems();
-    let Some(worst) = problems.first() else {
-        return format!("<h1>{}</h1>\n{setup}", headline(report));
+/// States the current result of the `leading` test.
+fn headline(report: &DrillReport, leading: Option<TestId>) -> String {
+    let Some(id) = leading else {
+        return "No test violates the SLO for more than a few seconds".to_owned();
     };
-    let remedy = report.remedy(worst);
-    let result = &report.tests[remedy.map_or(worst.tests[0], |(_, effect)| effect.test)];
-    let mut curves = vec![("now".to_owned(), ErrorCurve::new(&result.current))];
-    match (remedy, &result.with_change) {
-        (Some((finding, effect)), _) if !finding.is_selected => {
-            curves.push((
-                format!("with {}", finding.rule),
-                ErrorCurve::new(&effect.after),
-            ));
-        }
-        (_, Some(patched)) => curves.push(("with the patch".to_owned(), ErrorCurve::new(patched))),
-        (_, None) => {}
-    }
-    let text = ProblemText::new(report, worst, Detail::Brief);
-    format!(
-        "<h1>{}: {}</h1>\n<p class=\"lead\">{}</p>\n{}{setup}",
-        escape(&text.title),
-        escape(&summary::user_impact(report, &result.current)),
-        inline_code(&text.cause.unwrap_or_default()),
-        error_chart::figure(&curves),
-    )
+    let result = &report.tests[id];
+    let cell = Cell::new(result.test.verdict, &result.current, &report.slo);
+    format!("{}: {}", describe_test(report, id), cell.text)
 }
 
-/// Returns the table of the problems. It is empty if there are none.
-fn problems(report: &DrillReport) -> String {
-    let mut rows = String::new();
-    for problem in ProblemText::list(report, Detail::Verbose) {
-        let _ = writeln!(
-            rows,
-            "<tr><th scope=\"row\">{}<small>{}</small></th><td>{}</td><td class=\"{}\">{}</td><td>{}</td></tr>",
-            escape(&problem.title),
-            inline_code(&problem.details().join("\n")),
-            escape(&problem.impact),
-            problem.tone.class(),
-            problem.result,
-            escape(&problem.remedy),
-        );
-    }
-    if rows.is_empty() {
-        return rows;
-    }
-    format!(
-        "<section><h2>Problems</h2>\n<div class=\"scroll\"><table class=\"problems\"><thead><tr><td></td>\
-         <th scope=\"col\">Impact</th><th scope=\"col\">SLO violation</th><th scope=\"col\">Remedy</th></tr></thead>\n\
-         <tbody>{rows}</tbody></table></div></section>\n"
-    )
-}
-
-/// Returns a section for each finding, and what qualifies the results.
-fn findings(text: &DrillText<'_>) -> String {
-    let (findings, omitted) = FindingText::list(text.report, text.detail);
+fn edit(steps: &[Step]) -> String {
     let mut html = String::new();
-    if findings.is_empty() {
-        let _ = writeln!(html, "<section><h2>{NOTHING_TO_CHANGE}</h2></section>");
-    }
-    for finding in findings {
-        let _ = writeln!(html, "<section><h2>{}</h2>", escape(&finding.title));
-        for step in finding.steps {
-            if !step.instruction.is_empty() {
-                let _ = writeln!(html, "<p>{}</p>", inline_code(&step.instruction));
-            }
-            let lines: String = step.lines.iter().map(diff_line).collect();
-            let _ = writeln!(html, "<pre class=\"diff\">{lines}</pre>");
+    for step in steps {
+        if !step.instruction.is_empty() {
+            let _ = writeln!(html, "<p>{}</p>", inline_code(&step.instruction));
         }
-        html += &(definition_list(&finding.facts) + "</section>\n");
+        let lines: String = step.lines.iter().map(diff_line).collect();
+        let _ = writeln!(html, "<pre class=\"diff\" tabindex=\"0\">{lines}</pre>");
     }
-    let closing = definition_list(&text.closing_facts(&omitted));
-    format!("{html}<section>{closing}</section>\n")
+    html
 }
 
 fn diff_line(line: &DiffLine) -> String {
@@ -236,42 +198,24 @@ fn diff_line(line: &DiffLine) -> String {
     format!("<{element}>{}</{element}>\n", escape(&line.to_string()))
 }
 
-/// Returns the table with the results of all tests, worst first.
-fn results_table(report: &DrillReport) -> String {
-    let (mut headings, mut subheadings) = (String::new(), String::new());
-    let names = ["Now", "With the patch"];
-    for name in names
-        .iter()
-        .take(report.tests.baseline.measurements().count())
-    {
-        let _ = write!(headings, "<th scope=\"colgroup\" colspan=\"3\">{name}</th>");
-        for column in ["Result", "Errors", "p99"] {
-            let _ = write!(subheadings, "<th scope=\"col\">{column}</th>");
-        }
+fn outcome_table(table: &OutcomeTable) -> String {
+    let mut html = "<table class=\"tests\"><thead><tr>".to_owned();
+    for header in &table.headers {
+        let _ = write!(html, "<th scope=\"col\">{header}</th>");
     }
-    let mut rows = String::new();
-    for (_, result) in report.worst_first() {
-        let (id, description) = (escape(&result.test.id), escape(&result.test.description));
-        let _ = write!(
-            rows,
-            "<tr><th scope=\"row\"><code>{id}</code></th><td>{description}</td>"
-        );
-        for measurement in result.measurements() {
-            let cell = Cell::new(result.test.verdict, measurement, &report.slo);
-            let class = cell.tone.class();
-            for text in [&cell.result, &cell.error_rate, &cell.p99] {
-                let _ = write!(rows, "<td class=\"{class}\">{}</td>", escape(text));
-            }
+    html += "</tr></thead>\n<tbody>";
+    for (name, cells) in &table.rows {
+        let _ = write!(html, "<tr><th scope=\"row\">{}</th>", escape(name));
+        for Cell { text, tone } in cells {
+            let _ = write!(html, "<td class=\"{}\">{}</td>", tone.class(), escape(text));
         }
-        rows += "</tr>\n";
+        html += "</tr>\n";
     }
-    let legend = inline_code(&report_legend(report).join("\n"));
-    format!(
-        "<div class=\"scroll\"><table class=\"tests\"><thead>\
-         <tr><td></td><td></td>{headings}</tr>\n<tr><th scope=\"col\">Test</th>\
-         <th scope=\"col\">Description</th>{subheadings}</tr></thead>\n<tbody>{rows}</tbody>\
-         </table></div>\n<p class=\"note\">{legend}</p>\n"
-    )
+    html += "</tbody></table>\n";
+    for sentence in &table.legend {
+        let _ = writeln!(html, "<p class=\"note\">{}</p>", escape(sentence));
+    }
+    html
 }
 
 /// Returns `content` below a title that shows it on a click.

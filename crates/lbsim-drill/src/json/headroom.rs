@@ -128,7 +128,7 @@ impl CurveJson {
     fn new(curve: &Curve) -> Self {
         let points = curve.probes.iter().map(|probe| ProbeJson {
             level: probe.level,
-            result: MeasurementJson::new(&probe.measurement),
+            result: MeasurementJson::new(&probe.measurement, lbsim_study::Verdict::PassFail),
         });
         Self {
             max_passing: curve.max_passing,

@@ -21,16 +21,15 @@ use self::headroom::{BacktestJson, HeadroomJson, PeriodJson};
 use self::matrix::MatrixRowJson;
 use crate::analysis::{
     Assumption, ChangePart, DrillReport, Effect, Finding, FindingKind, Measurement, MinServers,
-    Outcome, Problem, Recommendation, Regression, Sensitivity, SizedFleet, Slo, TestComparison,
+    Outcome, Recommendation, Regression, Sensitivity, SizedFleet, Slo, Symptom, TestComparison,
     TestResult, Trend,
 };
 use crate::text::cli::NamespaceText;
 use crate::text::format::{slo_warning, test_ids};
-use crate::text::problems::ProblemText;
 use crate::text::regression::{
     BackendText, RegressionText, describe_config_regression, describe_regression,
 };
-use crate::text::{Detail, DrillText, assumptions, diff, findings, steps};
+use crate::text::{DrillText, assumptions, diff, findings, recommendation, sections, steps};
 
 /// The output of `lbsim drill --json`.
 #[derive(JsonSchema, Serialize)]
@@ -41,17 +40,16 @@ pub struct DrillJson<'a> {
     slo: Vec<BoundJson<'a>>,
     /// A warning if the SLO does not limit the error rate, or else `null`.
     slo_warning: Option<&'static str>,
-    /// The tests that need attention, worst first. Those with the same cause and result are one
-    /// problem.
-    problems: Vec<ProblemJson<'a>>,
     /// All tests including the baseline, worst first.
     tests: Vec<TestJson<'a>>,
     /// The tiers in the depth-first order of the call tree. Empty without dependencies.
     fault_matrix: Vec<MatrixRowJson<'a>>,
     /// The IDs of the tests in `drill.required` that fail. The exit code is 1 if there are any.
     failed_required: Vec<&'a str>,
-    /// The patch: all fixes and the selected decisions. `null` if there are none.
+    /// The fixes, with the selected decisions or else the one to make first. `null` if there are none.
     recommendation: Option<RecommendationJson<'a>>,
+    /// The IDs of the tests that still fail with the recommendation, worst first, without similar ones.
+    unsolved: Vec<&'a str>,
     /// The fixes and the decisions, the most valuable first.
     findings: Vec<FindingJson<'a>>,
     /// Why no rule removes some of the problems, as sentences.
@@ -62,7 +60,7 @@ pub struct DrillJson<'a> {
     replay: Option<PeriodJson>,
     /// Predictions for periods of the log with another load. `null` if the log has none.
     backtest: Option<BacktestJson>,
-    /// The minimum server count, with the recommendation if there is one. `null` if it was not
+    /// The minimum server count, with the patch if there is one. `null` if it was not
     /// determined.
     min_servers: Option<MinServersJson<'a>>,
     /// What the drill assumed because the input does not say it.
@@ -94,9 +92,7 @@ impl<'a> DrillJson<'a> {
             text: plain(&text.to_string()),
             slo: BoundJson::list(&report.slo),
             slo_warning: slo_warning(&report.slo),
-            problems: (report.problems().iter())
-                .map(|it| ProblemJson::new(report, it))
-                .collect(),
+            unsolved: test_ids(report, &report.unsolved()),
             limits: findings::limits(report),
             tests: report
                 .worst_first()
@@ -344,8 +340,14 @@ impl<'a> TestComparisonJson<'a> {
             id: &test.id,
             description: &test.description,
             verdict: test.verdict.into(),
-            old: test.old.as_ref().map(MeasurementJson::new),
-            new: test.new.as_ref().map(MeasurementJson::new),
+            old: test
+                .old
+                .as_ref()
+                .map(|it| MeasurementJson::new(it, test.verdict)),
+            new: test
+                .new
+                .as_ref()
+                .map(|it| MeasurementJson::new(it, test.verdict)),
             trend: match test.trend() {
                 Trend::Worse => TrendJson::Worse,
                 Trend::Neutral => TrendJson::Neutral,
@@ -454,18 +456,12 @@ impl From<Verdict> for VerdictJson {
 #[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum OutcomeJson {
-    /// The SLO holds from the start.
-    Masked,
-    /// The fault hits all servers, and the load balancer adds no errors to it.
-    Unavoidable,
+    /// The SLO holds from the start. Errors that a fault causes on all servers do not count.
+    WithinSlo,
     /// The SLO holds again after `outcome_s`.
     Ends,
-    /// The SLO is still violated after `outcome_s`, which is too short to say whether that lasts.
-    NotOver,
-    /// The SLO is violated until someone repairs the fault.
-    Lasts,
-    /// The SLO is violated in a metric that has no time series.
-    Unknown,
+    /// The SLO is still violated when the test ends.
+    KeepsFailing,
 }
 
 /// The result of one configuration in one test.
@@ -475,10 +471,13 @@ pub(super) struct MeasurementJson {
     violates_slo: bool,
     /// What becomes of the fault.
     outcome: OutcomeJson,
-    /// The time that `ends` and `not_over` refer to, from the start of the fault. In a test of the
+    /// The time that `ends` refers to, from the start of the fault. In a test of the
     /// recovery, it counts from the end of the fault. `null` for other outcomes.
     outcome_s: Option<f64>,
-    /// The fraction of requests that failed, from 0 to 1.
+    /// The fraction of requests that fail avoidably while the SLO is violated, which the screen shows.
+    /// `null` unless errors violate the SLO.
+    violation_error_rate: Option<f64>,
+    /// The fraction of requests that failed in the whole test, from 0 to 1.
     error_rate: f64,
     /// The error rate that the test causes by making all servers fail. It is subtracted from
     /// `error_rate` before the SLO is checked.
@@ -498,19 +497,23 @@ pub(super) struct MeasurementJson {
 }
 
 impl MeasurementJson {
-    pub(super) fn new(measurement: &Measurement) -> Self {
-        let (outcome, outcome_ns) = match measurement.outcome {
-            Outcome::Masked => (OutcomeJson::Masked, None),
-            Outcome::Unavoidable => (OutcomeJson::Unavoidable, None),
+    pub(super) fn new(measurement: &Measurement, verdict: Verdict) -> Self {
+        let (outcome, outcome_ns) = match measurement.outcome_for(verdict) {
+            Outcome::WithinSlo => (OutcomeJson::WithinSlo, None),
             Outcome::EndsAfter(ns) => (OutcomeJson::Ends, Some(ns)),
-            Outcome::NotOverAfter(ns) => (OutcomeJson::NotOver, Some(ns)),
-            Outcome::UntilRepair => (OutcomeJson::Lasts, None),
-            Outcome::Unknown => (OutcomeJson::Unknown, None),
+            Outcome::KeepsFailing => (OutcomeJson::KeepsFailing, None),
+        };
+        let violation_error_rate = match (&outcome, measurement.symptoms.first()) {
+            (OutcomeJson::Ends | OutcomeJson::KeepsFailing, Some((Symptom::Errors(rate), _))) => {
+                Some(*rate)
+            }
+            _ => None,
         };
         Self {
             violates_slo: measurement.violates_slo,
             outcome,
             outcome_s: outcome_ns.map(seconds),
+            violation_error_rate,
             error_rate: measurement.error_rate,
             unavoidable_error_rate: measurement.unavoidable_error_rate,
             slow_rate: measurement.slow_rate,
@@ -536,6 +539,8 @@ struct TestJson<'a> {
     fails: bool,
     /// Whether the test fails, or its fault violates the SLO for more than a few seconds.
     is_problem: bool,
+    /// Why it is a problem, or `null` if it is none or lbsim does not know. Its wording may change.
+    cause: Option<String>,
     /// The result with the current configuration.
     current: MeasurementJson,
     /// The result with the recommendation. `null` if there is none.
@@ -550,29 +555,33 @@ impl<'a> TestJson<'a> {
             fails: result.fails(),
             is_problem: result.is_problem(),
             verdict: result.test.verdict.into(),
-            current: MeasurementJson::new(&result.current),
-            with_change: result.with_change.as_ref().map(MeasurementJson::new),
+            current: MeasurementJson::new(&result.current, result.test.verdict),
+            with_change: result
+                .with_change
+                .as_ref()
+                .map(|it| MeasurementJson::new(it, result.test.verdict)),
+            cause: sections::cause(result),
         }
     }
 }
 
-/// The fixes and the selected decisions together.
+/// The recommended edits together.
 #[derive(JsonSchema, Serialize)]
 struct RecommendationJson<'a> {
-    /// The directives of the change, on one line.
+    /// The directives of all edits, on one line. Those of a finding that is not `in_patch` need your
+    /// judgment, and can have placeholders.
     summary: String,
-    /// The changed lines of your configuration files. `null` if you gave none. `***` stands for
-    /// text that could be secret and that stays as it is. `--patch` writes the full text.
+    /// The lines of your configuration files that the patch changes: only the fixes and the selected
+    /// decisions. `null` if there are none. `***` stands for text that could be secret and that stays
+    /// as it is. `--patch` writes the full text.
     diff: Option<String>,
     /// Whether `diff` hides nothing, so that `patch -p0` accepts it. `null` if there is no diff.
     diff_is_complete: Option<bool>,
-    /// The settings that change, the most valuable first.
+    /// The settings of the patch.
     settings: Vec<SettingJson<'a>>,
-    /// The IDs of the tests that are a problem now, and none with the change.
-    fixes: Vec<&'a str>,
-    /// The IDs of the tests that remain a problem, but with less than half of the impact.
+    /// The IDs of the tests that violate the SLO, and get clearly better with all edits.
     improves: Vec<&'a str>,
-    /// The IDs of the tests whose error rate or p99 is significantly higher with the change.
+    /// The IDs of the tests that get worse with all edits, the highest price first.
     regresses: Vec<&'a str>,
     /// What to check before applying the change. Show these wherever you show the change.
     risks: Vec<String>,
@@ -580,17 +589,20 @@ struct RecommendationJson<'a> {
 
 impl<'a> RecommendationJson<'a> {
     fn new(report: &'a DrillReport, recommendation: &'a Recommendation) -> Self {
-        let change = &recommendation.change;
-        let backend = report.findings.iter().find(|it| it.is_selected);
-        let diff = diff::RedactedDiff::new(change, backend.and_then(|it| it.backend.as_deref()));
+        let (patch, backend) = (report.patch.as_ref(), recommendation::backend(report));
+        let diff = patch.and_then(|patch| diff::RedactedDiff::new(patch, backend));
+        let regressed: Vec<_> = recommendation.prices.iter().map(|(id, _)| *id).collect();
         Self {
-            summary: findings::summary(change),
+            summary: findings::summary(&recommendation.change),
             diff: diff.as_ref().map(ToString::to_string),
             diff_is_complete: diff.map(|diff| diff.is_complete),
-            settings: change.parts.iter().map(SettingJson::new).collect(),
-            fixes: test_ids(report, &recommendation.fixed),
+            settings: patch
+                .iter()
+                .flat_map(|it| &it.parts)
+                .map(SettingJson::new)
+                .collect(),
             improves: test_ids(report, &recommendation.improved),
-            regresses: test_ids(report, &recommendation.regressed),
+            regresses: test_ids(report, &regressed),
             risks: findings::cautions(report),
         }
     }
@@ -637,27 +649,6 @@ struct DirectiveJson<'a> {
     location: String,
 }
 
-/// Tests that need attention and have the same cause and the same result.
-#[derive(JsonSchema, Serialize)]
-struct ProblemJson<'a> {
-    /// The IDs of the tests.
-    tests: Vec<&'a str>,
-    /// Why it happens, or `null` if lbsim does not know. Its wording may change.
-    cause: Option<String>,
-    /// The ID of the rule that helps most. `null` if none halves the impact.
-    remedy: Option<&'static str>,
-}
-
-impl<'a> ProblemJson<'a> {
-    fn new(report: &'a DrillReport, problem: &Problem) -> Self {
-        Self {
-            tests: test_ids(report, &problem.tests),
-            cause: ProblemText::new(report, problem, Detail::Verbose).cause,
-            remedy: report.remedy(problem).map(|(it, _)| it.rule.as_str()),
-        }
-    }
-}
-
 /// Whether a finding needs your judgment.
 #[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -677,6 +668,8 @@ struct FindingJson<'a> {
     kind: FindingKindJson,
     /// Whether the edit is in the patch.
     in_patch: bool,
+    /// Whether the edit is in the recommendation, which includes the patch.
+    recommended: bool,
     /// The name of the tier. `null` without dependencies.
     tier: Option<&'a str>,
     /// The name of the backend in your files. `null` if you gave none.
@@ -715,8 +708,8 @@ impl<'a> FindingJson<'a> {
     fn new(report: &'a DrillReport, finding: &'a Finding) -> Self {
         let convert = |effect: &Effect| EffectJson {
             test: &report.tests[effect.test].test.id,
-            before: MeasurementJson::new(&effect.before),
-            after: MeasurementJson::new(&effect.after),
+            before: MeasurementJson::new(&effect.before, report.tests[effect.test].test.verdict),
+            after: MeasurementJson::new(&effect.after, report.tests[effect.test].test.verdict),
         };
         let backend = finding.backend.as_deref();
         Self {
@@ -726,6 +719,7 @@ impl<'a> FindingJson<'a> {
                 FindingKind::Decision => FindingKindJson::Decision,
             },
             in_patch: finding.is_selected,
+            recommended: finding.is_recommended,
             tier: finding.tier.as_deref(),
             backend,
             cause: &finding.cause,
@@ -774,7 +768,7 @@ impl<'a> MinServersJson<'a> {
             insufficient: insufficient.map(|insufficient| InsufficientJson {
                 servers: insufficient.fleet.count,
                 test: &insufficient.test,
-                result: MeasurementJson::new(&insufficient.fleet.measurement),
+                result: MeasurementJson::new(&insufficient.fleet.measurement, Verdict::PassFail),
             }),
         }
     }

@@ -6,17 +6,19 @@ use std::path::Path;
 
 use lbsim_import::ImportedScenario;
 use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{percentage, pluralize};
+use lbsim_render::format::number::pluralize;
 use lbsim_render::format::table::Table;
-use lbsim_render::format::{shell_quote, style, wrap, wrap_after};
+use lbsim_render::format::{shell_quote, style, wrap_after};
 use sim_core::UserError;
 use sim_core::settings::nearest;
 use sim_core::util::error::Remark;
+use sim_core::util::format::unique;
 
-use super::format::p99;
+use super::format::list_ids;
 use super::steps::reload_instructions;
+use super::table::Cell;
 use super::{Detail, DrillText};
-use crate::analysis::DrillReport;
+use crate::analysis::{Change, DrillReport, Finding};
 
 /// The status message while the drill waits for a cluster.
 pub const READING_CLUSTER: &str = "Reading from Kubernetes and Prometheus...";
@@ -34,144 +36,69 @@ pub fn unknown_test(id: &str, known: &[&str]) -> UserError {
     })
 }
 
-/// How the user can repeat a test on the real proxy with `lbsim verify`.
-pub struct VerifyHint<'a> {
-    /// The scenario. `None` if the drill imported it, so that the user has to save it first.
-    pub scenario: Option<&'a str>,
-    /// The proxy's configuration file.
-    pub config_file: &'a str,
-    /// The name of the proxy, such as `HAProxy`.
-    pub proxy_title: &'a str,
-}
-
-impl Display for VerifyHint<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (file, proxy) = (self.config_file, self.proxy_title);
-        match self.scenario {
-            Some(scenario) => write!(
-                f,
-                "To repeat a test on a local {proxy}, run `lbsim verify {scenario} {file}`."
-            ),
-            None => write!(
-                f,
-                "To repeat a test on a local {proxy}, see `lbsim verify --help`."
-            ),
-        }
-    }
-}
-
-/// What the user can do, or has done, with `--patch`.
+/// What `--patch` has written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PatchHint<'a> {
-    /// The recommendation has a diff, and `--patch` was not given.
-    Available {
-        /// Whether the user selected only some of the tests, which `--patch` does not allow.
-        is_partial: bool,
-    },
-    /// The diff was written to a file.
-    Written {
-        /// The value of `--patch`.
-        file: &'a Path,
-        /// Whether its paths start at the root directory instead of the current one.
-        is_from_root: bool,
-        /// Whether the recommendation also has steps that are not in the diff.
-        is_incomplete: bool,
-    },
-    /// An empty file was written.
-    Empty {
-        /// The value of `--patch`.
-        file: &'a Path,
-        /// Whether there is a recommendation, which then has no diff.
-        has_recommendation: bool,
-    },
+pub struct WrittenPatch<'a> {
+    /// The value of `--patch`.
+    pub file: &'a Path,
+    /// Whether its paths start at the root directory instead of the current one.
+    pub is_from_root: bool,
 }
 
-impl Display for PatchHint<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Available { is_partial } => {
-                let tests = if is_partial { ", without --test" } else { "" };
-                write!(f, "Save the patch with --patch FILE{tests}.")
-            }
-            Self::Written {
-                file,
-                is_from_root,
-                is_incomplete,
-            } => {
-                let directory = if is_from_root { " -d /" } else { "" };
-                let file = shell_quote(&file.display().to_string());
-                write!(
-                    f,
-                    "Wrote the patch. Apply it with `patch{directory} -p0 < {file}`."
-                )?;
-                if is_incomplete {
-                    f.write_str(" It lacks the edits above that are not diffs.")?;
-                }
-                f.write_str(
-                    "\nThe patch quotes your configuration, including any secrets near the change.",
-                )
-            }
-            Self::Empty {
-                file,
-                has_recommendation,
-            } => {
-                let reason = if has_recommendation {
-                    "the edits have to be made by hand"
-                } else {
-                    "there is no fix"
-                };
-                write!(f, "{} is empty, because {reason}.", file.display())
-            }
-        }
-    }
+/// Says how to put a decision in the patch, or why that is not possible.
+pub(super) fn how_to_select(finding: &Finding) -> String {
+    let option = || format!("Add --with {} to put it in the patch.", finding.rule);
+    finding.obstacle.clone().unwrap_or_else(option)
 }
 
-/// Formats the closing hints. `html_file` is the report that was written, if any.
-pub fn footer(
-    text: &DrillText<'_>,
-    html_file: Option<&Path>,
-    patch: Option<PatchHint<'_>>,
-    verify: Option<&VerifyHint<'_>>,
-) -> String {
-    let (report, is_verbose) = (text.report, text.detail == Detail::Verbose);
-    let mut lines = Vec::from_iter(patch.map(|hint| hint.to_string()));
-    if let (Some(PatchHint::Written { .. }), _) | (_, true) = (patch, is_verbose) {
-        lines.extend(reload_instructions(report).map(|it| format!("After the edit: {it}")));
-    }
-    let decisions = report
-        .leading_decision()
-        .into_iter()
-        .chain(&report.findings);
-    let mut selectable = decisions.filter(|it| !it.is_selected && it.obstacle.is_none());
-    if let Some(decision) = selectable.next() {
-        let save = if patch.is_none() && decision.change.files.is_some() && !text.is_partial {
-            " --patch FILE"
-        } else {
-            ""
-        };
-        lines.push(format!(
-            "A decision is a trade-off. To put one in the patch, add --with {}{save}.",
-            decision.rule
-        ));
-    }
-    lines.extend(html_file.map(|file| format!("Wrote the HTML report to {}.", file.display())));
-    if is_verbose {
-        lines.extend(verify.map(ToString::to_string));
+/// Says how to save the recommendation, or how to apply the patch that was `written`.
+pub fn next_steps(report: &DrillReport, written: Option<WrittenPatch<'_>>) -> Vec<String> {
+    let (selected, open): (Vec<_>, Vec<_>) =
+        report.recommended_findings().partition(|it| it.is_selected);
+    let mut lines = unique(open.iter().map(|it| how_to_select(it)));
+    let content = if open.is_empty() {
+        "the edits".to_owned()
     } else {
-        let html = if html_file.is_none() {
-            ", --html FILE (charts)"
-        } else {
-            ""
-        };
-        lines.push(format!(
-            "More: --verbose (all tests, edits and capacity){html}"
-        ));
+        format!(
+            "only {}",
+            list_ids(unique(selected.iter().map(|it| it.rule.as_str())))
+        )
+    };
+    let has_diff = |change: &Change| change.files.is_some();
+    let patch = report.patch.as_ref().filter(|it| has_diff(it));
+    match (written, patch) {
+        (Some(WrittenPatch { file, is_from_root }), Some(patch)) => {
+            let directory = if is_from_root { " -d /" } else { "" };
+            let file = shell_quote(&file.display().to_string());
+            lines.push(format!(
+                "Saved {content}. Run `patch{directory} -p0 < {file}`."
+            ));
+            if patch.parts.iter().any(|part| !part.is_in_files) {
+                lines.push("The patch lacks the edits above that are not diffs.".to_owned());
+            }
+            lines.extend(reload_instructions(report).map(|it| format!("Then: {it}")));
+            lines.push(
+                "The patch quotes your file, including any secrets near the edits.".to_owned(),
+            );
+        }
+        (Some(WrittenPatch { file, .. }), None) => {
+            let reason = match report.patch {
+                Some(_) => "the edits have to be made by hand",
+                None => "there is no fix",
+            };
+            lines.push(format!("{} is empty, because {reason}.", file.display()));
+        }
+        (None, Some(_)) => lines.push(format!("--patch FILE saves {content}.")),
+        (None, None) if open.iter().any(|it| has_diff(&it.change)) => {
+            lines.push("--patch FILE then saves it.".to_owned());
+        }
+        (None, None) => {}
     }
-    if lines.is_empty() {
-        return String::new();
-    }
-    format!("\n{}", wrap(&lines.join("\n")))
+    lines
 }
+
+/// The last hint of the brief output.
+pub const MORE_OUTPUT: &str = "--verbose shows all tests and findings; --html FILE draws them.";
 
 /// The drill of one Deployment in a namespace.
 pub struct DeploymentReport<'a> {
@@ -210,6 +137,7 @@ impl<'a> NamespaceText<'a> {
             report: &deployment.report,
             import: deployment.import.as_ref(),
             failing_required: &[],
+            next: &[],
             is_partial: self.is_partial,
             detail: self.detail,
         }
@@ -217,15 +145,13 @@ impl<'a> NamespaceText<'a> {
 
     /// Returns the table with the worst test of each Deployment.
     fn table(&self) -> Table {
-        let header = ["DEPLOYMENT", "PROBLEMS", "WORST TEST", "ERRORS", "P99"];
-        let mut table = Table::new(header).numbers(1..2).numbers(3..);
+        let mut table = Table::new(["DEPLOYMENT", "WORST TEST", "RESULT"]);
         for DeploymentReport { name, report, .. } in self.drilled {
-            let count = report.problems().len().to_string();
             let worst = report.worst_problem().into_iter().flat_map(|worst| {
-                let errors = percentage(worst.current.error_rate);
-                [worst.test.id.clone(), errors, p99(&worst.current)]
+                let cell = Cell::new(worst.test.verdict, &worst.current, &report.slo);
+                [worst.test.id.clone(), cell.tone.paint(&cell.text)]
             });
-            table.push([(*name).to_owned(), count].into_iter().chain(worst));
+            table.push([(*name).to_owned()].into_iter().chain(worst));
         }
         table
     }
@@ -253,8 +179,6 @@ impl Display for NamespaceText<'_> {
             let title = style::heading(format!("== Deployment {} ==", deployment.name));
             write!(f, "\n{title}\n{text}")?;
         }
-        f.write_str(
-            "\nRerun with --deployment NAME for the decisions and the capacity of one Deployment.\n",
-        )
+        f.write_str("\nRerun with --deployment NAME for the capacity of one Deployment.\n")
     }
 }

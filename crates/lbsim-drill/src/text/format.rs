@@ -20,12 +20,13 @@ pub fn p99(measurement: &Measurement) -> String {
     measurement.p99_ms.map_or_else(|| "-".to_owned(), millis)
 }
 
-/// Formats the error rate. Just above the limit of `slo`, it has enough digits to show that.
+/// Formats the error rate of a whole test.
 pub fn error_rate(measurement: &Measurement, slo: &Slo) -> String {
     rate_near_limit(measurement.error_rate, slo.max_error_rate())
 }
 
-fn rate_near_limit(rate: f64, limit: f64) -> String {
+/// Formats an error rate. Just above `limit`, it has enough digits to show that.
+pub fn rate_near_limit(rate: f64, limit: f64) -> String {
     if rate > limit && rate <= (1.0 + NEAR_LIMIT_FRACTION) * limit {
         let [text, _] = distinct_percentages([rate, limit]);
         text

@@ -5,52 +5,65 @@ use std::fmt::Write;
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::style::plain;
 
-use super::findings::{FindingText, NOTHING_TO_CHANGE};
-use super::problems::{ProblemText, headline};
+use super::findings::FindingText;
+use super::recommendation::RecommendationText;
 use super::regression::RegressionText;
-use super::{Detail, DrillText, summary};
-use crate::analysis::MAX_LEADING_PROBLEMS;
+use super::steps::Step;
+use super::table::OutcomeTable;
+use super::{Detail, DrillText};
 
 /// Summarizes a drill.
 pub fn drill(text: &DrillText<'_>) -> String {
-    let report = text.report;
     let mut markdown = list(&text.differences());
-    let _ = writeln!(markdown, "### lbsim drill: {}\n", headline(report));
-    markdown += &list(&summary::setup(report));
-    let problems = ProblemText::list(report, text.detail);
-    if !problems.is_empty() {
-        markdown +=
-            "| Problem | Tests | Impact | SLO violation | Remedy |\n|---|---|--:|---|---|\n";
-        let count = match text.detail {
-            Detail::Brief => MAX_LEADING_PROBLEMS,
-            Detail::Verbose => problems.len(),
-        };
-        for it in problems.iter().take(count) {
-            let result = match &it.with_patch {
-                Some(changed) => format!("{}. With the patch: {changed}", it.result),
-                None => it.result.clone(),
-            };
-            let cells = [&*it.title, &it.tests, &it.impact, &result, &it.remedy];
-            let _ = writeln!(markdown, "| {} |", cells.map(escape).join(" | "));
+    let _ = writeln!(markdown, "### lbsim drill: {}\n", escape(&text.title()));
+    let mut summary = RecommendationText::new(text.report, text.detail);
+    markdown += &(list(&summary.findings) + &edit(&summary.steps));
+    if text.detail == Detail::Verbose || text.is_partial {
+        summary.table = Some(OutcomeTable::all(text.report));
+    }
+    if let Some(OutcomeTable {
+        headers,
+        rows,
+        legend,
+    }) = summary.table
+    {
+        let rule = "---|".repeat(headers.len());
+        let _ = writeln!(markdown, "| {} |\n|{rule}", headers.join(" | "));
+        for (name, cells) in rows {
+            let cells: Vec<String> = cells.iter().map(|it| escape(&it.text)).collect();
+            let _ = writeln!(markdown, "| {} | {} |", escape(&name), cells.join(" | "));
         }
         markdown += "\n";
+        markdown.extend(legend.into_iter().map(|it| escape(it) + "\n\n"));
     }
-    let (findings, omitted) = FindingText::list(report, text.detail);
-    if findings.is_empty() {
-        let _ = writeln!(markdown, "{NOTHING_TO_CHANGE}\n");
+    markdown += &list(&summary.facts.append(text.facts()));
+    for FindingText {
+        title,
+        steps,
+        facts,
+    } in text.other_findings()
+    {
+        let _ = write!(
+            markdown,
+            "**{}**\n\n{}{}",
+            escape(&title),
+            edit(&steps),
+            list(&facts)
+        );
     }
-    for finding in findings {
-        let _ = writeln!(markdown, "**{}**\n", escape(&finding.title));
-        for step in &finding.steps {
-            if !step.instruction.is_empty() {
-                let _ = writeln!(markdown, "{}\n", escape(&step.instruction));
-            }
-            let lines: Vec<String> = step.lines.iter().map(ToString::to_string).collect();
-            let _ = writeln!(markdown, "```diff\n{}\n```\n", lines.join("\n"));
+    markdown
+}
+
+fn edit(steps: &[Step]) -> String {
+    let mut markdown = String::new();
+    for step in steps {
+        if !step.instruction.is_empty() {
+            let _ = writeln!(markdown, "{}\n", escape(&step.instruction));
         }
-        markdown += &list(&finding.facts);
+        let lines: Vec<String> = step.lines.iter().map(ToString::to_string).collect();
+        let _ = writeln!(markdown, "```diff\n{}\n```\n", lines.join("\n"));
     }
-    markdown + &list(&text.closing_facts(&omitted))
+    markdown
 }
 
 /// Summarizes a comparison of two versions.

@@ -15,7 +15,7 @@ pub mod import;
 pub mod markdown;
 pub mod matrix;
 pub mod page;
-pub mod problems;
+pub mod recommendation;
 pub mod regression;
 pub mod rules;
 pub mod sections;
@@ -29,15 +29,14 @@ use std::fmt::{self, Display};
 use lbsim_import::ImportedScenario;
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::{style, wrap};
-use sim_core::util::format::unique;
 
 use self::findings::FindingText;
 use self::format::{count_tests, list_ids, slo_warning};
 use self::matrix::MatrixText;
-use self::problems::{ProblemTable, ProblemText};
+use self::recommendation::RecommendationText;
 use self::sections::Section;
-use self::table::ResultsTable;
-use crate::analysis::{DrillReport, FaultMatrix, MAX_LEADING_PROBLEMS, RuleId, TestResult};
+use self::table::OutcomeTable;
+use crate::analysis::{DrillReport, FaultMatrix, TestResult};
 
 /// The title of the section with the headroom and the minimum server count.
 pub const CAPACITY_TITLE: &str = "Capacity";
@@ -45,7 +44,7 @@ pub const CAPACITY_TITLE: &str = "Capacity";
 /// How much a report shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// One screen: the worst problems, and the findings that remove them.
+    /// One screen: the recommendation, and what it changes.
     Brief,
     /// Also all tests, every edit, the capacity, all assumptions and the notes of the import.
     Verbose,
@@ -62,6 +61,8 @@ pub struct DrillText<'a> {
     pub failing_required: &'a [&'a TestResult],
     /// Whether the user selected only some of the tests.
     pub is_partial: bool,
+    /// What the user can do next, one sentence per item.
+    pub next: &'a [String],
     /// How much to show.
     pub detail: Detail,
 }
@@ -72,26 +73,41 @@ impl DrillText<'_> {
         sections::import_differences(self.import)
     }
 
-    /// Lists what qualifies the results: the effect of the whole patch, the limits, the assumptions
-    /// and the warnings. `omitted` has the decisions that were not described.
-    pub fn closing_facts(&self, omitted: &[RuleId]) -> Facts {
+    /// Says in one line what was simulated.
+    pub fn title(&self) -> String {
+        summary::describe_fleet(&self.report.baseline().point)
+    }
+
+    /// Describes the findings outside the recommendation. The brief output has none of them.
+    pub fn other_findings(&self) -> Vec<FindingText> {
+        if self.detail == Detail::Brief {
+            return Vec::new();
+        }
+        let describe = |finding| {
+            let text = FindingText::new(self.report, finding);
+            let facts = text.facts.row("Next", cli::how_to_select(finding));
+            FindingText { facts, ..text }
+        };
+        let others = self.report.findings.iter().filter(|it| !it.is_recommended);
+        others.map(describe).collect()
+    }
+
+    /// Lists what follows the facts of the recommendation: the assumptions, the warnings and the next
+    /// steps.
+    pub fn facts(&self) -> Facts {
         let report = self.report;
         let required = self.failing_required.iter().map(|result| &*result.test.id);
-        let partial = (self.is_partial && report.recommendation.is_some()).then_some(
-            "The patch was simulated only in the selected tests. Run the drill without --test \
-             before you apply it.",
-        );
-        let omitted = list_ids(unique(omitted.iter().map(|rule| rule.as_str())));
+        let partial = (self.is_partial && report.recommendation.is_some())
+            .then_some("Only the selected tests ran. Run all tests before you apply the edits.");
         Facts::new()
             .row("Required", describe_failing_required(required))
-            .row("Also consider", omitted)
-            .append(findings::patch_facts(report, self.detail))
             .rows("Caution", partial)
-            .rows("Limit", findings::limits(report))
+            .rows("Tiers", summary::describe_tiers(report))
             .rows("Assumed", assumptions::most_important(report.assumed()))
             .rows("Warning", summary::baseline_problem(report))
             .rows("Warning", slo_warning(&report.slo))
             .append(sections::import_warnings(self.import, self.detail))
+            .rows("Next", self.next)
     }
 
     /// Returns the sections that follow the results. The brief output has the capacity if a log
@@ -99,6 +115,9 @@ impl DrillText<'_> {
     pub fn sections(&self) -> Vec<Section> {
         let report = self.report;
         let mut sections = Vec::new();
+        if self.detail == Detail::Verbose {
+            sections.push(sections::causes(report));
+        }
         if self.detail == Detail::Verbose || report.forecast.evidence.is_some() {
             sections.push(Section::new(CAPACITY_TITLE, summary::capacity(report)));
         }
@@ -112,51 +131,43 @@ impl DrillText<'_> {
         }
         sections.into_iter().flatten().collect()
     }
-
-    fn write_problems(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let problems = ProblemText::list(self.report, self.detail);
-        let (shown, omitted) = problems.split_at(match self.detail {
-            Detail::Brief => problems.len().min(MAX_LEADING_PROBLEMS),
-            Detail::Verbose => problems.len(),
-        });
-        let table = ProblemTable {
-            headline: problems::headline(self.report),
-            shown,
-            omitted,
-        };
-        write!(f, "\n{table}")
-    }
 }
 
 impl Display for DrillText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let report = self.report;
-        write!(f, "{}", self.differences().append(summary::setup(report)))?;
-        if let Some(matrix) = FaultMatrix::new(report).filter(|_| !self.is_partial) {
-            write!(f, "\n{}", MatrixText { report, matrix })?;
+        write!(
+            f,
+            "{}{}",
+            self.differences(),
+            wrap(&style::heading(self.title()))
+        )?;
+        let matrix = FaultMatrix::new(report).filter(|_| !self.is_partial);
+        let mut blocks =
+            Vec::from_iter(matrix.map(|matrix| MatrixText { report, matrix }.to_string()));
+        let text = RecommendationText::new(report, self.detail);
+        let steps: String = text.steps.iter().map(ToString::to_string).collect();
+        blocks.push(format!("{}{steps}", text.findings));
+        if self.detail == Detail::Verbose || self.is_partial {
+            blocks.push(OutcomeTable::all(report).to_string());
+        } else {
+            blocks.extend(text.table.map(|it| it.to_string()));
         }
-        self.write_problems(f)?;
-
-        let (findings, omitted) = FindingText::list(report, self.detail);
-        if findings.is_empty() {
-            writeln!(f, "\n{}", findings::NOTHING_TO_CHANGE)?;
+        blocks.retain(|block| !block.is_empty());
+        blocks.iter().try_for_each(|block| write!(f, "\n{block}"))?;
+        if !blocks.is_empty() {
+            writeln!(f)?;
         }
+        write!(f, "{}", text.facts.append(self.facts()))?;
         for FindingText {
             title,
             steps,
             facts,
-        } in findings
+        } in self.other_findings()
         {
             write!(f, "\n{}", wrap(&style::heading(title)))?;
             steps.iter().try_for_each(|step| write!(f, "{step}"))?;
             write!(f, "{}", facts.indent(2))?;
-        }
-        if self.detail == Detail::Verbose || self.is_partial {
-            write!(f, "\n{}", ResultsTable::for_report(report))?;
-        }
-        let closing = self.closing_facts(&omitted);
-        if !closing.is_empty() {
-            write!(f, "\n{closing}")?;
         }
         let mut sections = self.sections().into_iter();
         sections.try_for_each(|section| write!(f, "\n{section}"))

@@ -3,22 +3,20 @@
 
 use std::fmt::{self, Display};
 
-use lbsim_import::ImportedScenario;
+use lbsim_import::{DiagnosticKind, ImportedScenario};
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::number::{percentage, pluralize, rate};
 use lbsim_render::format::style;
 use lbsim_render::text::run::describe_session_moves;
+use lbsim_render::text::tiers;
 
 use super::Detail;
 use super::format::{capitalize, errors_and_p99};
 use super::summary::{stress_level, utilization_cap};
 use crate::analysis::{
     AffinityLoss, DrillReport, MAX_UTILIZATION, Measurement, MinServers, SLO_MARGIN, Stress,
-    TRAFFIC_MARGIN, baseline_cache_hit_ratio,
+    TRAFFIC_MARGIN, TestResult, baseline_cache_hit_ratio,
 };
-
-/// The most warnings of an import that the first screen shows.
-const MAX_BRIEF_WARNINGS: usize = 2;
 
 /// Labeled rows below a title.
 pub struct Section {
@@ -40,6 +38,28 @@ impl Display for Section {
         let rows = self.facts.clone().indent(2);
         write!(f, "{}\n{rows}", style::heading(self.title))
     }
+}
+
+/// Explains the result of a test with the current configuration. Returns `None` if it is no problem,
+/// or if lbsim does not know its cause.
+pub fn cause(result: &TestResult) -> Option<String> {
+    match &result.test.dependency {
+        _ if !result.is_problem() => None,
+        Some(tier) if result.current.has_stuck_calls => Some(format!(
+            "Calls to `{tier}` have no timeout. Each call that hangs occupies a worker of its \
+             caller, until none is left."
+        )),
+        _ => tiers::brief_cause(&result.current.point),
+    }
+}
+
+/// Lists the cause of each problem, worst first.
+pub(super) fn causes(report: &DrillReport) -> Option<Section> {
+    let mut facts = Facts::new();
+    for (_, result) in report.worst_first() {
+        facts = facts.rows(&result.test.id, cause(result));
+    }
+    Section::new("Causes", facts)
 }
 
 /// Lists the tests in which the current configuration loses sessions or cached data.
@@ -137,19 +157,28 @@ pub(super) fn import_differences(import: Option<&ImportedScenario>) -> Facts {
     differences.fold(Facts::new(), |facts, it| facts.row("Caution", it))
 }
 
-/// Lists what else an import could not simulate, or found suspicious.
+/// Lists what else an import could not simulate, or found suspicious. The brief output only counts the
+/// settings that are not simulated exactly, because nearly every file has some.
 pub(super) fn import_warnings(import: Option<&ImportedScenario>, detail: Detail) -> Facts {
+    use DiagnosticKind::{Approximated, NotSimulated, Unsupported};
     let warnings = import.into_iter().flat_map(|import| &import.warnings);
-    let mut warnings: Vec<_> = warnings.filter(|it| !it.is_difference()).collect();
-    warnings.sort_by_key(|it| !it.is_likely_mistake());
-    let shown_count = match detail {
-        Detail::Brief if warnings.len() > MAX_BRIEF_WARNINGS + 1 => MAX_BRIEF_WARNINGS,
-        _ => warnings.len(),
-    };
-    let (shown, hidden) = warnings.split_at(shown_count);
-    let more = (!hidden.is_empty()).then(|| format!("--verbose shows {} more.", hidden.len()));
-    let lines = shown.iter().map(ToString::to_string).chain(more);
-    lines.fold(Facts::new(), |facts, line| facts.row("Warning", line))
+    let (mut shown, counted): (Vec<_>, Vec<_>) =
+        warnings.filter(|it| !it.is_difference()).partition(|it| {
+            detail == Detail::Verbose
+                || !matches!(it.kind(), Approximated | NotSimulated | Unsupported)
+        });
+    shown.sort_by_key(|it| !it.is_likely_mistake());
+    let mut facts = shown
+        .iter()
+        .fold(Facts::new(), |facts, it| facts.row("Warning", it));
+    if !counted.is_empty() {
+        let count = pluralize(counted.len() as u64, "warning");
+        facts.push(
+            "Not exact",
+            format!("--verbose has {count} about what is not simulated."),
+        );
+    }
+    facts
 }
 
 /// Lists what an import has read from the user's files.

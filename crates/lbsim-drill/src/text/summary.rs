@@ -8,24 +8,15 @@ use sim_core::config::FRONT;
 
 use super::evidence;
 use super::forecast;
-use super::format::{capitalize, error_rate, errors_and_p99, p99, slo_with_source};
+use super::format::{capitalize, errors_and_p99};
 use crate::analysis::{
-    Curve, DrillReport, Headroom, MAX_UTILIZATION, Measurement, MinServers, SLO_MARGIN, Sizing,
+    Curve, DrillReport, Headroom, MAX_UTILIZATION, MinServers, SLO_MARGIN, Sizing,
     SizingUnavailable, Stress, TRAFFIC_MARGIN,
 };
 
-/// Says what was simulated, and against which SLO.
-pub fn setup(report: &DrillReport) -> Facts {
-    let baseline = &report.baseline().point;
-    Facts::new()
-        .row("Fleet", describe_fleet(baseline))
-        .rows("Tiers", describe_tiers(report))
-        .row("SLO", slo_with_source(&report.slo))
-}
-
 /// Describes the simulated fleet: `shop: 3 load balancers (HAProxy, leastconn), 40 servers, 4,200
 /// req/s`.
-fn describe_fleet(point: &Point) -> String {
+pub(super) fn describe_fleet(point: &Point) -> String {
     let (scenario, config) = (&point.scenario, point.config());
     let policy = match config.system() {
         Some((system, _)) => {
@@ -51,7 +42,7 @@ fn describe_fleet(point: &Point) -> String {
 }
 
 /// Names the tiers of a scenario that has dependencies.
-fn describe_tiers(report: &DrillReport) -> Option<String> {
+pub(super) fn describe_tiers(report: &DrillReport) -> Option<String> {
     let application = report.application_tier()?;
     let dependencies = report.baseline().point.scenario.dependencies.iter();
     let names: Vec<&str> = dependencies.map(|tier| &*tier.name).collect();
@@ -75,26 +66,6 @@ pub fn baseline_problem(report: &DrillReport) -> Option<String> {
     Some(format!(
         "The fleet is unhealthy even without a fault ({symptom})."
     ))
-}
-
-/// Describes a result as users experience it, without a capital letter or a period: `30% of all
-/// requests fail`.
-pub fn user_impact(report: &DrillReport, measurement: &Measurement) -> String {
-    let errors = (measurement.error_rate > 0.0).then(|| {
-        format!(
-            "{} of all requests fail",
-            error_rate(measurement, &report.slo)
-        )
-    });
-    let latency = measurement.is_slower_than(report.baseline()).then(|| {
-        let (before, after) = (p99(report.baseline()), p99(measurement));
-        format!("the p99 latency rises from {before} to {after}")
-    });
-    match (errors, latency) {
-        (Some(errors), Some(latency)) => format!("{errors}, and {latency}"),
-        (Some(symptom), None) | (None, Some(symptom)) => symptom,
-        (None, None) => "no requests fail".to_owned(),
-    }
 }
 
 /// States what the log confirms, how much traffic the fleet can take by estimate, how many servers
@@ -123,6 +94,12 @@ pub fn capacity(report: &DrillReport) -> Facts {
         .rows(
             "Server loss",
             server_loss.map(describe_headroom).map(name_tier),
+        )
+        .rows(
+            "Caution",
+            report
+                .patch_reduces_headroom()
+                .then_some("The patch leaves less spare capacity."),
         )
         .rows("Fleet size", min_servers(report).map(name_tier))
         .append(checks)
@@ -187,7 +164,7 @@ pub(super) fn utilization_cap(headroom: &Headroom) -> Option<String> {
     })
 }
 
-/// States the minimum server count, which includes the best recommendation if there is one. Returns
+/// States the minimum server count, which includes the patch if there is one. Returns
 /// `None` if there is nothing to say or if the baseline is unhealthy.
 fn min_servers(report: &DrillReport) -> Option<String> {
     let sizing = report.min_servers.as_ref()?;
@@ -196,7 +173,7 @@ fn min_servers(report: &DrillReport) -> Option<String> {
         let required = min_servers.required.as_ref();
         required.is_none_or(|fleet| fleet.count != min_servers.current_count)
     });
-    Some(if report.recommendation.is_some() && suggests_resizing {
+    Some(if report.patch.is_some() && suggests_resizing {
         format!("With the patch, {clause}.")
     } else {
         format!("{}.", capitalize(&clause))

@@ -1,4 +1,4 @@
-//! The table with one row per test and a group of columns per configuration, and its legend.
+//! The result of a test in words, and the tables of such results.
 
 use std::fmt::{self, Display};
 
@@ -6,20 +6,25 @@ use lbsim_render::format::table::Table;
 use lbsim_render::format::{style, wrap};
 use lbsim_study::Verdict;
 
-use super::format::{error_rate, p99, whole_seconds};
-use crate::analysis::{DrillReport, Measurement, Outcome, Slo};
+use super::format::{error_rate, id_or_description, p99, rate_near_limit, whole_seconds};
+use crate::analysis::{DrillReport, Measurement, Outcome, Slo, Symptom, TestId};
 
 /// The number of columns before the results: the ID and the description.
 const NAME_COLUMNS: usize = 2;
 /// The headers of the columns of one configuration.
 const RESULT_HEADERS: [&str; 3] = ["RESULT", "ERRORS", "P99"];
 
+/// The mark of a result that leaves out the errors which a fault causes on all servers.
+const UNAVOIDABLE_MARK: &str = "*";
+/// The heading of the results with the recommendation.
+pub const CHANGED_HEADING: &str = "With these edits";
+
 /// How bad a result is, which determines its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
-    /// The test passes, or its fault is masked.
+    /// The test stays within the SLO.
     Good,
-    /// The impact ends by itself, or cannot be avoided.
+    /// The impact ends by itself.
     Warning,
     /// The test fails, or the impact goes on.
     Bad,
@@ -49,41 +54,132 @@ impl Tone {
     }
 }
 
-/// The formatted metrics of one result, without styles.
+/// One result in words, without styles.
 pub struct Cell {
-    /// `PASS`, `FAIL`, the outcome in a few words, or `-` for a test without a verdict.
-    pub result: String,
-    /// The color of `result`.
+    /// The outcome with the figure that decides it: `25% keep failing`, `slow for 28 s`.
+    pub text: String,
+    /// The color of `text`.
     pub tone: Tone,
-    /// The error rate.
-    pub error_rate: String,
-    /// The p99 latency.
-    pub p99: String,
 }
 
 impl Cell {
-    /// Formats the result of a test with this `verdict`.
+    /// Describes the result of a test with this `verdict`.
     pub fn new(verdict: Verdict, measurement: &Measurement, slo: &Slo) -> Self {
-        let (result, tone) = match (verdict, measurement.outcome) {
-            (Verdict::None, _) => ("-".to_owned(), Tone::Neutral),
-            (Verdict::PassFail, _) if measurement.violates_slo => ("FAIL".to_owned(), Tone::Bad),
-            (Verdict::PassFail, _) => ("PASS".to_owned(), Tone::Good),
-            (_, Outcome::Masked) => ("masked".to_owned(), Tone::Good),
-            (_, Outcome::Unavoidable) => ("unavoidable".to_owned(), Tone::Warning),
-            (_, Outcome::EndsAfter(ns)) => {
-                (format!("ends after {}", whole_seconds(ns)), Tone::Warning)
+        let outcome = measurement.outcome_for(verdict);
+        let rate = |rate| rate_near_limit(rate, slo.max_error_rate());
+        let describe = |symptom: &Symptom, outcome| match (symptom, outcome) {
+            (Symptom::Errors(share), Outcome::EndsAfter(ns)) => {
+                format!("{} fail for {}", rate(*share), whole_seconds(ns))
             }
-            (_, Outcome::NotOverAfter(ns)) => (format!("over {}", whole_seconds(ns)), Tone::Bad),
-            (_, Outcome::UntilRepair) => ("lasts".to_owned(), Tone::Bad),
-            (_, Outcome::Unknown) => ("violates SLO".to_owned(), Tone::Bad),
+            (Symptom::Errors(share), _) => format!("{} keep failing", rate(*share)),
+            (Symptom::Latency, Outcome::EndsAfter(ns)) => format!("slow for {}", whole_seconds(ns)),
+            (Symptom::Latency, _) => format!("stays slow (p99 {})", p99(measurement)),
+            (Symptom::StuckCalls, _) => "calls stay stuck".to_owned(),
+            (Symptom::Metric(name), _) => format!("{name} keeps failing"),
         };
+        // A further symptom matters only if it outlasts the earlier ones.
+        let (mut parts, mut longest) = (Vec::new(), Outcome::WithinSlo);
+        for (symptom, outcome) in &measurement.symptoms {
+            if *outcome > longest {
+                parts.push(describe(symptom, *outcome));
+                longest = *outcome;
+            }
+        }
+        let mut text = match outcome {
+            Outcome::WithinSlo => "within the SLO".to_owned(),
+            _ if parts.is_empty() => describe(
+                &Symptom::Errors(measurement.avoidable_error_rate()),
+                outcome,
+            ),
+            _ => parts.join(", "),
+        };
+        if omits_errors(measurement, slo) {
+            text += UNAVOIDABLE_MARK;
+        }
+        let tone = match (verdict, outcome) {
+            (Verdict::None, _) => Tone::Neutral,
+            (_, Outcome::WithinSlo) => Tone::Good,
+            (Verdict::Outcome, Outcome::EndsAfter(_)) => Tone::Warning,
+            _ => Tone::Bad,
+        };
+        Self { text, tone }
+    }
+}
+
+/// Returns whether the errors that a result leaves out make a difference.
+fn omits_errors(measurement: &Measurement, slo: &Slo) -> bool {
+    measurement.unavoidable_error_rate > 0.0 && measurement.error_rate > slo.max_error_rate()
+}
+
+/// Tests with their results now and, if there is one, with the recommendation. The terminal, Markdown,
+/// the HTML report and the web page all show this table.
+pub struct OutcomeTable {
+    /// The header of the names, and one for each cell of a row.
+    pub headers: Vec<&'static str>,
+    /// The name of each test, and its results.
+    pub rows: Vec<(String, Vec<Cell>)>,
+    /// The sentences that explain the table.
+    pub legend: Vec<&'static str>,
+}
+
+impl OutcomeTable {
+    /// Creates the table of `tests`, which it names by their descriptions.
+    pub fn new(report: &DrillReport, tests: &[TestId]) -> Self {
+        Self::with_names(report, tests, "If", |id| describe_test(report, id))
+    }
+
+    /// Creates the table of all tests, worst first, which it names by their IDs.
+    pub fn all(report: &DrillReport) -> Self {
+        let tests: Vec<TestId> = report.worst_first().map(|(id, _)| id).collect();
+        Self::with_names(report, &tests, "Test", |id| {
+            report.tests[id].test.id.clone()
+        })
+    }
+
+    fn with_names(
+        report: &DrillReport,
+        tests: &[TestId],
+        header: &'static str,
+        name: impl Fn(TestId) -> String,
+    ) -> Self {
+        let mut headers = vec![header, "Now"];
+        headers.extend(report.recommendation.is_some().then_some(CHANGED_HEADING));
+        let (mut rows, mut shown) = (Vec::new(), Vec::new());
+        for id in tests {
+            let result = &report.tests[*id];
+            let verdict = result.test.verdict;
+            let cells = result
+                .measurements()
+                .map(|it| Cell::new(verdict, it, &report.slo));
+            rows.push((name(*id), cells.collect()));
+            shown.extend(result.measurements().map(|it| (verdict, it)));
+        }
         Self {
-            result,
-            tone,
-            error_rate: error_rate(measurement, slo),
-            p99: p99(measurement),
+            headers,
+            rows,
+            legend: legend(&shown, &report.slo),
         }
     }
+}
+
+impl Display for OutcomeTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table = Table::new(self.headers.iter().map(|it| it.to_uppercase()));
+        for (name, cells) in &self.rows {
+            let cells = cells.iter().map(|it| it.tone.paint(&it.text));
+            table.push([name.clone()].into_iter().chain(cells));
+        }
+        write!(f, "{table}")?;
+        let mut legend = self.legend.iter();
+        legend.try_for_each(|sentence| f.write_str(&style::dim(wrap(sentence))))
+    }
+}
+
+/// Says what happens in a test, and in which tier.
+pub fn describe_test(report: &DrillReport, id: TestId) -> String {
+    let test = &report.tests[id].test;
+    let tier = report.tested_tier(test).map(|tier| format!("{tier}: "));
+    tier.unwrap_or_default() + id_or_description(test)
 }
 
 /// One test in a [`ResultsTable`].
@@ -115,24 +211,6 @@ impl<'a> ResultsTable<'a> {
             slo,
             groups: Vec::new(),
         }
-    }
-
-    /// Creates the table of all tests with the current configuration and, if there is one, the
-    /// patch.
-    pub fn for_report(report: &'a DrillReport) -> Self {
-        let headings: &[&str] = match report.recommendation {
-            None => &["NOW"],
-            Some(_) => &["NOW", "WITH THE PATCH"],
-        };
-        let rows = report.worst_first().map(|(_, result)| TestRow {
-            id: &result.test.id,
-            description: &result.test.description,
-            verdict: result.test.verdict,
-            results: result.measurements().map(Some).collect(),
-        });
-        let mut table = Self::new(headings, &report.slo);
-        table.push_group("", rows.collect());
-        table
     }
 
     /// Adds `rows` below `title`, unless there are none.
@@ -171,7 +249,11 @@ impl<'a> ResultsTable<'a> {
                 let results = row.results.iter().flat_map(|result| match result {
                     Some(measurement) => {
                         let cell = Cell::new(row.verdict, measurement, self.slo);
-                        [cell.tone.paint(&cell.result), cell.error_rate, cell.p99]
+                        [
+                            cell.tone.paint(&cell.text),
+                            error_rate(measurement, self.slo),
+                            p99(measurement),
+                        ]
                     }
                     None => ["not run", "", ""].map(str::to_owned),
                 });
@@ -188,49 +270,19 @@ impl Display for ResultsTable<'_> {
         let rows = self.groups.iter().flat_map(|(_, rows)| rows);
         let results =
             rows.flat_map(|row| row.results.iter().flatten().map(|it| (row.verdict, *it)));
-        let mut legend = legend(&results.collect::<Vec<_>>()).into_iter();
+        let mut legend = legend(&results.collect::<Vec<_>>(), self.slo).into_iter();
         legend.try_for_each(|sentence| f.write_str(&style::dim(wrap(sentence))))
     }
 }
 
-/// Explains the table of all tests of `report`, one sentence per item.
-pub fn report_legend(report: &DrillReport) -> Vec<&'static str> {
-    let mut results = Vec::new();
-    for result in report.tests.iter() {
-        results.extend(result.measurements().map(|it| (result.test.verdict, it)));
-    }
-    legend(&results)
-}
-
 /// Explains a table of `results`, one sentence per item. It covers only what the table shows.
-fn legend(results: &[(Verdict, &Measurement)]) -> Vec<&'static str> {
-    let has = |is_outcome: fn(Outcome) -> bool| {
-        let mut all = results.iter();
-        all.any(|(verdict, it)| *verdict == Verdict::Outcome && is_outcome(it.outcome))
-    };
-    let sentences = [
-        (
-            has(|it| it == Outcome::UntilRepair),
-            "lasts: the SLO is violated until someone repairs the fault.",
-        ),
-        (
-            has(|it| matches!(it, Outcome::NotOverAfter(_))),
-            "over N s: the SLO is still violated when the test ends.",
-        ),
-        (
-            has(|it| it == Outcome::Unavoidable),
-            "unavoidable: the fault hits all servers, and the load balancer adds no errors to it.",
-        ),
-        (
-            results.iter().any(|(verdict, _)| *verdict == Verdict::None),
-            "-: the test has no verdict. It shows the price of marking servers down quickly.",
-        ),
-        (
-            (results.iter())
-                .any(|(verdict, it)| *verdict == Verdict::PassFail && it.pause_ms > 0.0),
-            "In a test with a pause, the latency limit is raised by the length of the pause.",
-        ),
-    ];
-    let shown = sentences.into_iter().filter(|(is_shown, _)| *is_shown);
-    shown.map(|(_, sentence)| sentence).collect()
+fn legend(results: &[(Verdict, &Measurement)], slo: &Slo) -> Vec<&'static str> {
+    let mut sentences = Vec::new();
+    if results.iter().any(|(_, it)| omits_errors(it, slo)) {
+        sentences.push("* The fault hits all servers. Only the errors beyond that count.");
+    }
+    if results.iter().any(|(verdict, _)| *verdict == Verdict::None) {
+        sentences.push("No load balancer can mask a stall, overload or timeouts on all servers.");
+    }
+    sentences
 }

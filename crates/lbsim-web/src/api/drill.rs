@@ -1,15 +1,13 @@
 //! Runs a drill for the web page, and sends it an [`Update`] whenever more is known.
 
 use lbsim_analysis::scenario::has_any_key;
-use lbsim_drill::analysis::{
-    self, Change, DrillError, DrillReport, DrillTarget, Measurement, TestResult,
-};
+use lbsim_drill::analysis::{self, Change, DrillError, DrillReport, DrillTarget};
 use lbsim_drill::html::{ErrorCurve, animation_sides};
 use lbsim_drill::text::diff::{DiffLine, RedactedDiff};
-use lbsim_drill::text::page::{self, Featured};
+use lbsim_drill::text::recommendation::{self, RecommendationText};
 use lbsim_drill::text::steps::{Step, manual_steps, steps_outside_diff};
-use lbsim_drill::text::table::{self, Cell};
-use lbsim_drill::text::{findings, summary};
+use lbsim_drill::text::table::{CHANGED_HEADING, Cell, OutcomeTable};
+use lbsim_drill::text::{Detail, page, summary};
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::style;
 use lbsim_study::FailureTest;
@@ -68,19 +66,21 @@ pub struct Update {
     capacity: Rows,
 }
 
-/// The featured change, and the other findings.
+/// The recommendation, and the other findings.
 #[derive(Serialize)]
 struct RecommendationJson {
-    /// The name of the change, or the statement that there is none.
-    title: String,
+    /// What is wrong, by rule.
+    findings: Rows,
     /// The change as a diff against the user's file. Links and images omit it, because it quotes
     /// that file.
     patch: Option<PatchJson>,
     /// The change without reference to a file. It is empty if no change is recommended.
     directives: Vec<DirectivesJson>,
-    /// The gain, the price and the cautions of the change.
+    /// The tests that the change improves: the headers, and then a name and the cells of each test.
+    table: Vec<Vec<CellJson>>,
+    /// The price and the cautions of the change, and what it does not solve.
     facts: Rows,
-    /// The other fixes and decisions, and the limits.
+    /// The other fixes and decisions.
     others: Rows,
     /// The request for `drill.health_check_path`, if a health check would help.
     health_path_question: Option<String>,
@@ -90,22 +90,50 @@ struct RecommendationJson {
 
 impl RecommendationJson {
     fn new(report: &DrillReport) -> Self {
-        let featured = Featured::find(report);
-        let change = featured.map(Featured::change);
+        let change = report.recommendation.as_ref().map(|it| &it.change);
         let steps = change.map(|change| manual_steps(&change.parts));
-        let (title, facts) = match featured {
-            Some(featured) => featured.describe(report),
-            None => (findings::NOTHING_TO_CHANGE.to_owned(), Facts::new()),
-        };
-        let backend = report.findings.first().and_then(|it| it.backend.as_deref());
+        let text = RecommendationText::new(report, Detail::Brief);
+        let mut table = Vec::new();
+        if let Some(OutcomeTable { headers, rows, .. }) = text.table {
+            let plain = |label: &str| CellJson {
+                label: label.to_owned(),
+                status: "",
+            };
+            table.push(headers.into_iter().map(plain).collect());
+            for (name, cells) in rows {
+                table.push(
+                    [plain(&name)]
+                        .into_iter()
+                        .chain(cells.into_iter().map(CellJson::from))
+                        .collect(),
+                );
+            }
+        }
         Self {
-            title,
-            patch: change.and_then(|change| PatchJson::new(change, backend)),
+            findings: to_rows(&text.findings),
+            patch: change.and_then(|it| PatchJson::new(it, recommendation::backend(report))),
             directives: DirectivesJson::list(steps.unwrap_or_default()),
-            facts: to_rows(&facts),
-            others: to_rows(&page::other_findings(report, featured)),
+            table,
+            facts: to_rows(&text.facts),
+            others: to_rows(&page::other_findings(report)),
             health_path_question: page::health_path_question(report),
-            caveats: featured.map(|it| it.caveats(report)).unwrap_or_default(),
+            caveats: page::caveats(report),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct CellJson {
+    label: String,
+    /// `pass`, `warn`, `fail`, or empty for text without a color.
+    status: &'static str,
+}
+
+impl From<Cell> for CellJson {
+    fn from(cell: Cell) -> Self {
+        Self {
+            label: cell.text,
+            status: cell.tone.class(),
         }
     }
 }
@@ -179,8 +207,7 @@ struct TestJson {
     description: String,
     /// Whether all tests have run, and this is the worst problem.
     is_worst: bool,
-    /// The result with the current configuration, then the one with the featured change if that was
-    /// simulated.
+    /// The result with the current configuration, then the one with the recommendation.
     results: Vec<ResultJson>,
     /// The cause of the failure and the SLO.
     facts: Rows,
@@ -190,34 +217,11 @@ struct TestJson {
 #[derive(Serialize)]
 struct ResultJson {
     /// The name of the configuration.
-    name: String,
+    name: &'static str,
     #[serde(flatten)]
     curve: ErrorCurve,
-    /// `pass`, `warn`, `fail`, or empty for a test without a verdict.
-    status: &'static str,
-    /// The status as the table shows it.
-    label: String,
-    error_rate: String,
-    p99: String,
-}
-
-impl ResultJson {
-    fn new(
-        name: String,
-        report: &DrillReport,
-        result: &TestResult,
-        measurement: &Measurement,
-    ) -> Self {
-        let cell = Cell::new(result.test.verdict, measurement, &report.slo);
-        Self {
-            name,
-            curve: ErrorCurve::new(measurement),
-            status: cell.tone.class(),
-            label: cell.result,
-            error_rate: cell.error_rate,
-            p99: cell.p99,
-        }
-    }
+    #[serde(flatten)]
+    cell: CellJson,
 }
 
 /// The parameters with which the page requests the animation of a test.
@@ -284,37 +288,29 @@ impl PageDrill<'_> {
 
     fn update(&self, report: &DrillReport, stage: Stage) -> Update {
         let has_all_tests = stage >= Stage::AllTests;
-        let featured = Featured::find(report);
         let sides = animation_sides(report, &self.target.builder);
         let short = self.target.with_short_faults();
-        let tests = report
-            .worst_first()
-            .enumerate()
-            .map(|(rank, (id, result))| {
-                let mut results = vec![ResultJson::new(
-                    "Now".to_owned(),
-                    report,
-                    result,
-                    &result.current,
-                )];
-                if let Some(featured) = featured
-                    && let Some(changed) = featured.result(report, id)
-                {
-                    results.push(ResultJson::new(featured.label(), report, result, changed));
-                }
-                let animated = short.tests().find(|it| it.id == result.test.id);
-                let animation = |sides: &Vec<Change>| {
-                    self.animation_json(animated.unwrap_or(&result.test), sides)
-                };
-                TestJson {
-                    id: result.test.id.clone(),
-                    description: result.test.description.clone(),
-                    is_worst: has_all_tests && rank == 0 && result.is_problem(),
-                    results,
-                    facts: to_rows(&page::test_facts(report, result, has_all_tests)),
-                    animations: sides.iter().map(animation).collect(),
-                }
-            });
+        let tests = report.worst_first().enumerate().map(|(rank, (_, result))| {
+            let names = ["Now", CHANGED_HEADING].into_iter();
+            let results = names
+                .zip(result.measurements())
+                .map(|(name, measurement)| ResultJson {
+                    name,
+                    curve: ErrorCurve::new(measurement),
+                    cell: Cell::new(result.test.verdict, measurement, &report.slo).into(),
+                });
+            let animated = short.tests().find(|it| it.id == result.test.id);
+            let animation =
+                |sides: &Vec<Change>| self.animation_json(animated.unwrap_or(&result.test), sides);
+            TestJson {
+                id: result.test.id.clone(),
+                description: result.test.description.clone(),
+                is_worst: has_all_tests && rank == 0 && result.is_problem(),
+                results: results.collect(),
+                facts: to_rows(&page::test_facts(report, result)),
+                animations: sides.iter().map(animation).collect(),
+            }
+        });
         let status = match stage {
             Stage::SomeTests => {
                 let total = self.target.tests().count();
@@ -325,7 +321,7 @@ impl PageDrill<'_> {
             Stage::Finished => None,
         };
         let has_findings = stage >= Stage::Recommendation;
-        let mut legend = table::report_legend(report);
+        let mut legend = OutcomeTable::all(report).legend;
         legend.push(page::ANIMATION_NOTE);
         Update {
             tests: tests.collect(),
@@ -431,7 +427,7 @@ mod tests {
         // The page has no command line.
         let text = recommendation.to_string();
         assert!(
-            !text.contains("--set") && !text.contains("--patch"),
+            !text.contains("--health-check") && !text.contains("--patch"),
             "{text}"
         );
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use lbsim_drill::analysis::Change;
-use lbsim_drill::text::cli::PatchHint;
+use lbsim_drill::text::cli::WrittenPatch;
 use lbsim_drill::text::diff::patch_file;
 use lbsim_render::error::CliError;
 use lbsim_runner::files::{check_replaceable, write_atomically};
@@ -20,13 +20,12 @@ pub fn check_file(path: &Path, has_config: bool) -> Result<(), UserError> {
 }
 
 /// Writes the diff of `change` to `file`, or an empty file if there is no diff.
-pub fn write<'a>(file: &'a Path, change: Option<&Change>) -> Result<PatchHint<'a>, CliError> {
-    let Some((change, files)) = change.zip(change.and_then(|it| it.files.as_ref())) else {
+pub fn write<'a>(file: &'a Path, change: Option<&Change>) -> Result<WrittenPatch<'a>, CliError> {
+    let Some(files) = change.and_then(|it| it.files.as_ref()) else {
         write_atomically(file, |_| Ok(()))?;
-        let has_recommendation = change.is_some();
-        return Ok(PatchHint::Empty {
+        return Ok(WrittenPatch {
             file,
-            has_recommendation,
+            is_from_root: false,
         });
     };
     let names = files.changed().map(|(it, _)| Path::new(it.name()));
@@ -38,10 +37,9 @@ pub fn write<'a>(file: &'a Path, change: Option<&Change>) -> Result<PatchHint<'a
     #[cfg(unix)]
     std::fs::set_permissions(file, std::os::unix::fs::PermissionsExt::from_mode(0o600))
         .map_err(|error| format!("--patch: cannot protect {}: {error}", file.display()))?;
-    Ok(PatchHint::Written {
+    Ok(WrittenPatch {
         file,
         is_from_root: paths.is_from_root,
-        is_incomplete: change.parts.iter().any(|part| !part.is_in_files),
     })
 }
 

@@ -67,8 +67,18 @@ pub fn applicable_rules(target: &DrillTarget<'_>) -> Result<Advice, DrillError> 
     Ok(Advice {
         findings,
         limits: Limit::find(&advisor.fleet.tier(&draft, application)),
-        patch: advisor.build_patch(&selected)?,
+        patch: advisor.build_patch(&selected, false)?,
     })
+}
+
+/// Joins the edits of the recommended `findings`. Unlike the patch, the result may have edits with an
+/// obstacle. Returns `None` if there are none.
+pub fn combine(target: &DrillTarget<'_>, findings: &[Finding]) -> Option<Change> {
+    let fleet = Fleet::new(&target.builder, target.config.as_ref());
+    let advisor = Advisor { target, fleet };
+    let recommended = findings.iter().filter(|it| it.is_recommended);
+    let rules: Vec<_> = recommended.map(|it| (it.tier_number, it.rule)).collect();
+    advisor.build_patch(&rules, true).ok()?
 }
 
 struct Advisor<'a> {
@@ -148,6 +158,8 @@ impl Advisor<'_> {
             cautions: proposal.cautions,
             obstacle: proposal.obstacle,
             is_selected: false,
+            is_recommended: false,
+            tier_number: number,
             gain: Vec::new(),
             price: Vec::new(),
             cases: proposal.cases,
@@ -158,7 +170,11 @@ impl Advisor<'_> {
 
     /// Applies the `selected` rules, each to its tier and to the result of the earlier ones. Two
     /// decisions can edit the same directive, so their separate edits cannot simply be joined.
-    fn build_patch(&self, selected: &[(usize, RuleId)]) -> Result<Option<Change>, DrillError> {
+    fn build_patch(
+        &self,
+        selected: &[(usize, RuleId)],
+        allows_obstacles: bool,
+    ) -> Result<Option<Change>, DrillError> {
         let unedited = self.fleet.unedited();
         let (mut draft, mut parts) = (unedited.clone(), Vec::new());
         for &(number, rule) in selected {
@@ -166,7 +182,7 @@ impl Advisor<'_> {
             let Some((finding, next)) = self.evaluate(&draft, number, rule) else {
                 continue;
             };
-            let (Some(next), None) = (next, &finding.obstacle) else {
+            let (Some(next), true) = (next, allows_obstacles || finding.obstacle.is_none()) else {
                 let obstacle = finding.obstacle;
                 return Err(DrillError::UnavailableRule { rule, obstacle });
             };

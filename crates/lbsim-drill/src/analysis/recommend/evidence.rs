@@ -1,30 +1,21 @@
-//! Simulates what the findings gain and what they cost.
+//! Simulates what the findings gain and what they cost, and chooses the recommendation.
 
-use super::advice::Advice;
-use crate::analysis::effects::Recommendation;
+use super::advice::{Advice, combine};
 use crate::analysis::error::DrillError;
 use crate::analysis::finding::{Effect, Finding, NEGLIGIBLE_IMPACT};
-use crate::analysis::report::{DrillReport, MAX_LEADING_PROBLEMS, Problem};
+use crate::analysis::recommendation::Recommendation;
+use crate::analysis::report::DrillReport;
 use crate::analysis::rules::{Case, RuleId};
 use crate::analysis::runner::Runner;
 use crate::analysis::suite::TestId;
 
 /// Adds the findings that are worth reporting to `report`, with their gain and their price. Also adds
-/// the limits, and the results of the patch in all tests.
+/// the limits, the patch, and the recommendation with its results in all tests.
 pub fn add_results(
     runner: &Runner<'_>,
     advice: Advice,
     report: &mut DrillReport,
 ) -> Result<(), DrillError> {
-    if let Some(patch) = advice.patch {
-        let results = runner.evaluate(report.tests.iter().map(|it| &it.test), &patch)?;
-        report.recommendation = Some(Recommendation::new(patch, &report.tests, &results));
-        for (result, changed) in report.tests.iter_mut().zip(results) {
-            result.with_change = Some(changed);
-        }
-    }
-    let mut problems = report.problems();
-    problems.truncate(MAX_LEADING_PROBLEMS);
     let mut findings = Vec::new();
     for mut finding in advice.findings {
         let needs_gain = finding.rule.rule().needs_gain && !finding.is_selected;
@@ -46,32 +37,65 @@ pub fn add_results(
             continue;
         }
         let price = find_tests(report, &finding, |case| case.price);
-        // An edit can also remove a problem that its rule is not about.
-        if finding.tier.is_none() {
-            let is_covered = |id: &TestId| evidence.contains(id) || price.contains(id);
-            let mut others = Vec::new();
-            for (rank, Problem { tests }) in problems.iter().enumerate() {
-                // The pages chart the first test of the worst problem, so a similar one is not enough.
-                let sufficient = if rank == 0 { &tests[..1] } else { tests };
-                if !sufficient.iter().any(is_covered) {
-                    others.push(tests[0]);
-                }
-            }
-            let effects = simulate(runner, report, &finding, &others)?;
-            finding.gain.splice(..0, effects);
-        }
         (finding.gain).sort_by(|a, b| b.removed_loss().total_cmp(&a.removed_loss()));
         finding.price = simulate(runner, report, &finding, &price)?;
         findings.push(finding);
     }
+    let has_selection = !runner.target.with.is_empty();
+    let added = if has_selection {
+        Vec::new()
+    } else {
+        choose_decisions(report, &findings)
+    };
+    for (index, finding) in findings.iter_mut().enumerate() {
+        finding.is_recommended = finding.is_selected || added.contains(&index);
+    }
+    if let Some(change) = combine(runner.target, &findings) {
+        let results = runner.evaluate(report.tests.iter().map(|it| &it.test), &change)?;
+        for (result, changed) in report.tests.iter_mut().zip(results) {
+            result.with_change = Some(changed);
+        }
+        report.recommendation = Some(Recommendation::new(change, &report.tests, &findings));
+    }
     findings.sort_by(|a, b| {
-        let is_urgent = |finding: &Finding| finding.rule == RuleId::MassEjection;
         let by_loss = b.removed_loss().total_cmp(&a.removed_loss());
-        is_urgent(b).cmp(&is_urgent(a)).then(by_loss)
+        b.is_hazard().cmp(&a.is_hazard()).then(by_loss)
     });
     report.findings = findings;
     report.limits = advice.limits;
+    report.patch = advice.patch;
     Ok(())
+}
+
+/// Returns the indices of the decisions to recommend together with the fixes: the hazards, or else a
+/// missing health check, or else the decision that does most for a problem.
+fn choose_decisions(report: &DrillReport, findings: &[Finding]) -> Vec<usize> {
+    let matching = |is_wanted: &dyn Fn(&Finding) -> bool| -> Vec<usize> {
+        let is_open = |it: &Finding| !it.is_selected && it.earlier_fixes.is_some();
+        let indices = 0..findings.len();
+        indices
+            .filter(|it| is_open(&findings[*it]) && is_wanted(&findings[*it]))
+            .collect()
+    };
+    let hazards = matching(&Finding::is_hazard);
+    if !hazards.is_empty() {
+        return hazards;
+    }
+    let checks = matching(&|it| it.rule == RuleId::HealthCheck);
+    if !checks.is_empty() {
+        return checks;
+    }
+    let helps = |effect: &Effect| report.tests[effect.test].is_problem() && effect.halves_loss();
+    let helpful = matching(&|it| it.gain.iter().any(helps));
+    let loss = |index: &usize| findings[*index].removed_loss();
+    let Some(best) = helpful
+        .into_iter()
+        .max_by(|a, b| loss(a).total_cmp(&loss(b)))
+    else {
+        return Vec::new();
+    };
+    // `--with` selects a rule in every tier.
+    matching(&|it| it.rule == findings[best].rule)
 }
 
 /// Returns the tests of `report` that `list` names for any case of `finding`, in that order. A test

@@ -20,9 +20,9 @@ const DEFAULT_PROBE_TIMEOUT_NS: Nanos = SECOND;
 pub const RULE: Rule = Rule {
     id: "health-check",
     summary: "Check the application, not only its port",
-    kind: "A decision. Its patch needs `drill.health_check_path`, which for pods defaults to the \
-           path of the liveness probe. HAProxy and Envoy also need `drill.health_check_host`, \
-           unless the file sets the `Host` header.",
+    kind: "A decision. Its patch needs `--health-check URL`. For pods, the path defaults to that of \
+           the liveness probe. Only HAProxy and Envoy need the host, unless the file sets the `Host` \
+           header.",
     cases: &[NO_REQUEST, NO_TCP_CHECK],
     edits: &[
         (
@@ -130,13 +130,9 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
     }
     let needs_host = matches!(tier.proxy, Proxy::Haproxy | Proxy::Envoy) && !tier.has_pods;
     let lacks_host = needs_host && known_host.is_none();
-    let missing = [
-        (known_path.is_none(), "--set drill.health_check_path=PATH"),
-        (lacks_host, "--set drill.health_check_host=HOST"),
-    ];
-    let options: Vec<&str> = missing.iter().filter(|it| it.0).map(|it| it.1).collect();
-    if !options.is_empty() {
-        proposal.obstacle = Some(format!("The patch needs {}.", options.join(" and ")));
+    if known_path.is_none() || lacks_host {
+        let obstacle = "Add --health-check http://HOST/PATH to put the check in the patch.";
+        proposal.obstacle = Some(obstacle.to_owned());
     }
     if known_path.is_some() {
         proposal.question = Some(format!(

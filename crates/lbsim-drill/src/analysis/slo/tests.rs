@@ -70,9 +70,9 @@ fn a_test_fails_just_beyond_either_bound() {
 #[test]
 fn slow_seconds_count_only_if_the_p99_of_the_test_is_too_high() {
     for (p99_ms, slow_seconds, expected) in [
-        (100.0, 2, Outcome::Masked),
-        (201.0, 0, Outcome::Unknown),
-        (201.0, 10, Outcome::NotOverAfter(10 * SECOND)),
+        (100.0, 2, Outcome::WithinSlo),
+        (201.0, 0, Outcome::KeepsFailing),
+        (201.0, 10, Outcome::KeepsFailing),
     ] {
         let metrics = Metrics {
             slow_seconds,

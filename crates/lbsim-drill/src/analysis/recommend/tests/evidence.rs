@@ -1,48 +1,56 @@
-//! Tests which findings are reported, and in what order, with invented results.
+//! Tests which findings are reported and recommended, with invented results.
 
 use sim_core::config::{FaultKind, Model};
 
 use crate::analysis::fixtures::{Metrics, with_fake_simulator};
-use crate::analysis::recommend;
 use crate::analysis::rules::RuleId::{self, HealthCheck, MassEjection, TwoChoices};
+use crate::analysis::{DrillReport, recommend};
 
-/// Returns the reported rules for HAProxy with `leastconn`. Every fault of one server fails 40% of the
-/// requests, or `two_choices_rate` of them with `balance random`.
-fn reported(settings: &[(&str, &str)], two_choices_rate: f64, with: &[RuleId]) -> Vec<RuleId> {
+/// Drills HAProxy with `leastconn`. A failing server fails 40% of the requests, or `two_choices_rate`
+/// of them with `balance random`.
+fn drill(settings: &[(&str, &str)], two_choices_rate: f64, with: &[RuleId]) -> DrillReport {
     let model = |scenario: &Model, _| {
         let has_errors = |kind: &FaultKind| matches!(kind, FaultKind::FailFast { .. });
-        Metrics::errors(if !scenario.faults.iter().any(|it| has_errors(&it.kind)) {
-            0.0
-        } else if scenario.policies[0].kind() == "haproxy_random" {
-            two_choices_rate
-        } else {
-            0.4
+        Metrics::errors(match scenario.policies[0].kind() {
+            _ if !scenario.faults.iter().any(|it| has_errors(&it.kind)) => 0.0,
+            "haproxy_random" => two_choices_rate,
+            _ => 0.4,
         })
     };
     with_fake_simulator(settings, &model, |target| {
         let mut target = target.with_only(&["server-5xx-gray".to_owned()]);
         target.with = with.to_vec();
-        let report = recommend(&target).expect("a report");
-        assert_eq!(report.recommendation.is_some(), !with.is_empty());
-        report.findings.iter().map(|it| it.rule).collect()
+        recommend(&target).expect("a report")
     })
 }
 
 #[test]
-fn findings_are_ordered_by_the_loss_that_they_remove() {
-    assert_eq!(reported(&[], 0.19, &[]), [TwoChoices, HealthCheck]);
-    let ejects_all = [("outlier_detection.max_ejected", "1")];
-    assert_eq!(
-        reported(&ejects_all, 0.05, &[])[..2],
-        [MassEjection, TwoChoices]
-    );
+fn hazards_come_first_then_a_health_check_then_the_largest_gain() {
+    let ejects_all = ("outlier_detection.max_ejected", "1");
+    let no_check = ("drill.ignore", "['health-check']");
+    for (settings, rate, with, expected) in [
+        (&[ejects_all][..], 0.05, &[][..], &[MassEjection][..]),
+        (&[], 0.05, &[], &[HealthCheck]),
+        (&[no_check], 0.19, &[], &[TwoChoices]),
+        (&[no_check], 0.21, &[], &[]),
+        (&[ejects_all], 0.21, &[TwoChoices], &[TwoChoices]),
+    ] {
+        let report = drill(settings, rate, with);
+        let rules: Vec<_> = report.recommended_findings().map(|it| it.rule).collect();
+        assert_eq!(rules, expected, "{settings:?}");
+        assert_eq!(report.recommendation.is_some(), !expected.is_empty());
+        assert_eq!(report.patch.is_some(), !with.is_empty(), "{settings:?}");
+    }
 }
 
 #[test]
-fn a_decision_that_does_not_halve_the_errors_is_reported_only_if_selected() {
-    assert_eq!(reported(&[], 0.21, &[]), [HealthCheck]);
-    assert_eq!(
-        reported(&[], 0.21, &[TwoChoices]),
-        [TwoChoices, HealthCheck]
-    );
+fn findings_are_ordered_by_gain_and_a_weak_trade_off_is_left_out() {
+    for (rate, expected) in [
+        (0.19, &[TwoChoices, HealthCheck][..]),
+        (0.21, &[HealthCheck]),
+    ] {
+        let report = drill(&[], rate, &[]);
+        let rules: Vec<_> = report.findings.iter().map(|it| it.rule).collect();
+        assert_eq!(rules, expected);
+    }
 }

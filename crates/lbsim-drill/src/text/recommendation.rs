@@ -1,0 +1,199 @@
+//! The summary of a drill: one recommendation, what it changes, and what it leaves.
+
+use lbsim_render::format::facts::Facts;
+use lbsim_render::format::number::pluralize;
+use lbsim_study::Verdict;
+use sim_core::util::format::unique;
+
+use super::Detail;
+use super::findings::{self, describe_difference, describe_effects, gate_notice, label};
+use super::format::{slo_with_source, whole_seconds};
+use super::steps::{Step, manual_steps, steps};
+use super::table::{Cell, OutcomeTable, describe_test};
+use crate::analysis::{DrillReport, Effect, Finding, Outcome, TestId};
+
+/// The most rows of the table.
+const MAX_ROWS: usize = 5;
+/// The most unsolved tests that the brief output names.
+const MAX_UNSOLVED: usize = 2;
+/// The most tests whose recovery time is stated.
+const MAX_RECOVERIES: usize = 3;
+/// A longer diff repeats the same edit for each server, so the brief output has its directives.
+const MAX_BRIEF_DIFF_LINES: usize = 16;
+
+/// The recommendation of a drill in words.
+pub struct RecommendationText {
+    /// What is wrong, with one row for each recommended finding and each hazard.
+    pub findings: Facts,
+    /// The edit. It is empty if nothing is recommended.
+    pub steps: Vec<Step>,
+    /// The tests that the edit improves. `None` if there are none.
+    pub table: Option<OutcomeTable>,
+    /// The price, the questions, the cautions and what is not solved.
+    pub facts: Facts,
+}
+
+impl RecommendationText {
+    /// Describes the recommendation of `report`, or says that there is none.
+    pub fn new(report: &DrillReport, detail: Detail) -> Self {
+        let rows = table_tests(report);
+        let mut findings = Facts::new();
+        for finding in &report.findings {
+            if finding.is_recommended {
+                findings.push(&label(finding), &finding.cause);
+            } else if finding.is_hazard() {
+                let cause = format!("{} The edits below leave that as it is.", finding.cause);
+                findings.push(&label(finding), cause);
+            }
+        }
+        let mut edit = Vec::new();
+        if let Some(recommendation) = &report.recommendation {
+            edit = steps(&recommendation.change, backend(report));
+            let line_count: usize = edit.iter().map(|step| step.lines.len()).sum();
+            if detail == Detail::Brief && line_count > MAX_BRIEF_DIFF_LINES {
+                edit = manual_steps(&recommendation.change.parts);
+            }
+        }
+        let facts = match &report.recommendation {
+            Some(_) => describe_consequences(report, &rows, detail),
+            None => Facts::new()
+                .row("Findings", describe_open_findings(report))
+                .row("Recovery", describe_recoveries(report)),
+        };
+        Self {
+            findings,
+            steps: edit,
+            table: (!rows.is_empty()).then(|| OutcomeTable::new(report, &rows)),
+            facts: facts
+                .rows("Not solved", describe_unsolved(report, &rows, detail))
+                .rows("Limit", findings::limits(report))
+                .rows(
+                    "SLO",
+                    (!rows.is_empty() || detail == Detail::Verbose)
+                        .then(|| slo_with_source(&report.slo)),
+                ),
+        }
+    }
+}
+
+/// Returns the name of the backend that the recommendation edits.
+pub fn backend(report: &DrillReport) -> Option<&str> {
+    report
+        .recommended_findings()
+        .find_map(|it| it.backend.as_deref())
+}
+
+/// Returns the tests of the table, in the order in which they are defined.
+fn table_tests(report: &DrillReport) -> Vec<TestId> {
+    let improved = report.recommendation.iter().flat_map(|it| &it.improved);
+    let mut tests: Vec<TestId> = improved.copied().take(MAX_ROWS).collect();
+    tests.sort_unstable();
+    tests
+}
+
+/// Says what the recommendation gains beyond the `rows` of the table, what it costs, and what the user
+/// has to know.
+fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) -> Facts {
+    let recommended = report.recommended_findings();
+    let is_in_table = |finding: &&Finding| finding.gain.iter().any(|it| rows.contains(&it.test));
+    let gains = recommended.clone().filter(|it| !is_in_table(it));
+    let gains = gains.flat_map(|it| {
+        describe_effects(report, &it.gain, Effect::better_metric)
+            .into_iter()
+            .take(1)
+    });
+
+    let mut prices = Vec::new();
+    for (id, metric) in report.recommendation.iter().flat_map(|it| &it.prices) {
+        let result = &report.tests[*id];
+        prices.push(describe_difference(
+            report,
+            *id,
+            *metric,
+            [&result.current, result.recommended()],
+        ));
+    }
+    if detail == Detail::Brief {
+        prices.truncate(1);
+    }
+    prices.extend(gate_notice(
+        !prices.is_empty() && recommended.clone().any(Finding::is_trade_off),
+    ));
+
+    let changes = report.recommendation.iter().map(|it| &it.change);
+    let needs_versions = detail == Detail::Verbose
+        || report.patch.is_some() && recommended.clone().all(|it| it.is_selected);
+    let versions = changes.flat_map(findings::min_versions);
+    Facts::new()
+        .rows("Gain", gains)
+        .rows("Price", prices)
+        .rows("Question", unique(recommended.flat_map(|it| &it.question)))
+        .rows("Caution", findings::cautions(report))
+        .rows(
+            "Needs",
+            if needs_versions {
+                unique(versions)
+            } else {
+                Vec::new()
+            },
+        )
+}
+
+/// Names the findings of a drill that recommends none of them.
+fn describe_open_findings(report: &DrillReport) -> String {
+    if report.findings.is_empty() {
+        return format!(
+            "None. lbsim ran {}.",
+            pluralize(report.tests.count() as u64, "test")
+        );
+    }
+    let rules = unique(report.findings.iter().map(|it| it.rule.as_str()));
+    format!(
+        "None with a clear gain. --verbose has {}.",
+        rules.join(", ")
+    )
+}
+
+/// States how long the faults with the slowest recovery violate the SLO.
+fn describe_recoveries(report: &DrillReport) -> String {
+    let mut recoveries = Vec::new();
+    for result in report
+        .tests
+        .iter()
+        .filter(|it| it.test.verdict == Verdict::Outcome)
+    {
+        if let Outcome::EndsAfter(ns) = result.current.outcome {
+            recoveries.push((ns, &result.test.id));
+        }
+    }
+    recoveries.sort_by_key(|(ns, _)| std::cmp::Reverse(*ns));
+    let slowest = recoveries.into_iter().take(MAX_RECOVERIES);
+    let texts: Vec<_> = slowest
+        .map(|(ns, id)| format!("{id} {}", whole_seconds(ns)))
+        .collect();
+    texts.join(", ")
+}
+
+/// Lists the worst tests that still fail and are not among the `rows` of the table.
+fn describe_unsolved(report: &DrillReport, rows: &[TestId], detail: Detail) -> Vec<String> {
+    let mut lines = Vec::new();
+    for id in report.unsolved() {
+        let (result, remedy) = (&report.tests[id], report.remedy(id));
+        if rows.contains(&id) && remedy.is_none() {
+            continue;
+        }
+        let cell = Cell::new(result.test.verdict, result.recommended(), &report.slo);
+        let hint = remedy.map(|it| format!(" (`{}` helps)", it.rule));
+        lines.push(format!(
+            "{}: {}{}",
+            describe_test(report, id),
+            cell.text,
+            hint.unwrap_or_default()
+        ));
+    }
+    if detail == Detail::Brief && lines.len() > MAX_UNSOLVED + 1 {
+        let omitted = lines.split_off(MAX_UNSOLVED).len();
+        lines.push(format!("and {omitted} more"));
+    }
+    lines
+}
