@@ -50,8 +50,8 @@ settings! {
         /// `recovery`: only the time after the failure, for the default test duration; use it for
         /// outages that no load balancer can mask.
         "measure" => measures_recovery: bool = false, Words(&[("all", false), ("recovery", true)]);
-        /// What `lbsim drill` concludes from the test. `outcome`: whether the failure is masked,
-        /// ends by itself or lasts. `pass_fail`: whether the SLO is met; use it for failures that
+        /// What `lbsim drill` concludes from the test. `outcome`: whether the test stays within the SLO,
+        /// ends after some time, or keeps failing. `pass_fail`: whether the SLO is met; use it for failures that
         /// must not violate it. `none`: nothing, and `--against` ignores the test. A test in `drill.required` is
         /// always `pass_fail`.
         "verdict" => verdict: Verdict = Verdict::Outcome,
@@ -98,7 +98,7 @@ settings! {
 /// What a drill concludes from a failure test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Verdict {
-    /// Whether the failure is masked, ends by itself, or lasts until someone acts.
+    /// Whether the test stays within the SLO, ends after some time, or keeps failing.
     Outcome,
     /// Whether the SLO is met.
     PassFail,

@@ -78,8 +78,7 @@ def drill(*files, settings={}, policy=None, against=None, decisions=None, column
     The other arguments are those of `run`. Columns:
 
     test            the ID of the test, as in `lbsim list tests`
-    result          `pass` or `fail` for a test that has to meet the SLO, and otherwise what becomes
-                    of the fault, such as `masked`, `ends` or `lasts`
+    result          `within_slo`, `ends` or `keeps_failing`
     error_rate      the fraction of requests that failed, from 0 to 1
     latency_ms_p99  99th percentile latency in milliseconds
 
@@ -394,8 +393,7 @@ def _test_row(test, configurations):
     metrics = {}
     for suffix, results in configurations:
         if results:
-            verdict = "fail" if results["violates_slo"] else "pass"
-            results = {"result": verdict if test["verdict"] == "pass_fail" else results["outcome"], **results}
+            results = {"result": results["outcome"], **results}
             metrics.update({name + suffix: value for name, value in results.items()})
     return {"test": test["id"], "description": test["description"], **metrics}
 

@@ -443,9 +443,7 @@ impl LoadedFleet {
             return None;
         }
         let mut config = match &self.import {
-            Some(Import { imported, .. }) => {
-                UserConfig::new(&imported.config, imported.upstream()?)?
-            }
+            Some(import) => import.user_config()?,
             None => self.config.as_ref()?.config.clone(),
         };
         config.has_diff =

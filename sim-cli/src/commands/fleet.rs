@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use lbsim_analysis::scenario::{self, has_any_key, is_sweep, parse_override};
+use lbsim_drill::analysis::UserConfig;
 use lbsim_drill::text;
 use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
 use lbsim_process::TempDir;
@@ -263,6 +264,11 @@ pub struct Import {
 }
 
 impl Import {
+    /// Returns the configuration files and the imported backend. `None` if only logs were imported.
+    pub fn user_config(&self) -> Option<UserConfig> {
+        UserConfig::new(&self.imported.config, self.imported.upstream()?)
+    }
+
     /// Imports `files` without leaving anything on disk.
     pub fn new(
         files: Inputs,

@@ -4,16 +4,14 @@
 //! The proxy runs on loopback between emulated clients and servers, once with the current
 //! configuration and once with the change that `lbsim drill` recommends.
 
-mod backend;
 mod errors;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
-use lbsim_analysis::scenario::{display_name, parse_override};
 use lbsim_drill::analysis::{
     self, Change, DrillReport, DrillTarget, TestResult, UserConfig, p99_ms,
 };
@@ -26,7 +24,6 @@ use lbsim_import::proxy::ConfigFiles;
 use lbsim_render::error::CliError;
 use lbsim_render::json::versioned_line;
 use lbsim_runner::execute::Progress;
-use lbsim_runner::files::SCENARIOS;
 use lbsim_runner::results::Point;
 use lbsim_runner::simulate::RunCache;
 use lbsim_study::{Assignment, FailureTest, Study, assign};
@@ -43,7 +40,8 @@ use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
 use super::drill::{DrillContext, SelectionArgs};
-use crate::input::ScenarioInput;
+use super::fleet::{FleetArgs, LoggedRequests};
+use super::scenario_config::ScenarioConfig;
 use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{self, signals};
 
@@ -70,15 +68,13 @@ const PROGRESS_STEPS: u64 = 1_000_000;
 /// The arguments of `lbsim verify`.
 #[derive(clap::Args)]
 pub struct VerifyArgs {
-    /// A scenario file, a name from `lbsim list examples`, or - for standard input
-    #[arg(value_name = "SCENARIO")]
-    scenario: PathBuf,
-    /// A configuration of HAProxy, NGINX, Envoy, Traefik or Caddy. lbsim starts the proxy with a
-    /// copy that points to emulated servers on localhost, and never contacts the servers in it
-    #[arg(value_name = "CONFIG")]
-    configuration: PathBuf,
-    /// A failure test to run, from `lbsim list tests`; can be repeated [default: the one with the
-    /// worst impact]
+    /// A configuration of HAProxy, NGINX, Envoy, Traefik or Caddy, with logs or a scenario as for
+    /// `lbsim drill`. lbsim starts the proxy with a copy that points to emulated servers on localhost,
+    /// and never contacts the servers in it
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// A failure test to run, from `lbsim list tests`; can be repeated [default: the one that the
+    /// recommendation improves most, or else the worst]
     #[arg(long = "test", value_name = "ID")]
     tests: Vec<String>,
     /// Run every failure test that can be emulated, once each
@@ -86,18 +82,14 @@ pub struct VerifyArgs {
     all: bool,
     #[command(flatten)]
     selection: SelectionArgs,
-    /// The backend, upstream, cluster or service to run [default: the one with the scenario's name]
-    #[arg(long, value_name = "NAME")]
-    backend: Option<String>,
     /// The proxy executable [default: found in PATH]
     #[arg(long, value_name = "PATH")]
     proxy_bin: Option<PathBuf>,
-    /// Override a scenario key, such as nodes.count=16
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
-    set: Vec<(String, String)>,
     /// Print the results as one JSON object
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    fleet: FleetArgs,
 }
 
 /// The user's proxy configuration file, and the fleet in it that the scenario describes.
@@ -135,11 +127,26 @@ struct Baseline {
 
 /// Runs `lbsim verify`.
 pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    let given = ScenarioInput::find(&args.scenario, &[SCENARIOS], custom)?;
+    args.fleet.flags.reject_lists()?;
+    let (fleet, paths) =
+        args.fleet
+            .load_with_config(&args.files, LoggedRequests::MeanRate, custom)?;
+    let (given, overrides) = (
+        fleet.given,
+        [fleet.overrides, args.selection.overrides()].concat(),
+    );
     let (scenario, _) = given
-        .parse(&args.set)
+        .parse(&overrides)
         .map_err(|errors| given.error(&errors))?;
-    let configuration = Configuration::new(args, &scenario.name)?;
+    let config = match &fleet.import {
+        Some(import) => import.user_config(),
+        None => ScenarioConfig::load(&given, &overrides, &paths)?.map(|it| it.config),
+    };
+    let config = config.ok_or_else(|| {
+        UserError::new("`lbsim verify` needs a proxy configuration")
+            .with_help("pass a configuration of HAProxy, NGINX, Envoy, Traefik or Caddy")
+    })?;
+    let configuration = Configuration::new(args, config)?;
     let version = version(configuration.system, args.proxy_bin.as_deref())?;
     let (smaller, scaled_down) = scale_down(&scenario, configuration.system);
     let context = DrillContext {
@@ -152,7 +159,7 @@ pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
     let run = |target: &DrillTarget<'_>, is_for_installed_version: bool| {
         // The real proxy runs in real time.
         let target = &target.with_short_faults();
-        configuration.check_matches(&args.scenario, target)?;
+        configuration.check_matches(target)?;
         let current = &target.builder.current;
         let baseline = target.builder.build(target.baseline(), current);
         let baseline = baseline.map_err(|errors| context.given.error(&errors))?;
@@ -219,7 +226,7 @@ pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
             send_lag_ms: lag_ms,
         }))
     };
-    let mut document = context.document(&args.set)?;
+    let mut document = context.document(&overrides)?;
     document.set(smaller);
     let mut verification = context.with_document(document.clone(), |target| run(target, false))?;
     if verification.is_none() {
@@ -237,22 +244,12 @@ pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
 }
 
 impl Configuration {
-    /// Reads the configuration file and selects the backend of the scenario with this name.
-    fn new(args: &VerifyArgs, scenario_name: &str) -> Result<Self, CliError> {
-        let path = &args.configuration;
-        let name = display_name(path);
-        let fleets = super::import::open_inputs(std::slice::from_ref(path))?.parse_config()?;
-        if fleets.is_empty() {
-            let formats = "HAProxy, NGINX, Envoy, Traefik or Caddy";
-            let error = UserError::new(format!("{name} is not a configuration of {formats}"));
-            return Err(error.with_file(name).into());
-        }
-        let selected = backend::select(
-            &name,
-            fleets.upstreams(),
-            args.backend.as_deref(),
-            scenario_name,
-        )?;
+    /// Checks that the backend that `config` selects can run on a real proxy.
+    fn new(args: &VerifyArgs, config: UserConfig) -> Result<Self, CliError> {
+        let selected = config
+            .upstream_in(&config.files)
+            .expect("an upstream of these files");
+        let name = selected.location.file.clone();
         if let Some(other) = selected.merged.first() {
             let backends = format!("\"{}\" and \"{other}\"", selected.name);
             let problem = "share their requests, and `lbsim verify` runs only one backend";
@@ -266,7 +263,7 @@ impl Configuration {
         })?;
         Ok(Self {
             name,
-            config: UserConfig::new(&fleets, selected).expect("an upstream of these files"),
+            config,
             system,
             program: args.proxy_bin.clone(),
         })
@@ -296,8 +293,8 @@ impl Configuration {
         Ok(Variant { change, proxy })
     }
 
-    /// Checks that the scenario in the file `scenario` models the same proxy as this configuration.
-    fn check_matches(&self, scenario: &Path, target: &DrillTarget<'_>) -> Result<(), UserError> {
+    /// Checks that the scenario models the same proxy as this configuration.
+    fn check_matches(&self, target: &DrillTarget<'_>) -> Result<(), UserError> {
         let Self { name, system, .. } = self;
         if target
             .builder
@@ -307,8 +304,7 @@ impl Configuration {
             return Ok(());
         }
         Err(UserError::new(format!(
-            "{} uses the policy `{}`, but {name} configures {}",
-            display_name(scenario),
+            "the fleet uses the policy `{}`, but {name} configures {}",
             target.builder.base.policies[0].name(),
             system.title
         ))
@@ -508,7 +504,8 @@ fn find_test<'a>(target: &'a DrillTarget<'_>, id: &str) -> Result<&'a FailureTes
     emulated_scenario(target, test, &target.builder.current).map(|_| test)
 }
 
-/// Returns the failure tests that can be emulated: all of them, or the one with the worst impact.
+/// Returns the failure tests that can be emulated: all of them, or the one that the recommendation
+/// improves most, or else the one with the worst impact.
 fn select_tests(report: &DrillReport, all: bool) -> Vec<&FailureTest> {
     let emulable = report
         .tests
@@ -516,6 +513,14 @@ fn select_tests(report: &DrillReport, all: bool) -> Vec<&FailureTest> {
         .filter(|result| check_result(result).is_ok());
     if all {
         return emulable.map(|result| &result.test).collect();
+    }
+    let improved = report.recommendation.iter().flat_map(|it| &it.improved);
+    let improved = improved
+        .map(|id| &report.tests[*id])
+        .filter(|it| check_result(it).is_ok());
+    let gain = |it: &TestResult| it.current.severity() - it.recommended().severity();
+    if let Some(best) = improved.max_by(|a, b| gain(a).total_cmp(&gain(b))) {
+        return vec![&best.test];
     }
     let worst = emulable.max_by(|a, b| a.current.impact.total_cmp(&b.current.impact));
     Vec::from_iter(worst.map(|result| &result.test))

@@ -82,10 +82,8 @@ fn a_drill_finds_the_problems_and_their_remedies() {
     let page = sandbox.read("page.html");
     let (_, body) = page.split_once("<main>").expect("a body");
     let (results, animations) = body.split_once("<section hidden>").expect("an animation");
-    let (start, rest) = results.split_once("<svg").expect("a chart");
-    let (chart, end) = rest.split_once("</svg>").expect("a chart");
-    assert_contains(chart, &[">now<", ">with "]);
-    assert_snapshot!("html", format!("{start}{end}"));
+    assert_contains(animations, &[">now<", ">with ", ">SLO<"]);
+    assert_snapshot!("html", results);
     assert_contains(animations, &["<div class=\"stage\" data-from=\"4\">"]);
 }
 
@@ -98,7 +96,7 @@ fn the_default_output_is_one_screen_and_markdown_has_the_same_content() {
         ))
     };
     let screen = drill("");
-    assert!(screen.lines().count() <= 40, "{screen}");
+    assert!(screen.lines().count() <= 26, "{screen}");
     assert_snapshot!("screen", screen);
     assert_snapshot!("markdown", drill("--test server-5xx --markdown"));
 }
@@ -111,10 +109,11 @@ fn a_retry_storm_is_the_first_problem() {
         &sandbox,
         "drill app.yaml --rate 120/s --utilization 40% --test server-slow --test all-pause",
     );
-    let worst = &drill["problems"][0];
-    assert_eq!(worst["tests"], json!(["all-pause"]), "{}", screen(&drill));
+    let worst = &drill["tests"][0];
+    assert_eq!(worst["id"], "all-pause", "{}", screen(&drill));
     assert_contains(&worst["cause"].to_string().to_lowercase(), &["retr"]);
-    assert_eq!(worst["remedy"], "unsafe-retry");
+    assert_eq!(drill["findings"][0]["rule"], "unsafe-retry");
+    assert_eq!(drill["recommendation"]["improves"][0], "all-pause");
 }
 
 /// NGINX marks a slow server down and up in a cycle. The error rate covers several cycles, and equals
@@ -135,7 +134,7 @@ fn the_error_rate_of_a_slow_server_is_measured_and_not_extrapolated() {
         expected > 0.01 && (measured - expected).abs() < 0.01,
         "{measured}, {expected}"
     );
-    assert_eq!(slow["outcome"], "lasts");
+    assert_eq!(slow["outcome"], "keeps_failing");
 }
 
 #[test]
@@ -143,8 +142,7 @@ fn only_the_selected_tests_the_required_tests_and_the_baseline_run() {
     let sandbox = Sandbox::with_files(&[("shop.toml", SHOP)]);
     let (code, drill) = run_json(
         &sandbox,
-        "drill shop.toml --test server-5xx --test server-hang --with health-check \
-         --set drill.health_check_path=/up --set drill.health_check_host=shop --set drill.required=[]",
+        "drill shop.toml --test server-5xx --test server-hang --health-check http://shop/up --set drill.required=[]",
     );
     assert_eq!(code, 0);
     let mut ids = test_ids(&drill, |_| true);

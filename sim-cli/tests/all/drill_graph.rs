@@ -121,15 +121,18 @@ fn rare_calls_that_never_end_are_a_problem_until_a_change_ends_them() {
     let document = drill(&sandbox, "--test postgres/server-hang");
     let text = document["text"].as_str().expect("a report");
     assert_eq!(
-        document["tests"][0]["current"]["outcome"], "lasts",
+        document["tests"][0]["current"]["outcome"], "keeps_failing",
         "{text}"
     );
-    assert_contains(text, &["Calls to `postgres` have no timeout"]);
+    assert_contains(
+        &document["tests"][0]["cause"].to_string(),
+        &["Calls to `postgres` have no timeout"],
+    );
     let findings = document["findings"].as_array().expect("findings");
     let timeout = findings.iter().find(|it| it["rule"] == "call-timeout");
     assert_eq!(
         timeout.expect(text)["gain"][0]["after"]["outcome"],
-        "masked"
+        "within_slo"
     );
-    assert_contains(text, &["stuck calls yes -> no"]);
+    assert_contains(text, &["calls stay stuck"]);
 }

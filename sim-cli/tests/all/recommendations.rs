@@ -35,8 +35,7 @@ fn findings(sandbox: &Sandbox, arguments: &str) -> Vec<String> {
 #[test]
 fn a_patch_has_the_fixes_and_the_selected_decisions() {
     let sandbox = with_case("01-plain.cfg", "haproxy.cfg");
-    let check = "--set drill.health_check_path=/up --set drill.health_check_host=shop";
-    let drill = format!("haproxy.cfg {LOAD} --with health-check {check} --patch fix.patch");
+    let drill = format!("haproxy.cfg {LOAD} --health-check http://shop/up --patch fix.patch");
     let mut before = findings(&sandbox, &drill);
     before.sort();
     assert_eq!(before, ["health-check=decision", "retry-connect=fix"]);
@@ -48,6 +47,28 @@ fn a_patch_has_the_fixes_and_the_selected_decisions() {
     );
     let after = findings(&sandbox, &format!("haproxy.cfg {LOAD} --test server-5xx"));
     assert_eq!(after, [""; 0]);
+}
+
+#[test]
+fn a_recommended_check_without_a_url_is_shown_but_never_patched() {
+    let sandbox = with_case("01-plain.cfg", "haproxy.cfg");
+    let output = sandbox.stdout(&format!(
+        "drill haproxy.cfg {LOAD} --patch fix.patch --json"
+    ));
+    let drill: Value = serde_json::from_str(&output).expect("JSON");
+    assert_contains(
+        &drill["text"].to_string(),
+        &["uri /PATH", "Saved only retry-connect"],
+    );
+    for diff in [
+        sandbox.read("fix.patch"),
+        drill["recommendation"]["diff"].to_string(),
+    ] {
+        assert!(
+            diff.contains("redispatch") && !diff.contains("PATH"),
+            "{diff}"
+        );
+    }
 }
 
 #[test]
@@ -81,7 +102,7 @@ fn a_rule_that_cannot_be_selected_is_an_error() {
     for (option, expected) in [
         ("--with two-choice", "did you mean\n`two-choices`"),
         ("--with mass-ejection", "does not apply"),
-        ("--with health-check", "--set drill.health_check_path=PATH"),
+        ("--with health-check", "--health-check http://HOST/PATH"),
         (
             "--set drill.ignore=[\"two-choice\"]",
             "no rule `two-choice`",

@@ -203,28 +203,21 @@ function initHealthPathForm() {
   };
 }
 
-const RESULT_COLUMNS = ['Result', 'Errors', 'p99'];
-/** Returns the contents of the `RESULT_COLUMNS`. */
-const resultCells = ({ status, label, error_rate, p99 }) => [
-  createElement('b', { className: `status ${status}` }, label),
-  error_rate,
-  p99,
-];
+/** Returns the text of a table cell in the color of its result. */
+const resultCell = ({ status, label }) =>
+  status ? createElement('b', { className: `status ${status}` }, label) : label;
 
 /** Lists all failure tests with their results. A click on a test plays it. */
 function showTestList({ tests }) {
   const focused = $('#list :focus')?.value;
   const cell = content => createElement('span', {}, content);
   $('#list').replaceChildren(
-    createElement('div', {}, ...['', ...RESULT_COLUMNS].map(cell)),
     ...tests.map(({ id, description, results }) =>
       createElement(
         'button',
         { value: id, onclick: () => playTest(id) },
         createElement('span', { className: 'name' }, createElement('code', {}, id), ' ', description),
-        ...results
-          .flatMap(result => [result.name, ...resultCells(result)])
-          .map(cell),
+        ...results.flatMap(result => [result.name, resultCell(result)]).map(cell),
       ),
     ),
   );
@@ -248,10 +241,9 @@ function showVerdict(test = {}, activity) {
     description || id || (drill.problem ? 'The failure tests could not run' : 'Testing your setup'),
   );
   renderIfChanged($('#error-chart'), results, () => (results.length ? errorChart(results) : []));
-  renderIfChanged($('#outcome'), results, () => [
-    ...(id ? [tableRow('', ...RESULT_COLUMNS)] : []),
-    ...results.map(result => tableRow(result.name, ...resultCells(result))),
-  ]);
+  renderIfChanged($('#outcome'), results, () =>
+    results.map(result => tableRow(result.name, resultCell(result))),
+  );
   showFacts($('#summary'), drill.problem ? [['Error', drill.problem]] : facts);
   showFacts($('#others dl'), recommendation?.others);
   // Only the running drill can ask, because the answer changes its fleet.
@@ -323,7 +315,7 @@ const DIFF_MARKERS = { header: '', removed: '-', added: '+' };
  * Returns the elements of a recommendation: its `patch` of the user's file if there is one, and
  * otherwise its `directives`, followed by its effects.
  */
-function renderRecommendation({ title, patch, directives, facts }, isLinked) {
+function renderRecommendation({ findings = [], patch, directives, table = [], facts }, isLinked) {
   const diffLine = ({ kind, text }) =>
     createElement(
       'code',
@@ -358,11 +350,14 @@ function renderRecommendation({ title, patch, directives, facts }, isLinked) {
       ]
     : directives.flatMap(step);
   // Anyone can craft a link, so its advice must not look like a result of this lbsim.
-  const heading = isLinked ? 'Change suggested by this link (not verified)' : title;
+  const heading = isLinked ? 'Change suggested by this link (not verified)' : 'Recommendation';
+  const list = rows => createElement('dl', { className: 'facts' }, ...factRows(rows));
   return [
     createElement('h3', {}, heading),
+    list(findings),
     ...edits,
-    createElement('dl', { className: 'facts' }, ...factRows(facts)),
+    createElement('table', {}, ...table.map(row => tableRow(...row.map(resultCell)))),
+    list(facts),
   ];
 }
 

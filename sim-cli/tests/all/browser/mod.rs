@@ -346,12 +346,15 @@ fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
         page.run("current.fleet.imported.summary")
     );
     let added = "[...document.querySelectorAll('#recommendation .added')].map(line => line.textContent).join()";
-    has(&page.run(added), "retry-on");
+    has(&page.run(added), "option redispatch");
     assert_eq!(
         page.run("$('#error-chart').querySelectorAll('[class^=line]').length"),
         2
     );
-    has(&page.run("$('#others').innerText"), "option redispatch");
+    has(
+        &page.run("$('#recommendation table').innerText"),
+        "keep failing",
+    );
     has(&page.run("$('#recommendation').innerText"), "Price");
     assert_eq!(
         page.run("$('#list button .status').className"),
