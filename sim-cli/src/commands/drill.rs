@@ -25,7 +25,7 @@ use lbsim_drill::text::cli::{DeploymentReport, NamespaceText, SkippedDeployment}
 use lbsim_drill::text::{self, Detail, DrillText};
 use lbsim_import::{ImportOptions, ImportedScenario};
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
-use lbsim_render::format::number;
+use lbsim_render::format::{number, set_terminal_width};
 use lbsim_render::html;
 use lbsim_render::json::versioned_line;
 use lbsim_runner::execute::Executor;
@@ -52,6 +52,8 @@ use crate::terminal::{self, print_status};
 const MIN_ANNOUNCED_S: f64 = 60.0;
 /// The rest of a drill takes about this many times as long as its first batch of simulations.
 const REMAINING_TIME_FACTOR: f64 = 2.0;
+/// The most columns of the brief output, which is often pasted into a ticket or a chat.
+const BRIEF_WIDTH: usize = 80;
 /// The heading of the Kubernetes options in `--help`.
 const KUBERNETES_HEADING: &str = "Options for Kubernetes";
 
@@ -292,6 +294,9 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
                 Some(file) => next.push(format!("Open the report, {}.", file.display())),
                 None if !args.verbose => next.push(text::cli::MORE_OUTPUT.to_owned()),
                 None => {}
+            }
+            if !args.verbose {
+                set_terminal_width(Some(BRIEF_WIDTH));
             }
             DrillText {
                 next: &next,

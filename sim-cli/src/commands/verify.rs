@@ -249,7 +249,7 @@ impl Configuration {
         let selected = config
             .upstream_in(&config.files)
             .expect("an upstream of these files");
-        let name = selected.location.file.clone();
+        let name = selected.location.file.to_string();
         if let Some(other) = selected.merged.first() {
             let backends = format!("\"{}\" and \"{other}\"", selected.name);
             let problem = "share their requests, and `lbsim verify` runs only one backend";

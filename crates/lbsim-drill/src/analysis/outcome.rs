@@ -180,6 +180,14 @@ impl Violation {
         Some(violation)
     }
 
+    /// Returns the violation as if it went on for `extra_ns` longer.
+    pub const fn extended(self, extra_ns: Nanos) -> Self {
+        Self {
+            end_ns: self.end_ns + extra_ns,
+            ..self
+        }
+    }
+
     /// Decides whether the violation is over when the test ends.
     pub fn outcome(self, point: &Point) -> Outcome {
         let scenario = &point.scenario;

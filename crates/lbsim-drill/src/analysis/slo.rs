@@ -13,7 +13,7 @@ use super::amplification::attempts_per_request;
 use super::measurement::Measurement;
 use super::outcome::{Outcome, P99_TAIL, Symptom, Violation};
 use super::stuck_calls::has_stuck_calls;
-use super::timeline::{pause_ms, unavoidable_error_rate};
+use super::timeline::{ongoing_fault_end_ns, pause_ms, unavoidable_error_rate};
 
 /// A test is an outage if its unavoidable error rate is higher than this.
 const OUTAGE_ERROR_RATE: f64 = 0.1;
@@ -128,7 +128,20 @@ impl Slo {
         let point = &measurement.point;
         let mut symptoms = Vec::new();
         if let Some((violation, rate)) = Violation::of_error_rate(point, self.max_error_rate()) {
-            symptoms.push((Symptom::Errors(rate), violation.outcome(point)));
+            // Requests that are still waiting when the fault ends succeed late, so the errors seem to
+            // end that much earlier.
+            let wait_ms = match measurement.p99_ms {
+                Some(p99_ms) if measurement.slow_rate > P99_TAIL => p99_ms,
+                _ => 0.0,
+            };
+            let extended = violation.extended((wait_ms * MILLISECOND as f64) as Nanos);
+            let outcome = match extended.outcome(point) {
+                Outcome::KeepsFailing if ongoing_fault_end_ns(&point.scenario).is_some() => {
+                    Outcome::KeepsFailing
+                }
+                _ => violation.outcome(point),
+            };
+            symptoms.push((Symptom::Errors(rate), outcome));
         }
         // Timeouts raise the p99 too, but they are errors.
         if let Some(other) = other

@@ -63,6 +63,15 @@ pub struct Cell {
 }
 
 impl Cell {
+    /// Describes a result for a table that has a legend, and marks it if it leaves out errors.
+    pub fn with_mark(verdict: Verdict, measurement: &Measurement, slo: &Slo) -> Self {
+        let mut cell = Self::new(verdict, measurement, slo);
+        if omits_errors(measurement, slo) {
+            cell.text += UNAVOIDABLE_MARK;
+        }
+        cell
+    }
+
     /// Describes the result of a test with this `verdict`.
     pub fn new(verdict: Verdict, measurement: &Measurement, slo: &Slo) -> Self {
         let outcome = measurement.outcome_for(verdict);
@@ -85,7 +94,7 @@ impl Cell {
                 longest = *outcome;
             }
         }
-        let mut text = match outcome {
+        let text = match outcome {
             Outcome::WithinSlo => "within the SLO".to_owned(),
             _ if parts.is_empty() => describe(
                 &Symptom::Errors(measurement.avoidable_error_rate()),
@@ -93,9 +102,6 @@ impl Cell {
             ),
             _ => parts.join(", "),
         };
-        if omits_errors(measurement, slo) {
-            text += UNAVOIDABLE_MARK;
-        }
         let tone = match (verdict, outcome) {
             (Verdict::None, _) => Tone::Neutral,
             (_, Outcome::WithinSlo) => Tone::Good,
@@ -150,7 +156,7 @@ impl OutcomeTable {
             let verdict = result.test.verdict;
             let cells = result
                 .measurements()
-                .map(|it| Cell::new(verdict, it, &report.slo));
+                .map(|it| Cell::with_mark(verdict, it, &report.slo));
             rows.push((name(*id), cells.collect()));
             shown.extend(result.measurements().map(|it| (verdict, it)));
         }
@@ -248,7 +254,7 @@ impl<'a> ResultsTable<'a> {
                 ];
                 let results = row.results.iter().flat_map(|result| match result {
                     Some(measurement) => {
-                        let cell = Cell::new(row.verdict, measurement, self.slo);
+                        let cell = Cell::with_mark(row.verdict, measurement, self.slo);
                         [
                             cell.tone.paint(&cell.text),
                             error_rate(measurement, self.slo),

@@ -12,7 +12,7 @@ pub mod style;
 pub mod table;
 mod wrap;
 
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
@@ -24,16 +24,16 @@ pub const MAX_WIDTH: usize = 100;
 /// In a narrower terminal, a label would leave no room for its text.
 const MIN_WIDTH: usize = 40;
 
-static TERMINAL_WIDTH: OnceLock<usize> = OnceLock::new();
+static TERMINAL_WIDTH: AtomicUsize = AtomicUsize::new(MAX_WIDTH);
 
-/// Makes all further text fit a terminal with this many columns. Only the first call counts.
+/// Makes all further text fit a terminal with this many columns. The width never grows again.
 pub fn set_terminal_width(columns: Option<usize>) {
-    TERMINAL_WIDTH.get_or_init(|| columns.unwrap_or(MAX_WIDTH).clamp(MIN_WIDTH, MAX_WIDTH));
+    TERMINAL_WIDTH.fetch_min(columns.unwrap_or(MAX_WIDTH).max(MIN_WIDTH), Relaxed);
 }
 
 /// Returns the width that text must fit in, in columns.
 pub fn max_width() -> usize {
-    TERMINAL_WIDTH.get().copied().unwrap_or(MAX_WIDTH)
+    TERMINAL_WIDTH.load(Relaxed)
 }
 
 /// Formats the notes below a table, after an empty line. Returns an empty string if there are none.

@@ -297,7 +297,7 @@ impl PageDrill<'_> {
                 .map(|(name, measurement)| ResultJson {
                     name,
                     curve: ErrorCurve::new(measurement),
-                    cell: Cell::new(result.test.verdict, measurement, &report.slo).into(),
+                    cell: Cell::with_mark(result.test.verdict, measurement, &report.slo).into(),
                 });
             let animated = short.tests().find(|it| it.id == result.test.id);
             let animation =
