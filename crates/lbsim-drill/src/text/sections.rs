@@ -172,9 +172,9 @@ pub(super) fn import_warnings(import: Option<&ImportedScenario>, detail: Detail)
         .iter()
         .fold(Facts::new(), |facts, it| facts.row("Warning", it));
     if !counted.is_empty() {
-        let count = pluralize(counted.len() as u64, "warning");
+        let count = pluralize(counted.len() as u64, "remark");
         facts.push(
-            "Not exact",
+            "Warning",
             format!("--verbose has {count} about what is not simulated."),
         );
     }

@@ -41,7 +41,7 @@ impl Upstream {
             }
             Some(code) => {
                 let problem = format!("{code}, but every error response fails a simulated check");
-                (DiagnosticKind::NotSimulated, problem)
+                (DiagnosticKind::Suspicious, problem)
             }
         };
         let message = format!("`{name}`: the health check accepts status {problem}");

@@ -2,7 +2,6 @@
 //! fixtures allows 1% errors and a p99 latency of 200 ms.
 
 use sim_core::metrics::results::RunMetrics;
-use sim_core::util::time::SECOND;
 
 use super::*;
 use crate::analysis::fixtures::{Metrics, default_slo, measured, point, scenario};
