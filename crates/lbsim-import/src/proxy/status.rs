@@ -28,7 +28,7 @@ impl Upstream {
         (name, location): (&str, &Location),
         is_accepted: impl Fn(u16) -> bool,
     ) {
-        let (kind, problem) = match LISTED_STATUSES.into_iter().find(|code| is_accepted(*code)) {
+        let problem = match LISTED_STATUSES.into_iter().find(|code| is_accepted(*code)) {
             None => return,
             Some(500) => {
                 self.derive(
@@ -36,16 +36,12 @@ impl Upstream {
                     UNREACHABLE_FALL,
                     (name, location),
                 );
-                let problem = "500, so no error response marks a server down in the simulation";
-                (DiagnosticKind::Approximated, problem.to_owned())
+                "500, so no error response marks a server down in the simulation".to_owned()
             }
-            Some(code) => {
-                let problem = format!("{code}, but every error response fails a simulated check");
-                (DiagnosticKind::Suspicious, problem)
-            }
+            Some(code) => format!("{code}, but every error response fails a simulated check"),
         };
         let message = format!("`{name}`: the health check accepts status {problem}");
-        let warning = Diagnostic::at(kind, location, message);
+        let warning = Diagnostic::at(DiagnosticKind::Suspicious, location, message);
         let help = "to detect servers that return errors, accept only statuses below 500";
         self.check_status_warning = Some(warning.with_help(help));
     }
