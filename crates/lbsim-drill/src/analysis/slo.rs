@@ -139,6 +139,8 @@ impl Slo {
                 Outcome::KeepsFailing if ongoing_fault_end_ns(&point.scenario).is_some() => {
                     Outcome::KeepsFailing
                 }
+                // Errors do not end while queues that grow even without a fault keep growing.
+                _ if self.is_baseline_unstable && !point.is_steady() => Outcome::KeepsFailing,
                 _ => violation.outcome(point),
             };
             symptoms.push((Symptom::Errors(rate), outcome));

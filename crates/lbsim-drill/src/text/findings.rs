@@ -10,7 +10,7 @@ use super::steps::{Step, steps};
 use super::table::{Cell, describe_test};
 use crate::analysis::{
     Change, Difference, Directive, DrillReport, Effect, Finding, FindingKind, Limit, Measurement,
-    TestId,
+    Outcome, TestId,
 };
 
 /// A finding outside the recommendation in words.
@@ -91,7 +91,7 @@ pub(super) fn describe_effects(
 }
 
 /// States how a test changes from the first of `results` to the second: `1 server hangs: errors 0.01%
-/// -> 0.05%`. A result that changes its outcome is described as in the table.
+/// -> 0.05%`. A violation of the SLO is described as in the table.
 pub(super) fn describe_difference(
     report: &DrillReport,
     id: TestId,
@@ -99,9 +99,9 @@ pub(super) fn describe_difference(
     results: [&Measurement; 2],
 ) -> String {
     let (test, verdict) = (describe_test(report, id), report.tests[id].test.verdict);
-    let [before, after] = results.map(|it| it.outcome_for(verdict));
+    let worst = results.map(|it| it.outcome_for(verdict)).into_iter().max();
     if verdict != Verdict::None
-        && before != after
+        && worst > Some(Outcome::WithinSlo)
         && matches!(metric, Difference::ErrorRate | Difference::P99)
     {
         let [before, after] = results.map(|it| Cell::new(verdict, it, &report.slo).text);

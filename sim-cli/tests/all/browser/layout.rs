@@ -77,7 +77,11 @@ fn reports_pass_axe_core() {
     std::fs::write(path("twelve.toml"), SCENARIO).expect("written");
     std::fs::write(path("sweep.toml"), SWEEP).expect("written");
     let mut page = Browser::start(&path("profile"));
-    for arguments in ["run hangs.toml", "sweep sweep.toml --out out"] {
+    for arguments in [
+        "run hangs.toml",
+        "sweep sweep.toml --out out",
+        "drill web-shop --rate 100/s --test server-5xx --test server-5xx-gray",
+    ] {
         let mut command = Command::new(LBSIM);
         command.current_dir(&folder).args(arguments.split(' '));
         let output = command.arg("--html=report.html").output().expect("lbsim");
