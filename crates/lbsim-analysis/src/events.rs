@@ -68,7 +68,7 @@ impl Effect {
             known_to_all_s: mean(|run| run.notices.known_to_all_s()),
             ..Self::default()
         };
-        if !event.is_up && effect.first_noticed_s.is_none_or(f64::is_infinite) {
+        if !event.is_up() && effect.first_noticed_s.is_none_or(f64::is_infinite) {
             let shares = mean(|run| run.shares()[0]).zip(mean(|run| run.shares()[1]));
             effect.shares = shares.filter(|(before, after)| before.min(*after) < 1.0);
         }

@@ -252,7 +252,7 @@ pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
         );
         for &metric in &metrics {
             let estimate = point.estimate(metric);
-            cells.extend(interval_cells(estimate));
+            cells.extend(estimate_cells(estimate, metric.unit == "share"));
             if metric.id.is_latency() {
                 cells.push(estimate.is_some_and(|it| it.is_lower_bound).to_string());
             }
@@ -269,7 +269,7 @@ fn write_quantiles_csv(results: &Results, out: &mut dyn Write) -> io::Result<()>
         let estimates = latency_quantiles(&point.run_metrics().collect::<Vec<_>>(), QUANTILES);
         for (quantile, estimate) in QUANTILES.iter().zip(estimates) {
             let mut cells = vec![point.policy.clone(), quantile.to_string()];
-            cells.extend(interval_cells(Some(estimate)));
+            cells.extend(estimate_cells(Some(estimate), false));
             cells.push(estimate.is_lower_bound.to_string());
             table.write_row(number, &cells)?;
         }
@@ -291,7 +291,10 @@ fn write_edges_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
             let name = |service| point.scenario.service_name(service).to_owned();
             cells.extend([edge.caller, edge.callee].map(name));
             for metric in EdgeMetric::ALL {
-                cells.extend(interval_cells(point.edge_estimate(index, metric)));
+                cells.extend(estimate_cells(
+                    point.edge_estimate(index, metric),
+                    metric.is_share(),
+                ));
             }
             table.write_row(number, &cells)?;
         }
@@ -426,6 +429,20 @@ fn interval_cells(estimate: Option<Interval>) -> [String; 3] {
         .map(float_cell)
 }
 
+/// Returns the same cells for a metric, with the interval cut to its possible values.
+fn estimate_cells(estimate: Option<Interval>, is_share: bool) -> [String; 3] {
+    let Some(estimate) = estimate else {
+        return interval_cells(None);
+    };
+    let max = if is_share {
+        estimate.mean.max(1.0)
+    } else {
+        f64::INFINITY
+    };
+    let [low, high] = [estimate.low(), estimate.high()].map(|end| Some(end?.clamp(0.0, max)));
+    [Some(estimate.mean), low, high].map(float_cell)
+}
+
 fn seconds_cell(ns: Nanos) -> String {
     float_cell(Some(seconds(ns)))
 }
@@ -441,5 +458,21 @@ fn number_cell(value: Option<f64>, is_integer: bool) -> String {
         Some(value) if value.fract() == 0.0 && !is_integer => format!("{value:.1}"),
         Some(value) if value.is_finite() => value.to_string(),
         _ => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interval_has_only_possible_values() {
+        let estimate = Interval {
+            mean: 0.5,
+            half_width: Some(1.0),
+            is_lower_bound: false,
+        };
+        assert_eq!(estimate_cells(Some(estimate), true), ["0.5", "0.0", "1.0"]);
+        assert_eq!(estimate_cells(Some(estimate), false), ["0.5", "0.0", "1.5"]);
     }
 }

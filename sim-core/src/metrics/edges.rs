@@ -55,6 +55,18 @@ impl EdgeMetric {
         Self::RetryLoadShare,
     ];
 
+    /// Returns whether the metric is a share, and so at most 1.
+    pub const fn is_share(self) -> bool {
+        matches!(
+            self,
+            Self::ErrorRate
+                | Self::PoolRejectedRate
+                | Self::CanceledRate
+                | Self::LoadShare
+                | Self::RetryLoadShare
+        )
+    }
+
     /// Estimates the metric with its 95% confidence interval. The percentile is that of all `runs`
     /// together, and any other metric is their mean. Returns `None` if no run has a value.
     pub fn estimate(self, runs: &[&EdgeMetrics]) -> Option<Interval> {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::columns::{Distribution, METRICS, Metric, MetricId, MetricRef};
 use super::edges::EdgeMetrics;
-use super::run_length::BatchMeans;
+use super::run_length::{BatchMeans, count_service_times};
 use super::stability::QueueGrowth;
 use crate::config::Model;
 use crate::model::result::{KindResult, Outcome, RunResult};
@@ -54,6 +54,8 @@ pub struct RunMetrics {
     /// How the latency of the front tier varied during the run, which shows whether the run is too
     /// short. `None` if that does not apply.
     pub batches: Option<BatchMeans>,
+    /// The length of the measurement window in mean service times. `None` if a run cannot be too short.
+    pub service_times: Option<f64>,
     /// How the queues grew during the run, which the verdict needs.
     pub growth: QueueGrowth,
     /// The metrics of each dependency in scenario order, followed by those of each request kind.
@@ -75,8 +77,10 @@ impl RunMetrics {
         let metrics = METRICS.iter().map(|metric| value(metric, result)).collect();
         let dependencies = result.dependencies.iter().enumerate();
         let batches = BatchMeans::from_result(scenario, result);
+        let service_times = count_service_times(scenario, result);
         let dependencies = dependencies.map(|(index, result)| Self {
             batches,
+            service_times,
             ..Self::from_result(&scenario.dependency_scenario(index), result)
         });
         let kinds = (0..scenario.kind_names().count()).map(|kind| {
@@ -110,6 +114,7 @@ impl RunMetrics {
             metrics,
             histograms: Distribution::ALL.map(|kind| kind.pack(result)),
             batches,
+            service_times,
             growth: QueueGrowth::from_result(scenario, result),
             scoped: dependencies.chain(kinds).collect(),
             edges: EdgeMetrics::from_result(scenario, result),

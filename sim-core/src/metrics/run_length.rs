@@ -10,6 +10,9 @@
 //! little about the next. Each run is compared with its own mean, because a longer run does not
 //! remove a lasting difference between runs, such as their random subsets.
 //!
+//! The diagnostic needs batches that are longer than a request. A run of only a few service times
+//! is therefore too short whenever its requests queue.
+//!
 //! The limits are calibrated on queues with exact solutions. `docs/explanation/accuracy.md` has the
 //! resulting coverage.
 
@@ -18,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::MetricId;
 use super::columns::window_bins;
 use super::results::RunMetrics;
+use super::stability::classify;
 use crate::config::{Arrivals, Model};
 use crate::model::result::RunResult;
 
@@ -37,6 +41,11 @@ const MAX_COVARIANCE: f64 = 0.08;
 const NEGLIGIBLE_VARIANCE: f64 = 1e-4;
 /// Above this correlation or covariance, runs that are five times as long are often still too short.
 const SEVERE: (f64, f64) = (0.78, 0.2);
+/// In a window of fewer mean service times, a batch spans only about three requests of each worker,
+/// and queues have no time to build up.
+const MIN_SERVICE_TIMES: f64 = 100.0;
+/// If at most this share of the requests waits, the latency hardly depends on the queues.
+const NEGLIGIBLE_WAITED_SHARE: f64 = 0.1;
 
 /// How the mean latency varies between the batches of one run. The statistics are of its logarithm,
 /// so that one burst does not dominate them.
@@ -66,11 +75,11 @@ impl BatchMeans {
 
     fn new(batches: &[f64]) -> Option<Self> {
         let n = batches.len() as f64;
-        let mean = batches.iter().sum::<f64>() / n;
+        let center = batches.iter().sum::<f64>() / n;
         let square = |value: f64| value * value;
         let variance = batches
             .iter()
-            .map(|batch| square(batch - mean))
+            .map(|batch| square(batch - center))
             .sum::<f64>()
             / n;
         let steps: f64 = batches
@@ -98,16 +107,48 @@ pub fn is_fixed_period(scenario: &Model) -> bool {
         || dependencies.any(|dependency| is_fixed_period(&dependency.scenario))
 }
 
+/// Returns the length of the measurement window in mean service times. Returns `None` if the
+/// scenario describes a fixed period, or if no request was served.
+pub(super) fn count_service_times(scenario: &Model, result: &RunResult) -> Option<f64> {
+    if is_fixed_period(scenario) || result.service_sum_ns == 0 {
+        return None;
+    }
+    let (window, mean_service_ns) = (
+        scenario.window(),
+        result.service_sum_ns as f64 / result.served as f64,
+    );
+    Some(window.end.saturating_sub(window.start) as f64 / mean_service_ns)
+}
+
+/// Returns the mean of the values that are known. It is NaN, and so beyond no limit, if none is.
+pub(super) fn mean(
+    replications: &[&RunMetrics],
+    value: impl Fn(&RunMetrics) -> Option<f64>,
+) -> f64 {
+    let values: Vec<f64> = replications.iter().filter_map(|run| value(run)).collect();
+    values.iter().sum::<f64>() / values.len() as f64
+}
+
+/// Returns whether requests queue, in runs that end before those queues can have built up.
+pub(super) fn ends_before_queues_settle(replications: &[&RunMetrics]) -> bool {
+    mean(replications, |run| run.service_times) < MIN_SERVICE_TIMES
+        && mean(replications, |run| run.value(MetricId::WaitedShare)) > NEGLIGIBLE_WAITED_SHARE
+}
+
 /// Returns how many times as long the replications of one policy should be, or `None` if they are
 /// long enough. The factor is a guess, because a short run cannot show how slow its queues are.
 ///
-/// Runs with more load than capacity are not too short, because no length would be enough.
+/// Runs that show more load than capacity are not too short, because no length would be enough.
 pub fn suggested_factor(replications: &[&RunMetrics]) -> Option<u64> {
-    let loads = replications
-        .iter()
-        .filter_map(|run| run.value(MetricId::OfferedLoad));
+    let load = mean(replications, |run| run.value(MetricId::OfferedLoad));
+    if load >= 1.0 && !classify(replications).is_steady() {
+        return None;
+    }
+    if ends_before_queues_settle(replications) {
+        return Some(20);
+    }
     let runs: Vec<BatchMeans> = replications.iter().filter_map(|run| run.batches).collect();
-    if runs.is_empty() || loads.sum::<f64>() >= replications.len() as f64 {
+    if runs.is_empty() {
         return None;
     }
     let n = runs.len() as f64;
@@ -161,7 +202,7 @@ mod tests {
             (5, 0.9, 1.0, 0.21, Some(20)),
             (5, 0.9, 0.9e-4, 0.9, None),
             (5, 0.99, 1.1e-4, 0.9, Some(20)),
-            (5, 1.0, 1.0, 0.9, None),
+            (5, 1.0, 1.0, 0.9, Some(20)),
             (0, 0.9, 1.0, 0.9, None),
         ] {
             let covariance = correlation * variance;
@@ -177,6 +218,32 @@ mod tests {
                 expected,
                 "{runs} x {:?}",
                 run.batches
+            );
+        }
+    }
+
+    #[test]
+    fn a_run_of_few_service_times_is_too_short_if_requests_queue_and_there_is_no_overload() {
+        for (service_times, waited_share, load, ok, expected) in [
+            (99.0, 0.11, 0.9, 100.0, Some(20)),
+            (100.0, 0.11, 0.9, 100.0, None),
+            (99.0, 0.1, 0.9, 100.0, None),
+            (99.0, 0.11, 1.0, 100.0, Some(20)),
+            (99.0, 0.11, 1.0, 90.0, None),
+        ] {
+            let run = RunMetrics {
+                service_times: Some(service_times),
+                ..RunMetrics::from_values([
+                    (MetricId::WaitedShare, waited_share),
+                    (MetricId::OfferedLoad, load),
+                    (MetricId::Arrived, 100.0),
+                    (MetricId::Ok, ok),
+                ])
+            };
+            assert_eq!(
+                suggested_factor(&[&run]),
+                expected,
+                "{service_times} {waited_share} {load} {ok}"
             );
         }
     }

@@ -15,6 +15,9 @@
 //!      allowance is the same, but applies at any load.
 //!    * The longest server queue, which reveals one slow server in a large fleet. The allowance is
 //!      6 times the square root of the mean number of attempts per server.
+//!
+//!    Below an `offered_load` of 1, this rule needs a run of 100 service times. In a shorter one,
+//!    stable queues are still filling up.
 //! 3. `refusing`: more than 1% of the requests met a full server or found no eligible one, although
 //!    there is spare capacity (`offered_load < 0.8`). The usual cause is herding.
 //! 4. `failing`: more than 0.1% of the requests failed.
@@ -34,6 +37,7 @@ use serde::{Deserialize, Serialize};
 
 use super::columns::{self, MetricId};
 use super::results::RunMetrics;
+use super::run_length;
 use crate::config::Model;
 use crate::model::result::{RunResult, SeriesBin};
 
@@ -145,14 +149,7 @@ impl QueueGrowth {
 
 /// Returns the verdict on the replications of one policy. Without replications it is `Stable`.
 pub fn classify(replications: &[&RunMetrics]) -> Verdict {
-    // Without values the mean is NaN, which is neither above nor below any threshold.
-    let mean = |metric: MetricId| {
-        let values: Vec<f64> = replications
-            .iter()
-            .filter_map(|run| run.value(metric))
-            .collect();
-        values.iter().sum::<f64>() / values.len() as f64
-    };
+    let mean = |metric: MetricId| run_length::mean(replications, |run| run.value(metric));
     let (load, utilization) = (mean(MetricId::OfferedLoad), mean(MetricId::Utilization));
     let sum = |metric: MetricId| {
         replications
@@ -177,6 +174,9 @@ pub fn classify(replications: &[&RunMetrics]) -> Verdict {
 }
 
 fn has_piled_up(replications: &[&RunMetrics], is_overfull: bool) -> bool {
+    if !is_overfull && run_length::ends_before_queues_settle(replications) {
+        return false;
+    }
     let growths = || replications.iter().map(|run| &run.growth);
     // All replications have the same length.
     let tenth = growths().map(|growth| growth.tenth).min().unwrap_or(0) as f64;
@@ -287,6 +287,25 @@ mod tests {
                 expected,
                 "{lengths:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_queue_that_fills_up_in_a_few_service_times_is_a_backlog_only_above_capacity() {
+        for (load, expected) in [(0.9, Verdict::Stable), (1.0, Verdict::Backlogged)] {
+            let run = RunMetrics {
+                service_times: Some(20.0),
+                growth: QueueGrowth {
+                    tenth: 1,
+                    present: std::array::from_fn(|part| 100 * part as u64),
+                    ..QueueGrowth::default()
+                },
+                ..RunMetrics::from_values([
+                    (MetricId::OfferedLoad, load),
+                    (MetricId::WaitedShare, 0.5),
+                ])
+            };
+            assert_eq!(super::classify(&[&run]), expected);
         }
     }
 

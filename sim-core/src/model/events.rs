@@ -43,6 +43,8 @@ pub struct Notices {
     pub last_ns: Option<Nanos>,
     /// The number of notices that were still missing when the change was undone or the run ended.
     pub missed: u64,
+    /// The number of notices that were still missing when their load balancer stopped.
+    pub abandoned: u64,
 }
 
 impl Notices {
@@ -52,6 +54,7 @@ impl Notices {
             first_ns: elapsed_ns,
             last_ns: elapsed_ns,
             missed: elapsed_ns.is_none().into(),
+            abandoned: 0,
         });
     }
 
@@ -60,6 +63,7 @@ impl Notices {
         self.first_ns = self.first_ns.into_iter().chain(other.first_ns).min();
         self.last_ns = self.last_ns.max(other.last_ns);
         self.missed += other.missed;
+        self.abandoned += other.abandoned;
     }
 
     /// Returns the seconds until the first notice. They are infinite if there was none, and `None`
@@ -69,10 +73,10 @@ impl Notices {
         first_s.or(self.known_to_all_s())
     }
 
-    /// Returns the seconds until the last notice. They are infinite if any was missed, and `None` if
-    /// there was nothing to notice.
+    /// Returns the seconds until the last notice. They are infinite if any was missed or all were
+    /// abandoned, and `None` if there was nothing to notice.
     pub fn known_to_all_s(&self) -> Option<f64> {
-        if self.missed > 0 {
+        if self.missed > 0 || self.abandoned > 0 && self.last_ns.is_none() {
             return Some(f64::INFINITY);
         }
         self.last_ns.map(seconds)

@@ -320,7 +320,7 @@ impl Reference<'_> {
                     node.gossip.stop();
                     node.health
                         .tracker
-                        .stop(&step, &node.view, MismatchEnd::Obsolete);
+                        .stop(&step, &node.view, MismatchEnd::NodeStopped);
                 }
                 NodeChange::Crash => node.stop(&step),
                 NodeChange::Recover | NodeChange::Join => {
@@ -427,7 +427,7 @@ impl Reference<'_> {
             nodes[node]
                 .view
                 .known_version(ServerId(server))
-                .filter(|_| statuses.is_running(node as u32))
+                .filter(|_| statuses.is_up(node as u32))
         };
         let newest = |server: u32| servers[server as usize].last_heartbeat_quantum;
         recorders

@@ -51,8 +51,14 @@ impl CapacityAxis {
 pub enum Limit<'r> {
     /// This value and all easier ones meet it, and no harder one does.
     At(&'r str),
-    /// The same, but at this value the runs are too short, or an interval extends beyond the SLO.
-    Uncertain(&'r str),
+    /// The same, but the hardest values may miss it: their runs are too short, or an interval extends
+    /// beyond the SLO.
+    Uncertain {
+        /// The hardest value of which there is no such doubt.
+        at: Option<&'r str>,
+        /// The hardest value whose estimates meet the SLO.
+        possibly: &'r str,
+    },
     /// No value meets it.
     None,
     /// A value meets it although an easier one does not.
@@ -117,8 +123,12 @@ impl<'r> Capacity<'r> {
                 (_, harder) if harder.iter().any(|point| meets_slo(point, &slo)) => {
                     Limit::Irregular
                 }
-                ([.., hardest], _) if may_miss_slo(hardest, &slo) => {
-                    Limit::Uncertain(columns.value_of(hardest))
+                ([easier @ .., hardest], _) if may_miss_slo(hardest, &slo) => {
+                    let certain = easier.iter().rfind(|point| !may_miss_slo(point, &slo));
+                    Limit::Uncertain {
+                        at: certain.map(|point| columns.value_of(point)),
+                        possibly: columns.value_of(hardest),
+                    }
                 }
                 ([.., hardest], _) => Limit::At(columns.value_of(hardest)),
                 ([], _) => Limit::None,

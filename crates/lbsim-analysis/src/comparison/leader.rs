@@ -13,8 +13,8 @@ pub struct Leader<'r> {
     pub next: &'r Point,
     /// How clearly the two differ.
     pub margin: Margin,
-    /// The point with the lowest error rate, if that is lower than the leader's.
-    pub fewer_errors: Option<&'r Point>,
+    /// The point with the lowest error rate.
+    pub most_reliable: &'r Point,
 }
 
 /// What the confidence interval of a paired difference shows.
@@ -52,13 +52,25 @@ impl<'r> Leader<'r> {
             None => Margin::Unknown,
         };
         let most_reliable = best_first(sorted, MetricId::ErrorRate.metric())[0];
-        let fewer_errors = (error_rate(most_reliable) < error_rate(point)).then_some(most_reliable);
         Some(Self {
             point,
             next,
             margin,
-            fewer_errors,
+            most_reliable,
         })
+    }
+
+    /// Returns the leader, followed by the next point if the two cannot be told apart.
+    pub fn best_points(&self) -> Vec<&'r Point> {
+        match self.margin {
+            Margin::Indistinct => vec![self.point, self.next],
+            Margin::Clear | Margin::Unknown => vec![self.point],
+        }
+    }
+
+    /// Returns whether `point` has a higher error rate than the most reliable one.
+    pub fn has_more_errors(&self, point: &Point) -> bool {
+        error_rate(point) > error_rate(self.most_reliable)
     }
 }
 

@@ -38,6 +38,8 @@ pub enum Cause {
     UnevenLoad,
     /// The backup servers of one priority get all requests, while those of later ones are idle.
     IdleBackups,
+    /// The subsets of the load balancers leave some servers out.
+    UnusedServers,
     /// A hash ring has so few points that the servers own unequal parts of it.
     SmallRing,
     /// Load balancers select the same servers because they act on the same stale heartbeats.
@@ -101,6 +103,8 @@ pub enum Cause {
     NoFailureDetection,
     /// Servers that are down get requests until the load balancers detect the failure.
     DetectionDelay,
+    /// Servers fail while the registry, which would report that, is down.
+    RegistryDown,
     /// A failure is detected, but takes effect only at the end of a merge window.
     MergeWindow,
     /// The retry of a failed attempt often goes to a failed server again.

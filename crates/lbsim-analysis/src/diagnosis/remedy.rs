@@ -41,6 +41,8 @@ pub enum Remedy {
     EnlargeRing,
     /// Give all backup servers the same priority.
     UseAllBackups,
+    /// Give each load balancer more servers.
+    EnlargeSubsets,
     /// Let more traffic cross zones.
     CrossZones,
     /// Enable slow start.
@@ -92,6 +94,8 @@ pub enum Remedy {
     ShortenHealthChecks,
     /// Let more health checks fail before a server is marked as down.
     RelaxHealthChecks,
+    /// Wait less long for a heartbeat before a server is marked as down.
+    ShortenHeartbeatTimeout,
     /// Wait longer for a heartbeat before a server is marked as down.
     RelaxHeartbeatTimeout,
     /// Let more liveness probes fail before a server is restarted.
@@ -161,9 +165,12 @@ impl Remedy {
             Self::UseAllBackups => scenario.has_priorities(),
             Self::DisableMergeWindow => health.discovery.merge_window_ns.is_some(),
             Self::RedrawMoreOften => matches!(retries.avoid, Avoid::Redraw(_)) && has_headroom(),
+            Self::EnlargeSubsets => is_set("subset"),
             Self::CrossZones => run.balancer.zones != ZoneRule::All,
             Self::EnableSlowStart => health.discovery.slow_start.is_none(),
-            Self::ShortenHeartbeats | Self::RelaxHeartbeatTimeout => run.balancer.has_heartbeats,
+            Self::ShortenHeartbeats
+            | Self::ShortenHeartbeatTimeout
+            | Self::RelaxHeartbeatTimeout => run.balancer.has_heartbeats,
             Self::DisableCapacityGate => is_set("capacity_gate"),
 
             Self::Retry(kind) => {

@@ -25,6 +25,7 @@ const OUTAGE_RULES: &[Rule] = &[
 const BROKEN_SERVER_RULES: &[Rule] = &[
     failures::check_all_servers_return_errors,
     failures::check_new_server_not_listening,
+    failures::check_registry_down,
     failures::check_panic,
     failures::check_retries_denied,
     failures::check_non_idempotent_requests,
@@ -52,6 +53,7 @@ const CAPACITY_RULES: &[Rule] = &[
     capacity::check_cold_server,
     capacity::check_slow_servers,
     capacity::check_overload,
+    capacity::check_unused_servers,
     failures::check_marked_down,
     failures::check_balancer_paused,
     capacity::check_paused_servers,

@@ -53,7 +53,7 @@ impl<'r> ConclusionsJson<'r> {
                         best: rows.value_of(leader.point),
                         next: rows.value_of(leader.next),
                         margin: leader.margin,
-                        has_more_errors: leader.fewer_errors.is_some(),
+                        has_more_errors: leader.has_more_errors(leader.point),
                     }
                 }));
             }

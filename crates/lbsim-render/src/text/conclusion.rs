@@ -83,14 +83,32 @@ fn describe_leader(title: &str, rows: &Dimension<'_>, leader: Leader<'_>) -> Vec
         Margin::Indistinct => format!("{title}: {first} and {next} cannot be told apart."),
         Margin::Unknown => format!("{title} in a single run: {first}."),
     }];
-    if let Some(other) = leader.fewer_errors {
-        let [more, fewer] = distinct_percentages([leader.point, other].map(error_rate));
-        lines.push(format!(
-            "{first} has more errors than {}: {more} against {fewer}.",
-            name(rows, other)
-        ));
+    let mut best = leader.best_points();
+    best.retain(|point| leader.has_more_errors(point));
+    let comparisons = best.into_iter().map(|point| {
+        let [more, fewer] = distinct_percentages([point, leader.most_reliable].map(error_rate));
+        let [name, other] = [point, leader.most_reliable].map(|point| name(rows, point));
+        format!("{name} has more errors than {other}: {more} against {fewer}.")
+    });
+    let comparisons: Vec<_> = comparisons.collect();
+    if !comparisons.is_empty() {
+        lines.push(comparisons.join(" "));
     }
     lines
+}
+
+/// Names the best points in the order of the rows, so that equal claims about several columns merge.
+fn name_best_points(rows: &Dimension<'_>, leader: &Leader<'_>) -> String {
+    let mut best = leader.best_points();
+    best.sort_by_key(|point| rows.position(point));
+    let names = best.into_iter().map(|point| {
+        if leader.has_more_errors(point) {
+            format!("{} (with more errors)", name(rows, point))
+        } else {
+            name(rows, point)
+        }
+    });
+    names.collect::<Vec<_>>().join(" and ")
 }
 
 fn describe_leaders(
@@ -99,56 +117,27 @@ fn describe_leaders(
     columns: &Dimension<'_>,
     leaders: &[Option<Leader<'_>>],
 ) -> Vec<String> {
-    let describe = |margins: &[Margin], subject: &dyn Fn(&Leader<'_>) -> String| {
-        let claims = leaders.iter().map(|leader| {
-            leader
-                .as_ref()
-                .filter(|it| margins.contains(&it.margin))
-                .map(subject)
+    let describe = |qualifier: &str, is_tie: bool| {
+        let claims = leaders.iter().map(|leader| match leader {
+            Some(leader) if (leader.margin == Margin::Indistinct) == is_tie => {
+                Some(name_best_points(rows, leader))
+            }
+            _ => None,
         });
         let claims: Vec<_> = claims.collect();
         let parts = unique(claims.iter().flatten()).into_iter().map(|claim| {
-            (
-                claim.clone(),
-                list_values(columns, |column| claims[column].as_ref() == Some(claim)),
-            )
+            let values = list_values(columns, |column| claims[column].as_ref() == Some(claim));
+            format!("{claim} at {values}")
         });
-        parts.collect::<Vec<_>>()
+        let parts: Vec<_> = parts.collect();
+        (1..=MAX_CLAIMS)
+            .contains(&parts.len())
+            .then(|| format!("{title}{qualifier}: {}.", parts.join("; ")))
     };
-    let wins = describe(&[Margin::Clear, Margin::Unknown], &|leader| {
-        name(rows, leader.point) + leader.fewer_errors.map_or("", |_| " (with more errors)")
-    });
-    let ties = describe(&[Margin::Indistinct], &|leader| match leader.fewer_errors {
-        Some(_) => format!(" ({} has more errors)", name(rows, leader.point)),
-        None => String::new(),
-    });
-    let mut lines = Vec::new();
-    if (1..=MAX_CLAIMS).contains(&wins.len()) {
-        let is_single = leaders
-            .iter()
-            .flatten()
-            .any(|leader| leader.margin == Margin::Unknown);
-        let parts: Vec<_> = wins
-            .iter()
-            .map(|(name, values)| format!("{name} at {values}"))
-            .collect();
-        lines.push(format!(
-            "{title}{}: {}.",
-            if is_single { " in a single run" } else { "" },
-            parts.join("; ")
-        ));
-    }
-    if (1..=MAX_CLAIMS).contains(&ties.len()) {
-        let parts: Vec<_> = ties
-            .iter()
-            .map(|(errors, values)| format!("{values}{errors}"))
-            .collect();
-        lines.push(format!(
-            "The leaders cannot be told apart at {}.",
-            parts.join("; ")
-        ));
-    }
-    lines
+    let is_single = (leaders.iter().flatten()).any(|leader| leader.margin == Margin::Unknown);
+    let wins = describe(if is_single { " in a single run" } else { "" }, false);
+    let ties = describe(", too close to tell apart", true);
+    wins.into_iter().chain(ties).collect()
 }
 
 /// Lists the values of the selected columns. Three or more adjacent numbers become `1 to 16`.
@@ -173,7 +162,11 @@ fn describe_capacity(slice: &Slice<'_>, capacity: &Capacity<'_>) -> Vec<String> 
     let describe = |limit: &&Limit<'_>| {
         let value = match limit {
             Limit::At(value) => *value,
-            Limit::Uncertain(value) => &format!("{value} (uncertain)"),
+            Limit::Uncertain { at: None, possibly } => &format!("possibly {possibly}"),
+            Limit::Uncertain {
+                at: Some(at),
+                possibly,
+            } => &format!("{at} (possibly {possibly})"),
             Limit::None => "none",
             Limit::Irregular => "no clear limit",
         };

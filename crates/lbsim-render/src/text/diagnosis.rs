@@ -146,6 +146,10 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
             "idle backup servers",
             "Only the first backup gets requests, while those of a later priority are idle",
         ),
+        Cause::UnusedServers => (
+            "subsets leave servers idle",
+            "Some servers get no requests, while those in the load balancers' subsets are busy",
+        ),
         Cause::SmallRing => (
             "hash ring is too small",
             "The hash ring has too few points per server to spread the keys evenly",
@@ -264,6 +268,10 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
             "servers are down",
             "Servers that are down get requests until the load balancer detects the failure",
         ),
+        Cause::RegistryDown => (
+            "registry is down",
+            "Servers fail while the registry is down, so it cannot tell the load balancers",
+        ),
         Cause::MergeWindow => (
             "merge window",
             "An ejected server gets requests until the merge window ends",
@@ -359,6 +367,7 @@ fn describe_remedy(remedy: &Remedy) -> String {
         Remedy::RedrawMoreOften => {
             "Raise `avoid.redraw` (`host_selection_retry_max_attempts` in Envoy)."
         }
+        Remedy::EnlargeSubsets => "Use larger subsets, so that every server is in one.",
         Remedy::CrossZones => "Let more traffic cross zones; see docs/guides/zones.md.",
         Remedy::EnableSlowStart => "Enable slow start (`discovery.slow_start`).",
         Remedy::ShortenHeartbeats => "Shorten `heartbeat.interval`.",
@@ -390,6 +399,9 @@ fn describe_remedy(remedy: &Remedy) -> String {
         }
         Remedy::ShortenHealthChecks => "Shorten `health_checks.interval`.",
         Remedy::RelaxHealthChecks => "Raise `health_checks.fall` or `health_checks.timeout`.",
+        Remedy::ShortenHeartbeatTimeout => {
+            "Shorten `heartbeat.failure_timeout`, and keep `heartbeat.interval` below a third of it."
+        }
         Remedy::RelaxHeartbeatTimeout => "Raise `heartbeat.failure_timeout`.",
         Remedy::RelaxLivenessProbe => {
             "Raise the failure threshold or the timeout of the liveness probe."

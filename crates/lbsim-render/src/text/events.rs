@@ -113,7 +113,7 @@ fn effects(reports: &[EventReport]) -> impl Iterator<Item = &Effect> {
 
 fn label(points: &[Point], report: &EventReport) -> [String; 2] {
     [
-        number::format_rounded_duration(report.event.at_ns as f64),
+        format!("{} s", (report.event.at_ns as f64 / 1e6).round() / 1e3),
         describe(&points[0].scenario, report),
     ]
 }

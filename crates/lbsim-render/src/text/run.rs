@@ -174,9 +174,21 @@ fn describe_problems(points: &[Point]) -> Facts {
         if !has_events {
             facts = facts.rows("Problem", symptoms);
         }
-        let (Some(Explanation { cause, remedy }), evidence) = explain_problem(&group[0].1) else {
+        let (Some(Explanation { mut cause, remedy }), evidence) = explain_problem(&group[0].1)
+        else {
             continue;
         };
+        // One cause cannot explain several events, so the row says which time it is about.
+        if let Problem::Local {
+            worst_period: Some(period),
+            ..
+        } = &group[0].1
+            && has_events
+            && points[0].scenario.faults.len() > 1
+        {
+            let from = format_rounded_duration(period.time_ns.start as f64);
+            cause = format!("Worst period, from {from}: {cause}");
+        }
         let mut lines = Vec::new();
         if group.len() == 1 {
             let cited = diagnosis::cite(cause.trim_end_matches('.'), evidence);

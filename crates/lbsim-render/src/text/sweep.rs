@@ -8,7 +8,7 @@ use lbsim_analysis::run::Problem;
 use lbsim_runner::results::Point;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::config::is_in_tables;
-use sim_core::metrics::Metric;
+use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::format::unique;
 
 use super::conclusion::conclude;
@@ -171,7 +171,20 @@ pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
         .rows("Result", conclude(slice, metric))
         .rows("Cause", describe_causes(slice, metric))
         .rows("Warning", describe_run_lengths(slice.points()))
+        .rows("Warning", describe_missed_failures(slice, metric))
         .rows("Note", notes)
+}
+
+/// Warns that a table of detection times looks better where failures were never detected.
+fn describe_missed_failures(slice: &Slice<'_>, metric: &Metric) -> Option<String> {
+    let omits_them = matches!(
+        metric.id,
+        MetricId::DetectionMsMean | MetricId::DetectionMsP99
+    );
+    let has_missed = |point: &Point| point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
+    (omits_them && slice.points().any(has_missed)).then(|| {
+        "These times leave out failures that were never detected. See `--metric missed_failures_total`.".to_owned()
+    })
 }
 
 /// Returns what the reader must know about the sweep as a whole.
@@ -182,7 +195,7 @@ pub fn notes(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
         .iter()
         .all(|point| point.config().system().is_some());
     let ineffective = grid.ineffective_axes(metrics).into_iter().map(|key| {
-        let reason = if are_proxies && is_in_tables(key, &["heartbeat", "gossip"]) {
+        let reason = if are_proxies && is_in_tables(key, &["heartbeat", "gossip", "design"]) {
             "real proxies do not use heartbeats. Try `--policy adaptive`"
         } else {
             "all of its values give the same results"

@@ -55,10 +55,13 @@ pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
     columns
 }
 
-/// Parses a duration, a rate or a percentage to the suffix of its column and its number.
+/// Parses a duration, a rate, a percentage or a factor to the suffix of its column and its number.
 fn quantity(text: &str) -> Option<(&'static str, f64)> {
     if let Ok(ns) = parse_duration(text) {
         return Some(("_ms", ns as f64 / MILLISECOND as f64));
+    }
+    if let Some(factor) = text.strip_suffix('x') {
+        return Some(("_factor", factor.parse().ok()?));
     }
     Some(match parse_rate(text).ok()? {
         RawRate::Percent(percent) => ("_percent", percent),
@@ -79,6 +82,7 @@ mod tests {
             ("1,unbounded", "a=1, a_text=,unbounded"),
             ("500us,1s,never", "a=500us,1s,never a_ms=0.5,1000.0,"),
             ("1_500/s,0.1/ms", "a=1_500/s,0.1/ms a_per_s=1500.0,100.0"),
+            ("1x,1.5x", "a=1x,1.5x a_factor=1.0,1.5"),
             ("50%,6/s", "a=50%,6/s a_percent=50.0, a_per_s=,6.0"),
         ] {
             let columns = columns("a", &values.split(',').collect::<Vec<_>>());

@@ -8,6 +8,17 @@ use super::{Fault, FaultKind, overlap};
 use crate::config::Model;
 use crate::util::time::Nanos;
 
+/// What an event does to the fleet, from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Impact {
+    /// Machines stop, return errors or become unreachable.
+    Outage,
+    /// Machines keep working, but less well, or leave in an orderly way.
+    Degradation,
+    /// A fault ends, or machines are added.
+    Gain,
+}
+
 /// The start or the end of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -18,8 +29,7 @@ pub struct Event {
     pub fault: Option<usize>,
     /// Whether the fault ends.
     pub is_end: bool,
-    /// Whether the fleet gains by it: a fault ends, or machines are added.
-    pub is_up: bool,
+    impact: Impact,
     /// The IDs of the affected servers.
     pub servers: Vec<Range<u32>>,
     /// The IDs of the affected load balancers, except for a partition.
@@ -32,9 +42,16 @@ pub struct Event {
     changes_ns: Range<Nanos>,
 }
 
+impl Event {
+    /// Returns whether the fleet gains by it: a fault ends, or machines are added.
+    pub fn is_up(&self) -> bool {
+        self.impact == Impact::Gain
+    }
+}
+
 impl Model {
     /// Returns the events of this fleet in time order, without those of its dependencies. Of
-    /// simultaneous events, those that harm the fleet come first.
+    /// simultaneous events, the most harmful comes first.
     pub fn events(&self) -> Vec<Event> {
         let end_ns = self.window().end;
         let mut events = Vec::new();
@@ -43,7 +60,7 @@ impl Model {
                 at_ns: 0,
                 fault: None,
                 is_end: false,
-                is_up: false,
+                impact: Impact::Outage,
                 servers: Vec::new(),
                 nodes: Vec::new(),
                 share_times_ns: [0; 3],
@@ -54,7 +71,7 @@ impl Model {
             events.extend(fault.events(self, index));
         }
         events.retain(|event| event.at_ns < end_ns);
-        events.sort_by_key(|event| (event.at_ns, event.is_up));
+        events.sort_by_key(|event| (event.at_ns, event.impact));
         for index in 0..events.len() {
             let event = &events[index];
             let related_ns = |other: &Event| {
@@ -90,15 +107,22 @@ impl Fault {
         let end_ns = self.at_ns.saturating_add(self.for_ns.unwrap_or(Nanos::MAX));
         let [start_ns, end_ns] =
             [self.at_ns, end_ns].map(|ns| ns.div_ceil(quantum_ns).saturating_mul(quantum_ns));
-        let adds = matches!(
-            self.kind,
-            FaultKind::Add { .. } | FaultKind::NodeJoin { .. }
-        );
+        let impact = match self.kind {
+            FaultKind::Add { .. } | FaultKind::NodeJoin { .. } => Impact::Gain,
+            FaultKind::Crash { .. }
+            | FaultKind::Flap { .. }
+            | FaultKind::FailFast { .. }
+            | FaultKind::Remove { .. }
+            | FaultKind::Restart { .. }
+            | FaultKind::NodeCrash { .. }
+            | FaultKind::Partition { .. } => Impact::Outage,
+            _ => Impact::Degradation,
+        };
         [(start_ns, false), (end_ns, true)].map(|(at_ns, is_end)| Event {
             at_ns,
             fault: Some(index),
             is_end,
-            is_up: is_end || adds,
+            impact: if is_end { Impact::Gain } else { impact },
             servers: servers.clone(),
             nodes: nodes.clone(),
             share_times_ns: [at_ns; 3],
@@ -127,7 +151,7 @@ pub(crate) fn find_causes(
 ) -> impl Iterator<Item = usize> {
     let possible = (0..events.len()).rev().filter(move |&index| {
         let event = &events[index];
-        event.is_up == is_up
+        event.is_up() == is_up
             && event.changes_ns.contains(&at_ns)
             && event.servers.iter().any(|ids| ids.contains(&server))
     });
@@ -139,7 +163,7 @@ pub(crate) fn find_causes(
 /// failed at `failed_ns`.
 ///
 /// That is the last event before its arrival, so that a timeout is not blamed on the recovery that
-/// precedes it. But if that event did no harm, a fault that began while the request was in flight
+/// precedes it. But a more harmful event that began while the request was in flight
 /// takes its place. The first of several simultaneous events stands for all.
 pub(crate) fn attribute_failure(
     events: &[Event],
@@ -148,13 +172,11 @@ pub(crate) fn attribute_failure(
 ) -> Option<usize> {
     let earlier = &events[..events.partition_point(|event| event.at_ns <= arrived_ns)];
     let last = (earlier.last()).map(|last| earlier.partition_point(|it| it.at_ns < last.at_ns));
-    if last.is_some_and(|index| !events[index].is_up) {
-        return last;
-    }
-    (earlier.len()..events.len())
-        .take_while(|&index| events[index].at_ns <= failed_ns)
-        .find(|&index| !events[index].is_up)
-        .or(last)
+    let in_flight =
+        (earlier.len()..events.len()).take_while(|&index| events[index].at_ns <= failed_ns);
+    (last.into_iter())
+        .chain(in_flight.filter(|&index| !events[index].is_up()))
+        .min_by_key(|&index| events[index].impact)
 }
 
 #[cfg(test)]
@@ -218,6 +240,17 @@ mod tests {
         ] {
             let event = attribute_failure(&events, arrived_s * SECOND, failed_s * SECOND);
             assert_eq!(event, expected, "{arrived_s} s to {failed_s} s");
+        }
+    }
+
+    #[test]
+    fn a_failed_request_counts_for_an_outage_rather_than_a_milder_fault() {
+        let faults = "{ at = '1s', lie = { servers = '0..1', load = 0.5 } }, \
+             { at = '2s', drain.servers = '1..2' }, { at = '2s', crash.servers = '2..3' }";
+        let events = base_scenario_with(&format!("duration = '9s'\nfaults = [{faults}]")).events();
+        for (arrived_s, failed_s, fault) in [(1, 1, 0), (1, 2, 2), (2, 3, 2)] {
+            let event = attribute_failure(&events, arrived_s * SECOND, failed_s * SECOND);
+            assert_eq!(events[event.expect("an event")].fault, Some(fault));
         }
     }
 }

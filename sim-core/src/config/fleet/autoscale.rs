@@ -26,7 +26,7 @@ settings! {
         "down_after" => down_after_ns: Nanos = 300 * SECOND, TIME;
         /// Limits on how fast servers are added.
         "up" => up: Option<ScaleUp> = None,
-            optional(Table), "to twice as many, or to 4, in each decision";
+            optional_table(Table), "to twice as many, or to 4, in each decision";
         => Self::check;
     }
 

@@ -109,7 +109,7 @@ impl Agreement {
             }
             let cause = params.events.iter().position(|event| {
                 event.at_ns == change.quantum * params.ticks.quantum_ns
-                    && event.is_up == change.is_up
+                    && event.is_up() == change.is_up
                     && event.nodes.iter().any(|ids| ids.contains(&change.node))
             });
             // No message is that fast, so no node had to change its belief.
@@ -120,6 +120,7 @@ impl Agreement {
                     first_ns,
                     last_ns: known_ns,
                     missed: known_ns.is_none().into(),
+                    abandoned: 0,
                 });
             }
         }

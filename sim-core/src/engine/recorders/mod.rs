@@ -198,13 +198,10 @@ impl Recorders {
         if in_window {
             spread::record(servers, &mut self.result.spread);
         }
-        let up = (0..)
-            .zip(nodes)
-            .filter(|&(id, _)| statuses.is_up(id))
-            .map(|(_, node)| node.cluster);
-        sample_members(params, up, &mut bin);
-        let running = (0..).zip(nodes).filter(|&(id, _)| statuses.is_running(id));
-        let views: Vec<&View> = running.map(|(_, node)| node.view).collect();
+        // A node that has left gets no news, so its view would count as stale.
+        let up = (0..).zip(nodes).filter(|&(id, _)| statuses.is_up(id));
+        sample_members(params, up.clone().map(|(_, node)| node.cluster), &mut bin);
+        let views: Vec<&View> = up.map(|(_, node)| node.view).collect();
         let plan = SamplePlan::new(params, quantum);
         self.consistency.compare(&views, &plan, in_window, &mut bin);
         let oldest_live = Freshness::on_boundary(params, quantum).oldest_live(now_ns);

@@ -76,7 +76,7 @@ pub(crate) fn node_faults(
         if change == NodeChange::Leave {
             gossip.stop();
             clusters[i].leave();
-            health.tracker.stop(&step, view, MismatchEnd::Obsolete);
+            health.tracker.stop(&step, view, MismatchEnd::NodeStopped);
             return;
         }
         // A node that starts may have left earlier and still have requests in flight.

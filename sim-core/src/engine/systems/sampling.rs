@@ -101,7 +101,7 @@ pub(in crate::engine) fn record_samples(
     let known_version = |node: usize, server: u32| {
         views[node]
             .known_version(ServerId(server))
-            .filter(|_| statuses.is_running(node as u32))
+            .filter(|_| statuses.is_up(node as u32))
     };
     let newest_version = |server: u32| {
         let shard = &shards[Servers::shard_of(shards, server)];

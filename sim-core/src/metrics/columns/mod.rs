@@ -415,11 +415,14 @@ fn window_ns(scenario: &Model) -> Nanos {
 
 /// Returns the intervals of the time series that lie inside the measurement window.
 pub(super) fn window_bins<'a>(scenario: &Model, result: &'a RunResult) -> &'a [SeriesBin] {
-    let first = scenario
-        .window()
-        .start
-        .div_ceil(scenario.engine.sample_interval_ns.max(1));
-    result.series.get(first as usize..).unwrap_or_default()
+    let first = first_window_bin(scenario) as usize;
+    result.series.get(first..).unwrap_or_default()
+}
+
+/// Returns the index of the first interval of the time series that lies in the measurement window.
+fn first_window_bin(scenario: &Model) -> u64 {
+    let interval_ns = scenario.engine.sample_interval_ns.max(1);
+    scenario.window().start.div_ceil(interval_ns)
 }
 
 /// Returns the number and the definition of the group that server `index` belongs to.

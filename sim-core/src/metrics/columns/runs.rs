@@ -3,8 +3,8 @@
 use std::iter::Sum;
 
 use super::{
-    Direction, Feature, Metric, MetricValue, Percentile, control_bytes, is_integer, mean_ms,
-    metrics, milliseconds, ratio, servers, window_bins, window_ns, zones,
+    Direction, Feature, Metric, MetricValue, Percentile, control_bytes, first_window_bin,
+    is_integer, mean_ms, metrics, milliseconds, ratio, servers, window_bins, window_ns, zones,
 };
 use crate::config::Model;
 use crate::model::failure::FailureKind;
@@ -45,9 +45,6 @@ metrics! {
     /// Fraction of requests that did not succeed, for any reason: 1 - `success_rate`.
     "error_rate" => ErrorRate: "share", less =
         ratio(r.measured.arrived - r.measured.count(Outcome::Ok), r.measured.arrived);
-    /// `ok` divided by the length of the measurement window. A request counts if it arrived in the
-    /// window, even if it finished later.
-    "goodput_per_s" => GoodputPerS: "1/s", more = ratio(r.measured.count(Outcome::Ok), seconds(window_ns(s)));
     /// Mean time that clients waited after their request arrived at the node: until the response
     /// for `ok` requests, until the timeout for `timed_out` ones, and until the end of the run for
     /// `in_flight` ones. `rejected`, `full`, `refused`, `failed` and `lost` requests are left out.
@@ -68,6 +65,12 @@ metrics! {
     /// Shortest latency of an `in_flight` request; unknown if there is none. Percentiles that are
     /// at least this long are lower bounds, and the mean may be one too.
     "unfinished_ms_min" => UnfinishedMsMin: "ms" = r.unfinished_ns.map(milliseconds);
+    /// Successful responses per second during the measurement window. It cannot exceed the capacity
+    /// of the servers, although `ok` can: that also counts responses after the window.
+    "goodput_per_s" => GoodputPerS: "1/s", more = {
+        let responses: u64 = window_bins(s, r).iter().map(|bin| bin.counts.count(Outcome::Ok)).sum();
+        ratio(responses, seconds(s.window().end.saturating_sub(first_window_bin(s) * s.engine.sample_interval_ns)))
+    };
     /// Mean time spent in queues: `balancer_wait_ms_mean` plus the mean wait at the server. The
     /// latter covers the attempts that arrived there in the window and were served before the end
     /// of the run.
@@ -294,7 +297,8 @@ metrics! {
     "discovery_ms_p99" => DiscoveryMsP99: "ms", less [Faults] = p99_ms_of(&detection_times(r, |times| &times.discovery_ns));
     /// Maximum of the time from a server's start until a node first learns of it.
     "discovery_ms_max" => DiscoveryMsMax: "ms", less [Faults] = max_ms_of(&detection_times(r, |times| &times.discovery_ns));
-    /// Failures that a node had not detected when they or the run ended, summed over nodes.
+    /// Failures that a node had not detected when they ended, the node stopped or the run ended, summed
+    /// over nodes.
     "missed_failures_total" => MissedFailuresTotal: "failures", less [Faults] = nodes(r, |node| node.detection.missed_failures);
     /// Share of the window in which a node had a crashed or unreachable server marked as up, averaged
     /// over all pairs of a node and a server.

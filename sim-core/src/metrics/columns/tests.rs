@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::config::MembershipConfig;
 use crate::metrics::columns::*;
-use crate::model::result::{Counts, MemberCounts};
+use crate::model::result::{Counts, MemberCounts, Outcome};
 use crate::tests::behavior::value;
 use crate::util::histogram::LatencyHistogram;
 use crate::util::time::SECOND;
@@ -27,11 +27,21 @@ fn check(change: impl Fn(&mut Model, &mut RunResult), expected: &[(&str, f64)]) 
 }
 
 #[test]
+fn goodput_counts_the_responses_in_the_window_and_not_those_after_it() {
+    let respond = |scenario: &mut Model, result: &mut RunResult| {
+        scenario.warmup_ns = scenario.duration_ns / 2;
+        for (index, bin) in result.series.iter_mut().enumerate() {
+            bin.counts.by_outcome[Outcome::Ok as usize] = if index < 50 { 1 } else { 6 };
+        }
+    };
+    check(respond, &[("ok", 990.0), ("goodput_per_s", 60.0)]);
+}
+
+#[test]
 fn metrics_of_the_fixture_are_what_a_hand_calculation_gives() {
     let expected = [
         ("success_rate", 0.99),
         ("error_rate", 0.01),
-        ("goodput_per_s", 99.0),
         ("latency_ms_mean", 490_545.0 / 993.0),
         ("latency_ms_max", 990.0),
         ("view_age_ms_p50", UNKNOWN),

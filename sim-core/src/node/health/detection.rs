@@ -12,7 +12,8 @@
 //! | a server that is marked down recovers  | recovery time        | `false_failure_share`      |
 //! | the node marks a serving server down   | false failure        | `false_failure_share`      |
 //!
-//! A failure is *missed* if the server recovers or the run ends before the node detects it.
+//! A failure is *missed* if the server recovers, the node stops or the run ends before the node
+//! detects it.
 //!
 //! Beliefs change in control steps, except that a server is down exactly one timeout after its last
 //! heartbeat arrived. Nothing runs at that moment, so the tracker enters it afterward.
@@ -154,7 +155,9 @@ pub(crate) enum MismatchEnd {
     Reverted,
     /// The run ended first.
     RunEnded,
-    /// It no longer matters, for example because the node has stopped.
+    /// The node crashed or left first.
+    NodeStopped,
+    /// It no longer matters, for example because the server has left the node's subset.
     Obsolete,
 }
 
@@ -360,7 +363,7 @@ impl DetectionTracker {
     /// Ends the mismatch about `server`, if there is one, and adds it to the statistics.
     fn close(&mut self, params: &RunParams, server: ServerId, at_ns: Nanos, end: MismatchEnd) {
         use Mismatch::{Arrival, Failure, FalseFailure, FalseRecovery, Recovery, Withdrawal};
-        use MismatchEnd::{Noticed, Obsolete, Reverted, RunEnded};
+        use MismatchEnd::{NodeStopped, Noticed, Obsolete, Reverted, RunEnded};
 
         let Some((mismatch, since_ns)) = self.mismatches.remove(&server) else {
             return;
@@ -377,7 +380,7 @@ impl DetectionTracker {
             (FalseFailure, _) => stats.false_failures += 1,
             (Failure, Noticed) => stats.detection_ns.push(elapsed_ns),
             (Recovery, Noticed) => stats.recovery_ns.push(elapsed_ns),
-            (Failure, Reverted | RunEnded) => {
+            (Failure, Reverted | RunEnded | NodeStopped) => {
                 stats.missed_failures += 1;
                 stats.longest_missed_ns = stats.longest_missed_ns.max(elapsed_ns);
             }
@@ -391,7 +394,11 @@ impl DetectionTracker {
         };
         for event in events::find_causes(&params.events, server.0, is_up, since_ns) {
             let notices = self.notices.entry(event).or_default();
-            notices.record((end == Noticed).then_some(elapsed_ns));
+            if end == NodeStopped {
+                notices.abandoned += 1;
+            } else {
+                notices.record((end == Noticed).then_some(elapsed_ns));
+            }
         }
     }
 }

@@ -677,7 +677,7 @@ impl HealthMonitor {
         self.pacing.iter_mut().for_each(Pacing::reset);
         self.batcher.iter_mut().for_each(UpdateBatcher::reset);
         self.tombstones.clear();
-        self.tracker.stop(step, view, MismatchEnd::Obsolete);
+        self.tracker.stop(step, view, MismatchEnd::NodeStopped);
         self.readmitted.clear();
         self.panic = PanicDetector::default();
         self.in_panic_mode = false;

@@ -642,6 +642,19 @@ pub(in crate::diagnosis) fn check_queues_beside_idle_servers(
     Some(Diagnosis::new(Cause::QueuesBesideIdleServers, share).with([wait]))
 }
 
+pub(super) fn check_unused_servers(run: &Observations<'_>) -> Option<Diagnosis> {
+    let (subset, idle) = (run.setting("subset")?, run.metric(MetricId::IdleServers)?);
+    // Priorities and faults leave servers idle too.
+    if highest_utilization(run) <= MIN_BUSY_UTILIZATION
+        || run.scenario.has_priorities()
+        || !run.faults.is_empty()
+    {
+        return None;
+    }
+    let diagnosis = Diagnosis::new(Cause::UnusedServers, idle).with([subset]);
+    Some(diagnosis.suggest([Remedy::EnlargeSubsets]))
+}
+
 pub(super) fn check_uneven_load(run: &Observations<'_>) -> Option<Diagnosis> {
     let imbalance = run.metric_above(MetricId::ImbalanceMaxOverMean, MAX_EVEN_IMBALANCE)?;
     let is_relevant = if run.fails_with(&[Rejected]) {

@@ -202,6 +202,19 @@ pub(super) fn check_new_server_not_listening(run: &Observations<'_>) -> Option<D
     Some((diagnosis.suggest([Remedy::AddHealthChecks])).suggest(retry_remedies(run)))
 }
 
+pub(super) fn check_registry_down(run: &Observations<'_>) -> Option<Diagnosis> {
+    let outage = run.fault(|it| matches!(it.fault.kind, FaultKind::RegistryCrash { .. }))?;
+    let Fault { at_ns, for_ns, .. } = outage.fault;
+    let outage_ns = at_ns..at_ns.saturating_add(for_ns.unwrap_or(u64::MAX));
+    let crash = run.fault(|it| it.crash_mode().is_some() && outage_ns.contains(&it.fault.at_ns))?;
+    let diagnosis = Diagnosis::new(
+        Cause::RegistryDown,
+        run.metric(MetricId::DispatchedDeadTotal)?,
+    )
+    .with([outage.evidence(), crash.evidence()]);
+    Some(diagnosis.suggest([Remedy::AddOutlierDetection]))
+}
+
 pub(super) fn check_panic(run: &Observations<'_>) -> Option<Diagnosis> {
     let panics = run.metric(MetricId::PanicsTotal)?;
     // With fewer broken servers, the panic has another reason and may have been brief.
@@ -379,7 +392,7 @@ pub(super) fn check_detection(run: &Observations<'_>) -> Option<Diagnosis> {
         };
         Diagnosis::new(Cause::DetectionDelay, refused)
             .with([delay])
-            .suggest([Remedy::ShortenHeartbeats, Remedy::ShortenHealthChecks])
+            .suggest([Remedy::ShortenHeartbeatTimeout, Remedy::ShortenHealthChecks])
     };
     Some((diagnosis.suggest([Remedy::AddHealthChecks])).suggest(retry_remedies(run)))
 }

@@ -154,24 +154,21 @@ proptest! {
         let results = invent("nodes.count", &points);
         let (csv, mut judged) = (Csv::new(&results), Vec::new());
         for line in sentences(&results) {
-            if let Some(claims) = line.strip_prefix("The leaders cannot be told apart at ") {
-                for claim in claims.split("; ") {
-                    let (values, errors) = claim.split_once(" (").unwrap_or((claim, ""));
-                    for value in covered(values) {
-                        let lowest = csv.sorted(value, P99)[0];
-                        prop_assert!(csv.is_tie(value), "{line}");
-                        prop_assert_eq!(errors.get(..1), csv.has_more_errors(value, lowest).then_some(lowest));
-                        judged.push(value);
-                    }
-                }
-                continue;
-            }
-            for claim in line.strip_prefix("Lowest p99 latency: ").expect(&line).split("; ") {
-                let (subject, values) = claim.split_once(" at ").expect(claim);
+            let (title, claims) = line.split_once(": ").expect(&line);
+            let is_tie = title == "Lowest p99 latency, too close to tell apart";
+            prop_assert!(is_tie || title == "Lowest p99 latency", "{line}");
+            for claim in claims.split("; ") {
+                let (subjects, values) = claim.split_once(" at ").expect(claim);
                 for value in covered(values) {
-                    let lowest = csv.sorted(value, P99)[0];
-                    prop_assert!(subject.starts_with(lowest) && !csv.is_tie(value), "{line}");
-                    prop_assert_eq!(subject.contains("errors"), csv.has_more_errors(value, lowest));
+                    prop_assert_eq!(csv.is_tie(value), is_tie, "{}", line);
+                    let mut lowest = csv.sorted(value, P99)[..=usize::from(is_tie)].to_vec();
+                    lowest.sort_unstable();
+                    let subjects: Vec<&str> = subjects.split(" and ").collect();
+                    prop_assert_eq!(subjects.len(), lowest.len());
+                    for (subject, policy) in subjects.iter().zip(lowest) {
+                        prop_assert!(subject.starts_with(policy), "{line}");
+                        prop_assert_eq!(subject.contains("errors"), csv.has_more_errors(value, policy));
+                    }
                     judged.push(value);
                 }
             }
@@ -187,10 +184,12 @@ proptest! {
         let [first, next, _] = csv.sorted(value, P99);
         let tie = csv.is_tie(value).then(|| format!(" and {next} cannot be told apart"));
         prop_assert_eq!(&lines[0], &format!("Lowest p99 latency: {first}{}", tie.unwrap_or_default()));
-        prop_assert_eq!(lines.len() == 2, csv.has_more_errors(value, first));
-        if let Some(line) = lines.get(1) {
-            let other = line.strip_prefix(&format!("{first} has more errors than ")).expect(line);
-            prop_assert!(!csv.has_more_errors(value, &other[..1]));
+        for (policy, is_named) in [(first, true), (next, csv.is_tie(value))] {
+            let claim = lines.get(1).and_then(|line| line.split_once(&format!("{policy} has more errors than ")));
+            prop_assert_eq!(claim.is_some(), is_named && csv.has_more_errors(value, policy));
+            if let Some((_, other)) = claim {
+                prop_assert!(!csv.has_more_errors(value, &other[..1]));
+            }
         }
     }
 
@@ -206,10 +205,17 @@ proptest! {
             for policy in policies.split(", ") {
                 let misses = easiest_first
                     .map(|it| csv.mean(it, policy, P99) > limit_ms || csv.mean(it, policy, ERRORS) > 0.01);
+                let is_certain = |value: u32| {
+                    interval(&csv.runs(value, policy, P99))[1] <= limit_ms
+                };
                 let expected = match misses.iter().rposition(|misses| !misses) {
                     _ if !misses.is_sorted() => "no clear limit".to_owned(),
-                    Some(hardest) if interval(&csv.runs(easiest_first[hardest], policy, P99))[1] > limit_ms => {
-                        format!("{} (uncertain)", easiest_first[hardest])
+                    Some(hardest) if !is_certain(easiest_first[hardest]) => {
+                        let possibly = format!("possibly {}", easiest_first[hardest]);
+                        match easiest_first[..hardest].iter().rfind(|value| is_certain(**value)) {
+                            Some(certain) => format!("{certain} ({possibly})"),
+                            None => possibly,
+                        }
                     }
                     Some(hardest) => easiest_first[hardest].to_string(),
                     None => "none".to_owned(),
