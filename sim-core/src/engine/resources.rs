@@ -161,6 +161,9 @@ impl Clock {
             (self.next_control_quantum, self.next_gossip_quantum) = (NEVER, NEVER);
         }
 
+        if self.now_ns() >= params.window_end_ns {
+            self.requests_at((self.quantum + 1) * self.ticks_per_quantum);
+        }
         if self.is_boundary && self.now_ns() > params.window_end_ns {
             self.is_finished =
                 self.now_ns() >= params.limit_ns || counters.iter().all(NodeCounters::is_done);

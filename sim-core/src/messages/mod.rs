@@ -372,7 +372,10 @@ impl<T: Copy + Default> Mailbox<T> {
     /// Moves the messages of `tick` to [`Self::due`] without sorting them.
     fn receive(&mut self, tick: u64) {
         self.due.clear();
-        self.pending.take(tick, &mut self.due);
+        self.pending.advance(tick);
+        if self.pending.has(tick) {
+            self.pending.take(tick, &mut self.due);
+        }
         self.pending.advance(tick + 1);
     }
 }

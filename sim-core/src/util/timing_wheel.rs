@@ -335,8 +335,9 @@ impl<T: Copy + Default> TimingWheel<T> {
 
     /// Returns the earliest tick in which a record is due, not counting the open tick.
     pub(crate) fn next_due(&self) -> Option<u64> {
-        let far = Some(self.first_overflow_tick).filter(|&tick| tick != u64::MAX);
-        self.next_occupied().into_iter().chain(far).min()
+        let near = self.next_occupied().unwrap_or(u64::MAX);
+        let next = near.min(self.first_overflow_tick);
+        (next != u64::MAX).then_some(next)
     }
 
     /// Returns the earliest tick whose bucket holds records.
@@ -347,6 +348,9 @@ impl<T: Copy + Default> TimingWheel<T> {
         let remaining_bits = self.occupied[first] >> (slot % 64);
         if remaining_bits != 0 {
             return Some(from + u64::from(remaining_bits.trailing_zeros()));
+        }
+        if matches!(self.occupied_words[..], [0]) {
+            return None;
         }
         let words = self.occupied.len();
         // Scan the following words 64 at a time, wrapping around to include the first word again.

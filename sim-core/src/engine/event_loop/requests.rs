@@ -3,6 +3,8 @@
 //! Messages wait in the same timing wheels as with the schedules. Servers run ahead of the nodes by
 //! the shortest network delay, so most attempts are served right after they are sent.
 
+use std::hint::select_unpredictable;
+
 use super::EventLoopFleet;
 use crate::engine::systems::selection::single_event::{self, NodeEvent};
 use crate::engine::systems::selection::{NodeColumns, TickContext};
@@ -227,8 +229,11 @@ impl EventLoopFleet<'_> {
 /// Returns the earliest of the nodes' times, and the first node that has it.
 #[inline]
 fn earliest(times_ns: impl Iterator<Item = Nanos>) -> (Nanos, u32) {
-    times_ns.zip(0..).fold(
-        (Nanos::MAX, 0),
-        |best, next| if next.0 < best.0 { next } else { best },
-    )
+    let (mut earliest_ns, mut first) = (Nanos::MAX, 0);
+    for (node, at_ns) in times_ns.enumerate() {
+        // The times are random, so a branch would often be mispredicted.
+        first = select_unpredictable(at_ns < earliest_ns, node, first);
+        earliest_ns = earliest_ns.min(at_ns);
+    }
+    (earliest_ns, first as u32)
 }

@@ -60,9 +60,21 @@ impl Consistency {
                 .map(|&server| view.known_version(server).unwrap_or(UNKNOWN))
                 .collect()
         };
-        let versions: Vec<Vec<u32>> = views.iter().step_by(stride).map(versions).collect();
-        for (i, left) in versions.iter().enumerate() {
-            for right in &versions[..i] {
+        // Nodes that receive the same broadcasts hold the same versions, and are compared once.
+        let mut groups: Vec<(Vec<u32>, u64)> = Vec::new();
+        for versions in views.iter().step_by(stride).map(versions) {
+            match groups.iter_mut().find(|(other, _)| *other == versions) {
+                Some((_, nodes)) => *nodes += 1,
+                None => groups.push((versions, 1)),
+            }
+        }
+        for (i, (left, left_nodes)) in groups.iter().enumerate() {
+            for (j, (right, right_nodes)) in groups[..=i].iter().enumerate() {
+                let pairs = if i == j {
+                    left_nodes * (left_nodes - 1) / 2
+                } else {
+                    left_nodes * right_nodes
+                };
                 // This loop has no branches, so that the compiler can vectorize it.
                 let (mut known_to_both, mut differing) = (0_u32, 0_u32);
                 for (&left, &right) in left.iter().zip(right) {
@@ -70,7 +82,8 @@ impl Consistency {
                     known_to_both += known;
                     differing += known & u32::from(left != right);
                 }
-                let (compared, divergent) = (u64::from(known_to_both), u64::from(differing));
+                let compared = pairs * u64::from(known_to_both);
+                let divergent = pairs * u64::from(differing);
                 bin.view_compared += compared;
                 bin.view_divergent += divergent;
                 if in_window && compared > 0 {

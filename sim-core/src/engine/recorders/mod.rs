@@ -50,6 +50,8 @@ pub(crate) struct NodeSample<'a> {
 pub struct Recorders {
     /// The parts of the result that are recorded during the run.
     pub(crate) result: RunResult,
+    /// The next quantum in which a sample, a frame or a count is due.
+    pub(crate) next_due: u64,
     /// The cumulative counts at the last sample of the time series.
     totals: SeriesBin,
     /// The cumulative latencies at the last sample.

@@ -73,6 +73,17 @@ pub(crate) fn apply_health_rules(
         quantum,
     };
     let changes_truth = step.changes_truth();
+    let is_idle =
+        |wakeup: &NextWakeup, view: &View| wakeup.health_quantum > quantum && !view.has_news();
+    let mut next = NEVER;
+    let all_idle = wakeups.iter().zip(&*views).all(|(wakeup, view)| {
+        next = next.min(wakeup.health_quantum);
+        is_idle(wakeup, view)
+    });
+    if all_idle && !changes_truth && params.plan.nodes.is_empty() {
+        return next;
+    }
+
     let workers = &mut workers.0[..parallelism.node_tasks()];
     let nodes = (health, views, policy_states, in_flight, &mut *wakeups);
     for_each_chunk(
@@ -81,11 +92,7 @@ pub(crate) fn apply_health_rules(
         |_, (health, views, policy_states, in_flight, wakeups), worker| {
             for (i, wakeup) in wakeups.iter_mut().enumerate() {
                 let (health, view) = (&mut health[i], &mut views[i]);
-                let is_idle = wakeup.health_quantum > quantum
-                    && !changes_truth
-                    && !view.has_news()
-                    && health.is_running;
-                if is_idle {
+                if is_idle(wakeup, view) && !changes_truth && health.is_running {
                     continue;
                 }
                 health.apply(&step, view, &policy_states[i]);

@@ -7,6 +7,7 @@ use crate::engine::recorders::NodeSample;
 use crate::node::counters::merge_recent_latencies;
 use crate::server::ServerSnapshot;
 use crate::util::ids::ServerId;
+use crate::util::time::Nanos;
 
 /// Records what is due: the busiest server's share of a heartbeat interval, the convergence of
 /// views and of membership, the time series, and frames if the caller asked for them.
@@ -40,7 +41,7 @@ pub(crate) fn sampling(
     clock.control_at(next);
 }
 
-/// The body of [`sampling`]. Returns the next quantum in which a sample is due or the run can end.
+/// The body of [`sampling`]. Returns the next quantum in which a sample is due.
 pub(in crate::engine) fn record_samples(
     params: &RunParams,
     clock: &Clock,
@@ -59,6 +60,32 @@ pub(in crate::engine) fn record_samples(
     ),
 ) -> u64 {
     let (quantum, now_ns) = (clock.quantum, clock.now_ns());
+    if params.membership.is_some() {
+        for change in statuses.unsampled_changes.drain(..) {
+            recorders.agreement.expect(change);
+        }
+        recorders
+            .agreement
+            .update(params, quantum, statuses, clusters);
+    }
+
+    let known_version = |node: usize, server: u32| {
+        views[node]
+            .known_version(ServerId(server))
+            .filter(|_| statuses.is_up(node as u32))
+    };
+    let newest_version = |server: u32| {
+        let shard = &shards[Servers::shard_of(shards, server)];
+        shard.last_heartbeat_quantum[(server - shard.first) as usize]
+    };
+    recorders
+        .consistency
+        .update(params, quantum, newest_version, known_version);
+
+    if quantum < recorders.next_due {
+        return recorders.next_due;
+    }
+
     let is_multiple = |interval: u64| quantum > 0 && quantum.is_multiple_of(interval);
     // The last interval ends with the measurement window, so it may be shorter than the others.
     let ends_interval = |interval: u64| {
@@ -87,29 +114,6 @@ pub(in crate::engine) fn record_samples(
         });
         recorders.record_herding(params, now_ns, max, total);
     }
-
-    let membership_changes = std::mem::take(&mut statuses.unsampled_changes);
-    if params.membership.is_some() {
-        for change in membership_changes {
-            recorders.agreement.expect(change);
-        }
-        recorders
-            .agreement
-            .update(params, quantum, statuses, clusters);
-    }
-
-    let known_version = |node: usize, server: u32| {
-        views[node]
-            .known_version(ServerId(server))
-            .filter(|_| statuses.is_up(node as u32))
-    };
-    let newest_version = |server: u32| {
-        let shard = &shards[Servers::shard_of(shards, server)];
-        shard.last_heartbeat_quantum[(server - shard.first) as usize]
-    };
-    recorders
-        .consistency
-        .update(params, quantum, newest_version, known_version);
 
     if let Some(frames) = recorders
         .frames
@@ -163,24 +167,14 @@ pub(in crate::engine) fn record_samples(
         .frames
         .as_ref()
         .map_or(NEVER, |frames| next_multiple(frames.quanta));
-    next_window_edge(params, clock)
-        .min(next_multiple(params.herd_quanta))
+    let next_window_edge = [params.window_start_ns, params.window_end_ns]
+        .into_iter()
+        .find(|&edge_ns| edge_ns > now_ns);
+    let quantum_from = |at_ns: Nanos| params.ticks.quantum_from(at_ns);
+    recorders.next_due = next_multiple(params.herd_quanta)
         .min(next_multiple(params.sample_quanta))
         .min(next_frame)
-        .min(next_event_ns.map_or(NEVER, |at_ns| params.ticks.quantum_from(at_ns)))
-}
-
-/// Returns the next quantum in which the measurement window starts or ends, or the run can end.
-fn next_window_edge(params: &RunParams, clock: &Clock) -> u64 {
-    // After the window, the run can end on any boundary.
-    let end = params
-        .ticks
-        .quantum_from(params.window_end_ns)
-        .max(clock.quantum + 1);
-    let start = params.ticks.quantum_from(params.window_start_ns);
-    if start > clock.quantum {
-        start.min(end)
-    } else {
-        end
-    }
+        .min(next_window_edge.map_or(NEVER, quantum_from))
+        .min(next_event_ns.map_or(NEVER, quantum_from));
+    recorders.next_due
 }
