@@ -5,7 +5,6 @@
 
 use bevy_ecs::prelude::*;
 
-use super::event_loop::EventLoop;
 use super::resources::{ActualState, Clock, Links, Recorders, Workers};
 use crate::config::fault_schedule::NodeChange;
 use crate::config::params::RunParams;
@@ -153,7 +152,6 @@ pub(crate) fn assemble(
 /// the nodes hold them.
 pub(super) fn requests_in_transit<'a>(
     params: &RunParams,
-    event_loop: Option<&EventLoop>,
     shards: impl Iterator<Item = (&'a Servers, &'a Responses)>,
     workers: &[WorkerBuffers],
 ) -> Vec<(u32, Nanos)> {
@@ -175,9 +173,9 @@ pub(super) fn requests_in_transit<'a>(
                 .map(node_and_arrival),
         );
         requests.extend(
-            event_loop
+            workers
                 .iter()
-                .flat_map(|event_loop| &event_loop.sent)
+                .flat_map(|worker| &worker.sent)
                 .map(|(_, sent)| node_and_arrival(sent)),
         );
         requests.sort_unstable();
@@ -199,12 +197,9 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
     let mut actual: ActualState = take(world);
     let Workers(mut workers) = take(world);
     let mut recorders: Recorders = take(world);
-    let event_loop = world.remove_resource::<EventLoop>();
     let result = &mut recorders.result;
     result.end_ns = clock.now_ns();
-    let mut in_transit = event_loop
-        .as_ref()
-        .map_or(0, |event_loop| event_loop.sent.len() as u64);
+    let mut in_transit: u64 = workers.iter().map(|worker| worker.sent.len() as u64).sum();
     let mut connections = vec![
         0;
         if params.subset.is_some() {
@@ -222,7 +217,7 @@ pub(crate) fn collect(world: &mut World) -> RunResult {
         quantum,
     };
     let mut shards = world.query::<(&Servers, &Responses)>();
-    let sent = requests_in_transit(&params, event_loop.as_ref(), shards.iter(world), &workers);
+    let sent = requests_in_transit(&params, shards.iter(world), &workers);
     let mut query = world.query::<(&NodeCounters, &InFlight, &mut HealthMonitor, &View)>();
     for (id, (counters, in_flight, mut health, view)) in (0..).zip(query.iter_mut(world)) {
         let open_since_ns = in_flight.arrivals(&params, addressed_to(&sent, id, |sent| sent.0));

@@ -1,8 +1,7 @@
 //! Queries as slices, and splitting these slices over rayon tasks.
 //!
 //! bevy stores each component of a kind of entity as one array, a *column*. Systems work on whole
-//! columns because they address nodes and shards by index, and because the event loop can then
-//! call the same functions without a query.
+//! columns because they address nodes and shards by index.
 
 use bevy_ecs::prelude::*;
 use bevy_ecs::query::ContiguousQueryData;

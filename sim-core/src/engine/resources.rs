@@ -13,6 +13,7 @@
 //! | [`ServerFaults`] | autoscalers, and the next planned server change | `server_faults`        |
 //! | [`LastServers`]  | the session cookies of the clients              | `sessions`             |
 //! | [`OracleState`]  | what the oracle last told the nodes             | `oracle`               |
+//! | `EventLoop`      | the event loop's progress, in a small fleet     | `event_loop`           |
 //! | [`TraceFeed`]    | the reader of a request trace                   | `trace`                |
 //! | [`Recorders`]    | time series and frames                          | `sampling`             |
 //!
@@ -40,17 +41,24 @@ use crate::util::time::Nanos;
 /// The tick or quantum that is reported when nothing is pending.
 pub(crate) const NEVER: u64 = u64::MAX;
 
-/// The current tick, which schedules run in it and in how many tasks, and when they must run again.
+/// Which schedules run in a tick.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DueSchedules {
+    /// Whether the control schedule runs.
+    pub(crate) control: bool,
+    /// Whether the request schedule runs.
+    pub(crate) requests: bool,
+    /// Whether the run has ended. The tick is then simulated only in a tier that another one calls.
+    pub(crate) is_finished: bool,
+}
+
+/// The current tick, how many tasks it runs in, and when each schedule must run again.
 ///
 /// A *tick* is no longer than the shortest network delay. A *quantum* is a whole number of ticks,
 /// and the control schedule runs only in a tick that starts a quantum: on a *boundary*.
 ///
 /// Each system reports its earliest pending work here, and the clock jumps to the minimum. The cost
 /// of a run therefore follows its events, not its duration.
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "separate facts about the current tick"
-)]
 #[derive(Resource, Clone, Debug)]
 pub struct Clock {
     /// The number of the current tick, from 0.
@@ -61,12 +69,6 @@ pub struct Clock {
     pub(crate) is_boundary: bool,
     /// Which heartbeats are recent enough to count in the current quantum.
     pub(crate) freshness: Freshness,
-    /// Whether the control schedule runs in the current tick.
-    pub(crate) control_is_due: bool,
-    /// Whether the request schedule runs in the current tick.
-    pub(crate) requests_are_due: bool,
-    /// Whether the run has ended. The current tick is then not simulated.
-    pub(crate) is_finished: bool,
     /// How many tasks the systems split the current tick into.
     pub(crate) parallelism: Parallelism,
     tick_ns: Nanos,
@@ -84,9 +86,6 @@ impl Clock {
             quantum: 0,
             is_boundary: true,
             freshness: Freshness::new(&params.ticks, 0, params.heartbeat_timeout_ns),
-            control_is_due: true,
-            requests_are_due: true,
-            is_finished: false,
             parallelism,
             tick_ns: params.ticks.tick_ns,
             ticks_per_quantum: params.ticks.quantum_ns / params.ticks.tick_ns,
@@ -138,35 +137,43 @@ impl Clock {
         self.next_requests_tick.min(control_tick).max(self.tick + 1)
     }
 
-    /// Jumps to the next tick in which a schedule is due, and decides whether the run has ended.
+    /// Jumps to the next tick in which a schedule is due, and returns which ones are.
     ///
     /// Forgets the work that falls due, because the systems then report their next work.
     /// After the measurement window, a run ends on the first boundary on which every measured
     /// request has an outcome, or at its time limit.
-    pub(crate) fn advance(&mut self, params: &RunParams, counters: &[NodeCounters]) {
+    pub(crate) fn advance(
+        &mut self,
+        params: &RunParams,
+        counters: &[NodeCounters],
+    ) -> DueSchedules {
         self.tick = self.next_tick();
         self.quantum = self.tick / self.ticks_per_quantum;
         self.is_boundary = self.quantum * self.ticks_per_quantum == self.tick;
         self.freshness = Freshness::on_boundary(params, self.quantum);
 
         // Control systems can give nodes and servers work for the same tick. Gossip cannot.
-        self.requests_are_due =
+        let requests =
             self.tick >= self.next_requests_tick || self.quantum >= self.next_control_quantum;
-        self.control_is_due = self.is_boundary
+        let control = self.is_boundary
             && self.quantum >= self.next_control_quantum.min(self.next_gossip_quantum);
-        if self.requests_are_due {
+        if requests {
             self.next_requests_tick = NEVER;
         }
-        if self.control_is_due {
+        if control {
             (self.next_control_quantum, self.next_gossip_quantum) = (NEVER, NEVER);
         }
 
         if self.now_ns() >= params.window_end_ns {
             self.requests_at((self.quantum + 1) * self.ticks_per_quantum);
         }
-        if self.is_boundary && self.now_ns() > params.window_end_ns {
-            self.is_finished =
-                self.now_ns() >= params.limit_ns || counters.iter().all(NodeCounters::is_done);
+        let is_finished = self.is_boundary
+            && self.now_ns() > params.window_end_ns
+            && (self.now_ns() >= params.limit_ns || counters.iter().all(NodeCounters::is_done));
+        DueSchedules {
+            control,
+            requests,
+            is_finished,
         }
     }
 }

@@ -7,6 +7,9 @@
 //! Each tick runs [`Control`] if it is due, then [`Requests`], then [`advance_clock`], which skips
 //! the ticks without events.
 //!
+//! In a small fleet, [`Requests`] has one system instead, the event loop. It processes all request
+//! events up to the next control step, so the clock skips the ticks in between.
+//!
 //! Systems run one after the other, since each consumes what the previous one produced. The
 //! parallelism is inside the systems, over shards and nodes. A system for a feature that the
 //! scenario does not use is left out of its schedule, which is cheaper than a run condition.
@@ -15,8 +18,9 @@ use bevy_ecs::prelude::*;
 use bevy_ecs::schedule::{LogLevel, ScheduleBuildSettings, ScheduleLabel};
 use bevy_ecs::system::BoxedSystem;
 
-use super::resources::{Clock, RunParams};
+use super::resources::{DueSchedules, RunParams};
 use super::systems::advance_clock::advance_clock;
+use super::systems::event_loop::{EventLoop, event_loop};
 use super::systems::{
     completion, failover, gossip, health, heartbeat, merge, message_sampling, node_faults, oracle,
     registry, sampling, selection, server_faults, sessions, trace,
@@ -64,7 +68,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The order of the [`Control`] schedule. The event loop calls its functions in the same order.
+    /// The order of the [`Control`] schedule.
     pub const CONTROL: [Self; 10] = [
         Self::ServerFaults,
         Self::Sessions,
@@ -78,7 +82,7 @@ impl Phase {
         Self::Sampling,
     ];
 
-    /// The order of the [`Requests`] schedule.
+    /// The order of the [`Requests`] schedule, unless the event loop is its only system.
     pub const REQUESTS: [Self; 4] = [
         Self::Trace,
         Self::Completion,
@@ -122,7 +126,12 @@ fn control_schedule(params: &RunParams) -> Schedule {
 }
 
 /// Builds the [`Requests`] schedule.
-fn request_schedule(params: &RunParams) -> Schedule {
+fn request_schedule(params: &RunParams, has_event_loop: bool) -> Schedule {
+    if has_event_loop {
+        let mut schedule = ordered_schedule(Requests, &[]);
+        schedule.add_systems(event_loop);
+        return schedule;
+    }
     let mut schedule = ordered_schedule(Requests, &Phase::REQUESTS);
     schedule.add_systems((
         completion::completion.in_set(Phase::Completion),
@@ -161,7 +170,11 @@ pub struct TickSchedules {
     pub control: Schedule,
     /// The [`Requests`] schedule.
     pub requests: Schedule,
-    advance_clock: BoxedSystem<(), bool>,
+    advance_clock: BoxedSystem<(), DueSchedules>,
+    /// Which schedules run in the current tick.
+    due: DueSchedules,
+    /// The event loop covers the time until the next tick, so it runs in every tick.
+    has_event_loop: bool,
 }
 
 impl TickSchedules {
@@ -170,24 +183,26 @@ impl TickSchedules {
         let mut advance_clock = Box::new(IntoSystem::into_system(advance_clock));
         advance_clock.initialize(world);
         let params = world.resource::<RunParams>();
+        let has_event_loop = world.contains_resource::<EventLoop>();
         Self {
             control: control_schedule(params),
-            requests: request_schedule(params),
+            requests: request_schedule(params, has_event_loop),
             advance_clock,
+            due: DueSchedules {
+                control: true,
+                requests: true,
+                is_finished: false,
+            },
+            has_event_loop,
         }
     }
 
     /// Runs the schedules that are due in the current tick.
     pub fn run_tick(&mut self, world: &mut World) {
-        let Clock {
-            control_is_due,
-            requests_are_due,
-            ..
-        } = *world.resource();
-        if control_is_due {
+        if self.due.control {
             self.control.run(world);
         }
-        if requests_are_due {
+        if self.due.requests || self.has_event_loop {
             self.requests.run(world);
         }
     }
@@ -198,7 +213,8 @@ impl TickSchedules {
     /// still make an earlier tick due.
     pub fn advance_clock(&mut self, world: &mut World) -> bool {
         let outcome = self.advance_clock.run_without_applying_deferred((), world);
-        outcome.expect("the world has all resources")
+        self.due = outcome.expect("the world has all resources");
+        !self.due.is_finished
     }
 }
 
@@ -231,7 +247,7 @@ mod tests {
             &scenario,
             RunParams::new(&scenario, 0, 0),
             options,
-            Driver::Schedules,
+            Driver::Batches,
         );
         let mut world = world.expect("the trace is readable");
         let schedules = TickSchedules::new(&mut world);
@@ -259,6 +275,18 @@ mod tests {
     #[test]
     fn systems_that_a_scenario_does_not_need_are_left_out() {
         assert_eq!(count_systems("nodes.count = 3"), [4, 2]);
+    }
+
+    #[test]
+    fn a_small_fleet_has_the_same_control_systems_and_the_event_loop() {
+        let scenario = base_scenario_with("nodes.count = 3");
+        let params = RunParams::new(&scenario, 0, 0);
+        let world = spawn_fleet(&scenario, params, Options::default(), Driver::EventLoop);
+        let mut world = world.expect("there is no trace");
+        let mut schedules = TickSchedules::new(&mut world);
+        schedules.run_tick(&mut world);
+        let counts = [schedules.control, schedules.requests].map(|schedule| schedule.systems_len());
+        assert_eq!(counts, [4, 1]);
     }
 
     #[test]

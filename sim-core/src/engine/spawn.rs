@@ -4,10 +4,10 @@ use bevy_ecs::prelude::*;
 
 use super::autoscale::Autoscaler;
 use super::components::*;
-use super::event_loop::EventLoop;
 use super::recorders::{ClusterRecorder, FrameRecorder};
 use super::resources::*;
 use super::simulation::{Options, RunError};
+use super::systems::event_loop::EventLoop;
 use crate::config::Model;
 use crate::messages::{DispatchOutbox, ServiceTimes, SortedInbox};
 use crate::node::clients::Clients;
@@ -17,12 +17,12 @@ use crate::util::ids::NodeId;
 use crate::util::time::Nanos;
 use crate::util::timing_wheel::TimingWheel;
 
-/// What runs a fleet. Both choices give the same result.
+/// How the `Requests` schedule moves requests. Both choices give the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Driver {
-    /// The bevy schedules, tick by tick.
-    Schedules,
-    /// The single-threaded event loop, which is faster for small fleets.
+    /// The systems `completion` and `selection` process each tick in batches.
+    Batches,
+    /// The system `event_loop` processes one event at a time, which is faster for small fleets.
     EventLoop,
 }
 
@@ -40,10 +40,8 @@ pub fn spawn_fleet(
     let mut world = World::new();
     let parallelism = match driver {
         Driver::EventLoop => Parallelism::SINGLE_THREAD,
-        Driver::Schedules if options.always_parallel => {
-            Parallelism::forced(&params, options.threads)
-        }
-        Driver::Schedules => Parallelism::plan(scenario, options.threads),
+        Driver::Batches if options.always_parallel => Parallelism::forced(&params, options.threads),
+        Driver::Batches => Parallelism::plan(scenario, options.threads),
     };
     // The clock comes first, because the event loop changes the tick length in `params`.
     world.insert_resource(Clock::new(&params, parallelism));

@@ -6,16 +6,17 @@
 //! with a client library or a sidecar. A response or a cancellation takes one hop of the called
 //! tier's network. That is at least a tick long, so it always belongs to a later tick.
 //!
-//! With event loops, the tier with the earliest event runs until another tier could affect it.
+//! With event loops, the tier with the earliest event runs until another tier could affect it. The
+//! turns are too short to run a schedule for each, so they borrow the event loops directly.
 
 use bevy_ecs::prelude::*;
 use bevy_ecs::system::SystemState;
 
 use super::columns::columns;
 use super::components::{InFlight, NextWakeup, Servers, Traffic};
-use super::event_loop::{EventLoop, EventLoopFleet};
 use super::resources::{Clock, RunParams, Workers};
 use super::schedule::TickSchedules;
+use super::systems::event_loop::{EventLoop, EventLoopFleet, EventLoopParams};
 use crate::config::Model;
 use crate::config::params::zones::nodes_of_callers;
 use crate::model::origin::Origin;
@@ -50,10 +51,15 @@ struct TierLinks {
 }
 
 impl Tiers {
-    /// Connects the tiers of `scenario`. `worlds` has the world of each tier.
-    pub(crate) fn new(scenario: &Model, worlds: &[World]) -> Self {
-        let params = |tier: usize| worlds[tier].resource::<RunParams>();
-        let links = (0..worlds.len()).map(|tier| {
+    /// Connects the tiers of `scenario`. `fleets` has the fleet of each tier.
+    pub(crate) fn new(scenario: &Model, fleets: &mut [Fleet]) -> Self {
+        for fleet in &mut *fleets {
+            if let Some(mut event_loop) = fleet.world.get_resource_mut::<EventLoop>() {
+                event_loop.is_tier = true;
+            }
+        }
+        let params = |tier: usize| fleets[tier].world.resource::<RunParams>();
+        let links = (0..fleets.len()).map(|tier| {
             let callers = scenario.callers(tier);
             let contexts = callers.iter().map(|&caller| &params(caller).context);
             let with_first_id = |callee: usize| {
@@ -91,19 +97,42 @@ impl Tiers {
     }
 
     /// Simulates the next tick in which any tier has work. Returns false if the run has ended.
-    pub(crate) fn step_schedules(&mut self, tiers: &mut [ScheduledFleet<'_>]) -> bool {
-        self.start(tiers);
-        let now_ns = tiers
-            .iter()
-            .map(Tier::next_tick_ns)
-            .fold(Nanos::MAX, Nanos::min);
-        self.run_tick_at(now_ns, tiers)
+    pub(crate) fn step(&mut self, tiers: &mut [Fleet]) -> bool {
+        if !std::mem::replace(&mut self.has_started, true) {
+            for tier_index in 0..tiers.len() {
+                self.run_tick(tier_index, tiers);
+            }
+        }
+        let mut event_loops: Vec<_> = tiers.iter_mut().filter_map(Fleet::event_loop).collect();
+        let now_ns = if event_loops.is_empty() {
+            tiers
+                .iter()
+                .map(Fleet::next_tick_ns)
+                .fold(Nanos::MAX, Nanos::min)
+        } else {
+            self.run_event_loops(&mut event_loops)
+        };
+        for tier_index in 0..tiers.len() {
+            let tier = &mut tiers[tier_index];
+            if tier.next_tick_ns() == now_ns {
+                if !tier.schedules.advance_clock(&mut tier.world) && tier_index == 0 {
+                    return false;
+                }
+                self.run_tick(tier_index, tiers);
+            }
+        }
+        true
     }
 
-    /// Simulates up to and including the next control step of any tier. Returns false if the run
-    /// has ended.
-    pub(crate) fn step_event_loops(&mut self, tiers: &mut [EventLoopFleet<'_>]) -> bool {
-        self.start(tiers);
+    /// Runs the current tick of one tier, and delivers its messages to the others.
+    fn run_tick(&mut self, tier_index: usize, tiers: &mut [Fleet]) {
+        let tier = &mut tiers[tier_index];
+        tier.schedules.run_tick(&mut tier.world);
+        self.forward_messages(tier_index, tiers);
+    }
+
+    /// Processes the request events before the next tick of any tier, and returns its start.
+    fn run_event_loops(&mut self, tiers: &mut [EventLoopFleet<'_>]) -> Nanos {
         loop {
             // The earliest tier may run until a lower-numbered tier can call it, which takes no
             // time, or a higher-numbered tier can respond, which takes one hop.
@@ -116,36 +145,12 @@ impl Tiers {
                     until_ns = until_ns.min(next_ns.saturating_add(self.min_hop_ns));
                 }
             }
-            if now_ns == tiers[earliest].next_tick_ns() {
-                return self.run_tick_at(now_ns, tiers);
+            if now_ns == tiers[earliest].clock.next_tick_ns() {
+                return now_ns;
             }
             tiers[earliest].run_requests(until_ns);
             self.forward_messages(earliest, tiers);
         }
-    }
-
-    /// Runs tick 0 of every tier on the first call.
-    fn start(&mut self, tiers: &mut [impl Tier]) {
-        if !std::mem::replace(&mut self.has_started, true) {
-            for tier_index in 0..tiers.len() {
-                tiers[tier_index].run_tick();
-                self.forward_messages(tier_index, tiers);
-            }
-        }
-    }
-
-    /// Runs the tiers whose next tick starts at `now_ns`. Returns false if tier 0 has ended.
-    fn run_tick_at(&mut self, now_ns: Nanos, tiers: &mut [impl Tier]) -> bool {
-        for tier_index in 0..tiers.len() {
-            if tiers[tier_index].next_tick_ns() == now_ns {
-                if !tiers[tier_index].advance_clock() && tier_index == 0 {
-                    return false;
-                }
-                tiers[tier_index].run_tick();
-                self.forward_messages(tier_index, tiers);
-            }
-        }
-        true
     }
 
     /// Delivers the calls that a tier has made, and the responses that it has produced.
@@ -207,17 +212,8 @@ impl Tiers {
     }
 }
 
-/// The interface of one tier, which hides whether the schedules or the event loop run it.
+/// A tier that can exchange messages: a whole [`Fleet`], or its borrowed event loop.
 trait Tier {
-    /// Returns the start of the next tick in which the tier has work.
-    fn next_tick_ns(&self) -> Nanos;
-
-    /// Moves to the next tick in which the tier has work. Returns false if its run has ended.
-    fn advance_clock(&mut self) -> bool;
-
-    /// Runs the current tick.
-    fn run_tick(&mut self);
-
     /// Borrows the state that other tiers access.
     fn port(&mut self) -> Port<'_>;
 }
@@ -294,9 +290,10 @@ impl Port<'_> {
 }
 
 /// The system parameters that make up a [`Port`].
-pub(crate) type PortParams = (
+type PortParams = (
     Res<'static, RunParams>,
     ResMut<'static, Clock>,
+    Option<ResMut<'static, EventLoop>>,
     ResMut<'static, Workers>,
     Query<'static, 'static, &'static mut Servers>,
     Query<
@@ -310,39 +307,54 @@ pub(crate) type PortParams = (
     >,
 );
 
-/// A fleet that is run by its schedules instead of the event loop.
-pub(crate) struct ScheduledFleet<'a> {
-    /// The fleet's entities and resources.
-    pub(crate) world: &'a mut World,
+/// One tier of a run: its world, and the schedules that run it.
+pub(crate) struct Fleet {
+    /// The entities and resources.
+    pub(crate) world: World,
     /// The schedules that were built for `world`.
-    pub(crate) schedules: &'a mut TickSchedules,
-    /// The cached system state from which the fleet's [`Port`] is fetched.
-    pub(crate) port: &'a mut SystemState<PortParams>,
+    pub(crate) schedules: TickSchedules,
+    port: SystemState<PortParams>,
+    /// `None` if the fleet has no event loop.
+    event_loop: Option<SystemState<EventLoopParams<'static, 'static>>>,
 }
 
-impl Tier for ScheduledFleet<'_> {
+impl Fleet {
+    /// Builds the schedules for a world from [`super::spawn::spawn_fleet`].
+    pub(crate) fn new(mut world: World) -> Self {
+        let has_event_loop = world.contains_resource::<EventLoop>();
+        Self {
+            schedules: TickSchedules::new(&mut world),
+            port: SystemState::new(&mut world),
+            event_loop: has_event_loop.then(|| SystemState::new(&mut world)),
+            world,
+        }
+    }
+
+    /// Returns the start of the next tick in which the fleet has work.
     fn next_tick_ns(&self) -> Nanos {
         self.world.resource::<Clock>().next_tick_ns()
     }
 
-    fn advance_clock(&mut self) -> bool {
-        self.schedules.advance_clock(self.world)
+    /// Borrows the event loop, if the fleet has one.
+    fn event_loop(&mut self) -> Option<EventLoopFleet<'_>> {
+        let fetched = self.event_loop.as_mut()?.get_mut(&mut self.world);
+        Some(EventLoopFleet::new(
+            fetched.expect("the world has all resources"),
+        ))
     }
+}
 
-    fn run_tick(&mut self) {
-        self.schedules.run_tick(self.world);
-    }
-
+impl Tier for Fleet {
     fn port(&mut self) -> Port<'_> {
-        let (params, clock, workers, shards, nodes) = self
+        let (params, clock, event_loop, workers, shards, nodes) = self
             .port
-            .get_mut(self.world)
+            .get_mut(&mut self.world)
             .expect("the world has all resources");
         let (traffic, in_flight, wakeups) = columns(nodes);
         Port {
             params: params.into_inner(),
             clock: clock.into_inner(),
-            event_loop: None,
+            event_loop: event_loop.map(ResMut::into_inner),
             workers: workers.into_inner(),
             servers: columns(shards),
             traffic,
@@ -353,21 +365,6 @@ impl Tier for ScheduledFleet<'_> {
 }
 
 impl Tier for EventLoopFleet<'_> {
-    fn next_tick_ns(&self) -> Nanos {
-        self.clock.next_tick_ns()
-    }
-
-    fn advance_clock(&mut self) -> bool {
-        Self::advance_clock(self)
-    }
-
-    /// Processes no request event, because the other tiers must first see the effects of the
-    /// control step. Running the requests until time 0 only finds the next event.
-    fn run_tick(&mut self) {
-        self.run_control();
-        self.run_requests(0);
-    }
-
     #[inline]
     fn port(&mut self) -> Port<'_> {
         Port {
@@ -376,9 +373,9 @@ impl Tier for EventLoopFleet<'_> {
             event_loop: Some(self.event_loop),
             workers: self.workers,
             servers: self.servers,
-            traffic: self.traffic,
-            in_flight: self.in_flight,
-            wakeups: self.wakeups,
+            traffic: self.nodes.traffic,
+            in_flight: self.nodes.in_flight,
+            wakeups: self.nodes.wakeups,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The counters of each node, and the scratch buffers and histograms that the nodes of one task
 //! share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut, Range};
 
 use bevy_ecs::prelude::Component;
@@ -10,7 +10,7 @@ use super::traffic::Arrival;
 use crate::config::events::attribute_failure;
 use crate::config::params::{Callers, RunParams};
 use crate::messages::work::Work;
-use crate::messages::{DispatchOutbox, Response, Status};
+use crate::messages::{Dispatch, DispatchOutbox, Response, Status};
 use crate::model::node_frame::Message;
 use crate::model::origin::{CallerId, Origin};
 use crate::model::result::{
@@ -176,6 +176,9 @@ pub(crate) struct WorkerBuffers {
     pub(crate) ended_calls: Vec<EndedCall>,
     /// The messages in transit to the servers.
     pub(crate) outbox: DispatchOutbox,
+    /// Replaces `outbox` on the fast path of the event loop: the attempts that arrive after the next
+    /// control step, as `(arrival time, attempt)` in order of arrival.
+    pub(crate) sent: VecDeque<(Nanos, Dispatch)>,
 }
 
 /// A call from another tier that has ended: its end time in nanoseconds, its ID and its outcome.

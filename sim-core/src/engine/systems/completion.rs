@@ -12,9 +12,14 @@ pub(crate) fn completion(
     params: Res<RunParams>,
     mut clock: ResMut<Clock>,
     links: Res<Links>,
-    workers: Res<Workers>,
+    mut workers: ResMut<Workers>,
     shards: Query<(&mut Servers, &mut Responses)>,
 ) {
+    for worker in &mut workers.0 {
+        for outbox in &mut worker.outbox.by_shard {
+            outbox.advance(clock.tick);
+        }
+    }
     let (servers, responses) = columns(shards);
     let shards = (&mut *servers, &mut *responses);
     for_each_row(

@@ -31,37 +31,8 @@ pub(crate) fn gossip(
         &mut NodeCounters,
     )>,
 ) {
-    let nodes = columns(nodes);
-    let next = exchange_messages(
-        &params,
-        clock.quantum,
-        &links,
-        &statuses,
-        &clock.parallelism,
-        &mut subscriptions,
-        nodes,
-    );
-    clock.gossip_at(next);
-}
-
-/// The body of [`gossip`]. Returns the next quantum with a message, a round or a probe.
-pub(crate) fn exchange_messages(
-    params: &RunParams,
-    quantum: u64,
-    links: &Links,
-    statuses: &NodeStatuses,
-    parallelism: &Parallelism,
-    subscriptions: &mut Subscriptions,
-    (views, policy_states, states, clusters, inboxes, outboxes, counters): (
-        &mut [View],
-        &mut [PolicyState],
-        &mut [GossipState],
-        &mut [ClusterView],
-        &mut [PeerInbox],
-        &mut [PeerOutbox],
-        &mut [NodeCounters],
-    ),
-) -> u64 {
+    let (views, policy_states, states, clusters, inboxes, outboxes, counters) = columns(nodes);
+    let (params, links, statuses, quantum) = (&*params, &*links, &*statuses, clock.quantum);
     let now_ns = quantum * params.ticks.quantum_ns;
     let resumes_ns = |node: u32| params.plan.node_resumes_ns(node, now_ns);
     let nodes = (
@@ -73,7 +44,7 @@ pub(crate) fn exchange_messages(
         &mut *outboxes,
         counters,
     );
-    for_each_row(parallelism.node_tasks(), nodes, |id, node| {
+    for_each_row(clock.parallelism.node_tasks(), nodes, |id, node| {
         let (id, (view, policy_state, state, cluster, inbox, outbox, counters)) = (id as u32, node);
         // The messages for a paused node wait in its inbox, as in a socket buffer.
         if resumes_ns(id).is_some() {
@@ -122,7 +93,7 @@ pub(crate) fn exchange_messages(
     }
 
     for cluster in &mut *clusters {
-        cluster.subscribe(subscriptions);
+        cluster.subscribe(&mut subscriptions);
     }
     subscriptions.follow_members(params, statuses, clusters);
 
@@ -136,5 +107,5 @@ pub(crate) fn exchange_messages(
                 .fold(NEVER, u64::min),
         }
     };
-    (0..inboxes.len()).map(next_due).fold(NEVER, u64::min)
+    clock.gossip_at((0..inboxes.len()).map(next_due).fold(NEVER, u64::min));
 }

@@ -24,37 +24,8 @@ pub(crate) fn health(
         &mut NextWakeup,
     )>,
 ) {
-    let (shards, nodes) = (columns(shards), columns(nodes));
-    let next = apply_health_rules(
-        &params,
-        clock.quantum,
-        &links,
-        &clock.parallelism,
-        &mut actual,
-        &mut workers,
-        shards,
-        nodes,
-    );
-    clock.control_at(next);
-}
-
-/// The body of [`health`]. Returns the next quantum in which a health timer expires.
-pub(crate) fn apply_health_rules(
-    params: &RunParams,
-    quantum: u64,
-    links: &Links,
-    parallelism: &Parallelism,
-    actual: &mut ActualState,
-    workers: &mut Workers,
-    shards: &mut [Servers],
-    (health, views, policy_states, in_flight, wakeups): (
-        &mut [HealthMonitor],
-        &mut [View],
-        &mut [PolicyState],
-        &mut [InFlight],
-        &mut [NextWakeup],
-    ),
-) -> u64 {
+    let (health, views, policy_states, in_flight, wakeups) = columns(nodes);
+    let (params, shards, quantum) = (&*params, columns(shards), clock.quantum);
     actual.advance(params, quantum);
     if shards.iter().any(Servers::has_overload_crashes) {
         actual.apply_overload_crashes(
@@ -68,8 +39,8 @@ pub(crate) fn apply_health_rules(
 
     let step = ControlStep {
         params,
-        actual,
-        links,
+        actual: &actual,
+        links: &links,
         quantum,
     };
     let changes_truth = step.changes_truth();
@@ -80,11 +51,12 @@ pub(crate) fn apply_health_rules(
         next = next.min(wakeup.health_quantum);
         is_idle(wakeup, view)
     });
+    // Only a node fault can stop a node.
     if all_idle && !changes_truth && params.plan.nodes.is_empty() {
-        return next;
+        return clock.control_at(next);
     }
 
-    let workers = &mut workers.0[..parallelism.node_tasks()];
+    let workers = &mut workers.0[..clock.parallelism.node_tasks()];
     let nodes = (health, views, policy_states, in_flight, &mut *wakeups);
     for_each_chunk(
         workers,
@@ -112,11 +84,9 @@ pub(crate) fn apply_health_rules(
             }
         },
     );
-    wakeups
-        .iter()
-        .map(|wakeup| wakeup.health_quantum)
-        .min()
-        .unwrap_or(NEVER)
+    for wakeup in wakeups {
+        clock.control_at(wakeup.health_quantum);
+    }
 }
 
 /// Acts on the decisions of one node's health monitor: offers readmitted servers to the policy,

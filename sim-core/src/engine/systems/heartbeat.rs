@@ -20,27 +20,11 @@ pub(crate) fn heartbeat(
     subscriptions: Res<Subscriptions>,
     shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
 ) {
-    let next = send_heartbeats(
-        &params,
-        clock.quantum,
-        &clock.parallelism,
-        &subscriptions,
-        columns(shards),
-    );
-    clock.control_at(next);
-}
-
-/// The body of [`heartbeat`]. Returns the next quantum in which a heartbeat is sent or arrives.
-pub(crate) fn send_heartbeats(
-    params: &RunParams,
-    quantum: u64,
-    parallelism: &Parallelism,
-    subscriptions: &Subscriptions,
-    (servers, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
-) -> u64 {
+    let (servers, responses, heartbeats) = columns(shards);
+    let (params, subscriptions, quantum) = (&*params, &*subscriptions, clock.quantum);
     let shards = (servers, responses, &mut *heartbeats);
     for_each_row(
-        parallelism.shard_tasks(),
+        clock.parallelism.shard_tasks(),
         shards,
         |_, (servers, responses, heartbeats)| {
             send_from_shard(
@@ -53,17 +37,11 @@ pub(crate) fn send_heartbeats(
             );
         },
     );
-    let next_in_shard = |Heartbeats {
-                             due,
-                             to_all,
-                             to_one,
-                             ..
-                         }: &Heartbeats| {
-        let next_arrival = to_all.pending.next_due().unwrap_or(NEVER);
-        let next_arrival = next_arrival.min(to_one.pending.next_due().unwrap_or(NEVER));
-        next_arrival.min(due.next_due().unwrap_or(NEVER))
-    };
-    heartbeats.iter().map(next_in_shard).fold(NEVER, u64::min)
+    for shard in heartbeats {
+        clock.control_at(shard.due.next_due().unwrap_or(NEVER));
+        clock.control_at(shard.to_all.pending.next_due().unwrap_or(NEVER));
+        clock.control_at(shard.to_one.pending.next_due().unwrap_or(NEVER));
+    }
 }
 
 /// Sends the heartbeats that are due in one shard, and schedules the next ones.

@@ -30,27 +30,10 @@ pub(crate) fn merge(
         &mut NodeCounters,
     )>,
 ) {
-    let (shards, nodes) = (columns(shards), columns(nodes));
-    let next = merge_heartbeats(&params, &clock, &links, &statuses, shards, nodes);
-    clock.control_at(next);
-}
-
-/// The body of [`merge`]. Returns the next quantum in which service discovery announces a server.
-pub(crate) fn merge_heartbeats(
-    params: &RunParams,
-    clock: &Clock,
-    links: &Links,
-    statuses: &NodeStatuses,
-    shards: &[Heartbeats],
-    nodes: (
-        &mut [View],
-        &mut [PolicyState],
-        &mut [GossipState],
-        &mut [NodeCounters],
-    ),
-) -> u64 {
-    let next = service_discovery::next_due(params, clock.quantum).unwrap_or(NEVER);
-    let announced = service_discovery::announcements(params, clock.quantum);
+    let (params, links, statuses) = (&*params, &*links, &*statuses);
+    let (shards, quantum) = (columns(shards), clock.quantum);
+    clock.control_at(service_discovery::next_due(params, quantum).unwrap_or(NEVER));
+    let announced = service_discovery::announcements(params, quantum);
     let has_broadcasts = shards.iter().any(|shard| !shard.to_all.due.is_empty());
     let has_direct = shards.iter().any(|shard| !shard.to_one.due.is_empty());
     let has_heartbeats = has_broadcasts || has_direct;
@@ -58,7 +41,7 @@ pub(crate) fn merge_heartbeats(
     let has_other_sources =
         params.has_peer_messages || params.has_registry || params.reports.oracle;
     if !has_heartbeats && announced.is_empty() && !has_other_sources {
-        return next;
+        return;
     }
 
     let oldest_live = clock.freshness.oldest_live(clock.now_ns());
@@ -77,42 +60,44 @@ pub(crate) fn merge_heartbeats(
     } else {
         1
     };
-    let quantum = clock.quantum;
-    for_each_chunk(&mut vec![(); tasks], nodes, |first, mut nodes, ()| {
-        for view in &mut *nodes.0 {
-            view.start_control_step(oldest_live);
-        }
-        if has_inbox || !announced.is_empty() {
-            let (views, policy_states, gossip, counters) = &mut nodes;
-            for (i, id) in (0..views.len()).zip(first as u32..) {
-                if !statuses.is_running(id) {
-                    continue;
-                }
-                if !announced.is_empty() {
-                    merge_into_view(&mut views[i], &mut policy_states[i], &announced);
-                }
-                let inbox = collect_inbox(params, links, shards, id, copies_broadcasts);
-                let mut node = (
-                    &mut views[i..=i],
-                    &mut policy_states[i..=i],
-                    &mut gossip[i..=i],
-                    &mut counters[i..=i],
-                );
-                deliver(params, quantum, statuses, &inbox, first + i, &mut node);
+    for_each_chunk(
+        &mut vec![(); tasks],
+        columns(nodes),
+        |first, mut nodes, ()| {
+            for view in &mut *nodes.0 {
+                view.start_control_step(oldest_live);
             }
-        }
-        for shard in broadcasts {
-            deliver(
-                params,
-                quantum,
-                statuses,
-                &shard.to_all.due,
-                first,
-                &mut nodes,
-            );
-        }
-    });
-    next
+            if has_inbox || !announced.is_empty() {
+                let (views, policy_states, gossip, counters) = &mut nodes;
+                for (i, id) in (0..views.len()).zip(first as u32..) {
+                    if !statuses.is_running(id) {
+                        continue;
+                    }
+                    if !announced.is_empty() {
+                        merge_into_view(&mut views[i], &mut policy_states[i], &announced);
+                    }
+                    let inbox = collect_inbox(params, links, shards, id, copies_broadcasts);
+                    let mut node = (
+                        &mut views[i..=i],
+                        &mut policy_states[i..=i],
+                        &mut gossip[i..=i],
+                        &mut counters[i..=i],
+                    );
+                    deliver(params, quantum, statuses, &inbox, first + i, &mut node);
+                }
+            }
+            for shard in broadcasts {
+                deliver(
+                    params,
+                    quantum,
+                    statuses,
+                    &shard.to_all.due,
+                    first,
+                    &mut nodes,
+                );
+            }
+        },
+    );
 }
 
 /// Returns the heartbeats that are addressed to `node`, and with `copies_broadcasts` also the

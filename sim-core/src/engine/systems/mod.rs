@@ -1,8 +1,7 @@
 //! The systems, one per file. [`super::schedule`] defines their order.
 //!
-//! The signature of a system names everything that it reads and writes. Where the event loop needs
-//! the same logic, the system turns its queries into slices and calls a plain function in the same
-//! file. A system that only some scenarios use has an `is_needed` function next to it.
+//! The signature of a system names everything that it reads and writes. A system that only some
+//! scenarios use has an `is_needed` function next to it.
 
 #![allow(
     clippy::too_many_arguments,
@@ -25,6 +24,7 @@ pub(crate) mod sessions;
 
 // The request schedule.
 pub(crate) mod completion;
+pub(crate) mod event_loop;
 pub(crate) mod failover;
 pub(crate) mod selection;
 pub(crate) mod trace;

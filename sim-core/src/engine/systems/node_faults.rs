@@ -128,9 +128,8 @@ pub(crate) fn node_faults(
     clock.control_at(links.next_quantum(params).unwrap_or(NEVER));
 }
 
-/// Recomputes the subset of each running node if servers join or leave in `quantum`. This is the
-/// only part of [`node_faults`] that the event loop needs.
-pub(crate) fn update_subsets(
+/// Recomputes the subset of each running node if servers join or leave in `quantum`.
+fn update_subsets(
     params: &RunParams,
     quantum: u64,
     subscriptions: &mut Subscriptions,

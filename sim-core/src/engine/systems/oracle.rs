@@ -27,29 +27,8 @@ pub(crate) fn oracle(
     shards: Query<&mut Servers>,
     nodes: Query<(&mut View, &mut PolicyState)>,
 ) {
-    let (shards, nodes) = (columns(shards), columns(nodes));
-    let next = reveal_servers(
-        &params,
-        clock.quantum,
-        &clock.parallelism,
-        &mut state,
-        shards,
-        nodes,
-    );
-    clock.control_at(next);
-}
-
-/// The body of [`oracle`]. Returns the next quantum.
-pub(crate) fn reveal_servers(
-    params: &RunParams,
-    quantum: u64,
-    parallelism: &Parallelism,
-    state: &mut OracleState,
-    shards: &mut [Servers],
-    nodes: (&mut [View], &mut [PolicyState]),
-) -> u64 {
-    let now_ns = quantum * params.ticks.quantum_ns;
-    let snapshots = shards
+    let (params, now_ns) = (&*params, clock.now_ns());
+    let snapshots = columns(shards)
         .iter_mut()
         .flat_map(|shard| shard.snapshots(params, now_ns));
     let previous = std::mem::replace(&mut state.0, snapshots.collect());
@@ -62,8 +41,8 @@ pub(crate) fn reveal_servers(
     let changed: Vec<_> = changed.map(to_heartbeat).collect();
 
     for_each_row(
-        parallelism.node_tasks(),
-        nodes,
+        clock.parallelism.node_tasks(),
+        columns(nodes),
         |_, (view, policy_state)| {
             let is_new = view.known_count() == 0;
             let mut unknown = Vec::new();
@@ -84,5 +63,5 @@ pub(crate) fn reveal_servers(
             });
         },
     );
-    quantum + 1
+    clock.control_at_next_boundary();
 }

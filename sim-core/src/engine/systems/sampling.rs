@@ -2,7 +2,6 @@
 
 use super::prelude::*;
 use crate::engine::collect::requests_in_transit;
-use crate::engine::event_loop::EventLoop;
 use crate::engine::recorders::NodeSample;
 use crate::node::counters::merge_recent_latencies;
 use crate::server::ServerSnapshot;
@@ -27,38 +26,9 @@ pub(crate) fn sampling(
         &NodeCounters,
     )>,
 ) {
-    let (shards, nodes) = (columns(shards), columns(nodes));
-    let next = record_samples(
-        &params,
-        &clock,
-        None,
-        &mut statuses,
-        &mut workers,
-        &mut recorders,
-        shards,
-        nodes,
-    );
-    clock.control_at(next);
-}
-
-/// The body of [`sampling`]. Returns the next quantum in which a sample is due.
-pub(in crate::engine) fn record_samples(
-    params: &RunParams,
-    clock: &Clock,
-    event_loop: Option<&EventLoop>,
-    statuses: &mut NodeStatuses,
-    Workers(workers): &mut Workers,
-    recorders: &mut Recorders,
-    (shards, responses): (&mut [Servers], &[Responses]),
-    (views, policies, in_flight, health, clusters, counters): (
-        &[View],
-        &[PolicyState],
-        &[InFlight],
-        &[HealthMonitor],
-        &[ClusterView],
-        &[NodeCounters],
-    ),
-) -> u64 {
+    let (shards, responses) = columns(shards);
+    let (views, policies, in_flight, health, clusters, counters) = columns(nodes);
+    let (params, statuses, recorders) = (&*params, &mut *statuses, &mut *recorders);
     let (quantum, now_ns) = (clock.quantum, clock.now_ns());
     if params.membership.is_some() {
         for change in statuses.unsampled_changes.drain(..) {
@@ -83,9 +53,10 @@ pub(in crate::engine) fn record_samples(
         .update(params, quantum, newest_version, known_version);
 
     if quantum < recorders.next_due {
-        return recorders.next_due;
+        return clock.control_at(recorders.next_due);
     }
 
+    let workers = &mut workers.0;
     let is_multiple = |interval: u64| quantum > 0 && quantum.is_multiple_of(interval);
     // The last interval ends with the measurement window, so it may be shorter than the others.
     let ends_interval = |interval: u64| {
@@ -120,8 +91,7 @@ pub(in crate::engine) fn record_samples(
         .as_mut()
         .filter(|frames| ends_interval(frames.quanta))
     {
-        let in_transit =
-            requests_in_transit(params, event_loop, shards.iter().zip(responses), workers);
+        let in_transit = requests_in_transit(params, shards.iter().zip(responses), workers);
         let nodes = (views, in_flight, counters);
         let mut frame = frames.record(
             params,
@@ -176,5 +146,5 @@ pub(in crate::engine) fn record_samples(
         .min(next_frame)
         .min(next_window_edge.map_or(NEVER, quantum_from))
         .min(next_event_ns.map_or(NEVER, quantum_from));
-    recorders.next_due
+    clock.control_at(recorders.next_due);
 }

@@ -1,7 +1,6 @@
 //! The server fault system: autoscaling, and the planned changes of servers.
 
 use super::prelude::*;
-use crate::engine::autoscale::Autoscaler;
 use crate::model::result::ServerCondition;
 
 /// Returns whether a fault or an autoscaler can change a server.
@@ -17,21 +16,12 @@ pub(crate) fn server_faults(
     mut faults: ResMut<ServerFaults>,
     shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
 ) {
-    let next = change_servers(&mut params, clock.quantum, &mut faults, columns(shards));
-    clock.control_at(next);
-}
-
-/// The body of [`server_faults`]. Returns the next quantum with a change or a scaling decision.
-pub(crate) fn change_servers(
-    params: &mut RunParams,
-    quantum: u64,
-    faults: &mut ServerFaults,
-    (shards, responses, heartbeats): (&mut [Servers], &mut [Responses], &mut [Heartbeats]),
-) -> u64 {
+    let (shards, responses, heartbeats) = columns(shards);
+    let (params, quantum) = (&mut *params, clock.quantum);
     let ServerFaults {
         autoscalers,
         next_change,
-    } = faults;
+    } = &mut *faults;
     let now_ns = quantum * params.ticks.quantum_ns;
     for autoscaler in autoscalers
         .iter_mut()
@@ -69,15 +59,10 @@ pub(crate) fn change_servers(
         *next_change += 1;
     }
 
-    let planned = params
-        .plan
-        .servers
-        .get(*next_change)
-        .map(|fault| fault.quantum);
-    autoscalers
-        .iter()
-        .map(Autoscaler::next_due)
-        .chain(planned)
-        .min()
-        .unwrap_or(NEVER)
+    if let Some(fault) = params.plan.servers.get(*next_change) {
+        clock.control_at(fault.quantum);
+    }
+    for autoscaler in autoscalers {
+        clock.control_at(autoscaler.next_due());
+    }
 }

@@ -15,17 +15,9 @@ pub(crate) fn sessions(
     mut cookies: ResMut<LastServers>,
     nodes: Query<(&mut InFlight, &mut NodeCounters)>,
 ) {
-    update_cookies(&params, &mut cookies, columns(nodes));
-}
-
-/// The body of [`sessions`].
-pub(crate) fn update_cookies(
-    params: &RunParams,
-    cookies: &mut LastServers,
-    (in_flight, counters): (&mut [InFlight], &mut [NodeCounters]),
-) {
+    let (in_flight, counters) = columns(nodes);
     let sessions = in_flight
         .iter_mut()
         .filter_map(|requests| requests.sessions.as_deref_mut());
-    deliver_cookies(params, cookies, sessions.zip(counters));
+    deliver_cookies(&params, &mut cookies, sessions.zip(counters));
 }

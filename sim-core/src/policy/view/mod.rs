@@ -235,15 +235,21 @@ impl View {
     pub(crate) fn prefetch(&self, heartbeats: &[Heartbeat]) -> bool {
         let is_scattered = self.states.len() > MAX_CACHED_SERVERS && !self.states.is_by_phase();
         if is_scattered {
-            let touch = |sum, heartbeat: &Heartbeat| {
-                let server = ServerId(heartbeat.server);
-                sum ^ self.versions[server]
-                    ^ self.sent_quanta[server]
-                    ^ self.states[server].heard_quantum
-            };
-            std::hint::black_box(heartbeats.iter().fold(0, touch));
+            self.touch(heartbeats);
         }
         is_scattered
+    }
+
+    /// Reads the entries that merging `heartbeats` will read.
+    #[inline(never)]
+    fn touch(&self, heartbeats: &[Heartbeat]) {
+        let touch = |sum, heartbeat: &Heartbeat| {
+            let server = ServerId(heartbeat.server);
+            sum ^ self.versions[server]
+                ^ self.sent_quanta[server]
+                ^ self.states[server].heard_quantum
+        };
+        std::hint::black_box(heartbeats.iter().fold(0, touch));
     }
 
     /// Merges a heartbeat. Returns `false` if it is outdated or rejected as implausible.

@@ -173,7 +173,8 @@ pub(in crate::engine) struct NodeColumns<'a> {
     policy_states: &'a mut [PolicyState],
     /// The request source of each node.
     pub(crate) traffic: &'a mut [Traffic],
-    in_flight: &'a mut [InFlight],
+    /// The open requests of each node.
+    pub(crate) in_flight: &'a mut [InFlight],
     health: &'a mut [HealthMonitor],
     streams: &'a mut [NodeStreams],
     /// The counters of each node.
@@ -218,6 +219,22 @@ impl<'a> NodeColumns<'a> {
             streams: &mut streams[..len],
             counters: &mut counters[..len],
         }
+    }
+
+    /// Returns a copy that borrows from this one. In a local variable, the compiler knows that its
+    /// columns still have one length.
+    #[inline(always)]
+    pub(crate) fn reborrow(&mut self) -> NodeColumns<'_> {
+        NodeColumns::new((
+            self.wakeups,
+            self.views,
+            self.policy_states,
+            self.traffic,
+            self.in_flight,
+            self.health,
+            self.streams,
+            self.counters,
+        ))
     }
 
     /// Returns the components of the node in row `i`.

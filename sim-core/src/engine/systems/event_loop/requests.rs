@@ -1,13 +1,13 @@
-//! The request events of the event loop, in place of the request schedule.
+//! The two request loops of the event loop.
 //!
-//! Messages wait in the same timing wheels as with the schedules. Servers run ahead of the nodes by
+//! Messages wait in the same timing wheels as with batches. Servers run ahead of the nodes by
 //! the shortest network delay, so most attempts are served right after they are sent.
 
 use std::hint::select_unpredictable;
 
 use super::EventLoopFleet;
+use crate::engine::systems::selection::TickContext;
 use crate::engine::systems::selection::single_event::{self, NodeEvent};
-use crate::engine::systems::selection::{NodeColumns, TickContext};
 use crate::messages::{Dispatch, Responses};
 use crate::node::traffic::Traffic;
 use crate::util::time::Nanos;
@@ -29,20 +29,11 @@ impl EventLoopFleet<'_> {
 
     /// Merges the events of servers and nodes in time order.
     fn run_general_loop<const HAS_SIGNALS: bool>(&mut self, mut until_ns: Nanos) {
-        let mut nodes = NodeColumns::new((
-            self.wakeups,
-            self.views,
-            self.policy_states,
-            self.traffic,
-            self.in_flight,
-            self.health,
-            self.streams,
-            self.counters,
-        ));
+        let mut nodes = self.nodes.reborrow();
         let (servers, responses) = (&mut self.servers[0], &mut self.responses[0]);
         let (state, worker) = (&mut *self.event_loop, &mut self.workers.0[0]);
-        let (params, clock) = (&*self.params, &mut *self.clock);
-        let (ticks, links, cookies) = (params.ticks, self.links, &*self.cookies);
+        let (params, clock) = (self.params, &mut *self.clock);
+        let (ticks, links, cookies) = (params.ticks, self.links, self.cookies);
 
         until_ns = until_ns.min(clock.next_tick_ns());
         let lookahead_ns = state.lookahead_ns;
@@ -157,22 +148,14 @@ impl EventLoopFleet<'_> {
     /// Alternates between responses and arrivals. Attempts reach the servers in the order of
     /// sending, and a server computes the response on admission, so only nodes have events.
     fn run_fast_path(&mut self) {
-        let nodes = &mut NodeColumns::new((
-            self.wakeups,
-            self.views,
-            self.policy_states,
-            self.traffic,
-            self.in_flight,
-            self.health,
-            self.streams,
-            self.counters,
-        ));
+        let nodes = &mut self.nodes.reborrow();
         let (servers, responses) = (&mut self.servers[0], &mut self.responses[0]);
         let (state, worker) = (&mut *self.event_loop, &mut self.workers.0[0]);
-        let (params, links, cookies) = (&*self.params, self.links, &*self.cookies);
+        let (params, links, cookies) = (self.params, self.links, self.cookies);
 
         let until_ns = self.clock.next_tick_ns();
-        while let Some((at_ns, attempt)) = state.sent.pop_front_if(|(at_ns, _)| *at_ns < until_ns) {
+        while let Some((at_ns, attempt)) = worker.sent.pop_front_if(|(at_ns, _)| *at_ns < until_ns)
+        {
             servers.receive_fifo(params, at_ns, &attempt, responses);
         }
         let mut end_ns = params.ticks.start_ns(state.next_slot);
@@ -220,7 +203,7 @@ impl EventLoopFleet<'_> {
                 Some((at_ns, attempt)) if at_ns < until_ns => {
                     servers.receive_fifo(params, at_ns, &attempt, responses);
                 }
-                later => state.sent.extend(later),
+                later => worker.sent.extend(later),
             }
         }
     }
