@@ -59,6 +59,11 @@ fn peak_memory_matches_the_estimate() {
             "count = 51\n",
             "count = { a = 1, b = 50 }\nbacklog = \"unbounded\"\n",
         );
+    // The queues need about a second to reach their full length.
+    let herding = scenario(30, 1_000, "1s", &with("[policy.lowest_latency]")).replace(
+        "concurrency = 4\n",
+        "concurrency = 4\nbacklog = \"unbounded\"\n",
+    );
     let health_rules = "[health_checks]\n[outlier_detection]\n[trust]";
     let cases = [
         ("servers", scenario(1, 30_000, "100ms", NORMAL_LOAD)),
@@ -75,6 +80,7 @@ fn peak_memory_matches_the_estimate() {
             "heap",
             scenario(20, 4_000, "150ms", &with("[policy.lowest_latency]")),
         ),
+        ("herding", herding),
         ("views", scenario(100, 3_000, "120ms", NORMAL_LOAD)),
         ("overload", scenario(1, 15_000, "200ms", overload)),
         ("a full zone", format!("zones = \"own\"\n{uneven}")),
@@ -109,8 +115,7 @@ fn peak_memory_matches_the_estimate() {
             "{name}: {:.1} MiB, estimated {ratio:.2} times that",
             actual / f64::from(1 << 20)
         );
-        // Gossip uses about a third of the allowance that it shares with the health trackers.
-        if !(0.9..4.0).contains(&ratio) {
+        if !(0.9..2.5).contains(&ratio) {
             failures.push(format!("{name}: {ratio:.2}"));
         }
     }

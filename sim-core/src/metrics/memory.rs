@@ -1,7 +1,7 @@
 //! Estimates the memory that a run needs before it starts. Most of it goes to views and queues.
 //!
 //! The estimate errs on the high side. It leaves out what cannot be known in advance, such as
-//! queues that grow while servers are down or because a policy overloads one server.
+//! queues that grow while servers are down or because a policy ignores a server's capacity.
 //! `bench_harness` monitors the actual memory use for those cases.
 
 use crate::config::{ConfigError, Model, PolicyConfig, SubsetConfig};
@@ -27,7 +27,9 @@ const VIEW_BYTES: f64 = 28.0;
 const POLICY_BYTES: f64 = 46.0;
 /// The cached values that an expression policy keeps per server.
 const VALUES_BYTES: f64 = 64.0;
-/// State per server for each of gossip, health checks, outlier detection and `[trust]`.
+/// One server's entry in a gossip table, and in the snapshots of the table that are in transit.
+const GOSSIP_BYTES: f64 = 64.0;
+/// State per server for each of health checks, outlier detection and `[trust]`.
 const HEALTH_BYTES: f64 = 140.0;
 /// A load balancer's state about one other load balancer.
 const PEER_BYTES: f64 = 120.0;
@@ -43,6 +45,11 @@ const CALLEE_BYTES: f64 = 200e3;
 const REQUEST_BYTES: f64 = 40.0;
 /// One request in a long queue, whose response is scheduled far ahead.
 const WAITING_BYTES: f64 = 140.0;
+/// One place in the longest queue that herding has caused at a server. The buffer never shrinks.
+const HERD_BYTES: f64 = 70.0;
+/// The number of other load balancers that fill a server at once if each compares only a random
+/// sample of the servers. It is fitted to runs of `two_choices` with 10 and 100 load balancers.
+const SAMPLED_HERD_NODES: u32 = 4;
 /// A load balancer's state about one request in the general request loop.
 const ATTEMPT_BYTES: f64 = 260.0;
 /// One request's timer, which is kept until it is due.
@@ -146,7 +153,6 @@ fn view_bytes(scenario: &Model) -> f64 {
         |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Expression(_));
     let health = &scenario.health;
     let trackers = [
-        scenario.gossip.is_some(),
         health.health_checks.is_some(),
         health.outlier_detection.is_some(),
         scenario.reports.trust.is_some(),
@@ -161,6 +167,11 @@ fn view_bytes(scenario: &Model) -> f64 {
         }
         + if scenario.policies.iter().any(has_values) {
             VALUES_BYTES
+        } else {
+            0.0
+        }
+        + if scenario.gossip.is_some() {
+            GOSSIP_BYTES
         } else {
             0.0
         }
@@ -201,6 +212,26 @@ fn queues_bytes(scenario: &Model) -> f64 {
             0.0
         }
         + timers * TIMER_BYTES
+        + herded(scenario, rate) * HERD_BYTES
+}
+
+/// Returns the sum of the longest queues that herding causes at each server. Between two
+/// heartbeats, each load balancer can fill all slots of a server that looked idle.
+fn herded(scenario: &Model, rate: f64) -> f64 {
+    let other_nodes = scenario.nodes.count.saturating_sub(1);
+    let herd_nodes = |policy: &PolicyConfig| match policy.underlying() {
+        _ if !scenario.heartbeat.is_on || !policy.requirements().reported_load => 0,
+        PolicyConfig::TwoChoices(config) if config.choices.is_some() => {
+            other_nodes.min(SAMPLED_HERD_NODES)
+        }
+        _ => other_nodes,
+    };
+    let nodes = scenario.policies.iter().map(herd_nodes).max().unwrap_or(0);
+    let per_interval = rate * seconds(scenario.heartbeat.interval_ns);
+    (f64::from(nodes) * scenario.slots() as f64)
+        .min(f64::from(scenario.server_count()) * per_interval)
+        .min(rate * seconds(scenario.duration_ns))
+        .min(scenario.total_backlog())
 }
 
 /// Returns the number of requests that have piled up by the end. The overload may affect the whole
