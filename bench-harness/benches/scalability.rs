@@ -1,7 +1,8 @@
-//! Whole simulation runs over server counts and over node counts.
+//! The whole engine: over server counts, over node counts, and on the examples that users run first.
 //!
-//! One iteration sets up a run, simulates it and collects its result, on one thread. Throughput is
-//! simulated requests per second of wall time, so a flat curve means a constant cost per request.
+//! Each benchmark warms up a fleet and keeps it running on one thread. One iteration is 10 ms of
+//! simulated time. Throughput is simulated requests per second of wall time, so a flat curve means
+//! a constant cost per request.
 //!
 //! ```text
 //! cargo bench -p bench-harness --bench scalability
@@ -9,30 +10,27 @@
 
 use std::time::Duration;
 
-use bench_harness::bench_workload;
+use bench_harness::bench_workload::{Workload, endless};
 use criterion::measurement::WallTime;
 use criterion::{
     BenchmarkGroup, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group,
     criterion_main,
 };
 use sim_core::config::Model;
-use sim_core::engine::simulation::{Options, simulate};
-use sim_core::model::result::RunResult;
+use sim_core::engine::simulation::{Options, Simulation};
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 /// A policy that samples two servers, and one that keeps all servers in a min-heap.
 const POLICIES: [&str; 2] = ["two_choices", "lowest_latency"];
-/// The approximate number of requests in a run. Large fleets get more.
-const REQUESTS: u64 = 100_000;
+/// The simulated time of one iteration.
+const ITERATION_NS: Nanos = 10 * MILLISECOND;
 
 fn servers(c: &mut Criterion) {
     let mut group = c.benchmark_group("servers");
     for policy in POLICIES {
         for servers in [10, 100, 1_000, 10_000, 100_000] {
-            bench_run(
-                &mut group,
-                BenchmarkId::new(policy, servers),
-                &scenario(servers, 8, policy),
-            );
+            let scenario = endless(Workload::Uniform, servers, 8, policy);
+            bench_run(&mut group, BenchmarkId::new(policy, servers), &scenario);
         }
     }
     group.finish();
@@ -42,29 +40,50 @@ fn nodes(c: &mut Criterion) {
     let mut group = c.benchmark_group("nodes");
     for policy in POLICIES {
         for nodes in [1, 10, 100, 1_000] {
-            bench_run(
-                &mut group,
-                BenchmarkId::new(policy, nodes),
-                &scenario(1_000, nodes, policy),
-            );
+            let scenario = endless(Workload::Uniform, 1_000, nodes, policy);
+            bench_run(&mut group, BenchmarkId::new(policy, nodes), &scenario);
         }
     }
     group.finish();
 }
 
-fn scenario(servers: u32, nodes: u32, policy: &str) -> Model {
-    bench_workload::benchmark(servers, nodes, policy, REQUESTS).expect("a valid fleet")
-}
-
-fn run(scenario: &Model) -> RunResult {
-    simulate(scenario, 0, 0, Options::default(), &|_| {}).expect("the scenario has no trace")
+/// These fleets are small, so they use the event loop and the general request loop.
+fn examples(c: &mut Criterion) {
+    let mut group = c.benchmark_group("examples");
+    for (workload, nodes, policy) in [
+        (Workload::Quickstart, 32, "two_choices"),
+        (Workload::Quickstart, 32, "adaptive"),
+        (Workload::WebShop, 3, "haproxy_leastconn"),
+    ] {
+        let id = BenchmarkId::new(workload.name(), policy);
+        bench_run(&mut group, id, &endless(workload, 40, nodes, policy));
+    }
+    group.finish();
 }
 
 fn bench_run(group: &mut BenchmarkGroup<'_, WallTime>, id: BenchmarkId, scenario: &Model) {
-    let expected_requests = scenario.arrivals_per_s() * scenario.duration_ns as f64 / 1e9;
+    let requests = scenario.arrivals_per_s() * seconds(ITERATION_NS);
     group.sampling_mode(SamplingMode::Flat);
-    group.throughput(Throughput::Elements(expected_requests.round() as u64));
-    group.bench_function(id, |b| b.iter(|| run(scenario)));
+    group.throughput(Throughput::Elements(requests.round() as u64));
+    let warm_up = || {
+        let mut simulation = Simulation::new(scenario, 0, 0, Options::default()).expect("no trace");
+        advance_to(&mut simulation, scenario.warmup_ns);
+        simulation
+    };
+    // The fleet is built on first use, so that a filter on the command line skips the warm-up.
+    let (mut simulation, mut until_ns) = (None, scenario.warmup_ns);
+    group.bench_function(id, |b| {
+        let simulation = simulation.get_or_insert_with(warm_up);
+        b.iter(|| {
+            until_ns += ITERATION_NS;
+            advance_to(simulation, until_ns);
+        });
+    });
+}
+
+fn advance_to(simulation: &mut Simulation, at_ns: Nanos) {
+    let is_running = simulation.advance_to(at_ns).expect("no trace");
+    assert!(is_running, "the scenario is too short");
 }
 
 criterion_group! {
@@ -73,6 +92,6 @@ criterion_group! {
         .sample_size(10)
         .warm_up_time(Duration::from_millis(500))
         .measurement_time(Duration::from_secs(2));
-    targets = servers, nodes
+    targets = servers, nodes, examples
 }
 criterion_main!(benches);

@@ -17,7 +17,7 @@
 
 use std::time::{Duration, Instant};
 
-use bench_harness::bench_workload;
+use bench_harness::bench_workload::{Workload, endless};
 use bevy_ecs::prelude::*;
 use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
@@ -36,8 +36,6 @@ const SERVERS: [u32; 3] = [1_000, 10_000, 100_000];
 const NODES: u32 = 8;
 /// A policy that samples two servers, and one that keeps all servers in a min-heap.
 const POLICIES: [&str; 2] = ["two_choices", "lowest_latency"];
-/// Two heartbeat intervals or twenty service times: every view is complete and servers are busy.
-const WARM_UP_NS: Nanos = 200 * MILLISECOND;
 /// 40 ticks, so that 40 nodes start one round per tick on average.
 const GOSSIP_INTERVAL_NS: Nanos = 20 * MILLISECOND;
 
@@ -69,7 +67,7 @@ fn merge(c: &mut Criterion) {
 /// report.
 fn gossip(c: &mut Criterion) {
     let case = |(payload, fanout), nodes| {
-        let mut scenario = endless_scenario(1_000, nodes, POLICIES[0]);
+        let mut scenario = endless(Workload::Uniform, 1_000, nodes, POLICIES[0]);
         scenario.heartbeat.fanout = fanout;
         scenario.gossip = Some(GossipConfig {
             interval_ns: GOSSIP_INTERVAL_NS,
@@ -129,19 +127,11 @@ fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Model)> {
         SERVERS.map(|count| {
             (
                 BenchmarkId::new(policy, count),
-                endless_scenario(count, NODES, policy),
+                endless(Workload::Uniform, count, NODES, policy),
             )
         })
     };
     policies.iter().flat_map(cases).collect()
-}
-
-/// Returns a scenario that outlasts any benchmark: one simulated day.
-fn endless_scenario(servers: u32, nodes: u32, policy: &str) -> Model {
-    Model {
-        duration_ns: 86_400 * SECOND,
-        ..bench_workload::scenario(servers, nodes, policy, 1)
-    }
 }
 
 fn bench_system(
@@ -191,8 +181,8 @@ struct TimedFleet {
 impl TimedFleet {
     fn warmed_up(scenario: &Model, phase: Phase) -> Self {
         let params = RunParams::new(scenario, 0, 0);
-        let warm_up_ticks = params.ticks.tick_of(WARM_UP_NS);
-        let world = spawn_fleet(scenario, params, Options::default(), Driver::Schedules);
+        let warm_up_ticks = params.ticks.tick_of(scenario.warmup_ns);
+        let world = spawn_fleet(scenario, params, Options::default(), Driver::Batches);
         let mut world = world.expect("the scenario has no trace");
         world.insert_resource(Stopwatch {
             started: Instant::now(),

@@ -1,62 +1,184 @@
-//! The scenario on which benchmarks measure speed, for any fleet size. Tests use it too.
+//! The scenarios on which benchmarks measure speed, for any fleet size.
+//!
+//! They are defined here and not read from `data/`, so that editing an example changes no
+//! recorded measurement.
 
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 use sim_core::config::{ConfigError, Model};
+use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
 
-/// A [`benchmark`] has at least this many requests per server. They take 50 ms of simulated time,
-/// or five service times, so about 80% of them complete within the run.
-pub const MIN_REQUESTS_PER_SERVER: u64 = 16;
+/// The heartbeat interval of all workloads.
+const HEARTBEAT_INTERVAL_NS: Nanos = 100 * MILLISECOND;
+/// The shortest measurement. Every server sends three heartbeats in it.
+const MIN_MEASURED_NS: Nanos = 3 * HEARTBEAT_INTERVAL_NS;
+/// The mean service time of [`Workload::Uniform`].
+const SERVICE_NS: Nanos = 10 * MILLISECOND;
 
-/// Returns a fleet at 80% utilization whose servers have a concurrency of 4. The run has about
-/// `requests` requests and lasts at least 40 ticks.
-///
-/// # Panics
-/// If a count is out of range, or the policy cannot run on this fleet.
-pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Model {
-    parse(servers, nodes, policy, requests).expect("a valid fleet and policy")
+/// The servers and the traffic of a benchmark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Workload {
+    /// Identical servers at 80% utilization, with a concurrency of 4 and a service time of 10 ms
+    #[default]
+    Uniform,
+    /// The same, but requests may wait for a server, so nodes use the general request loop
+    General,
+    /// The fleet of `lbsim sweep quickstart`, which has 40 servers and 32 nodes
+    Quickstart,
+    /// The example `web-shop`, which has 40 servers, 3 nodes and `haproxy_leastconn`
+    WebShop,
 }
 
-/// Returns a [`scenario`] for timing. Every policy simulates the same requests, and there are at
-/// least [`MIN_REQUESTS_PER_SERVER`] per server.
+impl Workload {
+    /// Returns the name on the command line and in CSV files.
+    pub fn name(self) -> String {
+        let value = self.to_possible_value();
+        value
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
+    }
+
+    /// Returns the requests per second for each server.
+    const fn rate_per_server(self) -> f64 {
+        match self {
+            Self::Uniform | Self::General => 0.8 * 400.0,
+            Self::Quickstart => 0.68 * 64.0,
+            Self::WebShop => 105.0,
+        }
+    }
+
+    /// Returns the time until every view is complete and the queues have filled.
+    fn warmup_ns(self, nodes: u32) -> Nanos {
+        match self {
+            // Herding can queue one service time per node at a server. The upper limit keeps
+            // fleets with many nodes affordable.
+            Self::Uniform | Self::General => {
+                (Nanos::from(nodes) * SERVICE_NS).clamp(2 * HEARTBEAT_INTERVAL_NS, SECOND)
+            }
+            Self::Quickstart | Self::WebShop => 2 * SECOND,
+        }
+    }
+
+    /// Returns the scenario keys that differ between the workloads, as TOML.
+    fn keys(self, servers: u32) -> String {
+        let uniform = |on_no_server: &str| {
+            format!(
+                r#"
+on_no_server = {on_no_server}
+heartbeat.interval = "{HEARTBEAT_INTERVAL_NS}ns"
+engine = {{ tick = "500us", quantum = "500us", sample_interval = "99500us" }}
+network.node_server.constant.mean = "500us"
+[[servers]]
+count = {servers}
+concurrency = 4
+backlog = "unbounded"
+service_time.exponential.mean = "{SERVICE_NS}ns"
+"#
+            )
+        };
+        match self {
+            Self::Uniform => uniform("'least_bad'"),
+            Self::General => uniform("{ queue = { limit = 1000, timeout = '1s' } }"),
+            Self::Quickstart => {
+                let (fast, slow) = (servers.div_ceil(2), servers / 2);
+                let group = "concurrency = 4, backlog = 'unbounded', service_time.exponential.mean = '50ms'";
+                format!(
+                    r#"
+on_no_server = "least_bad"
+heartbeat = {{ interval = "{HEARTBEAT_INTERVAL_NS}ns", failure_timeout = "60s" }}
+engine.sample_interval = "400ms"
+servers = [{{ count = {fast}, {group} }}, {{ count = {slow}, speed = 0.6, {group} }}]
+"#
+                )
+            }
+            Self::WebShop => format!(
+                r#"
+heartbeat.interval = "{HEARTBEAT_INTERVAL_NS}ns"
+engine.sample_interval = "300ms"
+[[servers]]
+count = {servers}
+concurrency = 12
+backlog = 511
+service_time.quantiles = {{ p50 = "42ms", p99 = "400ms" }}
+"#
+            ),
+        }
+    }
+}
+
+/// Returns a scenario for timing. After its warm-up, it has about `requests` requests, or lasts
+/// three heartbeat intervals if that is longer. Every policy simulates the same requests.
 ///
 /// # Errors
 /// A count is out of range, or the policy cannot run on this fleet.
 pub fn benchmark(
+    workload: Workload,
     servers: u32,
     nodes: u32,
     policy: &str,
     requests: u64,
 ) -> Result<Model, Vec<ConfigError>> {
-    let requests = requests.max(MIN_REQUESTS_PER_SERVER * u64::from(servers));
-    // A run normally continues until its slowest request ends. Under a policy that herds, that
-    // can make it 80 times longer.
-    Ok(Model {
-        drain_ns: 0,
-        ..parse(servers, nodes, policy, requests)?
-    })
-}
-
-fn parse(servers: u32, nodes: u32, policy: &str, requests: u64) -> Result<Model, Vec<ConfigError>> {
-    // A server with a concurrency of 4 and a service time of 10 ms serves 400 req/s.
-    let rate = 0.8 * 400.0 * f64::from(servers);
-    let ticks = (requests as f64 / rate / 500e-6).ceil().max(40.0);
-    let duration_us = 500 * ticks as u64;
+    let rate = workload.rate_per_server() * f64::from(servers);
+    let measured_ns = (requests as f64 / rate * 1e3).ceil() as Nanos * MILLISECOND;
+    let warmup_ns = workload.warmup_ns(nodes);
+    let duration_ns = warmup_ns + measured_ns.max(MIN_MEASURED_NS);
+    let keys = workload.keys(servers);
     let text = format!(
         r#"
 name = "fleet-{servers}x{nodes}"
-duration = "{duration_us}us"
-engine = {{ tick = "500us", quantum = "500us", sample_interval = "99500us" }}
-network.node_server.constant = {{ mean = "500us" }}
+warmup = "{warmup_ns}ns"
+duration = "{duration_ns}ns"
+# Under a policy that herds, waiting for the slowest request can make a run 80 times longer.
+drain = "0s"
+# Envoy's default limits would reject most requests of a large fleet.
+max_requests = "unlimited"
+max_connections = "unlimited"
 nodes.count = {nodes}
-workload.arrivals.poisson = {{ rate = "{rate}/s" }}
-heartbeat.interval = "100ms"
+workload.arrivals.poisson.rate = "{rate}/s"
 policy = "{policy}"
-
-[[servers]]
-count = {servers}
-concurrency = 4
-backlog = "unbounded"
-service_time.exponential = {{ mean = "10ms" }}
-"#
+{keys}"#
     );
     Model::parse(&text, &[], &|file| Err(format!("{file} is not read here")))
+}
+
+/// Returns a [`benchmark`] that outlasts any measurement: one simulated day.
+///
+/// # Panics
+/// If a count is out of range, or the policy cannot run on this fleet.
+pub fn endless(workload: Workload, servers: u32, nodes: u32, policy: &str) -> Model {
+    Model {
+        duration_ns: 86_400 * SECOND,
+        ..benchmark(workload, servers, nodes, policy, 0).expect("a valid fleet and policy")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_benchmark_warms_up_and_then_covers_at_least_three_heartbeats() {
+        for (servers, nodes, warmup_ms, measured_ms) in [
+            (100, 1, 200, 1_000),
+            (100_000, 20, 200, 300),
+            (100_000, 21, 210, 300),
+            (1_000, 101, 1_000, 300),
+        ] {
+            let model = benchmark(Workload::Uniform, servers, nodes, "random", 32_000).unwrap();
+            let times_ns = [model.warmup_ns, model.duration_ns - model.warmup_ns];
+            assert_eq!(
+                times_ns.map(|ns| ns / MILLISECOND),
+                [warmup_ms, measured_ms]
+            );
+        }
+    }
+
+    #[test]
+    fn no_workload_limits_the_requests_of_a_proxy() {
+        for &workload in Workload::value_variants() {
+            let health = endless(workload, 40, 3, "envoy").balancer(0).health;
+            assert_eq!((health.max_requests, health.max_connections), (None, None));
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! The grid of servers, load balancers, policies and threads that `scale` and `speed` measure.
 
+use bench_harness::bench_workload::Workload;
 use clap::{Args, value_parser};
 use sim_core::util::format::unique;
 
@@ -21,7 +22,7 @@ pub struct Grid {
     /// Numbers of threads
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..=1024))]
     threads: Vec<u32>,
-    /// Approximate number of requests per run. Large fleets get at least 16 per server
+    /// Approximate number of measured requests per run. A large fleet gets more, to cover three heartbeats
     #[arg(long, default_value_t = 400_000, value_parser = value_parser!(u64).range(100..))]
     requests: u64,
 }
@@ -40,7 +41,7 @@ impl Grid {
     ///
     /// # Errors
     /// One of the cells cannot be simulated.
-    pub fn cells(&self, defaults: &Defaults) -> Result<Vec<GridCell>, Failure> {
+    pub fn cells(&self, defaults: &Defaults, workload: Workload) -> Result<Vec<GridCell>, Failure> {
         let policies: Vec<&str> = self.policies.iter().map(String::as_str).collect();
         let mut cells = Vec::new();
         for servers in axis(&self.servers, defaults.servers) {
@@ -53,7 +54,7 @@ impl Grid {
                             nodes,
                             policy,
                             threads,
-                            general: false,
+                            workload,
                             requests,
                         };
                         cell.scenario()?;

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
+use bench_harness::bench_workload::Workload;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,8 @@ const COMPILER: &str = env!("LBSIM_RUSTC");
 const TARGET: &str = env!("LBSIM_TARGET");
 /// The exit code that test runners interpret as "skipped".
 const SKIPPED: u8 = 77;
+/// The approximate number of requests that are counted. Large fleets get more.
+const REQUESTS: u64 = 100_000;
 /// The allowed increase in instructions with the recorded compiler.
 const MAX_INCREASE_PERCENT: f64 = 5.0;
 /// The allowed increase with a different compiler, which generates different code.
@@ -42,7 +45,7 @@ struct Record {
     servers: u32,
     nodes: u32,
     policy: String,
-    general: bool,
+    workload: Workload,
     instructions_per_request: f64,
     compiler: String,
     target: String,
@@ -64,7 +67,7 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
         let Record {
             servers,
             nodes,
-            general,
+            workload,
             ..
         } = *record;
         let policy = record.policy.clone();
@@ -73,8 +76,8 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
             nodes,
             policy,
             threads: 1,
-            general,
-            requests: 0,
+            workload,
+            requests: REQUESTS,
         };
         let count = cell.count_instructions_per_request()?;
         let change = 100.0 * (count / record.instructions_per_request - 1.0);
@@ -87,14 +90,10 @@ pub fn run(args: &InstructionsArgs) -> Result<ExitCode, Failure> {
         let is_within_limit = change <= max_change;
         has_risen |= !is_within_limit;
         println!(
-            "{servers} servers, {nodes} load balancers, {}{}: {count:.1} instructions per request, \
+            "{}, {servers} servers, {nodes} load balancers, {}: {count:.1} instructions per request, \
              {change:+.2}% (limit {max_change:+}%){}",
+            workload.name(),
             record.policy,
-            if general {
-                ", general request loop"
-            } else {
-                ""
-            },
             match change {
                 _ if !is_within_limit => ": TOO MANY",
                 // A stale record would hide a later increase.

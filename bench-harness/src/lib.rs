@@ -1,7 +1,7 @@
 //! The benchmark harness of lbsim.
 //!
 //! - The `bench-harness` binary and the Criterion benchmarks measure the speed of the engine on the
-//!   scenario in [`bench_workload`].
+//!   scenarios in [`bench_workload`].
 //! - [`validate`] compares the simulator with known results, for `bench-harness selftest`.
 
 pub mod bench_workload;

@@ -1,4 +1,4 @@
-//! Measures one simulation run: wall time, peak memory and instructions.
+//! Measures one simulation run: wall time and instructions after its warm-up, and peak memory.
 //!
 //! Peak memory belongs to a process, so each run of a grid gets a new process. That process is
 //! `bench-harness speed` with a grid of one cell.
@@ -10,18 +10,22 @@
 
 use std::fmt;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use bench_harness::bench_workload;
+use bench_harness::bench_workload::{self, Workload};
 use lbsim_runner::execute::with_thread_pool;
 use lbsim_runner::memory;
 use serde::{Deserialize, Serialize};
-use sim_core::config::{Model, OnNoServer, PolicyConfig};
+use sim_core::config::{Model, PolicyConfig};
 use sim_core::engine::simulation::{Options, Simulation};
+use sim_core::model::result::{Counts, Outcome};
 use sim_core::util::format::pluralize;
-use sim_core::util::time::SECOND;
 
 use crate::Failure;
+
+/// A run is invalid if more than this share of its requests fail. A request that is rejected costs
+/// far less than one that is served, so it would flatter the time per request.
+const MAX_FAILED_PERCENT: f64 = 1.0;
 
 /// One combination of the values of a grid: what to simulate, and on how many threads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,10 +34,8 @@ pub struct GridCell {
     pub nodes: u32,
     pub policy: String,
     pub threads: u32,
-    /// Whether requests may wait for a server, which makes load balancers use the general request
-    /// loop.
-    pub general: bool,
-    /// The approximate number of requests. Large fleets get more: see
+    pub workload: Workload,
+    /// The approximate number of measured requests. Large fleets get more: see
     /// [`bench_workload::benchmark`].
     pub requests: u64,
 }
@@ -46,7 +48,7 @@ pub struct Measurement {
     pub nodes: u32,
     pub policy: String,
     pub threads: u32,
-    pub general: bool,
+    pub workload: Workload,
     pub requests: u64,
     pub setup_ms: f64,
     pub ns_per_request: f64,
@@ -55,7 +57,7 @@ pub struct Measurement {
 }
 
 impl Measurement {
-    /// Returns the wall time of the run, including its setup, in seconds.
+    /// Returns the wall time of the setup and the measurement, in seconds.
     pub fn wall_s(&self) -> f64 {
         self.setup_ms / 1e3 + self.ns_per_request * self.requests as f64 / 1e9
     }
@@ -71,14 +73,15 @@ impl GridCell {
             servers,
             nodes,
             policy,
+            workload,
             requests,
             ..
         } = self;
         if PolicyConfig::resolve(policy).is_none() {
             return Err(format!("unknown policy `{policy}`; see `lbsim list policies`").into());
         }
-        let mut scenario =
-            bench_workload::benchmark(*servers, *nodes, policy, *requests).map_err(|errors| {
+        bench_workload::benchmark(*workload, *servers, *nodes, policy, *requests).map_err(
+            |errors| {
                 let error = &errors[0];
                 let allowed = error
                     .allowed
@@ -89,21 +92,16 @@ impl GridCell {
                     "cannot simulate {self}: {}: {}{allowed}",
                     error.key, error.problem
                 )
-            })?;
-        if self.general {
-            scenario.health.on_no_server = OnNoServer::Queue {
-                limit: 1_000,
-                timeout_ns: SECOND,
-                paced: false,
-                is_only_for_full: false,
-                is_per_server: false,
-            };
-        }
-        Ok(scenario)
+                .into()
+            },
+        )
     }
 
     /// Runs the cell once in this process. The peak memory includes everything that the process
     /// did before.
+    ///
+    /// # Errors
+    /// The cell cannot be simulated, or too many of its requests failed.
     pub fn measure(&self) -> Result<Measurement, Failure> {
         let scenario = self.scenario()?;
         let threads = self.threads as usize;
@@ -114,18 +112,20 @@ impl GridCell {
             };
             let created = Instant::now();
             let mut simulation = Simulation::new(&scenario, 0, 0, options)?;
-            let (setup, started) = (created.elapsed(), Instant::now());
-            while simulation.advance()? {}
-            let requests = simulation.finish().total.arrived;
-            Ok::<_, Failure>((requests, setup, started.elapsed()))
+            let setup = created.elapsed();
+            simulation.advance_to(scenario.warmup_ns)?;
+            let running = run_measured_window(&mut simulation)?;
+            Ok::<_, Failure>((simulation.finish().measured, setup, running))
         };
-        let (requests, setup, running) = with_thread_pool(threads, simulate)?;
+        let (counts, setup, running) = with_thread_pool(threads, simulate)?;
+        check_failures(&counts)?;
+        let requests = counts.arrived;
         Ok(Measurement {
             servers: self.servers,
             nodes: self.nodes,
             policy: self.policy.clone(),
             threads: self.threads,
-            general: self.general,
+            workload: self.workload,
             requests,
             setup_ms: setup.as_secs_f64() * 1e3,
             ns_per_request: running.as_secs_f64() * 1e9 / requests as f64,
@@ -142,29 +142,27 @@ impl GridCell {
         Ok(self.run_process(Command::new(std::env::current_exe()?))?.0)
     }
 
-    /// Counts instructions with valgrind. The result is the difference between a long and a short
-    /// run, so it excludes process start and setup.
+    /// Counts the instructions after the warm-up with valgrind, on one thread.
     pub fn count_instructions_per_request(&self) -> Result<f64, Failure> {
-        let short = 100_000.max(bench_workload::MIN_REQUESTS_PER_SERVER * u64::from(self.servers));
-        let count = |requests| {
-            let mut valgrind = Command::new("valgrind");
-            valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
-            valgrind.arg(std::env::current_exe()?);
-            let (run, messages) = Self {
-                requests,
-                ..self.clone()
-            }
-            .run_process(valgrind)?;
-            let count = messages
-                .lines()
-                .find_map(|line| line.split("Collected : ").nth(1));
-            let count = count.ok_or_else(|| format!("callgrind counted nothing: {messages}"))?;
-            Ok::<_, Failure>((count.trim().parse::<u64>()?, run.requests))
+        let mut valgrind = Command::new("valgrind");
+        valgrind.args([
+            "--tool=callgrind",
+            "--callgrind-out-file=/dev/null",
+            "--toggle-collect=*run_measured_window*",
+        ]);
+        valgrind.arg(std::env::current_exe()?);
+        let on_one_thread = Self {
+            threads: 1,
+            ..self.clone()
         };
-        let (short_instructions, short_requests) = count(short)?;
-        let (long_instructions, long_requests) = count(3 * short)?;
-        Ok((long_instructions - short_instructions) as f64
-            / (long_requests - short_requests) as f64)
+        let (run, messages) = on_one_thread.run_process(valgrind)?;
+        let count = messages
+            .lines()
+            .find_map(|line| line.split("Collected : ").nth(1));
+        match count.map(|count| count.trim().parse::<u64>()) {
+            Some(Ok(count)) if count > 0 => Ok(count as f64 / run.requests as f64),
+            _ => Err(format!("callgrind counted nothing: {messages}").into()),
+        }
     }
 
     /// Appends the arguments for this cell to a command that starts this binary, and runs it.
@@ -175,7 +173,7 @@ impl GridCell {
             nodes,
             policy,
             threads,
-            general,
+            workload,
             requests,
         } = self;
         command.arg("speed").args([
@@ -184,8 +182,8 @@ impl GridCell {
             format!("--policies={policy}"),
             format!("--threads={threads}"),
             format!("--requests={requests}"),
+            format!("--workload={}", workload.name()),
         ]);
-        command.args(general.then_some("--general"));
         let output = command.output().map_err(|error| {
             format!("cannot start {}: {error}", command.get_program().display())
         })?;
@@ -203,11 +201,52 @@ impl GridCell {
     }
 }
 
+/// Simulates the rest of a run and returns the wall time. Callgrind finds this function by its name.
+#[inline(never)]
+fn run_measured_window(simulation: &mut Simulation) -> Result<Duration, Failure> {
+    let started = Instant::now();
+    while simulation.advance()? {}
+    Ok(started.elapsed())
+}
+
+/// Returns an error if more than [`MAX_FAILED_PERCENT`] of the requests failed. Those that were
+/// still in flight at the end have not failed.
+fn check_failures(counts: &Counts) -> Result<(), Failure> {
+    let failed = counts.arrived - counts.count(Outcome::Ok) - counts.count(Outcome::InFlight);
+    let percent = 100.0 * failed as f64 / counts.arrived as f64;
+    if percent > MAX_FAILED_PERCENT {
+        return Err(format!(
+            "{percent:.1}% of the requests failed; the limit is {MAX_FAILED_PERCENT}%"
+        )
+        .into());
+    }
+    Ok(())
+}
+
 impl fmt::Display for GridCell {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let servers = pluralize(self.servers.into(), "server");
         let nodes = pluralize(self.nodes.into(), "node");
         let threads = pluralize(self.threads.into(), "thread");
         write!(formatter, "{servers}, {nodes}, {}, {threads}", self.policy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_is_invalid_if_more_than_one_percent_of_its_requests_fail() {
+        for (rejected, is_valid) in [(10, true), (11, false)] {
+            let mut counts = Counts {
+                arrived: 1_000,
+                ..Counts::default()
+            };
+            counts.by_outcome[Outcome::Ok as usize] = 500;
+            counts.by_outcome[Outcome::Rejected as usize] = rejected;
+            counts.by_outcome[Outcome::InFlight as usize] = 500 - rejected;
+            assert_eq!(check_failures(&counts).is_ok(), is_valid, "{rejected}");
+        }
     }
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use bench_harness::bench_workload::Workload;
 use clap::{Args, value_parser};
 use lbsim_runner::digest::{digest, file_digest};
 use lbsim_runner::execute::Executor;
@@ -34,7 +35,7 @@ const MAX_REPEATS: u32 = 5;
 const CELL_BUDGET_S: f64 = 1.0;
 /// The default memory limit. It is fixed so that most machines measure the same cells. It also
 /// bounds the total time, because the cells that need the most memory are the slowest.
-const DEFAULT_MEMORY_MB: u32 = 3_000;
+const DEFAULT_MEMORY_MB: u32 = 450;
 
 #[derive(Debug, Args)]
 #[command(after_help = format!(
@@ -62,7 +63,7 @@ pub struct ScaleArgs {
 
 fn full_grid() -> Defaults {
     Defaults {
-        servers: &[10, 100, 1_000, 10_000, 100_000, 1_000_000],
+        servers: &[10, 100, 1_000, 10_000, 100_000],
         nodes: &[1, 10, 100, 1_000],
         policies: &["two_choices", "adaptive", "lowest_latency"],
         threads: unique([1, machine::cores()].into_iter()),
@@ -72,7 +73,7 @@ fn full_grid() -> Defaults {
 fn quick_grid() -> Defaults {
     Defaults {
         servers: &[10, 100, 1_000, 10_000],
-        nodes: &[1, 10, 100],
+        nodes: &[1, 10],
         ..full_grid()
     }
 }
@@ -80,8 +81,7 @@ fn quick_grid() -> Defaults {
 /// A cell and its runs so far.
 struct Trial {
     cell: GridCell,
-    /// The engine's estimate of the memory that one run needs, in bytes. It does not cover
-    /// the long queues of a policy that herds.
+    /// The engine's estimate of the memory that one run needs, in bytes.
     estimated_bytes: u64,
     runs: Vec<Measurement>,
     /// Why the cell gets no further runs.
@@ -91,7 +91,7 @@ struct Trial {
 enum Problem {
     /// The estimate is above the memory limit, so the cell was not started.
     TooLarge { limit_bytes: u64 },
-    /// The process of a run failed.
+    /// The process of a run failed, or too many of its requests did.
     Failed(Failure),
 }
 
@@ -152,11 +152,14 @@ impl Store {
 /// Runs `bench-harness scale`. Exits with 1 if a run failed. Cells that do not fit in memory are
 /// reported but do not count as failures.
 pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
-    let cells = args.grid.cells(&if args.quick {
-        quick_grid()
-    } else {
-        full_grid()
-    })?;
+    let cells = args.grid.cells(
+        &if args.quick {
+            quick_grid()
+        } else {
+            full_grid()
+        },
+        Workload::Uniform,
+    )?;
     let table_path = args.out.join(TABLE);
     check_replaceable(&table_path, "servers,nodes,")?;
     let machine = Machine::detect();
@@ -283,7 +286,7 @@ mod tests {
                 nodes: 1,
                 policy,
                 threads,
-                general: false,
+                workload: Workload::Uniform,
                 requests,
             },
             estimated_bytes: 5_000_000,
@@ -296,7 +299,8 @@ mod tests {
     fn the_quick_grid_is_a_part_of_the_full_grid() {
         let command = ScaleArgs::augment_args(clap::Command::new("scale"));
         let args = ScaleArgs::from_arg_matches(&command.get_matches_from(["scale"])).unwrap();
-        let [quick, full] = [quick_grid(), full_grid()].map(|grid| args.grid.cells(&grid).unwrap());
+        let [quick, full] = [quick_grid(), full_grid()]
+            .map(|grid| args.grid.cells(&grid, Workload::Uniform).unwrap());
         assert!(quick.len() < full.len() && quick.iter().all(|cell| full.contains(cell)));
     }
 

@@ -7,21 +7,21 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use bench_harness::bench_workload::Workload;
 use clap::Args;
 use lbsim_runner::error::io_error;
 
 use crate::Failure;
 use crate::grid::{Defaults, Grid};
-use crate::measure::GridCell;
 
 #[derive(Debug, Args)]
 #[command(after_help = format!("Default grid:\n{}", default_grid().options()))]
 pub struct SpeedArgs {
     #[command(flatten)]
     grid: Grid,
-    /// Let requests wait for a server, so that load balancers use the general request loop
-    #[arg(long)]
-    general: bool,
+    /// The servers and the traffic
+    #[arg(long, value_enum, default_value_t)]
+    workload: Workload,
     /// Also count instructions with valgrind; about fifty times slower
     #[arg(long)]
     instructions: bool,
@@ -32,7 +32,7 @@ pub struct SpeedArgs {
 
 fn default_grid() -> Defaults {
     Defaults {
-        servers: &[10, 100, 1_000, 10_000, 100_000],
+        servers: &[10, 100, 1_000, 10_000],
         nodes: &[1, 8, 100],
         policies: &["two_choices", "lowest_latency", "random"],
         threads: vec![1],
@@ -41,7 +41,7 @@ fn default_grid() -> Defaults {
 
 /// Runs `bench-harness speed`.
 pub fn run(args: &SpeedArgs) -> Result<(), Failure> {
-    let cells = args.grid.cells(&default_grid())?;
+    let cells = args.grid.cells(&default_grid(), args.workload)?;
     let is_single = cells.len() == 1;
     let out: Box<dyn Write> = match &args.out {
         Some(file) => Box::new(File::create(file).map_err(io_error("write", file))?),
@@ -49,10 +49,6 @@ pub fn run(args: &SpeedArgs) -> Result<(), Failure> {
     };
     let mut table = csv::Writer::from_writer(out);
     for cell in cells {
-        let cell = GridCell {
-            general: args.general,
-            ..cell
-        };
         let mut row = if is_single {
             cell.measure()?
         } else {

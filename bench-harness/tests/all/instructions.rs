@@ -10,13 +10,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use bench_harness::bench_workload::Workload;
+use clap::ValueEnum;
+
 const VALGRIND: &str = r#"#!/bin/sh
 for argument in "$@"; do
     case $argument in --requests=*) requests=${argument#--requests=} ;; esac
 done
-echo "==1== Collected : $((123456 + 500 * requests))" >&2
-echo "servers,nodes,policy,threads,general,requests,setup_ms,ns_per_request,peak_memory_mb,instructions_per_request"
-echo "1,1,random,1,false,$requests,1,1,,"
+echo "==1== Collected : $((500 * requests))" >&2
+echo "servers,nodes,policy,threads,workload,requests,setup_ms,ns_per_request,peak_memory_mb,instructions_per_request"
+echo "1,1,random,1,uniform,$requests,1,1,,"
 "#;
 
 #[test]
@@ -38,10 +41,12 @@ fn an_increase_in_instructions_fails_the_check() {
     };
     let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join("instructions.csv");
     let committed = fs::read_to_string(committed).unwrap();
-    assert!(
-        committed.contains(",true,") && committed.contains(",false,"),
-        "both request loops"
-    );
+    for workload in Workload::value_variants() {
+        assert!(
+            committed.contains(&format!(",{},", workload.name())),
+            "{workload:?}"
+        );
+    }
     assert_eq!(check(&committed, "").0, Some(77), "valgrind is missing");
 
     let valgrind = directory.path().join("valgrind");

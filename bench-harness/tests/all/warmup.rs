@@ -3,7 +3,7 @@
 //! It compares short runs of M/M/1 queues, whose mean latency is known, with and without a warmup
 //! on the same seeds.
 
-use bench_harness::bench_workload;
+use bench_harness::bench_workload::{Workload, endless};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::simulate::simulate;
 use lbsim_study::Study;
@@ -21,7 +21,7 @@ const SERVICE_NS: f64 = 1e7;
 /// Returns 100 independent M/M/1 queues: servers with a concurrency of 1, selected at random. The
 /// run lasts 7 relaxation times.
 fn queue(seed: u64, warmup_auto: bool) -> Study {
-    let mut scenario = bench_workload::scenario(SERVERS, 1, "random", 1_500);
+    let mut scenario = endless(Workload::Uniform, SERVERS, 1, "random");
     (scenario.seed, scenario.warmup_ns, scenario.warmup_auto) = (seed, 0, warmup_auto);
     scenario.servers[0].concurrency = 1;
     scenario.servers[0].service_time = ServiceDistribution::Exponential {
@@ -29,7 +29,7 @@ fn queue(seed: u64, warmup_auto: bool) -> Study {
     };
     let rate = f64::from(SERVERS) * LOAD * SECOND as f64 / SERVICE_NS;
     scenario.workload.arrivals = Arrivals::Poisson { rate };
-    scenario.duration_ns = 6 * SECOND;
+    (scenario.duration_ns, scenario.drain_ns) = (6 * SECOND, 10 * SECOND);
     Study {
         model: scenario,
         replications: 1,
