@@ -173,8 +173,8 @@ fn scale_rejects_a_bad_grid_before_it_measures() {
     for (arguments, message) in [
         ("--policies random,fastest", "unknown policy `fastest`"),
         (
-            "--servers 10,1 --policies two_choices",
-            "cannot simulate 1 server, 1 node, two_choices",
+            "--servers 10 --policies random,ring_hash",
+            "cannot simulate 10 servers, 1 node, ring_hash",
         ),
         ("--nodes 0", "invalid value '0'"),
     ] {

@@ -6,7 +6,8 @@ use crate::metrics::memory;
 
 const LARGE: &str = "policy = ['random', 'lowest_latency']
     nodes.count = 50
-    servers.0.count = 20000";
+    servers.0.count = 20000
+    servers.0.backlog = 4";
 
 #[test]
 fn the_key_that_needs_too_much_memory_is_named() {
@@ -16,6 +17,13 @@ fn the_key_that_needs_too_much_memory_is_named() {
     for (change, replications, memory_bytes, key) in [
         ("", 5, 20 << 20, Some("nodes.count")),
         ("", 5, 1 << 30, None),
+        // The queues that `lowest_latency` causes by herding are then larger than the views.
+        (
+            "\nservers.0.backlog = 'unbounded'",
+            5,
+            20 << 20,
+            Some("servers.0.backlog"),
+        ),
         ("\nnodes.count = 1", 5, 4 << 20, Some("servers.0.count")),
         ("", 5, results, None),
         ("", 6, results, Some("replications")),
