@@ -145,7 +145,7 @@ pub fn scenario_text(name: &str, inputs: &Inputs) -> Result<String, UserError> {
     Fleet::parse(inputs)?.to_toml(name, Some(rate))
 }
 
-/// Writes a copy of an example, and beside it the trace that it replays.
+/// Writes a copy of an example, and beside it the trace that it replays or its proxy configuration.
 fn copy_example(example: &Path, args: &NewArgs) -> Result<ExitCode, CliError> {
     let input = ScenarioInput::find(example, &[SCENARIOS, SWEEPS], &[])?;
     if !files::is_embedded(&input.file) {
@@ -167,17 +167,20 @@ fn copy_example(example: &Path, args: &NewArgs) -> Result<ExitCode, CliError> {
         );
         command = "sweep";
     }
-    if let Some(trace) = reference("workload.arrivals.trace.file") {
-        let name = Path::new(trace).file_name().unwrap_or_default();
+    let mut copy_beside = |path: &str, contents: &str| {
+        let name = Path::new(path).file_name().unwrap_or_default();
         let copy = args.file.with_file_name(name);
         check_is_new(&copy, args.force)?;
-        write_new(
-            &copy,
-            &files::read(&input.file.with_file_name(trace))?,
-            args.force,
-        )?;
-        text = text.replace(trace, &name.to_string_lossy());
+        write_new(&copy, contents, args.force)?;
         written.push(copy);
+        Ok::<_, CliError>(name.to_string_lossy().into_owned())
+    };
+    if let Some(trace) = reference("workload.arrivals.trace.file") {
+        let name = copy_beside(trace, &files::read(&input.file.with_file_name(trace))?)?;
+        text = text.replace(trace, &name);
+    }
+    if let Some((path, configuration)) = files::sample_config(&input.file) {
+        copy_beside(path, configuration)?;
     }
     write_new(&args.file, &text, args.force)?;
     let facts = Facts::new().rows("Wrote", written.iter().map(|path| path.display()));
