@@ -2,7 +2,7 @@
 
 use std::{fs, thread};
 
-use lbsim_runner::sweep::identity::ENGINE;
+use lbsim_runner::sweep::identity::{COMMIT, ENGINE};
 use serde::Serialize;
 
 /// The properties of the machine and the build that affect measured times.
@@ -17,6 +17,8 @@ pub struct Machine {
     release: bool,
     /// The version of lbsim and a digest of the source of its engine.
     engine: &'static str,
+    /// The value of `LBSIM_COMMIT` at build time, or `unknown`.
+    commit: &'static str,
 }
 
 impl Machine {
@@ -33,6 +35,7 @@ impl Machine {
             compiler: env!("LBSIM_RUSTC"),
             release: !cfg!(debug_assertions),
             engine: ENGINE,
+            commit: COMMIT,
         }
     }
 }
