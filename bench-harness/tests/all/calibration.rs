@@ -9,7 +9,7 @@
 //! slow start (10%), and the timing of Envoy's outlier detection. They also cover Envoy's retries,
 //! its panic mode and other failures.
 //!
-//! `cargo xtask campaign` runs all cells. `cargo xtask calibrate haproxy` runs the installed proxy
+//! `LBSIM_COMPLETE=1` runs all cells. `cargo xtask calibrate haproxy` runs the installed proxy
 //! in place of lbsim, to check or renew the recordings.
 
 use std::collections::BTreeMap;
@@ -24,6 +24,7 @@ use sim_core::model::arrivals::{TraceRecord, TraceSource};
 use sim_core::model::result::Outcome;
 use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
 
+use crate::accuracy_page::{PAGE, assert_quoted, check_table, is_complete};
 use crate::real::{self, REAL};
 
 /// The seeds of the recorded runs of each cell.
@@ -35,6 +36,10 @@ const LATENCIES: [(&str, f64); 4] = [
     ("latency_ms_p90", 3.0),
     ("latency_ms_p99", 3.0),
 ];
+
+/// The accuracy page lists the cells whose mean latency deviates by more than this, which is the
+/// smallest tolerance in `steady.csv`.
+const LISTED_DEVIATION_PERCENT: f64 = 1.0;
 
 /// A CSV row, by column name.
 type Row = BTreeMap<String, String>;
@@ -191,7 +196,6 @@ fn mean(runs: Vec<Vec<f64>>) -> Vec<f64> {
 /// Runs the selected cells of a CSV file. Returns, for each cell and load, its name, its recorded
 /// rows and the means that were measured now.
 fn replay_cells(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>)> {
-    let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
     let quick = CELLS["quick"].as_array().expect("a list");
     let mut cells = BTreeMap::<_, Vec<Row>>::new();
     for row in csv::Reader::from_reader(text.as_bytes()).deserialize() {
@@ -200,17 +204,18 @@ fn replay_cells(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>
         let name = format!("{} {}", cell.0, cell.1);
         let is_selected = match *REAL {
             Some(_) => real::is_selected(&name, &CELLS["cells"][&cell.0]),
-            None => is_campaign || quick.contains(&name.into()),
+            None => is_complete() || quick.contains(&name.into()),
         };
         if is_selected {
             cells.entry(cell).or_default().push(row);
         }
     }
     let replay = |((cell, load), rows): ((String, String), _)| {
+        let load: f64 = load.parse().expect("a load");
         (
-            format!("{cell} at {load}"),
+            format!("{cell} at {:.0}%", 100.0 * load),
             rows,
-            measure_cell(&cell, load.parse().expect("a load"), metrics),
+            measure_cell(&cell, load, metrics),
         )
     };
     cells.into_par_iter().map(replay).collect()
@@ -220,7 +225,9 @@ fn replay_cells(text: &str, metrics: &[&str]) -> Vec<(String, Vec<Row>, Vec<f64>
 fn latencies_match_real_proxies() {
     let mut mismatches = Vec::new();
     let text = include_str!("../../../data/calibration/steady.csv");
-    for (cell, rows, measured) in replay_cells(text, &LATENCIES.map(|(name, _)| name)) {
+    let cells = replay_cells(text, &LATENCIES.map(|(name, _)| name));
+    let mut deviations = Vec::new();
+    for (cell, rows, measured) in &cells {
         let number = |name: &str| rows[0][name].parse::<f64>().expect(name);
         for ((name, factor), measured) in LATENCIES.into_iter().zip(measured) {
             let real = number(name);
@@ -228,8 +235,33 @@ fn latencies_match_real_proxies() {
                 mismatches.push(format!("{cell}: {name} is {measured:.2}, really {real}"));
             }
         }
+        let real_ms = number("latency_ms_mean");
+        deviations.push((cell, real_ms, (measured[0] / real_ms - 1.0) * 100.0));
     }
     assert!(mismatches.is_empty(), "{mismatches:#?}");
+    if REAL.is_some() {
+        return;
+    }
+    let mut lines = vec![
+        "| Configuration and utilization | Real mean latency | lbsim |".to_owned(),
+        "|---|--:|--:|".to_owned(),
+    ];
+    let mut largest_percent = 0.0_f64;
+    for (cell, real_ms, percent) in deviations {
+        largest_percent = largest_percent.max(percent.abs());
+        if percent.abs() > LISTED_DEVIATION_PERCENT {
+            lines.push(format!("| {cell} | {real_ms:.1} ms | {percent:+.1}% |"));
+        }
+    }
+    check_table("steady", &lines);
+    if is_complete() {
+        let (all, close) = (cells.len(), cells.len() - (lines.len() - 2));
+        let claim = format!(
+            "within {LISTED_DEVIATION_PERCENT}% in {close} of {all} cases, and at most \
+             {largest_percent:.1}% off"
+        );
+        assert_quoted(&claim, &[PAGE, "README.md"]);
+    }
 }
 
 /// The simulated mean must lie within the range of the real runs, widened by 1% and one request.
@@ -247,10 +279,12 @@ fn failure_counts_match_real_proxies() {
         "latency_ms_mean",
     ];
     let mut mismatches = Vec::new();
-    for (cell, rows, measured) in replay_cells(
-        include_str!("../../../data/calibration/failures.csv"),
-        &metrics,
-    ) {
+    let text = include_str!("../../../data/calibration/failures.csv");
+    let cells = replay_cells(text, &metrics);
+    if is_complete() && REAL.is_none() {
+        assert_quoted(&format!("all {} cases", cells.len()), &[PAGE]);
+    }
+    for (cell, rows, measured) in cells {
         let measured = metrics.into_iter().zip(measured);
         // Some real proxies do not report every metric, but lbsim must.
         let is_reported = |measured: f64| REAL.is_none() || !measured.is_nan();
@@ -284,6 +318,8 @@ fn failure_tests_match_real_proxies() {
         .into_deserialize()
         .map(|row| row.expect("a row"));
     let mut rows: Vec<(String, String, f64, String, String)> = rows.collect();
+    let agreeing = rows.iter().filter(|row| row.3.is_empty()).count();
+    assert_quoted(&format!("{agreeing} of {} runs", rows.len()), &[PAGE]);
     rows.retain(|(cell, test, _, deviation, _)| {
         let name = format!("{cell} {test}");
         deviation.is_empty() && (REAL.is_none() || real::is_selected(&name, &file["cells"][cell]))

@@ -15,6 +15,7 @@ use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::columns::metric;
 use toml::{Table, Value};
 
+use crate::accuracy_page::{PAGE, assert_quoted};
 use crate::calibration::parse_scenario;
 use crate::real::{self, REAL};
 
@@ -23,7 +24,7 @@ const METRICS: [&str; 3] = ["failed_percent", "extra_percent", "duplicate_percen
 /// The number of simulated runs. The first has the same requests as the recording.
 const RUNS: u32 = 16;
 /// The tolerance of `lbsim verify`: this many percentage points, plus [`RELATIVE_TOLERANCE`].
-const ABSOLUTE_TOLERANCE: f64 = 0.5;
+pub const ABSOLUTE_TOLERANCE: f64 = 0.5;
 /// The part of the tolerance that is a fraction of the simulated mean.
 const RELATIVE_TOLERANCE: f64 = 0.15;
 /// A recording is a single run, so it may also lie this many standard deviations of the simulated
@@ -61,9 +62,13 @@ impl Expectation {
 
     /// Returns the largest difference between two runs that agree.
     fn tolerance(&self) -> f64 {
-        let fixed = ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * self.mean.abs();
-        fixed.max(STANDARD_DEVIATIONS * self.standard_deviation)
+        verify_tolerance(self.mean).max(STANDARD_DEVIATIONS * self.standard_deviation)
     }
+}
+
+/// Returns by how many percentage points `lbsim verify` lets a real value differ from `percent`.
+pub fn verify_tolerance(percent: f64) -> f64 {
+    ABSOLUTE_TOLERANCE + RELATIVE_TOLERANCE * percent.abs()
 }
 
 /// Returns the scenario of a calibration file with the load balancer that is imported from `cell`.
@@ -72,7 +77,13 @@ fn import_cell(file: &Table, cell: &Value, test: &Value) -> Model {
     let server_count = parse_scenario(text, &[]).servers[0].count;
     let (name, configuration) = real::configuration(file, cell, server_count);
     let files = ConfigFiles::parse_one(name, &configuration).expect("a known format");
-    let files = files.expect("a valid configuration");
+    import_scenario(&files.expect("a valid configuration"), file, test)
+}
+
+/// Returns the scenario of a calibration file with the load balancer that is imported from `files`,
+/// and with the overrides of `test`.
+pub fn import_scenario(files: &ConfigFiles, file: &Table, test: &Value) -> Model {
+    let text = file["scenario"].as_str().expect("a text");
     let imported = import_upstream(files.upstreams(), None).expect("an upstream");
     let mut settings = imported.settings;
     let mut fleet: Table = text.parse().expect("TOML");
@@ -166,6 +177,9 @@ fn check_file(name: &str) {
     let file: Table = cells.parse().expect("TOML");
     let rows = csv::Reader::from_reader(rows.as_bytes()).into_deserialize();
     let mut recordings: Vec<Recording> = rows.map(|row| row.expect("a row")).collect();
+    let agreeing = recordings.iter().filter(|it| it.otherwise.is_empty());
+    let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
+    assert_quoted(&claim, &[PAGE]);
     recordings.retain(|Recording { cell, test, .. }| {
         let name = format!("{cell} {test}");
         match *REAL {

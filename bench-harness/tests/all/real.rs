@@ -20,6 +20,8 @@ use sim_core::model::result::Outcome;
 use sim_core::util::time::{MILLISECOND, Nanos};
 use toml::{Table, Value};
 
+use crate::accuracy_page::is_complete;
+
 /// The name of the real proxy that runs in place of lbsim, if any.
 pub static REAL: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("LBSIM_REAL").ok());
 
@@ -334,11 +336,7 @@ fn detection_time_ns(
 /// Returns every fifth of the recorded runs, or all of them in the complete check and when the
 /// environment selects some.
 pub fn sample<T>(runs: Vec<T>) -> Vec<T> {
-    let variables = ["LBSIM_COMPLETE", "LBSIM_REAL", "LBSIM_CASE"];
-    if variables
-        .iter()
-        .any(|name| std::env::var_os(name).is_some())
-    {
+    if is_complete() || REAL.is_some() || std::env::var_os("LBSIM_CASE").is_some() {
         return runs;
     }
     runs.into_iter().step_by(5).collect()

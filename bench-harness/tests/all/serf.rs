@@ -1,9 +1,12 @@
 //! Simulates the recorded runs of real Serf clusters in `data/calibration/serf.csv`, with the
-//! defaults of `[membership]`. Run it with `--nocapture` to print both sides.
+//! defaults of `[membership]`.
 
 use std::ops::RangeInclusive;
 
+use lbsim_render::format::number::count;
 use sim_core::{MetricId, Simulation};
+
+use crate::accuracy_page::{check_table, is_complete};
 
 /// Returns the mean of a recorded metric.
 fn real(members: u32, setting: &str, metric: &str) -> f64 {
@@ -54,16 +57,25 @@ fn membership_matches_real_serf() {
         MemberMessagesPerS, MembersKnownMsMax,
     };
 
-    let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
+    let mut lines = vec![
+        "| Members | Kill to first suspicion (ms) | Kill until all know (ms) | Join until all know (ms) \
+         | Idle packets/s | Idle bytes/s | False suspicions per minute at 25% packet loss |"
+            .to_owned(),
+        "|--:|--:|--:|--:|--:|--:|--:|".to_owned(),
+    ];
     for members in [8, 16, 32, 64]
         .into_iter()
-        .take(if is_campaign { 4 } else { 1 })
+        .take(if is_complete() { 4 } else { 1 })
     {
+        // Returns the cell of the table.
         let compare = |setting: &str, metric: &str, simulated: f64, ratios: RangeInclusive<f64>| {
             let real = real(members, setting, metric);
-            println!("{members} members, {metric} {setting}: Serf {real:.1}, lbsim {simulated:.1}");
-            assert!((ratios.start() * real..=ratios.end() * real).contains(&simulated));
+            let cell = format!("{} ({})", count(real.round()), count(simulated.round()));
+            let agrees = (ratios.start() * real..=ratios.end() * real).contains(&simulated);
+            assert!(agrees, "{members} members, {metric} {setting}: {cell}");
+            cell
         };
+        let mut cells = Vec::new();
         let fault = |keys: &str| format!("faults = [{{ at = '10s', {keys}.nodes = '3..4' }}]");
 
         let kills = simulate(
@@ -72,16 +84,26 @@ fn membership_matches_real_serf() {
             &fault("node_crash"),
             [FirstSuspicionMsMax, MembersKnownMsMax],
         );
-        compare("", "first_suspicion_ms", mean(&kills, 0), 0.85..=1.15);
-        compare("", "death_known_ms", mean(&kills, 1), 0.93..=1.07);
+        cells.push(compare(
+            "",
+            "first_suspicion_ms",
+            mean(&kills, 0),
+            0.85..=1.15,
+        ));
+        cells.push(compare("", "death_known_ms", mean(&kills, 1), 0.93..=1.07));
 
         let joins = simulate(members, (30, 14), &fault("node_join"), [MembersKnownMsMax]);
-        compare("", "join_known_ms", mean(&joins, 0), 0.7..=1.0);
+        cells.push(compare("", "join_known_ms", mean(&joins, 0), 0.7..=1.0));
 
         let idle = simulate(members, (2, 70), "", [MemberMessagesPerS, MemberBytesPerS]);
-        compare("", "packets_per_s", mean(&idle, 0), 0.92..=1.08);
+        cells.push(compare("", "packets_per_s", mean(&idle, 0), 0.92..=1.08));
         // A known difference, which the documentation states: Serf's messages are larger.
-        compare("", "bytes_per_s", mean(&idle, 1), 1.0 / 2.8..=1.0 / 1.9);
+        cells.push(compare(
+            "",
+            "bytes_per_s",
+            mean(&idle, 1),
+            1.0 / 2.8..=1.0 / 1.9,
+        ));
 
         for seconds in [3, 12] {
             let pause = fault(&format!("for = '{seconds}s', pause"));
@@ -103,12 +125,16 @@ fn membership_matches_real_serf() {
                 "membership.loss = 0.25",
                 [FalseSuspicionsTotal],
             );
-            compare(
+            cells.push(compare(
                 "25%",
                 "false_suspicions_per_min",
                 mean(&lossy, 0),
                 0.9..=1.6,
-            );
+            ));
+        } else {
+            cells.push("not run".to_owned());
         }
+        lines.push(format!("| {members} | {} |", cells.join(" | ")));
     }
+    check_table("serf", &lines);
 }

@@ -9,6 +9,8 @@ use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::results::RunMetrics;
 use sim_core::metrics::{MetricId, results::MetricIndex};
 
+use crate::accuracy_page::check_table;
+
 const SYSTEM: &str = include_str!("../../../data/calibration/graph/system.toml");
 const TRUTH: &str = include_str!("../../../data/calibration/graph/truth.csv");
 /// The simulated runs per phase. They get other requests than the real runs did. Fewer runs give an
@@ -70,6 +72,10 @@ fn a_real_application_with_dependencies_matches_under_faults() {
         phases.entry(row["phase"].clone()).or_default().push(row);
     }
     let mut mismatches = Vec::new();
+    let mut lines = vec![
+        "| Phase and seed | Error rate (%) | Mean latency (ms) | p99 (ms) | Queries |".to_owned(),
+        "|---|--:|--:|--:|--:|".to_owned(),
+    ];
     for (phase, rows) in phases {
         let scenario = scenario_for(&phase);
         let run = |replication| {
@@ -77,18 +83,28 @@ fn a_real_application_with_dependencies_matches_under_faults() {
             RunMetrics::from_result(&scenario, &result.expect("no trace"))
         };
         let runs: Vec<RunMetrics> = (0..REPLICATIONS).into_par_iter().map(run).collect();
-        for (name, real) in rows.iter().flat_map(real_metrics) {
-            let index = MetricIndex::from_name(&scenario, name).expect(name);
-            let values = || runs.iter().map(|run| run.value_at(index).expect(name));
-            let mean = values().sum::<f64>() / f64::from(REPLICATIONS);
-            let squares: f64 = values().map(|value| (value - mean) * (value - mean)).sum();
-            let deviation = (squares / f64::from(REPLICATIONS - 1)).sqrt();
-            let report = format!("{phase}: {name} is {mean:.3} ± {deviation:.3}, really {real:.3}");
-            println!("{report}");
-            if (real - mean).abs() > MAX_DEVIATIONS * deviation + TOLERANCE * mean {
-                mismatches.push(report);
-            }
+        for row in rows {
+            let cells = real_metrics(&row).map(|(name, real)| {
+                let index = MetricIndex::from_name(&scenario, name).expect(name);
+                let values = || runs.iter().map(|run| run.value_at(index).expect(name));
+                let mean = values().sum::<f64>() / f64::from(REPLICATIONS);
+                let squares: f64 = values().map(|value| (value - mean) * (value - mean)).sum();
+                let deviation = (squares / f64::from(REPLICATIONS - 1)).sqrt();
+                let cell = if name == MetricId::ErrorRate.name() {
+                    let [real, mean, deviation] = [real, mean, deviation].map(|it| 100.0 * it);
+                    format!("{real:.1} ({mean:.1} ± {deviation:.1})")
+                } else {
+                    format!("{real:.0} ({mean:.0} ± {deviation:.0})")
+                };
+                if (real - mean).abs() > MAX_DEVIATIONS * deviation + TOLERANCE * mean {
+                    mismatches.push(format!("{phase}, {name}: {cell}"));
+                }
+                cell
+            });
+            let seed = &row["seed"];
+            lines.push(format!("| `{phase}`, {seed} | {} |", cells.join(" | ")));
         }
     }
     assert!(mismatches.is_empty(), "{mismatches:#?}");
+    check_table("dependencies", &lines);
 }

@@ -9,8 +9,8 @@ use lbsim_study::Study;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::accuracy_page::{PAGE, assert_quoted, check_table, is_complete};
 use crate::sandbox::{ROOT, Sandbox};
-use crate::verify::{PAGE, check_section};
 
 /// The directory with the logs, the configurations and the measurements.
 pub const RECORDINGS: &str = "data/calibration/applications";
@@ -266,8 +266,7 @@ fn accuracy_page_has_the_forecasts_for_real_application_servers() {
                         |---|--:|--:|\n"
         .to_owned();
     let mut comparisons = Comparisons::default();
-    let should_replace = std::env::var_os("LBSIM_UPDATE").is_some();
-    let has_all = should_replace || std::env::var_os("LBSIM_CAMPAIGN").is_some();
+    let has_all = is_complete();
     for fleet in FLEETS
         .iter()
         .filter(|it| has_all || QUICK_FLEETS.contains(&it.name))
@@ -284,18 +283,10 @@ fn accuracy_page_has_the_forecasts_for_real_application_servers() {
             }
         }
     }
-    let section = format!("\n{capacity}\n{failures}\n");
-    if has_all {
-        check_section("applications", &section, should_replace);
-    } else {
-        let page = std::fs::read_to_string(format!("{ROOT}/{PAGE}")).expect(PAGE);
-        for row in section.lines() {
-            assert!(
-                page.contains(row),
-                "to update {PAGE}, set LBSIM_UPDATE: {row}"
-            );
-        }
-    }
+    let tables = format!("{capacity}\n{failures}");
+    let lines: Vec<String> = tables.lines().map(str::to_owned).collect();
+    check_table("applications", &lines);
+    assert_quoted(&format!("{} fleets of gunicorn", FLEETS.len()), &[PAGE]);
     // The accuracy page discusses the p99 of the JVM server.
     let mut missed: Vec<&str> = comparisons.misses.iter().map(|(fleet, _)| *fleet).collect();
     missed.retain(|fleet| *fleet != "jvm");

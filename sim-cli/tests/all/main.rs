@@ -1,5 +1,7 @@
 //! The integration tests of `lbsim`. They form one binary, so that only one has to be linked.
 
+#[path = "../../../bench-harness/tests/all/accuracy_page.rs"]
+mod accuracy_page;
 mod adaptive;
 mod applications;
 #[cfg(unix)]
@@ -43,4 +45,3 @@ mod sweep_faults;
 mod tables;
 mod trace;
 mod ui;
-mod verify;

@@ -1,0 +1,54 @@
+//! Keeps the numbers on the accuracy page and in the README equal to what the tests simulate.
+//!
+//! The tests of `sim-cli` include this file too.
+
+use std::sync::Mutex;
+use std::{env, fs};
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+/// The page with the generated tables.
+pub const PAGE: &str = "docs/explanation/accuracy.md";
+
+/// Tests run concurrently, and each may rewrite the page.
+static PAGE_LOCK: Mutex<()> = Mutex::new(());
+
+fn read(page: &str) -> String {
+    fs::read_to_string(format!("{ROOT}/{page}")).expect(page)
+}
+
+/// Returns whether the tests simulate all recorded runs instead of a sample.
+pub fn is_complete() -> bool {
+    env::var_os("LBSIM_COMPLETE").is_some() || env::var_os("LBSIM_UPDATE").is_some()
+}
+
+/// Compares the lines after `<!-- table: NAME -->` on the page with `lines`, which are only a
+/// sample unless [`is_complete`]. With `LBSIM_UPDATE`, it replaces them.
+pub fn check_table(name: &str, lines: &[String]) {
+    let guard = PAGE_LOCK.lock();
+    let page = read(PAGE);
+    let (start, end) = (format!("<!-- table: {name} -->\n\n"), "\n<!-- end -->");
+    let (before, rest) = page.split_once(&start).expect(&start);
+    let (table, after) = rest.split_once(end).expect(end);
+    if env::var_os("LBSIM_UPDATE").is_some() {
+        let page = [before, &start, &lines.join("\n"), "\n", end, after].concat();
+        return fs::write(format!("{ROOT}/{PAGE}"), page).expect("a writable page");
+    }
+    drop(guard);
+    let shown: Vec<&str> = table.lines().collect();
+    let mut missing = lines.to_vec();
+    missing.retain(|line| !shown.contains(&line.as_str()));
+    assert!(
+        missing.is_empty() && (shown == lines || !is_complete()),
+        "The table `{name}` in {PAGE} is stale. Run `cargo xtask accuracy`. It lacks {missing:#?}"
+    );
+}
+
+/// Asserts that each of `pages` has the text `claim`.
+pub fn assert_quoted(claim: &str, pages: &[&str]) {
+    for page in pages {
+        let guard = PAGE_LOCK.lock();
+        let text = read(page);
+        drop(guard);
+        assert!(text.contains(claim), "{page} should say `{claim}`");
+    }
+}
