@@ -68,7 +68,7 @@ with contextlib.redirect_stdout(io.StringIO()) as printed:
 assert sorted(tests["test"]) == sorted(["baseline", *selected]), tests
 assert tests["test"][0] in printed.getvalue(), printed.getvalue()
 assert tests.columns[:3] == ["test", "result", "error_rate"] and tests.width == 7, tests
-assert tests["result"][0] == "lasts" and tests["error_rate"][0] > 2 * tests["error_rate_with_change"][0], tests
+assert tests["result"][0] == "keeps_failing" and tests["error_rate"][0] > 2 * tests["error_rate_with_change"][0], tests
 assert all(name in repr(tests) for name in tests["test"]), tests
 assert pickle.loads(pickle.dumps(tests)).equals(tests)
 animation = tests.animation()
