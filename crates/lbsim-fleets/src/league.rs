@@ -208,7 +208,7 @@ mod tests {
         let worst = |results: &[(f64, f64)]| {
             let league = league(results);
             let losses = league.worst_fleets("mine");
-            Vec::from_iter(losses.iter().map(|loss| loss.seed))
+            losses.iter().map(|loss| loss.seed).collect::<Vec<_>>()
         };
         let results = [(200.0, 0.0), (90.0, 0.1), (400.0, 0.0), (90.0, 0.2)];
         assert_eq!(worst(&results), [2, 3, 0]);
