@@ -71,6 +71,7 @@ const DRILL_LAYERS: (&str, &[&[&str]]) = (
         &["runner"],
         &["headroom", "sensitivity"],
         &["min_servers"],
+        &["recommendation"],
         &["report"],
         &["matrix", "recommend"],
         &["gate"],

@@ -37,6 +37,7 @@ const EXTERNAL: &[&str] = &[
     "DIR/validation.csv",
     "access-1f8fc21a.requests.csv",
     // Examples of a user's files.
+    "access.csv",
     "app.jsonl",
     "cache.toml",
     "classes.toml",
@@ -45,11 +46,13 @@ const EXTERNAL: &[&str] = &[
     "my-fleet.toml",
     "my-sweep.toml",
     "old.toml",
+    "proxies.toml",
     "queries.sh",
     "report.html",
     "requests.csv",
     "scenario.toml",
     "shop.toml",
+    "storm.toml",
     "tiers.toml",
     "web.toml",
     // Files of other projects.
