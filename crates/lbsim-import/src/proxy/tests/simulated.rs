@@ -121,7 +121,7 @@ fn has_limit(scenario: &Study) -> bool {
         ..
     } = scenario.balancer(0);
     let groups = &scenario.servers;
-    let has_weights = matches!(zones, ZoneRule::Weights(_))
+    let has_weights = matches!(zones, ZoneRule::Weights(_) | ZoneRule::Shares(_))
         || (groups.iter()).any(|it| it.weight.total_cmp(&groups[0].weight).is_ne());
     let mut limits = health
         .max_requests
