@@ -96,7 +96,7 @@ const UNFINISHED: [&str; 4] = [
 ];
 
 /// The entries allowed in the repository root. This catches output that was committed by mistake.
-const ROOT_ENTRIES: &str = ".cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
+const ROOT_ENTRIES: &str = ".cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CITATION.cff CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
                     SECURITY.md bench-harness clippy.toml crates data deny.toml docs notebooks ruff.toml sim-cli sim-core xtask";
 
 fn root() -> &'static Path {
