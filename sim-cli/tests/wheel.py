@@ -59,12 +59,12 @@ try:
 except lbsim.Error as error:
     assert (error.file, error.line) == ("empty.cfg", 2) and "add servers" in error.fix, error.errors
 os.remove("empty.cfg")
-Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(12)))
+Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(40)))
 
 # A drill prints its summary, and its table is displayed without truncation.
 with contextlib.redirect_stdout(io.StringIO()) as printed:
     selected = ["server-5xx", "server-5xx-gray", "restart-undrained"]
-    tests = lbsim.drill("haproxy.cfg", {"workload.idempotent": 1}, rate=20, utilization=0.45, test=selected, decisions=["two-choices"])
+    tests = lbsim.drill("haproxy.cfg", {"workload.idempotent": 1}, rate=400, utilization=0.8, test=selected, decisions=["two-choices"])
 assert sorted(tests["test"]) == sorted(["baseline", *selected]), tests
 assert tests["test"][0] in printed.getvalue(), printed.getvalue()
 assert tests.columns[:3] == ["test", "result", "error_rate"] and tests.width == 7, tests
@@ -74,13 +74,13 @@ assert pickle.loads(pickle.dumps(tests)).equals(tests)
 animation = tests.animation()
 assert animation._repr_html_().count("&lt;script type=&quot;text/plain&quot;&gt;") == 1 and "<main>" in animation.report
 
-# Without a patch, there are no columns for it.
-tests = lbsim.drill("haproxy.cfg", {"drill.ignore": ["retry-connect", "connect-timeout"]}, rate=20, utilization=0.45, test="baseline", columns="all")
+# Without a recommendation, there are no columns for it.
+tests = lbsim.drill("haproxy.cfg", {"drill.ignore": ["retry-connect", "connect-timeout", "health-check", "two-choices"]}, rate=20, utilization=0.45, test="baseline", columns="all")
 assert "outcome_s" in tests.columns and "result_with_change" not in tests.columns, tests
 
 # Scenarios are dictionaries. `SimpleNamespace` imitates NumPy values, which have `tolist`.
 fleet = lbsim.fleet("haproxy.cfg", rate=SimpleNamespace(tolist=lambda: 20), utilization=0.45)
-assert fleet["servers"][0]["count"] == 6 and "# assumed" in repr(fleet), fleet
+assert fleet["servers"][0]["count"] == 40 and "# assumed" in repr(fleet), fleet
 fewer = {**fleet, "servers": [{**fleet["servers"][0], "count": SimpleNamespace(tolist=lambda: 3)}]}
 changes = lbsim.drill(fewer, against=fleet, test="server-crash")
 assert changes["blocks"].any() and changes.width == 7, changes

@@ -82,7 +82,7 @@ def drill(*files, settings={}, policy=None, against=None, decisions=None, column
     error_rate      the fraction of requests that failed, from 0 to 1
     latency_ms_p99  99th percentile latency in milliseconds
 
-    The suffix `_with_change` marks the results with the patch. With `against`, the
+    The suffix `_with_change` marks the results with the recommendation. With `against`, the
     suffixes are `_old` and `_new`, and `blocks` is true if the test makes `lbsim drill --against`
     fail. `columns="all"` adds the description and the other results, such as the seconds after
     which a fault ends (`outcome_s`).
