@@ -267,3 +267,27 @@ fn describe_causes(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
         .map(describe)
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use lbsim_analysis::comparison::fixtures::results_from_csv;
+
+    use super::*;
+
+    #[test]
+    fn detection_times_get_a_warning_if_they_leave_out_missed_failures() {
+        for (missed, metric, has_warning) in [
+            (1, MetricId::DetectionMsMean, true),
+            (1, MetricId::DetectionMsP99, true),
+            (0, MetricId::DetectionMsMean, false),
+            // The maximum includes them.
+            (1, MetricId::DetectionMsMax, false),
+        ] {
+            let csv = format!("x,policy,missed_failures_total\n1,a,0\n2,a,{missed}");
+            let results = results_from_csv(&csv);
+            let slice = &Grid::new(&results, None).slices[0];
+            let text = findings(slice, metric.metric()).to_string();
+            assert_eq!(text.contains("never detected"), has_warning, "{text}");
+        }
+    }
+}
