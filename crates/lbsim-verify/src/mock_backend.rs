@@ -167,9 +167,13 @@ impl<'a> MockBackend<'a> {
             return Admission::Accepted;
         }
         let is_check = matches!(job, Job::Check);
-        if self.is_stopping && is_check || matches!(job, Job::BadRequest(BadResponse::ServerError))
-        {
+        if self.is_stopping && is_check {
             return Admission::Failed(ErrorClass::Application);
+        }
+        if let Job::BadRequest(response) = job
+            && let Some(class) = response.error_class()
+        {
+            return Admission::Failed(class);
         }
         if let Some(errors) = self.errors
             && !(errors.passes_checks && is_check)

@@ -196,10 +196,12 @@ impl<'a> Server<'a> {
             if !hangs {
                 events.respond(attempt, Status::Refused);
             }
-        } else if params.bad_response(attempt.work) == Some(BadResponse::ServerError) {
+        } else if let Some(class) =
+            (params.bad_response(attempt.work)).and_then(BadResponse::error_class)
+        {
             self.result.failed += 1;
             self.latency.observe(at_ns, 0.0);
-            self.send_response(attempt, Status::Failed, events);
+            self.send_response(attempt, class.status(), events);
         } else if self.fail_probability >= 1.0
             || self.fail_probability > 0.0 && self.fail_stream.random_bool(self.fail_probability)
         {

@@ -7,11 +7,14 @@
 //! In a scenario with dependencies, a template gives one test for each tier that it applies to. The
 //! ID of such a test starts with the name of the tier.
 
+use std::collections::BTreeMap;
+
 use lbsim_analysis::dependencies::is_proxy;
 use lbsim_import::proxy::ROLLOUT_TEST_ID;
 use lbsim_runner::error::ConfigResult;
 use lbsim_study::{BUILT_IN_TESTS, FailureTest, Protocol, Study, Verdict};
-use sim_core::config::{ConfigError, Edge, FaultKind, Model, Origin};
+use sim_core::config::{ConfigError, Edge, FaultKind, Model, Origin, SystemId, ZoneRule};
+use sim_core::model::failure::FailureKind;
 use sim_core::model::key_popularity::Popularity;
 use sim_core::settings::units::format_duration;
 use sim_core::settings::{SourceLayer, Value};
@@ -19,7 +22,10 @@ use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 
 use super::graph::{application_tier, dependency_name, find_tier, is_large};
 use super::rules::are_pods;
-use super::scenario_builder::{DEFAULT_TEST_NS, ScenarioBuilder, key_prefix, system_of, tier_key};
+use super::rules::settings::{can_eject_most, reacts_to_errors, short_ejecting_timeout_ns};
+use super::scenario_builder::{
+    DEFAULT_TEST_NS, ScenarioBuilder, has_restart, key_prefix, system_of, tier_key,
+};
 use super::suite::Suite;
 use super::template::{Variable, expand_text, expand_value};
 use super::timeline::LONG_FAULT_NS;
@@ -52,6 +58,10 @@ const AUTOSCALER_REACTION_NS: Nanos = 180 * SECOND;
 /// Clients that retry time out after this multiple of the p99 latency without queueing.
 const CLIENT_TIMEOUT_FACTOR: u64 = 5;
 
+/// The built-in test with a slow URL.
+const SLOW_URL_TEST_ID: &str = "slow-url";
+/// The built-in test in which load balancers learn of each restart in time.
+const DRAINED_RESTART_TEST_ID: &str = "restart-drained";
 /// The start of the ID of a built-in test that runs for every tier.
 const TIER_PREFIX: &str = "{tier}/";
 
@@ -372,7 +382,69 @@ fn instantiate(
         let detection_ns = checks.and_then(|checks| checks.max_detection_ns());
         test.duration_ns = test.duration_ns.max(detection_ns.unwrap_or(0));
     }
+    let base = front.service(tier);
+    if template.id == SLOW_URL_TEST_ID {
+        // Nothing happens until the first request has timed out.
+        test.duration_ns += short_ejecting_timeout_ns(base).unwrap_or(0);
+    }
+    if has_restart(template) && !can_mask_restart(base, template) {
+        test.verdict = Verdict::None;
+    }
     Some(with_verdict(front, test))
+}
+
+/// Returns whether any setting can mask the restarts of a built-in `template`. That takes a second
+/// server, and either draining or retries. An ALB has no retries, and only pods have a hook that
+/// keeps them running without a grace period.
+fn can_mask_restart(tier: &Model, template: &FailureTest) -> bool {
+    let is_alb = system_of(tier) == Some(SystemId::AwsAlb);
+    let is_drained = template.id == DRAINED_RESTART_TEST_ID;
+    tier.configured_count() > 1
+        && (!is_alb || is_drained || are_pods(system_of(tier), &tier.servers[0]))
+}
+
+/// Returns the ID of the first server among those that get the most traffic.
+fn busiest_server(tier: &Model) -> u32 {
+    let zones = tier.server_zones();
+    let first_priority = tier.servers.iter().map(|group| group.priority).min();
+    let groups = tier.groups_by_id().take(tier.servers.len());
+    let mut active = Vec::new();
+    let mut weight_by_zone = BTreeMap::new();
+    for (ids, group) in groups.filter(|(_, group)| Some(group.priority) == first_priority) {
+        for id in ids {
+            let zone = zones.get(id as usize).copied().unwrap_or_default();
+            *weight_by_zone.entry(zone).or_insert(0.0) += group.weight;
+            active.push((id, zone, group.weight));
+        }
+    }
+    let traffic_by_zone = traffic_by_zone(tier);
+    let traffic = |(_, zone, weight): &(u32, &str, f64)| {
+        if traffic_by_zone.is_empty() {
+            return *weight;
+        }
+        traffic_by_zone.get(*zone).unwrap_or(&0.0) * weight / weight_by_zone[zone]
+    };
+    let busiest = (active.iter().rev()).max_by(|a, b| traffic(a).total_cmp(&traffic(b)));
+    busiest.map_or(0, |(id, ..)| *id)
+}
+
+/// Returns the relative traffic of each zone. It is empty if only the servers' weights matter.
+fn traffic_by_zone(tier: &Model) -> BTreeMap<String, f64> {
+    let weights = match &tier.balancer(0).zones {
+        ZoneRule::Weights(weights) => weights.clone(),
+        ZoneRule::Shares(rows) => rows.iter().flat_map(|(_, row)| row.clone()).collect(),
+        _ => {
+            let shares = tier.zone_shares().into_iter();
+            shares
+                .map(|(zone, share, _)| (zone.to_owned(), share))
+                .collect()
+        }
+    };
+    let mut traffic = BTreeMap::new();
+    for (zone, weight) in weights {
+        *traffic.entry(zone).or_insert(0.0) += weight;
+    }
+    traffic
 }
 
 /// Returns the values of the template variables for a tier. They are described in
@@ -382,7 +454,10 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
     let base = front.service(tier);
     let servers = base.configured_count();
     let group = &base.servers[0];
-    let tenth = format!("0..{}", (servers / 10).max(1));
+    let busiest = busiest_server(base);
+    let tenth_count = (servers / 10).max(1);
+    let tenth_start = busiest.min(servers.saturating_sub(tenth_count));
+    let tenth = format!("{tenth_start}..{}", tenth_start + tenth_count);
     let are_pods = are_pods(system_of(base), group);
 
     let connections = base.balancer(0).attempts.connections;
@@ -400,13 +475,12 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
         .keys
         .as_ref()
         .and_then(Popularity::with_hot_key);
-    let health = base.balancer(0).health;
-    let notice_ns = health.discovery.delay_ns.unwrap_or(MANUAL_NOTICE_NS);
-    let is_http = front.service_settings(tier).protocol == Protocol::Http;
-    let sees_status = is_http
-        || health
-            .health_checks
-            .is_some_and(|checks| checks.are_requests());
+    let notice_ns = base
+        .balancer(0)
+        .health
+        .discovery
+        .delay_ns
+        .unwrap_or(MANUAL_NOTICE_NS);
     let group_name = group.name.as_deref().unwrap_or("first-group");
     let one_server = match group.by_zone.first() {
         Some((zone, _)) => Value::table([(zone, 1)]),
@@ -417,7 +491,8 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
         Some((factor * p99_ns).next_multiple_of(MILLISECOND))
     };
     let patience_ns = p99_times(CLIENT_TIMEOUT_FACTOR, 0);
-    let slow_ns = p99_times(SLOW_URL_FACTOR, tier);
+    let timeout_ns = short_ejecting_timeout_ns(base);
+    let slow_ns = p99_times(SLOW_URL_FACTOR, tier).max(timeout_ns.map(stuck_ns));
     // The only server of a database is not restarted as a routine.
     let restarts = servers > 1 || tier <= application;
     // More callers matter because each brings its own connection pool.
@@ -438,8 +513,7 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
             "{every_drained}",
             drained_restart_interval(builder, servers, notice_ns),
         ),
-        Variable::optional("{pass}", sees_status.then_some("pass")),
-        Variable::optional("{gateway}", is_http.then_some("gateway")),
+        Variable::new("{one}", format!("{busiest}..{}", busiest + 1)),
         Variable::new("{burst}", burst_size(servers)),
         Variable::optional("{slow}", slow_ns.map(format_duration)),
         Variable::optional("{gap}", gap_ns.map(format_duration)),
@@ -450,7 +524,7 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
         Variable::optional("{scaled}", scaled_at),
         Variable::optional("{node}", are_pods.then_some(tenth.as_str())),
         Variable::new("{tenth}", tenth.as_str()),
-        Variable::optional("{zone}", base.server_zones().first().copied()),
+        Variable::optional("{zone}", base.server_zones().get(busiest as usize).copied()),
         Variable::optional(
             "{every}",
             restarts.then(|| restart_interval(builder, servers)),
@@ -469,8 +543,33 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
         ),
         Variable::new("{tier}", front.service_name(tier)),
     ];
+    variables.extend(status_variables(front, tier));
     variables.extend(saturation_variables(front, tier));
     variables
+}
+
+/// Returns the variables of the tests in which servers return errors.
+fn status_variables(front: &Study, tier: usize) -> [Variable; 3] {
+    let base = front.service(tier);
+    let is_http = front.service_settings(tier).protocol == Protocol::Http;
+    let sees_status = is_http || reacts_to_errors(base);
+    let reacts_only_to_503 = can_eject_most(base, FailureKind::GatewayError)
+        && !can_eject_most(base, FailureKind::Failed);
+    let status = if reacts_only_to_503 {
+        "gateway_error"
+    } else {
+        "server_error"
+    };
+    [
+        Variable::optional("{500}", sees_status.then_some("application")),
+        Variable::optional("{gateway}", is_http.then_some("gateway")),
+        Variable::optional("{status}", sees_status.then_some(status)),
+    ]
+}
+
+/// Returns the service time of a request that exceeds `timeout_ns`.
+const fn stuck_ns(timeout_ns: Nanos) -> Nanos {
+    timeout_ns / 10 * 11
 }
 
 /// Returns the variables of the tests in which all servers of a tier are overloaded or time out.
@@ -479,7 +578,7 @@ fn saturation_variables(front: &Model, tier: usize) -> [Variable; 3] {
     let attempts = &base.balancer(0).attempts;
     let timeouts = attempts.retries.attempt_timeout_ns.into_iter();
     let stuck_ns = match timeouts.chain(attempts.deadline_ns()).min() {
-        Some(timeout_ns) if timeout_ns <= MAX_TESTED_TIMEOUT_NS => Some(timeout_ns / 10 * 11),
+        Some(timeout_ns) if timeout_ns <= MAX_TESTED_TIMEOUT_NS => Some(stuck_ns(timeout_ns)),
         _ => None,
     };
     let gap_ns = stuck_ns.and_then(|stuck_ns| slow_url_gap_ns(base, stuck_ns));
@@ -561,6 +660,30 @@ mod tests {
         for (id, settings, applies) in [
             ("server-5xx-gray", &[][..], true),
             ("server-5xx-gray", &[("protocol", "other")], false),
+            (
+                "server-5xx",
+                &[("protocol", "other"), ("policy", "nginx")],
+                false,
+            ),
+            (
+                "all-5xx-2pct",
+                &[("protocol", "other"), ("policy", "nginx")],
+                false,
+            ),
+            (
+                "bad-url",
+                &[("protocol", "other"), ("policy", "nginx")],
+                false,
+            ),
+            (
+                "server-5xx",
+                &[
+                    ("protocol", "other"),
+                    ("policy", "istio"),
+                    ("outlier_detection.max_ejected", "0.3"),
+                ],
+                true,
+            ),
             ("server-503", &[], true),
             ("server-pause", &[], true),
             ("all-pause", &[], true),
@@ -578,6 +701,61 @@ mod tests {
         ] {
             let scenario = built_in(id, settings);
             assert_eq!(scenario.is_some(), applies, "{id} with {settings:?}");
+        }
+    }
+
+    #[test]
+    fn the_server_with_the_most_traffic_is_broken() {
+        let groups = |first: &str, second: &str| {
+            let rest = "concurrency = 99, service_time.constant.mean = '9ms'";
+            format!("[{{ {first}, {rest} }}, {{ {second}, {rest} }}]")
+        };
+        let zones = groups("count = { a = 2 }", "count = { b = 3 }");
+        for (servers, rule, expected) in [
+            (groups("count = 2", "count = 3"), "all", 0),
+            (groups("count = 2", "count = 3, weight = 2"), "all", 2),
+            (
+                groups("count = 2, priority = 1, weight = 9", "count = 3"),
+                "all",
+                2,
+            ),
+            (zones.clone(), "{ weights = { a = 5, b = 95 } }", 2),
+            (zones.clone(), "{ weights = { a = 45, b = 55 } }", 0),
+            (
+                zones,
+                "{ shares = { a = { a = 1, b = 9 }, b = { b = 1 } } }",
+                2,
+            ),
+        ] {
+            let nodes = if rule == "all" {
+                "1"
+            } else {
+                "{ a = 1, b = 1 }"
+            };
+            let tier = scenario(&[
+                ("servers", &servers),
+                ("zones", rule),
+                ("nodes.count", nodes),
+            ]);
+            assert_eq!(busiest_server(&tier), expected, "{servers} {rule}");
+        }
+    }
+
+    #[test]
+    fn a_restart_that_no_setting_can_mask_has_no_verdict() {
+        for (id, setting, expected) in [
+            (
+                "restart-undrained",
+                ("policy", "haproxy"),
+                Verdict::PassFail,
+            ),
+            ("restart-undrained", ("policy", "aws_alb"), Verdict::None),
+            ("restart-drained", ("policy", "aws_alb"), Verdict::PassFail),
+            ("restart-drained", ("servers.0.count", "1"), Verdict::None),
+        ] {
+            let suite = with_builder(&[setting], select).expect("valid tests");
+            let test = suite.iter().find(|it| it.test.id == id).expect(id);
+            assert_eq!(test.test.verdict, expected, "{id} with {setting:?}");
         }
     }
 

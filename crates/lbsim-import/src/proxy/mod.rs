@@ -55,6 +55,10 @@ use sim_core::config::SystemId;
 use self::broken_route::BrokenRoute;
 use crate::{Diagnostic, Location};
 
+/// The number of servers if the files do not give it. It is the smallest fleet that has one server
+/// in each of three zones, and to which all rules apply.
+const ASSUMED_SERVERS: u32 = 3;
+
 /// One setting of a configuration, flattened into words, such as `timeout server 30s` or
 /// `outlier_detection.interval 5s`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Translates an upstream into a scenario. The scenario lists only the settings that differ from
 //! the load balancer's defaults.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
@@ -17,7 +18,7 @@ use toml::{Table, Value};
 use super::directives::{DirectiveTable, Effect, Scope, apply};
 use super::keep::{Reliance, reliances};
 use super::report::DirectiveReport;
-use super::{DataPlane, ServerEntry, Upstream};
+use super::{ASSUMED_SERVERS, DataPlane, ServerEntry, Upstream};
 use crate::settings::{get, merge_into, remove, set};
 use crate::{
     Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, DiagnosticKind, ImportedScenario, Location,
@@ -233,22 +234,14 @@ impl Upstream {
         derived(false).chain(effects).chain(derived(true)).collect()
     }
 
-    /// Returns the reasons why the number of the enabled `servers` is only assumed.
-    fn count_assumptions(&self, servers: &[(&ServerEntry, Vec<Effect>)]) -> Vec<Assumption> {
-        let mut hints = Vec::new();
-        // HAProxy uses the first address of a host name. The other proxies use all of them.
-        if let [(server, _)] = servers
-            && server.is_host_name()
-            && self.system != SystemId::Haproxy
-        {
-            let host = host(&server.name);
-            hints.push(format!(
-                "set the number of addresses that `{host}` resolves to"
-            ));
+    /// Returns whether the proxy treats each address of a host name as a server. The others connect
+    /// to one address, or leave the choice to the operating system.
+    fn balances_over_addresses(&self) -> bool {
+        match self.system {
+            SystemId::Nginx => true,
+            SystemId::Envoy => self.arguments_of("cluster.type LOGICAL_DNS").is_none(),
+            _ => self.stated_facts.has_dynamic_servers,
         }
-        hints.extend(self.count_hint.map(str::to_owned));
-        let hints = hints.into_iter();
-        hints.map(|hint| Assumption::new(COUNT_KEY, hint)).collect()
     }
 
     /// Returns the effects of the settings that apply to all servers.
@@ -294,16 +287,26 @@ impl Upstream {
         }
         warnings.extend(warn_about_differences(&servers));
         warnings.extend(warn_about_same_address(&servers));
-        let leader = ServerEntry {
-            count: 1,
-            ..servers[0].0.clone()
-        };
+        let keeps_order = self.arguments_of("balance") == Some("first");
+        if !keeps_order {
+            servers.sort_by_cached_key(|(server, effects)| rank(server, effects));
+        }
+        let mut first = servers[0].0.clone();
         if self.simulates_only_leader() {
             let (_, mut effects) = servers.swap_remove(0);
             effects.retain(|effect| effect.key != "servers.priority");
-            servers = vec![(&leader, effects)];
-        } else {
-            assumptions.extend(self.count_assumptions(&servers));
+            first.count = 1;
+            servers = vec![(&first, effects)];
+        } else if let Some(hint) = self.count_hint {
+            assumptions.push(Assumption::new(COUNT_KEY, hint));
+        } else if servers.len() == 1 && first.is_host_name() && self.system != SystemId::Haproxy {
+            let host = host(&first.name);
+            let hint = format!("pass the number of addresses of `{host}` with --servers N");
+            assumptions.push(Assumption::new(COUNT_KEY, hint));
+            if self.balances_over_addresses() {
+                first.count = ASSUMED_SERVERS;
+                servers[0].0 = &first;
+            }
         }
 
         let mut settings: Table = ASSUMED_SETTINGS.parse().expect("TOML");
@@ -337,7 +340,6 @@ impl Upstream {
         if !keep.is_empty() {
             settings.insert("keep".to_owned(), Vec::from_iter(keep).into());
         }
-        let keeps_order = self.arguments_of("balance") == Some("first");
         let mut final_settings = server_settings(&servers, &shared_effects);
         settings.insert(
             "servers".to_owned(),
@@ -422,6 +424,27 @@ impl Upstream {
             ..imported
         })
     }
+}
+
+/// Returns the key by which servers are sorted, so that the order of their lines changes no scenario.
+///
+/// The first server is the one that failure tests break, and its health check is simulated for all.
+/// That is the active server with the highest weight, and then the one with the slowest check.
+/// Backup servers keep their order, in which a proxy may use them.
+fn rank(server: &ServerEntry, effects: &[Effect]) -> impl Ord + use<> {
+    let mut settings = Table::new();
+    apply(&mut settings, effects.to_vec());
+    let integer = |key| get(&settings, key).and_then(Value::as_integer);
+    let priority = integer("servers.priority").unwrap_or(0);
+    if priority > 0 {
+        return (priority, None);
+    }
+    let weight = integer("servers.weight").unwrap_or(1);
+    let interval = get(&settings, "health_checks.interval").and_then(Value::as_str);
+    let interval_ns = interval.and_then(|text| parse_duration(text).ok());
+    let name = group_name(&server.name).to_owned();
+    let rank = (Reverse((weight, interval_ns)), settings.to_string(), name);
+    (priority, Some(rank))
 }
 
 /// Raises each of [`MAXIMUMS`] to its base, if it is lower.
@@ -664,8 +687,8 @@ fn warn_about_differences(servers: &[(&ServerEntry, Vec<Effect>)]) -> Option<Dia
     let mechanisms = names.iter().filter_map(|name| Mechanism::of_key(name));
     let names = names.join(", ");
     let text = format!(
-        "these scenario settings differ between servers, and the first value in the file is used \
-         for all: {names}"
+        "these scenario settings differ between servers, and those of the server that the tests \
+         break are used for all: {names}"
     );
     let warning = Diagnostic::new(DiagnosticKind::Approximated, text).affecting(mechanisms);
     Some(match &server.location {

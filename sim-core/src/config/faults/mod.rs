@@ -260,6 +260,8 @@ settings! {
         "client_error" => ClientError;
         /// Status 500, immediately.
         "server_error" => ServerError;
+        /// Status 503, immediately.
+        "gateway_error" => GatewayError;
         /// Service time of each bad request, after which it succeeds.
         "slow" => Slow(service_ns: Nanos = 10 * SECOND, POSITIVE_TIME, "required");
     }
@@ -274,6 +276,17 @@ settings! {
         "backwards" => Backwards;
         /// Every affected heartbeat has the same version as the first.
         "conflicting" => Conflicting;
+    }
+}
+
+impl BadResponse {
+    /// Returns the class of the error, if the response has a status from 500 to 599.
+    pub const fn error_class(self) -> Option<ErrorClass> {
+        match self {
+            Self::ServerError => Some(ErrorClass::Application),
+            Self::GatewayError => Some(ErrorClass::Gateway),
+            Self::ClientError | Self::Slow(_) => None,
+        }
     }
 }
 
@@ -492,7 +505,9 @@ impl FaultKind {
         matches!(
             self,
             Self::BadRequests {
-                response: BadResponse::ServerError | BadResponse::Slow(_),
+                response: BadResponse::ServerError
+                    | BadResponse::GatewayError
+                    | BadResponse::Slow(_),
                 ..
             }
         )

@@ -7,7 +7,7 @@ use sim_core::util::time::{Nanos, SECOND};
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
-use super::settings::{ERROR_RESPONSES, can_eject_most, has_max_fails};
+use super::settings::{ERROR_RESPONSES, can_eject_most, short_ejecting_timeout_ns};
 use super::syntax::{retry_conditions, set_next_upstream};
 use super::tier::Tier;
 
@@ -15,8 +15,6 @@ use super::tier::Tier;
 const MIN_TOLERANCE_NS: Nanos = 15 * SECOND;
 /// The time that Kubernetes tolerates by default: 3 probes, 10 s apart.
 const DEFAULT_TOLERANCE_NS: Nanos = 30 * SECOND;
-/// A read timeout below half of NGINX's default of 60 s is one that ordinary slow URLs reach.
-const MIN_READ_TIMEOUT_NS: Nanos = 30 * SECOND;
 
 pub const RULE: Rule = Rule {
     id: "mass-ejection",
@@ -58,13 +56,13 @@ const ERRORS: Case = Case {
     condition: "Error responses can eject more than half of the servers.",
     remedy: "Keeps most servers in rotation, however many requests fail.",
     evidence: &["bad-url"],
-    price: &["server-5xx-gray"],
+    price: &["server-5xx-gray", "server-503"],
 };
 
 const TIMEOUTS: Case = Case {
     condition: "NGINX has a read timeout below 30 s, and `max_fails` is not 0.",
     remedy: "Keeps all servers in rotation, however many requests time out.",
-    evidence: &["all-timeouts", "slow-url"],
+    evidence: &["slow-url", "all-timeouts"],
     price: &["server-hang", "host-down"],
 };
 
@@ -117,11 +115,10 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
 /// Returns the read timeout of NGINX if it is short, and counts toward `max_fails`. The timeout of a
 /// `stream` is for idle connections, and does not count.
 fn short_read_timeout_ns(tier: &Tier<'_>) -> Option<Nanos> {
-    let timeout_ns = tier.retries().attempt_timeout_ns?;
-    let is_counted = tier.proxy == Proxy::Nginx
-        && (tier.is_http() || tier.facts.has_read_timeout)
-        && has_max_fails(tier.scenario);
-    (is_counted && timeout_ns < MIN_READ_TIMEOUT_NS).then_some(timeout_ns)
+    if tier.proxy != Proxy::Nginx || !(tier.is_http() || tier.facts.has_read_timeout) {
+        return None;
+    }
+    short_ejecting_timeout_ns(tier.scenario)
 }
 
 fn limit_ejections(tier: &Tier<'_>, proposal: &mut Proposal) {

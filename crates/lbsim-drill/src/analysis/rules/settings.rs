@@ -2,11 +2,14 @@
 
 use sim_core::config::{Model, OutlierAction, PolicyConfig, Retries};
 use sim_core::model::failure::FailureKind;
+use sim_core::util::time::{Nanos, SECOND};
 
 /// The failures that are responses with a status from 500 to 599.
 pub const ERROR_RESPONSES: [FailureKind; 2] = [FailureKind::Failed, FailureKind::GatewayError];
 /// All requests, in parts per million.
 const ALL_PPM: u32 = 1_000_000;
+/// A response timeout below half of NGINX's default of 60 s is one that ordinary slow URLs reach.
+const MIN_RESPONSE_TIMEOUT_NS: Nanos = 30 * SECOND;
 
 /// Iterates over the failures that are retried although a server may have processed the request.
 pub fn retried(retries: &Retries) -> impl Iterator<Item = FailureKind> {
@@ -18,6 +21,22 @@ pub fn retried(retries: &Retries) -> impl Iterator<Item = FailureKind> {
 pub fn ejects_after_errors(tier: &Model) -> bool {
     let detection = tier.balancer(0).health.outlier_detection;
     detection.is_some_and(|detection| detection.on.contains(FailureKind::Failed))
+}
+
+/// Returns whether an error response makes a difference to the load balancers of `tier`.
+pub fn reacts_to_errors(tier: &Model) -> bool {
+    let balancer = tier.balancer(0);
+    let checks = balancer.health.health_checks;
+    ejects_after_errors(tier)
+        || checks.is_some_and(|checks| checks.are_requests())
+        || retried(&balancer.attempts.retries).any(|kind| ERROR_RESPONSES.contains(&kind))
+}
+
+/// Returns the response timeout of `tier` if it is short, and can mark most servers down.
+pub fn short_ejecting_timeout_ns(tier: &Model) -> Option<Nanos> {
+    let timeout_ns = tier.balancer(0).attempts.retries.attempt_timeout_ns?;
+    let is_short = timeout_ns < MIN_RESPONSE_TIMEOUT_NS;
+    (is_short && can_eject_most(tier, FailureKind::TimedOut)).then_some(timeout_ns)
 }
 
 /// Iterates over the failures after which a non-idempotent request can run twice.

@@ -17,8 +17,6 @@ use crate::syntax::yaml::Located;
 const MAX_PODS: u32 = 150_000;
 /// A higher CPU limit exceeds any node, so it limits nothing.
 const MAX_CORES: f64 = 1_024.0;
-/// The assumed number of nodes, and therefore of the pods of a DaemonSet.
-const ASSUMED_NODES: u32 = 3;
 /// The assumed time from an autoscaler's decision until the new pod serves. This is the default of
 /// `servers.N.autoscale.start`.
 const SCALE_UP_S: u64 = 30;
@@ -163,7 +161,10 @@ impl<'a> Target<'a> {
     pub fn replicas(&self) -> u32 {
         let bounds = self.autoscaler().map(|autoscaler| autoscaler.spec.bounds());
         let (min, max) = bounds.unwrap_or((1, MAX_PODS));
-        (self.stated_replicas().unwrap_or(ASSUMED_NODES)).clamp(min, max)
+        (self
+            .stated_replicas()
+            .unwrap_or(crate::proxy::ASSUMED_SERVERS))
+        .clamp(min, max)
     }
 
     /// Returns the pods of the EndpointSlices by zone, if `accepts` their number. Otherwise, or if

@@ -408,6 +408,7 @@ fn limit_passive_checks(upstream: &mut Upstream, pool: &Pool<'_>) {
             .push(directive(pool.definition, "lookup per request"));
     } else if let [server] = &upstream.servers[..]
         && counts_failures
+        && !server.is_host_name()
         && let Some(setting) = server.directives.iter().find(|it| is_passive(it))
     {
         let message = "`max_fails` and `fail_timeout` have no effect if there is only one address";

@@ -29,8 +29,6 @@ pub(super) const HANDLER: Handler = Handler {
     edit: edit::edit,
 };
 
-/// The number of servers if the files do not determine it: one in each of three zones.
-const ASSUMED_SERVERS: u32 = 3;
 const SERVERS_HINT: &str =
     "pass an access log of the ALB, or set the number of targets in the target group";
 /// The attributes of a load balancer that affect its requests to targets.
@@ -276,7 +274,7 @@ fn to_upstream(group: &Instance, resources: &Resources) -> Upstream {
     upstream.servers.push(ServerEntry {
         address: format!(":{}", port.unwrap_or_default()),
         count: if is_assumed {
-            count.max(ASSUMED_SERVERS)
+            count.max(super::ASSUMED_SERVERS)
         } else {
             count
         },

@@ -55,3 +55,16 @@ fn envoy_masks_a_crash_with_more_than_three_concurrent_retries() {
     let [current, patched] = error_rates(&envoy, "server-crash");
     assert!(current > 0.3 && patched < 0.01, "{current} {patched}");
 }
+
+#[test]
+fn a_bad_url_has_a_status_and_a_duration_to_which_nginx_reacts() {
+    let with_503 = Sample::read("cases/18-mass-ejection.conf").replace("http_500", "http_503");
+    let short_timeout = Sample::read("cases/short-read-timeout.conf");
+    for (sample, id, min_rate) in [(with_503, "bad-url", 0.5), (short_timeout, "slow-url", 0.1)] {
+        let [current, patched] = error_rates(&sample.with_arguments("--with mass-ejection"), id);
+        assert!(
+            current > min_rate && patched < 0.01,
+            "{id}: {current} {patched}"
+        );
+    }
+}

@@ -184,7 +184,7 @@ impl Container {
             name: self.name.clone(),
             // The name of a container is not a host name that DNS could resolve to several.
             address: format!(":{port}"),
-            count: self.replicas.unwrap_or(1),
+            count: self.replicas.unwrap_or(crate::proxy::ASSUMED_SERVERS),
             directives: server.map_or_else(Vec::new, |it| it.to_directives("server")),
             ..ServerEntry::default()
         });
