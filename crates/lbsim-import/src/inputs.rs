@@ -20,12 +20,12 @@ use crate::load_fit::FittedServer;
 use crate::logs::{KnownServers, Logs};
 use crate::metrics::{self, Metrics};
 use crate::proxy::include::normalize;
-use crate::proxy::{self, ConfigFiles, Format, IncludeLoader, Upstream};
+use crate::proxy::{self, BackendId, ConfigFiles, Format, IncludeLoader, Upstream};
 use crate::settings::{get, set};
 use crate::{
-    Diagnostic, DiagnosticKind, ImportedScenario, NODES_KEY, RATE_KEY, Rate, Requests, SourceFile,
-    StatedLimits, StatedServiceTime, Translation, parse_utilization, server_count, servers_in_use,
-    templates,
+    Assumption, Diagnostic, DiagnosticKind, ImportedScenario, NODES_KEY, RATE_KEY, Rate, Requests,
+    SourceFile, StatedLimits, StatedServiceTime, Translation, parse_utilization, server_count,
+    servers_in_use, templates,
 };
 
 /// Maximum size of a configuration or metrics file. A larger file is treated as a log.
@@ -109,6 +109,8 @@ pub struct Import {
 struct Load {
     /// The backend that the user, the logs or the metrics name.
     backend: Option<String>,
+    /// Selects another backend or route than the main one. Its load counts as assumed.
+    other: Option<BackendId>,
     concurrency: Option<u32>,
     /// The CPU utilization that the user has stated.
     utilization: Option<f64>,
@@ -462,10 +464,18 @@ fn autoscaler_target(imported: &ImportedScenario) -> Option<f64> {
 }
 
 impl Load {
+    /// Returns the upstreams among which [`Self::backend`] selects.
+    fn upstreams<'c>(&self, config: &'c ConfigFiles) -> &'c [Upstream] {
+        match self.other {
+            Some(id) => config.upstream(id).map_or(&[], std::slice::from_ref),
+            None => config.upstreams(),
+        }
+    }
+
     /// Returns the limits that the user, the configuration and the metrics state. That of the CPU
     /// needs `arrivals`: the request rate, and the number of servers that receive it.
     fn stated_limits(&self, config: &ConfigFiles, arrivals: Option<(Rate, usize)>) -> StatedLimits {
-        let upstream = proxy::select_upstream(config.upstreams(), self.backend.as_deref());
+        let upstream = proxy::select_upstream(self.upstreams(config), self.backend.as_deref());
         let utilization = self.utilization.or(self.measured_utilization);
         let cpu_interval_ns = (utilization.zip(arrivals))
             .map(|(utilization, (Rate(rate), servers))| 1e9 * utilization * servers as f64 / rate);
@@ -479,7 +489,7 @@ impl Load {
     /// Builds the scenario of the tier that has the application servers.
     fn import_back_tier(&self, config: &ConfigFiles) -> Result<ImportedScenario, UserError> {
         let mut imported = if !config.is_empty() {
-            proxy::import_upstream(config.upstreams(), self.backend.as_deref())
+            proxy::import_upstream(self.upstreams(config), self.backend.as_deref())
                 .map_err(|error| templates::explain(error, config.files()))?
         } else if self.from_metrics.is_some() {
             proxy::default_scenario()
@@ -526,11 +536,16 @@ impl Load {
         if let Some(count) = self.servers {
             imported.confirm_server_count(count)?;
         }
+        if self.other.is_some() && !imported.is_assumed(RATE_KEY) {
+            let hint = "to use the real load of this backend, select it with --backend NAME";
+            imported.assumptions.push(Assumption::new(RATE_KEY, hint));
+        }
         imported.assume_idempotent();
         if self.balancers.is_none() {
             imported.assume_http2_clients();
         }
-        if let Some(front) = proxy::import_front_tier(config.upstreams(), self.backend.as_deref())?
+        if let Some(front) =
+            proxy::import_front_tier(self.upstreams(config), self.backend.as_deref())?
         {
             imported = imported.with_front_tier(front);
         }
@@ -542,17 +557,35 @@ impl Load {
         for diagnostic in imported.notes.iter_mut().chain(&mut imported.warnings) {
             diagnostic.replace_control_characters();
         }
-        let upstream = proxy::select_upstream(config.upstreams(), self.backend.as_deref());
+        let upstream = proxy::select_upstream(self.upstreams(config), self.backend.as_deref());
         Study::parse(&imported.to_toml(), &[], &|_| Err(String::new()))
             .map_err(|errors| explain_invalid_scenario(&errors[0], &imported, upstream))?;
         Ok(imported)
     }
 }
 
+impl ConfigFiles {
+    /// Builds the scenario of one backend or route, with an assumed load.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it has no servers, or a setting that cannot be simulated.
+    pub fn import_backend(&self, id: BackendId) -> Result<ImportedScenario, UserError> {
+        let load = Load {
+            other: Some(id),
+            ..Load::default()
+        };
+        load.import(self)
+    }
+}
+
 impl Import {
     /// Returns the upstream that the scenario simulates, or `None` if there is no configuration.
     pub fn upstream(&self) -> Option<&Upstream> {
-        proxy::select_upstream(self.config.upstreams(), self.load.backend.as_deref())
+        proxy::select_upstream(
+            self.load.upstreams(&self.config),
+            self.load.backend.as_deref(),
+        )
     }
 
     /// Imports another version of the configuration.
@@ -570,17 +603,19 @@ impl Import {
             let exists = |name: &String| config.upstreams().iter().any(|new| new.name == *name);
             backend = name.filter(exists);
         }
-        self.with_version(config, backend)
+        self.with_version(config, backend, None)
     }
 
-    /// Works like [`Self::with_config`], and gives the traffic to `backend`.
+    /// Works like [`Self::with_config`], and gives the traffic to `backend` or to `other`.
     fn with_version(
         &self,
         config: ConfigFiles,
         backend: Option<String>,
+        other: Option<BackendId>,
     ) -> Result<Self, UserError> {
         let load = Load {
             backend,
+            other,
             ..self.load.clone()
         };
         let mut scenario = load.import(&config)?;

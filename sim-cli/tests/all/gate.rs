@@ -114,6 +114,156 @@ fn a_lost_check_or_a_new_fix_blocks_until_its_rule_is_accepted() {
 }
 
 #[test]
+fn a_server_without_a_check_is_named() {
+    let new = format!("{PAIR}  server web4 192.0.2.4:80 no-check\n");
+    let document = compare(PAIR, &new, "--test baseline");
+    assert_contains(text(&document), &["FAIL", "Add `check` to web4."]);
+}
+
+/// Returns an NGINX configuration with three servers, and the statements of each location.
+fn nginx(locations: &[(&str, &str)]) -> String {
+    let location = |(path, statements): &(&str, &str)| {
+        format!("location {path} {{\nproxy_pass http://app;\n{statements}\n}}\n")
+    };
+    format!(
+        "upstream app {{\nserver 192.0.2.1;\nserver 192.0.2.2;\nserver 192.0.2.3;\n}}\n\
+         server {{\nproxy_connect_timeout 3s;\n{}}}\n",
+        locations.iter().map(location).collect::<String>()
+    )
+}
+
+const ON_503: &str = "proxy_next_upstream error timeout http_503;";
+const ON_POST: &str = "proxy_next_upstream error timeout non_idempotent;";
+
+#[test]
+fn a_hazard_blocks_if_its_condition_or_its_location_is_new() {
+    let both = format!("{ON_503} proxy_read_timeout 5s;");
+    let [ejection, retry] = ["mass-ejection", "unsafe-retry"].map(Some);
+    let root = ("/", "");
+    for (old, new, expected) in [
+        (&[root][..], &[("/", ON_503)][..], ejection),
+        (&[("/", ON_503)], &[("/", &*both)], ejection),
+        (&[root, ("/pay", "")], &[root, ("/pay", ON_POST)], retry),
+        (
+            &[("/", ON_POST)],
+            &[("/", ON_POST), ("/pay", ON_POST)],
+            retry,
+        ),
+        (
+            &[root, ("/a", ON_503), ("/b", "")],
+            &[root, ("/a", ""), ("/b", ON_503)],
+            ejection,
+        ),
+        (&[root, ("/a", ON_503)], &[root, ("/renamed", ON_503)], None),
+        (&[("/", ON_503)], &[("/", ON_503), ("/new", "")], None),
+    ] {
+        let document = compare(&nginx(old), &nginx(new), "--test baseline");
+        assert_eq!(
+            blocking_rules(&document),
+            expected.as_slice(),
+            "{}",
+            text(&document)
+        );
+    }
+}
+
+#[test]
+fn a_hazard_of_one_route_blocks_in_envoy_and_istio() {
+    let routes = "- {match: {prefix: /pay}, route: {cluster: app, PAY}}\n  \
+                  - {match: {prefix: /}, route: {cluster: app}}";
+    let envoy = format!(
+        "virtual_hosts:\n- name: web\n  routes:\n  {routes}\nclusters:\n- name: app\n  \
+         type: STRICT_DNS\n  load_assignment: {{endpoints: [{{lb_endpoints: [{{endpoint: \
+         {{address: {{socket_address: {{address: app.example}}}}}}}}]}}]}}\n"
+    );
+    let rule = "  - {match: [{uri: {prefix: /pay}}], route: [{destination: {host: app}}], PAY}";
+    let istio = edit(ISTIO, "  http:\n", &format!("  http:\n{rule}\n"));
+    for (file, retries) in [
+        (envoy, "retry_policy: {retry_on: 5xx}"),
+        (istio, "retries: {attempts: 2, retryOn: 5xx}"),
+    ] {
+        let [old, new] = ["timeout: 9s", retries].map(|it| edit(&file, "PAY", it));
+        let document = compare(&old, &new, "--test baseline");
+        assert_eq!(
+            blocking_rules(&document),
+            ["unsafe-retry"],
+            "{}",
+            text(&document)
+        );
+        assert_contains(text(&document), &["app, route at new:"]);
+    }
+}
+
+#[test]
+fn a_new_backend_blocks_only_for_what_it_adds() {
+    let lax = edit(
+        THREE,
+        "roundrobin\n",
+        "roundrobin\n    no option redispatch\n",
+    );
+    for (settings, expected) in [
+        ("", None),
+        (
+            "timeout connect 1h\n  option redispatch",
+            Some("connect-timeout"),
+        ),
+        (
+            "default-server check observe layer7 on-error mark-down",
+            Some("mass-ejection"),
+        ),
+    ] {
+        let new = format!("{lax}backend new\n  {settings}\n  server-template s 3 192.0.2.9:80\n");
+        let document = compare(&lax, &new, "--test baseline");
+        assert_eq!(
+            blocking_rules(&document),
+            expected.as_slice(),
+            "{}",
+            text(&document)
+        );
+    }
+}
+
+#[test]
+fn removing_a_hazard_passes_despite_its_price_and_other_edits_are_still_judged() {
+    let old = nginx(&[("/", ON_503)]);
+    let tests = "--test server-503 --test host-down";
+    let removed = compare(&old, &nginx(&[("/", "")]), tests);
+    assert_eq!(removed["passed"], true, "{}", text(&removed));
+    assert_contains(
+        text(&removed),
+        &["Removed  mass-ejection", "Price    server-503"],
+    );
+
+    let uncounted = (1..=3).fold(old.clone(), |text, server| {
+        edit(
+            &text,
+            &format!(".{server};"),
+            &format!(".{server} max_fails=0;"),
+        )
+    });
+    assert_eq!(compare(&old, &uncounted, tests)["passed"], true);
+
+    let without_retries = compare(&old, &nginx(&[("/", "proxy_next_upstream off;")]), tests);
+    assert!(
+        blocking(&without_retries)
+            .iter()
+            .any(|it| it.contains("host-down"))
+    );
+}
+
+#[test]
+fn a_host_name_stands_for_three_servers() {
+    let with = |timeout| {
+        format!(
+            "server {{ location / {{ proxy_pass http://app.example; proxy_connect_timeout {timeout}; }} }}"
+        )
+    };
+    let document = compare(&with("3s"), &with("2m"), "--test baseline");
+    assert_eq!(blocking_rules(&document), ["connect-timeout"]);
+    assert_contains(text(&document), &["`servers.0.count = 3`"]);
+}
+
+#[test]
 fn a_fix_that_applies_because_of_a_second_server_passes() {
     let two = edit(PAIR, "  option redispatch\n", "");
     let one = edit(&two, "  server b 192.0.2.2:80\n", "");

@@ -51,9 +51,12 @@ pub struct Finding {
     pub gain: Vec<Effect>,
     /// The results of the tests that show the price.
     pub price: Vec<Effect>,
-    /// The number of the tier. The front tier has 0.
+    /// The number of the tier.
     #[serde(skip)]
     pub(super) tier_number: usize,
+    /// Whether the edit goes to routes, as opposed to only the upstream behind them.
+    #[serde(skip)]
+    pub(super) edits_routes: bool,
     /// The cases of the rule that apply.
     #[serde(skip)]
     pub(super) cases: Vec<&'static Case>,

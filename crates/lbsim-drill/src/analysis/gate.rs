@@ -2,23 +2,21 @@
 
 use std::cmp::Ordering;
 
+use lbsim_import::proxy::Difference;
 use lbsim_study::{FailureTest, Verdict};
 use serde::Serialize;
-use sim_core::config::{HealthChecks, Model};
 
 use super::error::DrillError;
 use super::failure_tests::counterpart;
-use super::finding::FindingKind;
-use super::graph::{application_tier, find_tier};
-use super::limit::Limit;
 use super::measurement::{Measurement, TestResult};
-use super::recommend::applicable_rules;
+use super::recommend::remove_hazards;
 use super::regression::Regression;
 use super::rules::RuleId;
 use super::runner::Runner;
 use super::slo::Slo;
 use super::suite::Suite;
 use super::target::DrillTarget;
+use super::weakness::{ConfigRegression, Versions};
 
 /// If the error rates differ by more than this, latency is ignored, because it covers only the
 /// requests that got a response.
@@ -28,12 +26,14 @@ const DECISIVE_ERROR_RATE_DIFFERENCE: f64 = 0.1;
 #[derive(Clone, Debug, Serialize)]
 pub struct RegressionReport {
     /// The SLO for both fleets: the new fleet's if it configures one, and otherwise the old
-    /// fleet's.
-    pub slo: Slo,
+    /// fleet's. `None` if nothing was simulated.
+    pub slo: Option<Slo>,
     /// The tests of the new fleet, followed by those that only the old fleet has.
     pub tests: Vec<TestComparison>,
     /// What the new configuration has lost, whatever the tests show.
     pub config_regressions: Vec<ConfigRegression>,
+    /// The rules whose hazards the new configuration has removed.
+    pub removed_hazards: Vec<RuleId>,
     /// The IDs in the new fleet's `drill.accept`, including those of tests that did not run.
     pub accepted: Vec<String>,
 }
@@ -43,107 +43,6 @@ impl RegressionReport {
     pub fn is_blocked(&self) -> bool {
         self.tests.iter().any(TestComparison::blocks)
             || self.config_regressions.iter().any(|it| !it.is_accepted)
-    }
-}
-
-/// A weakness that only the new configuration has. It is found without a simulation.
-#[derive(Clone, Debug, Serialize)]
-pub struct ConfigRegression {
-    /// The rule whose ID accepts it.
-    pub rule: RuleId,
-    /// In a scenario with dependencies, the name of the tier.
-    pub tier: Option<String>,
-    /// What is wrong.
-    pub weakness: Weakness,
-    /// Whether the new fleet lists the rule under `drill.accept`.
-    pub is_accepted: bool,
-}
-
-/// How a configuration has become weaker.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub enum Weakness {
-    /// A fix newly applies.
-    NeedsFix {
-        /// What the configuration does now, as in [`Finding::cause`](super::Finding::cause).
-        cause: String,
-    },
-    /// An active health check or a readiness probe is gone.
-    CheckRemoved,
-    /// A health check that sent a request now only opens a connection.
-    CheckOnlyConnects,
-}
-
-/// Compares the configurations of two fleets.
-fn find_config_regressions(
-    old: &DrillTarget<'_>,
-    new: &DrillTarget<'_>,
-) -> Result<Vec<ConfigRegression>, DrillError> {
-    let (old_front, front) = (&old.builder.base, &new.builder.base);
-    let mut regressions = Vec::new();
-    let mut add = |rule: RuleId, tier, weakness| {
-        regressions.push(ConfigRegression {
-            rule,
-            tier,
-            weakness,
-            is_accepted: front.drill.accepted.iter().any(|id| id == rule.as_str()),
-        });
-    };
-    for number in 0..front.service_count() {
-        let name = front.service_name(number);
-        let old_number = if number == application_tier(front) {
-            Some(application_tier(old_front))
-        } else {
-            find_tier(old_front, name).filter(|it| *it != application_tier(old_front))
-        };
-        let Some(old_number) = old_number else {
-            continue;
-        };
-        let old_tier = old_front.service(old_number);
-        let in_scenario = lost_check(old_tier, front.service(number));
-        let in_files = number == application_tier(front)
-            && old_tier.balancer(0).health.health_checks.is_some()
-            && has_lost_check_in_files(old, new);
-        if let Some(weakness) = in_scenario.or(in_files.then_some(Weakness::CheckRemoved)) {
-            let tier = (!front.dependencies.is_empty()).then(|| name.to_owned());
-            add(RuleId::HealthCheck, tier, weakness);
-        }
-    }
-
-    let old_advice = applicable_rules(old)?;
-    // The number of servers can turn a decision into a fix, or enable the rules that need a second
-    // server. Neither is a weakness that the edit has added.
-    let had_one_server = old_advice.limits.contains(&Limit::OneServer);
-    for finding in applicable_rules(new)?.findings {
-        let mut earlier = old_advice.findings.iter();
-        let has_other_tiers = old_front.service_count() != front.service_count();
-        let is_known = earlier
-            .any(|it| it.rule == finding.rule && (it.tier == finding.tier || has_other_tiers));
-        let is_due_to_size = had_one_server && finding.rule != RuleId::GracefulShutdown;
-        if finding.kind == FindingKind::Fix && !is_known && !is_due_to_size {
-            let cause = finding.cause;
-            add(finding.rule, finding.tier, Weakness::NeedsFix { cause });
-        }
-    }
-    Ok(regressions)
-}
-
-/// Returns whether a check is gone that the scenario does not have: that of some of the servers, or
-/// the readiness probe behind a proxy with health checks.
-fn has_lost_check_in_files(old: &DrillTarget<'_>, new: &DrillTarget<'_>) -> bool {
-    let facts = |target: &DrillTarget<'_>| {
-        let config = target.config.as_ref()?;
-        Some(config.upstream_in(&config.files)?.facts())
-    };
-    matches!((facts(old), facts(new)), (Some(old), Some(new)) if new.lacks_checks_of(&old))
-}
-
-/// Returns what the active health checks of a tier have lost.
-fn lost_check(old: &Model, new: &Model) -> Option<Weakness> {
-    let [old, new] = [old, new].map(|tier| tier.balancer(0).health.health_checks);
-    match (old?, new.as_ref().map(HealthChecks::are_requests)) {
-        (_, None) => Some(Weakness::CheckRemoved),
-        (old, Some(false)) if old.are_requests() => Some(Weakness::CheckOnlyConnects),
-        _ => None,
     }
 }
 
@@ -177,6 +76,8 @@ pub struct TestComparison {
     pub regression: Option<Regression>,
     /// Whether the new fleet lists the test under `drill.accept`.
     pub is_accepted: bool,
+    /// Whether removing a hazard explains the whole regression.
+    pub is_price: bool,
     /// What is concluded from the test.
     pub verdict: Verdict,
 }
@@ -187,9 +88,14 @@ impl TestComparison {
         self.is_required && self.new.as_ref().is_some_and(|new| new.violates_slo)
     }
 
-    /// Returns whether the new fleet fails a required test, or has a regression that is not accepted.
+    /// Returns whether there is a regression that is neither accepted nor the price of a repair.
+    pub const fn has_blocking_regression(&self) -> bool {
+        self.regression.is_some() && !self.is_accepted && !self.is_price
+    }
+
+    /// Returns whether the new fleet fails a required test, or has a blocking regression.
     pub fn blocks(&self) -> bool {
-        self.fails_required() || self.regression.is_some() && !self.is_accepted
+        self.fails_required() || self.has_blocking_regression()
     }
 
     /// Compares the fleets by their metrics, unless only one of them passes the test. A test with a
@@ -233,13 +139,28 @@ struct TestPair {
     new: Option<FailureTest>,
 }
 
+/// Compares two fleets only by the rules. `difference` says what `old` is to `new`.
+pub fn check_rules(
+    old: &DrillTarget<'_>,
+    new: &DrillTarget<'_>,
+    difference: Difference,
+) -> Result<RegressionReport, DrillError> {
+    Ok(RegressionReport {
+        slo: None,
+        tests: Vec::new(),
+        config_regressions: Versions::new(old, new)?.regressions(difference),
+        removed_hazards: Vec::new(),
+        accepted: new.builder.base.drill.accepted.clone(),
+    })
+}
+
 /// Compares two fleets with their current configurations. Each test of either fleet runs on every
 /// fleet that it applies to.
 pub fn check_regressions(
     old: &DrillTarget<'_>,
     new: &DrillTarget<'_>,
 ) -> Result<RegressionReport, DrillError> {
-    let config_regressions = find_config_regressions(old, new)?;
+    let versions = Versions::new(old, new)?;
     let pairs = pair_tests(old, new);
     let old_tests: Suite<&FailureTest> =
         pairs.iter().filter_map(|pair| pair.old.as_ref()).collect();
@@ -255,27 +176,44 @@ pub fn check_regressions(
     }
     let (_, new_results) = Runner::evaluate_current(new, &new_tests, Some(&slo))?;
 
+    let hazards = versions.removed_hazards();
+    let repaired = (!hazards.is_empty()).then(|| remove_hazards(old, &hazards));
+    let runner = Runner { target: old, slo };
+
     let (mut old_results, mut new_results) = (old_results.iter(), new_results.iter());
-    let tests = pairs.iter().filter_map(|pair| {
+    let mut tests = Vec::new();
+    for pair in &pairs {
         let old_result = pair.old.as_ref().and_then(|_| old_results.next());
         let new_result = pair.new.as_ref().and_then(|_| new_results.next());
-        let test = &new_result.or(old_result)?.test;
-        Some(TestComparison {
+        let test = &new_result.or(old_result).expect("a pair has a test").test;
+        let regression = new_result.and_then(|new| find_regression(old_result, new));
+        let mut is_price = false;
+        if let (Some(_), Some(repaired), Some(old), Some(new)) =
+            (regression, &repaired, old_result, new_result)
+        {
+            let results = runner.evaluate(std::iter::once(&old.test), repaired)?;
+            is_price = Regression::find(test, &results[0], &new.current).is_none();
+        }
+        tests.push(TestComparison {
             id: test.id.clone(),
             description: test.description.clone(),
             old: old_result.map(|result| result.current.clone()),
             new: new_result.map(|result| result.current.clone()),
             is_required: new.requires(test),
-            regression: new_result.and_then(|new| find_regression(old_result, new)),
+            regression,
             is_accepted: new.builder.base.drill.accepted.contains(&test.id),
+            is_price,
             verdict: test.verdict,
-        })
-    });
+        });
+    }
+    let mut removed_hazards: Vec<RuleId> = hazards.iter().map(|it| it.rule).collect();
+    removed_hazards.dedup();
     Ok(RegressionReport {
-        tests: tests.collect(),
-        config_regressions,
+        slo: Some(runner.slo),
+        tests,
+        config_regressions: versions.regressions(Difference::Settings),
+        removed_hazards,
         accepted: new.builder.base.drill.accepted.clone(),
-        slo,
     })
 }
 
@@ -325,6 +263,7 @@ mod tests {
             is_required: false,
             regression: None,
             is_accepted: false,
+            is_price: false,
             verdict: Verdict::PassFail,
         }
     }

@@ -51,6 +51,7 @@ mod target;
 mod template;
 mod timeline;
 mod user_config;
+mod weakness;
 
 pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
 pub use change::{Change, ChangePart, Directive, EditedFiles, MinVersion};
@@ -61,9 +62,7 @@ pub use forecast::{
     AssumedLimit, Confirmed, Doubt, Estimate, Forecast, NoEstimate, TrafficMultiple, Unconfirmed,
     is_underestimated,
 };
-pub use gate::{
-    ConfigRegression, RegressionReport, TestComparison, Trend, Weakness, check_regressions,
-};
+pub use gate::{RegressionReport, TestComparison, Trend, check_regressions, check_rules};
 pub use headroom::{Curve, Headroom, MAX_UTILIZATION, Probe, Stress, StressAxis};
 pub use limit::Limit;
 pub use matrix::{FaultMatrix, MatrixRow};
@@ -86,6 +85,7 @@ pub use slo::{Slo, SloSource, error_rate, p99_ms};
 pub use suite::{Suite, TestId};
 pub use target::{DrillTarget, Simulate};
 pub use user_config::UserConfig;
+pub use weakness::{ConfigRegression, Weakness};
 
 use headroom::CurveSearch;
 use runner::{AdaptiveSearch, Runner};

@@ -1,6 +1,6 @@
 //! The configuration files that a drill edits.
 
-use lbsim_import::proxy::{ConfigFiles, Upstream};
+use lbsim_import::proxy::{BackendId, ConfigFiles, Upstream};
 use lbsim_import::sanitize_name;
 
 /// The user's configuration files, and the upstream in them that a scenario simulates.
@@ -8,20 +8,22 @@ use lbsim_import::sanitize_name;
 pub struct UserConfig {
     /// The parsed files.
     pub files: ConfigFiles,
-    /// The index of the upstream in [`ConfigFiles::upstreams`].
-    upstream: usize,
+    /// The upstream, and the route to it.
+    pub(super) id: BackendId,
     /// Whether the user can apply a diff to the files. The output of `kubectl` is not such a file.
     pub has_diff: bool,
+    /// Whether a drill also applies the rules to the other backends and routes in the files.
+    pub includes_others: bool,
 }
 
 impl UserConfig {
     /// Selects `upstream`, which must be one of those in `files`.
     pub fn new(files: &ConfigFiles, upstream: &Upstream) -> Option<Self> {
-        let mut upstreams = files.upstreams().iter();
         Some(Self {
-            upstream: upstreams.position(|other| std::ptr::eq(other, upstream))?,
+            id: files.id_of(upstream)?,
             files: files.clone(),
             has_diff: true,
+            includes_others: false,
         })
     }
 
@@ -33,6 +35,6 @@ impl UserConfig {
 
     /// Returns the selected upstream in `files`, which are these files or an edited copy.
     pub fn upstream_in<'f>(&self, files: &'f ConfigFiles) -> Option<&'f Upstream> {
-        files.upstreams().get(self.upstream)
+        files.upstream(self.id)
     }
 }

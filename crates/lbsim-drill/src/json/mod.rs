@@ -142,12 +142,12 @@ pub struct RegressionJson<'a> {
     text: String,
     /// `false` if any test or rule `blocks` the new version. The exit code is then 1.
     passed: bool,
-    /// The backends that were simulated. Two scenarios count as one backend. Empty if nothing that
-    /// is simulated differs and no test is required.
+    /// The backends and routes that were simulated, or in which a rule newly applies. Two scenarios
+    /// count as one backend. Empty if nothing differs and no test is required.
     backends: Vec<BackendJson<'a>>,
     /// The names of the backends that only the old version has. They are not simulated.
     removed_backends: &'a [String],
-    /// The names of the backends that only the new version has. They are not simulated.
+    /// The names of the backends that only the new version has. Only the rules are applied to them.
     added_backends: &'a [String],
     /// The value of `drill.accept` that accepts all regressions. `null` if none is left to accept.
     accept: Option<Vec<&'a str>>,
@@ -181,18 +181,22 @@ struct BackendJson<'a> {
     name: Option<&'a str>,
     /// The name in the old version. It differs if the backend was renamed or replaced.
     old_name: Option<&'a str>,
+    /// The file and the line of the route, as `FILE:LINE`. `null` for the main route to a backend.
+    route: Option<String>,
     /// `false` if any test or rule `blocks` the new version.
     passed: bool,
     /// Whether the logs or metrics were not used, because they describe another backend.
     lacks_measurements: bool,
-    /// The limits that both versions are checked against.
+    /// The limits that both versions are checked against. Empty if nothing was simulated.
     slo: Vec<BoundJson<'a>>,
     /// A warning if the SLO does not limit the error rate, or else `null`.
     slo_warning: Option<&'static str>,
     /// The tests of the new version, followed by those that only the old version has.
     tests: Vec<TestComparisonJson<'a>>,
-    /// The fixes that newly apply, and the health checks that were removed.
+    /// The fixes and hazards that newly apply, and the health checks that were removed.
     rules: Vec<ConfigRegressionJson<'a>>,
+    /// The IDs of the rules whose hazards were removed. A regression that this explains does not block.
+    removed_hazards: Vec<&'a str>,
     /// What the drill assumed about the new version.
     assumptions: Vec<AssumptionJson<'a>>,
     /// What was read from the files of the new version. `null` if it is a scenario.
@@ -225,10 +229,16 @@ impl<'a> BackendJson<'a> {
             rules: rules.collect(),
             name: backend.name,
             old_name: backend.old_name,
+            route: backend.route.map(ToString::to_string),
+            removed_hazards: report
+                .removed_hazards
+                .iter()
+                .map(|it| it.as_str())
+                .collect(),
             passed: !report.is_blocked(),
             lacks_measurements: backend.lacks_measurements,
-            slo: BoundJson::list(&report.slo),
-            slo_warning: slo_warning(&report.slo),
+            slo: report.slo.iter().flat_map(BoundJson::list).collect(),
+            slo_warning: report.slo.as_ref().and_then(slo_warning),
             tests: report.tests.iter().map(TestComparisonJson::new).collect(),
             assumptions: backend
                 .assumptions

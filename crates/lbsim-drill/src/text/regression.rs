@@ -2,12 +2,12 @@
 
 use std::fmt::{self, Display};
 
-use lbsim_import::ImportedScenario;
 use lbsim_import::proxy::ChangedLine;
+use lbsim_import::{ImportedScenario, Location};
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::number::{distinct_percentages, pluralize};
 use lbsim_render::format::style;
-use sim_core::util::format::unique;
+use sim_core::util::format::{join_truncated, unique};
 
 use super::assumptions::most_important;
 use super::format::{errors_and_p99, list_ids, slo_warning, slo_with_source};
@@ -16,7 +16,7 @@ use super::table::{ResultsTable, TestRow};
 use super::{Detail, describe_failing_required};
 use crate::analysis::{
     Assumption, ConfigRegression, Measurement, OptionalCallErrors, Regression, RegressionReport,
-    TestComparison, Trend, Weakness,
+    Slo, TestComparison, Trend, Weakness,
 };
 
 /// The most changed lines that the brief output lists.
@@ -28,7 +28,7 @@ pub struct RegressionText<'a> {
     pub old_name: &'a str,
     /// The name of the new file.
     pub new_name: &'a str,
-    /// The backends that were simulated. Two scenarios count as one backend.
+    /// The backends and routes that were simulated, or in which a rule newly applies. Two scenarios count as one backend.
     pub backends: &'a [BackendText<'a>],
     /// The names of the backends that only the old version has.
     pub removed: &'a [String],
@@ -48,6 +48,8 @@ pub struct BackendText<'a> {
     pub name: Option<&'a str>,
     /// The name in the old version. `None` if that is a scenario.
     pub old_name: Option<&'a str>,
+    /// The line of the route in the new version. `None` for the main route to a backend.
+    pub route: Option<&'a Location>,
     /// The results of the tests.
     pub report: RegressionReport,
     /// Whether the logs or the metrics were not used, because they describe another backend.
@@ -158,12 +160,17 @@ pub fn describe_regression(test: &TestComparison) -> Option<String> {
 /// Describes what the new configuration has lost.
 pub fn describe_config_regression(regression: &ConfigRegression) -> String {
     let tier = regression.tier.as_ref().map(|it| format!("Tier `{it}`: "));
-    tier.unwrap_or_default()
-        + match &regression.weakness {
-            Weakness::NeedsFix { cause } => cause,
-            Weakness::CheckRemoved => "An active health check or a readiness probe is gone.",
-            Weakness::CheckOnlyConnects => "The health check no longer sends a request.",
-        }
+    let text = match &regression.weakness {
+        Weakness::NewFinding { cause } => cause.clone(),
+        Weakness::CheckRemoved => "The active health check is gone.".to_owned(),
+        Weakness::ProbeRemoved => "The readiness probe is gone.".to_owned(),
+        Weakness::CheckOnlyConnects => "The health check no longer sends a request.".to_owned(),
+        Weakness::UncheckedServers(names) => format!(
+            "Only some servers have a health check. Add `check` to {}.",
+            join_truncated(names)
+        ),
+    };
+    tier.unwrap_or_default() + &text
 }
 
 impl BackendText<'_> {
@@ -187,6 +194,8 @@ impl BackendText<'_> {
             let is_worse = |test: &TestComparison| Group::for_test(test) == Group::Worse;
             let exception = if !self.regressions(true).is_empty() {
                 ", except as accepted"
+            } else if !self.prices().is_empty() {
+                ", except for the price of removing a hazard"
             } else if self.report.tests.iter().any(is_worse) {
                 "; some tests get worse, but within the allowed limits"
             } else {
@@ -206,22 +215,31 @@ impl BackendText<'_> {
                 lines.push(format!("{}: {text}", regression.rule));
             }
         }
-        for test in self
-            .report
-            .tests
-            .iter()
-            .filter(|it| it.is_accepted == is_accepted)
-        {
-            lines.extend(describe_regression(test).map(|text| format!("{}: {text}", test.id)));
-        }
+        lines.extend(self.describe_tests(|it| it.is_accepted == is_accepted && !it.is_price));
         lines
     }
 
-    /// Names the backend, and its predecessor if that has another name.
+    /// Describes the regressions that removing a hazard explains.
+    fn prices(&self) -> Vec<String> {
+        self.describe_tests(|test| test.is_price)
+    }
+
+    fn describe_tests(&self, is_included: impl Fn(&TestComparison) -> bool) -> Vec<String> {
+        let tests = self.report.tests.iter().filter(|test| is_included(test));
+        let describe =
+            |test: &TestComparison| Some(format!("{}: {}", test.id, describe_regression(test)?));
+        tests.filter_map(describe).collect()
+    }
+
+    /// Names the backend, its predecessor if that has another name, and the route.
     fn title(&self) -> Option<String> {
-        Some(match (self.name?, self.old_name?) {
-            (name, old_name) if name == old_name => name.to_owned(),
-            (name, old_name) => format!("{name} (replaces {old_name})"),
+        let name = match (self.name?, self.old_name) {
+            (name, Some(old_name)) if name != old_name => format!("{name} (replaces {old_name})"),
+            (name, _) => name.to_owned(),
+        };
+        Some(match self.route {
+            Some(location) => format!("{name}, route at {location}"),
+            None => name,
         })
     }
 
@@ -230,22 +248,33 @@ impl BackendText<'_> {
             "The logs and metrics describe another backend, so the load of this one is assumed.\n\
              To use its real load, compare it separately with --backend NAME.",
         );
-        Facts::new()
-            .rows("Backend", self.title())
+        let facts = Facts::new().rows("Backend", self.title());
+        let Some(slo) = &self.report.slo else {
+            return facts
+                .rows("Result", self.verdict())
+                .rows("Accepted", self.regressions(true));
+        };
+        let removed = self.report.removed_hazards.iter().map(|rule| rule.as_str());
+        facts
             .append(import_differences(self.import))
-            .row("SLO", slo_with_source(&self.report.slo))
+            .row("SLO", slo_with_source(slo))
             .rows("Result", self.verdict())
             .rows("Accepted", self.regressions(true))
+            .row("Removed", list_ids(removed))
+            .rows("Price", self.prices())
             .row("Tests", self.counts())
             .rows("Warning", measurements)
-            .rows("Warning", slo_warning(&self.report.slo))
+            .rows("Warning", slo_warning(slo))
             .rows("Assumed", most_important(&self.assumptions))
             .append(import_warnings(self.import, detail))
     }
 
     /// Writes the table of the tests, and the notes of the import.
     fn write_details(&self, f: &mut fmt::Formatter<'_>, detail: Detail) -> fmt::Result {
-        let table = self.table(detail);
+        let Some(slo) = &self.report.slo else {
+            return Ok(());
+        };
+        let table = self.table(slo, detail);
         if !table.is_empty() {
             write!(f, "\n{table}")?;
         }
@@ -266,8 +295,8 @@ impl BackendText<'_> {
     }
 
     /// Returns the table of the tests, grouped by how they changed.
-    fn table(&self, detail: Detail) -> ResultsTable<'_> {
-        let mut table = ResultsTable::new(&["OLD", "NEW"], &self.report.slo);
+    fn table<'t>(&'t self, slo: &'t Slo, detail: Detail) -> ResultsTable<'t> {
+        let mut table = ResultsTable::new(&["OLD", "NEW"], slo);
         for (group, title, _) in Group::ALL {
             let tests = self.report.tests.iter();
             let rows = tests
@@ -296,7 +325,7 @@ impl<'a> RegressionText<'a> {
     pub fn ids_to_accept(&self) -> Option<Vec<&'a str>> {
         let reports = || self.backends.iter().map(|backend| &backend.report);
         let tests = reports().flat_map(|report| &report.tests);
-        let regressed = tests.filter(|test| test.regression.is_some() && !test.is_accepted);
+        let regressed = tests.filter(|test| test.has_blocking_regression());
         let weaknesses = reports().flat_map(|report| &report.config_regressions);
         let rules = weaknesses
             .filter(|it| !it.is_accepted)
@@ -338,9 +367,10 @@ impl<'a> RegressionText<'a> {
     /// Gives the result for all backends together.
     fn overall_verdict(&self) -> String {
         let blocked = self.backends.iter().filter(|it| it.report.is_blocked());
-        let blocked = list_ids(blocked.filter_map(|backend| backend.name));
+        let blocked = list_ids(unique(blocked.filter_map(|backend| backend.name)));
         let (pass, fail) = (style::pass("PASS"), style::fail("FAIL"));
-        let count = pluralize(self.backends.len() as u64, "backend");
+        let names = unique(self.backends.iter().filter_map(|backend| backend.name));
+        let count = pluralize(names.len() as u64, "backend");
         if !blocked.is_empty() {
             format!("{fail} in {blocked} ({count} compared)")
         } else if !self.backends.is_empty() {
@@ -361,7 +391,7 @@ impl<'a> RegressionText<'a> {
             .iter()
             .map(|name| format!("The backend {name} was removed. Check that no request needs it."));
         let added = self.added.iter().map(|name| {
-            format!("The backend {name} is new. Test it without --against, with --backend {name}.")
+            format!("The backend {name} is new, so it was not simulated. Drill it with --backend {name}.")
         });
         Facts::new()
             .rows("Warning", removed.chain(added))

@@ -3,12 +3,15 @@
 use sim_core::UserError;
 
 use super::{Import, Load, check_backend_exists};
-use crate::proxy::{self, ChangedLine, ConfigFiles, DiffLines, UpstreamMatch};
+use crate::Location;
+use crate::proxy::{
+    self, BackendId, ChangedLine, ConfigFiles, DiffLines, Difference, RouteMatch, UpstreamMatch,
+};
 
 /// How two versions of a configuration differ.
 pub struct ConfigComparison {
-    /// The backends that both versions have and that differ, and the backend of the original
-    /// import even if it does not differ.
+    /// The backends and routes that differ or are new, and the backend of the original import even
+    /// if it does not differ. The other routes to a backend follow its main one.
     pub backends: Vec<BackendVersions>,
     /// The names of the backends that only the old version has.
     pub removed: Vec<String>,
@@ -18,16 +21,23 @@ pub struct ConfigComparison {
     pub unsimulated_lines: Vec<ChangedLine>,
 }
 
-/// One backend in two versions of a configuration, with the same traffic.
+/// One backend, or one route to it, in two versions of a configuration, with the same traffic.
 pub struct BackendVersions {
     /// The import of the old version.
     pub old: Import,
     /// The import of the new version.
     pub new: Import,
-    /// Whether anything that is simulated differs.
-    pub differs: bool,
-    /// Whether there are logs or metrics that do not apply, because they describe another backend.
-    pub lacks_measurements: bool,
+    /// What distinguishes the versions.
+    pub difference: Difference,
+    /// The line of the route in the new version. `None` for the main route to a backend.
+    pub route: Option<Location>,
+}
+
+impl BackendVersions {
+    /// Returns whether this is the backend of the original import. The load of any other is assumed.
+    pub const fn is_main(&self) -> bool {
+        self.new.load.other.is_none()
+    }
 }
 
 impl Import {
@@ -35,7 +45,7 @@ impl Import {
     /// or with `is_single` only the imported one.
     ///
     /// Logs and metrics describe only the imported backend. The others get the rate and the
-    /// concurrency of the options, or an assumed load.
+    /// concurrency of the options, and their load counts as assumed.
     ///
     /// # Errors
     ///
@@ -60,68 +70,121 @@ impl Import {
         let mut changed = Vec::new();
         for upstream in matches {
             let differs = upstream.differs(&self.config, config);
-            match &upstream {
-                UpstreamMatch::Removed(name) if is_single => check_backend_exists(config, name)?,
-                UpstreamMatch::Removed(name) => comparison.removed.push(name.clone()),
-                UpstreamMatch::Added(name) => comparison.added.push(name.clone()),
-                UpstreamMatch::Both { old, new } => {
-                    let is_imported = imported_name == Some(old);
-                    if differs || is_imported {
-                        let old = if is_imported {
-                            self.clone()
-                        } else {
-                            self.with_backend(old)?
-                        };
-                        let mut new = old.with_version(config.clone(), Some(new.clone()))?;
-                        // An import falls back to another backend if the named one is empty.
-                        if new.upstream().map(|it| it.name.as_str()) != upstream.new_name() {
-                            return Err(UserError::new(format!(
-                                "the backend `{}` has no servers in the new version",
-                                upstream.new_name().unwrap_or_default()
-                            ))
-                            .with_help("remove it, or select another one with --backend NAME"));
-                        }
+            let mut has_changed_routes = false;
+            match (&upstream, upstream.ids(&self.config, config)) {
+                (UpstreamMatch::Both { old, new }, [Some(old_id), Some(new_id)]) => {
+                    let difference = if differs {
+                        Difference::Settings
+                    } else {
+                        Difference::None
+                    };
+                    if config.upstream(new_id).is_none_or(|it| it.size() == 0) {
+                        let problem =
+                            format!("the backend `{new}` has no servers in the new version");
+                        let help = "remove it, or select another one with --backend NAME";
+                        return Err(UserError::new(problem).with_help(help));
+                    }
+                    if imported_name == Some(old) {
+                        let mut new = self.with_version(config.clone(), Some(new.clone()), None)?;
                         if !is_single {
                             let warnings = &mut new.scenario.warnings;
                             warnings.retain(|warning| !warning.is_about(proxy::BACKEND_KEY));
                         }
                         comparison.backends.push(BackendVersions {
-                            old,
+                            old: self.clone(),
                             new,
-                            differs,
-                            lacks_measurements: !is_imported && self.load.is_measured(),
+                            difference,
+                            route: None,
+                        });
+                    } else if differs {
+                        let versions = self.compare_other(old_id, (config, new_id), difference)?;
+                        comparison.backends.push(versions);
+                    }
+                    for route in RouteMatch::find_all([(&self.config, old_id), (config, new_id)]) {
+                        has_changed_routes = true;
+                        comparison.backends.push(BackendVersions {
+                            route: config.location_of(route.new).cloned(),
+                            ..self.compare_other(
+                                route.old,
+                                (config, route.new),
+                                route.difference,
+                            )?
                         });
                     }
                 }
+                (UpstreamMatch::Added(name), [_, Some(id)]) => {
+                    comparison.added.push(name.clone());
+                    comparison.backends.extend(self.import_added(config, id));
+                }
+                (UpstreamMatch::Removed(name), _) if is_single => {
+                    check_backend_exists(config, name)?;
+                }
+                (UpstreamMatch::Removed(name), _) => comparison.removed.push(name.clone()),
+                _ => unreachable!("a match names upstreams that exist"),
             }
-            changed.extend(differs.then_some(upstream));
+            changed.extend((differs || has_changed_routes).then_some(upstream));
         }
         comparison.unsimulated_lines =
             proxy::unsimulated_lines(&self.config, config, &changed, diff);
         Ok(comparison)
     }
 
-    /// Imports another backend of the same configuration, without the logs and the metrics.
-    fn with_backend(&self, name: &str) -> Result<Self, UserError> {
+    /// Returns whether the load comes from logs or metrics.
+    pub const fn is_measured(&self) -> bool {
+        self.load.has_logs || self.load.from_metrics.is_some()
+    }
+
+    /// Imports both versions of another backend or route than the imported one.
+    fn compare_other(
+        &self,
+        old_id: BackendId,
+        (config, new_id): (&ConfigFiles, BackendId),
+        difference: Difference,
+    ) -> Result<BackendVersions, UserError> {
+        let old = self.import_other(&self.config, old_id)?;
+        Ok(BackendVersions {
+            new: old.with_version(config.clone(), None, Some(new_id))?,
+            old,
+            difference,
+            route: None,
+        })
+    }
+
+    /// Imports a backend that only `config` has, and its other routes. One that cannot be imported is
+    /// only listed as new.
+    fn import_added(&self, config: &ConfigFiles, id: BackendId) -> Vec<BackendVersions> {
+        let ids = std::iter::once(id).chain(config.variant_ids(id));
+        let import = |route| {
+            Some(BackendVersions {
+                old: self.clone(),
+                new: self.import_other(config, route).ok()?,
+                difference: Difference::NewBackend,
+                route: if route == id {
+                    None
+                } else {
+                    config.location_of(route).cloned()
+                },
+            })
+        };
+        ids.filter_map(import).collect()
+    }
+
+    /// Imports a backend or a route of `config`, without the logs and the metrics.
+    fn import_other(&self, config: &ConfigFiles, id: BackendId) -> Result<Self, UserError> {
         let mut load = Load {
-            backend: Some(name.to_owned()),
+            other: Some(id),
             concurrency: self.load.concurrency,
             utilization: self.load.utilization,
             rate: self.load.rate,
+            service_time: self.load.service_time.clone(),
             ..Load::default()
         };
-        let scenario = load.import(&self.config)?;
+        let scenario = load.import(config)?;
         load.fitted = scenario.fitted;
         Ok(Self {
             scenario,
-            config: self.config.clone(),
+            config: config.clone(),
             load,
         })
-    }
-}
-
-impl Load {
-    const fn is_measured(&self) -> bool {
-        self.has_logs || self.from_metrics.is_some()
     }
 }

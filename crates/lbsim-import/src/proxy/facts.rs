@@ -59,8 +59,8 @@ pub struct UpstreamFacts {
     pub has_unlimited_connect: bool,
     /// Whether HAProxy has a `timeout queue`.
     pub has_queue_timeout: bool,
-    /// Whether HAProxy checks some of the active servers, and not others.
-    pub has_unchecked_servers: bool,
+    /// The names of the active servers that HAProxy does not check, if it checks others.
+    pub unchecked_servers: Vec<String>,
     /// Whether HAProxy has a `timeout check`.
     pub has_check_timeout: bool,
     /// The `Host` header that the proxy gives every request, if it is a plain name.
@@ -114,20 +114,6 @@ pub enum Rollout {
 }
 
 impl UpstreamFacts {
-    /// Returns whether `old` has a health check or a readiness probe that is missing here, although
-    /// the scenarios may not show it.
-    pub fn lacks_checks_of(&self, old: &Self) -> bool {
-        let has_probe = |facts: &Self| facts.pods.as_ref().map(|it| it.has_readiness_probe);
-        self.has_unchecked_servers && !old.has_unchecked_servers
-            || (has_probe(old), has_probe(self)) == (Some(true), Some(false))
-    }
-
-    /// Returns whether more containers lack a `preStop` hook than in `old`.
-    pub(super) fn lacks_hooks_of(&self, old: &Self) -> bool {
-        let count = |facts: &Self| facts.pods.as_ref().map(|it| it.containers_without_hook);
-        count(self) > count(old)
-    }
-
     /// Iterates over the warnings which say that a part of `mechanism` is not simulated.
     pub fn warnings_about(&self, mechanism: Mechanism) -> impl Iterator<Item = &Diagnostic> {
         let warnings = self.warnings.iter();
@@ -172,7 +158,7 @@ impl Upstream {
             has_merged_servers: !self.merged.is_empty(),
             has_one_try: self.directives.iter().any(is_one_try),
             retry_conditions: conditions.map(str::to_owned).collect(),
-            has_unchecked_servers: keep::has_unchecked_servers(self),
+            unchecked_servers: keep::unchecked_servers(self),
             has_retry_limit: has("cluster.circuit_breakers.thresholds.max_retries")
                 || has("cluster.circuit_breakers.thresholds.retry_budget"),
             has_read_timeout: (FAMILIES.iter()).any(|it| has(&format!("{it}read_timeout"))),

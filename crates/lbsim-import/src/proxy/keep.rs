@@ -4,6 +4,7 @@
 //! health check that is switched off. The failure tests cannot show the impact of changing it, so
 //! the import lists the setting under the scenario key `keep`.
 
+use lbsim_redact::host;
 use lbsim_study::KeptSetting;
 use sim_core::config::SystemId;
 
@@ -95,13 +96,19 @@ fn server_option(server: &ServerEntry, name: &str) -> Option<Location> {
     Some(location)
 }
 
-/// Returns whether some of the active HAProxy servers have a health check, and others have none.
-pub(super) fn has_unchecked_servers(upstream: &Upstream) -> bool {
+/// Returns the names of the active HAProxy servers without a health check, if others have one.
+pub(super) fn unchecked_servers(upstream: &Upstream) -> Vec<String> {
     let has = |server: &ServerEntry, option: &str| server_option(server, option).is_some();
     let active = upstream.servers.iter().filter(|it| !has(it, "backup"));
-    let is_checked =
-        |it: &ServerEntry| has(it, "check") && !has(it, "no-check") || has(it, "track");
-    active.clone().any(is_checked) && !active.into_iter().all(is_checked)
+    let (checked, unchecked): (Vec<_>, Vec<_>) =
+        active.partition(|it| has(it, "check") && !has(it, "no-check") || has(it, "track"));
+    if checked.is_empty() {
+        return Vec::new();
+    }
+    unchecked
+        .iter()
+        .map(|it| format!("{:.100}", host(&it.name)))
+        .collect()
 }
 
 /// In HAProxy, `check` on a server switches on whatever check the backend or its `defaults` define.

@@ -28,6 +28,7 @@ mod nginx;
 mod ranges;
 mod report;
 mod role_check;
+mod routes;
 mod status;
 mod terraform;
 mod to_scenario;
@@ -44,15 +45,18 @@ pub use format::Format;
 pub use include::{GLOB_OPTIONS, Include, IncludeLoader};
 pub use kubernetes::{DataPlane, ROLLOUT_TEST_ID};
 pub use nginx::NginxStatements;
+pub use routes::BackendId;
 pub use terraform::is_loaded_by_terraform;
 pub(crate) use to_scenario::{BACKEND_KEY, default_scenario, import_front_tier};
 pub use to_scenario::{import_upstream, select_upstream};
-pub(crate) use versions::UpstreamMatch;
+pub use versions::Difference;
+pub(crate) use versions::{RouteMatch, UpstreamMatch};
 
 use lbsim_redact::UserText;
 use sim_core::config::SystemId;
 
 use self::broken_route::BrokenRoute;
+use self::routes::RouteEntry;
 use crate::{Diagnostic, Location};
 
 /// The number of servers if the files do not give it. It is the smallest fleet that has one server
@@ -142,6 +146,12 @@ pub struct Upstream {
     unapplied: Vec<Directive>,
     /// The server entries, in file order.
     pub servers: Vec<ServerEntry>,
+    /// The routes to it, the simulated one first. Empty if routes have no settings of their own.
+    routes: Vec<RouteEntry>,
+    /// The same upstream with the settings of other routes.
+    variants: Vec<Self>,
+    /// In a variant, the positions of the routes that have its settings. Otherwise it is empty.
+    variant_routes: Vec<usize>,
 
     /// Why HTTP directives may not apply to these servers. `None` if the proxy forwards HTTP.
     not_http: Option<NotHttp>,
@@ -165,6 +175,12 @@ impl Upstream {
     /// Returns the program that selects the pod, or `None` unless this is a Kubernetes workload.
     pub const fn data_plane(&self) -> Option<DataPlane> {
         self.data_plane
+    }
+
+    /// Returns whether requests are forwarded to servers. An HAProxy backend without any responds
+    /// itself, or only holds a stick table.
+    pub fn is_balanced(&self) -> bool {
+        self.system != SystemId::Haproxy || self.size() > 0
     }
 
     /// Returns whether `name` selects this upstream.

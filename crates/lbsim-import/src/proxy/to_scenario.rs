@@ -180,7 +180,7 @@ pub fn import_upstream(
 }
 
 impl Upstream {
-    pub(super) fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.servers
             .iter()
             .map(|server| u64::from(server.count))
@@ -434,12 +434,12 @@ impl Upstream {
 fn rank(server: &ServerEntry, effects: &[Effect]) -> impl Ord + use<> {
     let mut settings = Table::new();
     apply(&mut settings, effects.to_vec());
-    let integer = |key| get(&settings, key).and_then(Value::as_integer);
-    let priority = integer("servers.priority").unwrap_or(0);
+    let integer = |key| settings.get("servers")?.get(key)?.as_integer();
+    let priority = integer("priority").unwrap_or(0);
     if priority > 0 {
         return (priority, None);
     }
-    let weight = integer("servers.weight").unwrap_or(1);
+    let weight = integer("weight").unwrap_or(1);
     let interval = get(&settings, "health_checks.interval").and_then(Value::as_str);
     let interval_ns = interval.and_then(|text| parse_duration(text).ok());
     let name = group_name(&server.name).to_owned();

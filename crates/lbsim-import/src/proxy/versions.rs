@@ -3,7 +3,8 @@
 use sim_core::util::format::unique;
 use toml::Table;
 
-use super::{ConfigFiles, Upstream};
+use super::{BackendId, ConfigFiles, Upstream};
+use crate::ImportedScenario;
 
 /// The names that one upstream has in two versions of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,31 +67,130 @@ impl UpstreamMatch {
         }
     }
 
-    /// Returns whether the two versions differ in anything that is simulated for this upstream, or if
-    /// the new one has lost a health check or a hook.
+    /// Returns whether the two versions differ in anything that is simulated for the main route to
+    /// this upstream, or in the health checks and hooks that its scenario does not show.
     pub fn differs(&self, old: &ConfigFiles, new: &ConfigFiles) -> bool {
-        let facts = |config, name: Option<&str>| Some(find(config, name?)?.facts());
-        if let (Some(old), Some(new)) = (facts(old, self.old_name()), facts(new, self.new_name()))
-            && (new.lacks_checks_of(&old) || new.lacks_hooks_of(&old))
-        {
-            return true;
-        }
-        let old = self.old_name().and_then(|name| settings(old, name));
-        old != self.new_name().and_then(|name| settings(new, name))
+        let summary = |config, name: Option<&str>| {
+            let upstream = find(config, name?)?;
+            let facts = upstream.facts();
+            let pods = (facts.pods).map(|it| (it.has_readiness_probe, it.containers_without_hook));
+            Some((tier_settings(upstream), facts.unchecked_servers.len(), pods))
+        };
+        summary(old, self.old_name()) != summary(new, self.new_name())
+    }
+
+    /// Returns the ID of the upstream in the old and in the new version.
+    pub fn ids(&self, old: &ConfigFiles, new: &ConfigFiles) -> [Option<BackendId>; 2] {
+        [(old, self.old_name()), (new, self.new_name())]
+            .map(|(config, name)| config.id_of(find(config, name?)?))
     }
 }
 
-/// Returns the simulated settings of each tier of the upstream `name`, without its name. Returns
+/// What distinguishes the new version of a backend or a route from the old one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// Nothing that lbsim reads.
+    None,
+    /// Its settings, so both versions are simulated.
+    Settings,
+    /// Only the settings of the upstream behind this route. They are simulated with the main route.
+    Upstream,
+    /// The route is new. The main route of the old version stands in for it.
+    NewRoute,
+    /// The backend is new. The main backend of the old version stands in for it.
+    NewBackend,
+}
+
+/// A route in two versions of a configuration.
+pub struct RouteMatch {
+    pub old: BackendId,
+    pub new: BackendId,
+    pub difference: Difference,
+}
+
+impl RouteMatch {
+    /// Matches the routes to one upstream, and returns those that the comparison of its main routes
+    /// does not cover. Of the routes that change in the same way, it returns the first.
+    pub fn find_all([old, new]: [(&ConfigFiles, BackendId); 2]) -> Vec<Self> {
+        let [old_routes, new_routes] =
+            [old, new].map(|(config, id)| config.upstream(id).map_or(&[][..], |it| &it.routes));
+        let (Some(old_main), Some(new_main)) = (old_routes.first(), new_routes.first()) else {
+            return Vec::new();
+        };
+        let mut removed: Vec<usize> = (0..old_routes.len()).collect();
+        removed.retain(|it| {
+            new_routes
+                .iter()
+                .all(|new| new.name != old_routes[*it].name)
+        });
+        let mut covered = vec![(Some(&old_main.settings), &new_main.settings)];
+        let mut matches = Vec::new();
+        for (position, route) in new_routes.iter().enumerate().skip(1) {
+            let is_alike = |it: &usize| old_routes[*it].settings == route.settings;
+            let namesakes = (0..old_routes.len()).filter(|it| old_routes[*it].name == route.name);
+            let mut predecessor = namesakes.min_by_key(|it| !is_alike(it));
+            if predecessor.is_none()
+                && let Some(renamed) = removed.iter().position(is_alike)
+            {
+                predecessor = Some(removed.remove(renamed));
+            } else if predecessor.is_none() && route.is_inherited {
+                predecessor = (0..old_routes.len()).find(is_alike);
+            }
+            let old_settings = predecessor.map(|it| &old_routes[it].settings);
+            if covered.contains(&(old_settings, &route.settings)) {
+                continue;
+            }
+            covered.push((old_settings, &route.settings));
+            let old_id = old.1.with_route(predecessor.unwrap_or(0));
+            let new_id = new.1.with_route(position);
+            let [before, after] = [(old.0, old_id), (new.0, new_id)]
+                .map(|(config, id)| config.upstream(id).and_then(back_tier_settings));
+            let difference = match old_settings {
+                None => Difference::NewRoute,
+                Some(_) if before == after => continue,
+                Some(settings) if *settings == route.settings => Difference::Upstream,
+                Some(_) => Difference::Settings,
+            };
+            matches.push(Self {
+                old: old_id,
+                new: new_id,
+                difference,
+            });
+        }
+        matches
+    }
+}
+
+/// Returns the simulated settings of each tier and of each variant of the upstream `name`. Returns
 /// `None` if there is no such upstream or if it cannot be imported.
 pub(super) fn settings(config: &ConfigFiles, name: &str) -> Option<Vec<Table>> {
     let upstream = find(config, name)?;
-    let tiers = std::iter::once(upstream.to_scenario().ok()?);
-    let tiers = tiers.chain(upstream.import_front_tier().ok()?);
-    let without_name = tiers.map(|mut tier| {
-        tier.settings.remove("name");
-        tier.settings
-    });
-    Some(without_name.collect())
+    let mut all = tier_settings(upstream)?;
+    for settings in upstream.variants.iter().filter_map(back_tier_settings) {
+        if !all.contains(&settings) {
+            all.push(settings);
+        }
+    }
+    Some(all)
+}
+
+fn tier_settings(upstream: &Upstream) -> Option<Vec<Table>> {
+    let front = upstream.import_front_tier().ok()?.map(without_name);
+    Some(
+        std::iter::once(back_tier_settings(upstream)?)
+            .chain(front)
+            .collect(),
+    )
+}
+
+/// Returns the simulated settings of `upstream` without its front tier.
+fn back_tier_settings(upstream: &Upstream) -> Option<Table> {
+    upstream.to_scenario().ok().map(without_name)
+}
+
+fn without_name(mut imported: ImportedScenario) -> Table {
+    imported.settings.remove("name");
+    imported.settings
 }
 
 /// Returns the upstream called `name`. Of several, it returns the one that an import selects.

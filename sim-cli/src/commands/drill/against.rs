@@ -8,8 +8,8 @@ use lbsim_drill::json::RegressionJson;
 use lbsim_drill::text::diff::diff_lines;
 use lbsim_drill::text::markdown;
 use lbsim_drill::text::regression::{BackendText, RegressionText};
-use lbsim_import::ConfigComparison;
-use lbsim_import::proxy::ConfigFiles;
+use lbsim_import::proxy::{ConfigFiles, Difference};
+use lbsim_import::{ConfigComparison, Location};
 use lbsim_render::error::CliError;
 use lbsim_render::json::versioned_line;
 use sim_core::UserError;
@@ -23,8 +23,12 @@ use crate::commands::import;
 struct FleetPair<'a> {
     old: &'a LoadedFleet,
     new: &'a LoadedFleet,
-    /// Whether the versions are known to be the same in all that is simulated.
-    is_unchanged: bool,
+    /// What distinguishes the versions.
+    difference: Difference,
+    /// The line of the route in the new version. `None` for the main route to a backend.
+    route: Option<&'a Location>,
+    /// Whether this is the backend that the logs, the options and `drill.required` are about.
+    is_main: bool,
     /// Whether the logs or the metrics describe another backend.
     lacks_measurements: bool,
 }
@@ -42,7 +46,13 @@ pub(super) fn compare_fleets(
     let pairs = [FleetPair {
         old,
         new,
-        is_unchanged,
+        difference: if is_unchanged {
+            Difference::None
+        } else {
+            Difference::Settings
+        },
+        route: None,
+        is_main: true,
         lacks_measurements: false,
     }];
     let text = RegressionText {
@@ -71,13 +81,16 @@ pub(super) fn compare_configs(args: &DrillArgs, old_path: &Path) -> Result<Outco
     } = old_import
         .imported
         .compare(&new_config, is_single, diff_lines)?;
-    let load = |imported: &lbsim_import::Import| {
+    let load = |imported: &lbsim_import::Import, is_main: bool| {
         let name = imported.upstream().map(|upstream| upstream.name.clone());
         let import = Import {
             imported: imported.clone(),
             trace_dir: Rc::clone(&old_import.trace_dir),
         };
-        let fleet = args.fleet.apply_to_import(import, &args.custom_policies)?;
+        let mut fleet = args.fleet.apply_to_import(import, &args.custom_policies)?;
+        if !is_main {
+            fleet.overrides.retain(|(key, _)| key != "drill.required");
+        }
         Ok::<_, UserError>(LoadedFleet {
             name: name.unwrap_or_default(),
             ..LoadedFleet::new(args, fleet)
@@ -85,7 +98,8 @@ pub(super) fn compare_configs(args: &DrillArgs, old_path: &Path) -> Result<Outco
     };
     let mut fleets = Vec::new();
     for backend in &backends {
-        fleets.push([load(&backend.old)?, load(&backend.new)?]);
+        let is_main = backend.is_main();
+        fleets.push([load(&backend.old, is_main)?, load(&backend.new, is_main)?]);
     }
     let pairs = backends
         .iter()
@@ -93,8 +107,10 @@ pub(super) fn compare_configs(args: &DrillArgs, old_path: &Path) -> Result<Outco
         .map(|(backend, [old, new])| FleetPair {
             old,
             new,
-            is_unchanged: !backend.differs,
-            lacks_measurements: backend.lacks_measurements,
+            difference: backend.difference,
+            route: backend.route.as_ref(),
+            is_main: backend.is_main(),
+            lacks_measurements: !backend.is_main() && old_import.imported.is_measured(),
         });
     let text = RegressionText {
         old_name: &old_path.display().to_string(),
@@ -147,40 +163,60 @@ fn import_versions<'a>(
     Ok((old_import, new_config, &args.files[position]))
 }
 
-/// Simulates the pairs that differ. An unchanged pair runs only the tests in `drill.required`.
+/// Simulates the pairs whose settings differ, and applies the rules to the others. An unchanged pair
+/// runs only the tests in `drill.required`.
 fn compare_pairs<'a>(
     args: &DrillArgs,
     pairs: &[FleetPair<'a>],
 ) -> Result<Vec<BackendText<'a>>, CliError> {
     validate_test_ids(args, pairs)?;
-    let mut backends = Vec::new();
+    let mut backends: Vec<BackendText<'a>> = Vec::new();
     for pair in pairs {
         let backend = pair.with_targets(|old, new| {
             let required = &new.builder.base.drill.required;
-            let ids = match (pair.is_unchanged, required.is_empty()) {
-                (true, true) => return Ok(None),
-                (true, false) => required,
-                (false, _) => &args.tests,
+            let ids = match pair.difference {
+                Difference::None if required.is_empty() => return Ok(None),
+                Difference::None => required,
+                _ => &args.tests,
             };
             let select = |target, fleet: &LoadedFleet| {
                 let mut selected = DrillTarget::with_only(target, ids);
                 selected.config = fleet.user_config(args);
                 selected
             };
+            let (old, new) = (&select(old, pair.old), &select(new, pair.new));
+            let report = match pair.difference {
+                Difference::None | Difference::Settings => analysis::check_regressions(old, new)?,
+                difference => analysis::check_rules(old, new, difference)?,
+            };
             let name = |fleet: &'a LoadedFleet| fleet.import.as_ref().map(|_| &*fleet.name);
             Ok(Some(BackendText {
                 name: name(pair.new).filter(|_| pair.old.import.is_some()),
-                old_name: name(pair.old),
-                report: analysis::check_regressions(
-                    &select(old, pair.old),
-                    &select(new, pair.new),
-                )?,
+                old_name: match pair.difference {
+                    Difference::NewBackend => None,
+                    _ => name(pair.old),
+                },
+                route: pair.route,
+                report,
                 lacks_measurements: pair.lacks_measurements,
                 assumptions: analysis::assumptions(&new.builder),
                 import: pair.new.imported(),
             }))
         })?;
-        backends.extend(backend);
+        let Some(mut backend) = backend else {
+            continue;
+        };
+        // A weakness of the upstream is reported once, and not for each route to it.
+        let is_main_route = |it: &&BackendText<'_>| it.name == backend.name && it.route.is_none();
+        if let Some(main) = backends.iter().rfind(is_main_route)
+            && backend.route.is_some()
+        {
+            let reported = &main.report.config_regressions;
+            (backend.report.config_regressions).retain(|it| !reported.contains(it));
+        }
+        if !backend.report.tests.is_empty() || !backend.report.config_regressions.is_empty() {
+            backends.push(backend);
+        }
     }
     Ok(backends)
 }
@@ -195,8 +231,8 @@ fn validate_test_ids(args: &DrillArgs, pairs: &[FleetPair<'_>]) -> Result<(), Cl
             Ok(())
         })?;
     }
-    // The pairs have the same lists, because `--set` applies to all of them.
-    let Some(FleetPair { new, .. }) = pairs.first() else {
+    // `--set` gives all pairs the same lists, but only the main one has required tests.
+    let Some(FleetPair { new, .. }) = pairs.iter().max_by_key(|pair| pair.is_main) else {
         return Ok(());
     };
     let all_ids = unique(new_ids.iter().chain(&old_ids).map(String::as_str));

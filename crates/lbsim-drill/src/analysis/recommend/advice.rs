@@ -123,6 +123,15 @@ impl Advisor<'_> {
             return None;
         }
         apply_guards(id, &tier, &applied, &mut proposal);
+        // A route that differs from the main one may do so on purpose.
+        if self
+            .fleet
+            .upstream(number)
+            .is_some_and(|(_, it)| it.is_variant())
+        {
+            proposal.is_fix = false;
+        }
+        let edits_routes = proposal.edits_routes();
 
         let has_diff = self.target.config.as_ref().is_some_and(|it| it.has_diff);
         let is_in_files = has_diff && applied.in_files == Some(Ok(()));
@@ -151,6 +160,8 @@ impl Advisor<'_> {
             rule: id,
             kind,
             tier: tier_name,
+            tier_number: number,
+            edits_routes,
             backend: self.fleet.upstream(number).map(|(_, it)| it.name.clone()),
             cause: proposal.causes.join(" "),
             change,

@@ -14,10 +14,13 @@ mod draft;
 mod editor;
 mod evidence;
 mod minimal;
+mod repair;
 mod safety;
 
 pub use advice::{Advice, applicable_rules};
+pub(super) use draft::Fleet;
 pub use evidence::add_results;
+pub use repair::{RemovedHazard, remove_hazards};
 
 #[cfg(test)]
 mod tests;

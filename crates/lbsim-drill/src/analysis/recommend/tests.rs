@@ -1,8 +1,9 @@
-//! Tests the rules on the configurations in `cases/` and `fleets/`. Nothing is simulated.
+//! Tests the rules on the configurations in `cases/` and `fleets/`.
 
 mod cases;
 mod conditions;
 mod error_rates;
 mod evidence;
+mod gate;
 mod harness;
 mod proxies;

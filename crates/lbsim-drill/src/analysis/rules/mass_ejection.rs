@@ -2,12 +2,18 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
+use lbsim_study::{Assignment, assign};
+use sim_core::config::Model;
+use sim_core::settings::Value;
 use sim_core::settings::units::format_duration;
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
-use super::settings::{ERROR_RESPONSES, can_eject_most, short_ejecting_timeout_ns};
+use super::settings::{
+    ERROR_RESPONSES, can_eject_most, fewer_retried_kinds, has_max_fails, longer_attempt_timeout,
+    short_ejecting_timeout_ns,
+};
 use super::syntax::{retry_conditions, set_next_upstream};
 use super::tier::Tier;
 
@@ -110,6 +116,46 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         }
     }
     (!proposal.cases.is_empty()).then_some(proposal)
+}
+
+/// Returns the settings with which `new` has removed `case` from `old`.
+pub(super) fn find_repair(case: &Case, old: &Model, new: &Model) -> Vec<Assignment> {
+    if *case == LIVENESS {
+        let groups = 0..old.servers.len();
+        let probe: Vec<(&str, Value)> = match new.servers[0].behavior.liveness {
+            Some(probe) => vec![
+                (".interval", format_duration(probe.interval_ns).into()),
+                (".timeout", format_duration(probe.timeout_ns).into()),
+                (".fall", probe.fall.into()),
+            ],
+            None => vec![("", "off".into())],
+        };
+        let in_group = |group| {
+            let entries = probe.iter().cloned();
+            entries.map(move |(key, value)| assign(format!("servers.{group}.liveness{key}"), value))
+        };
+        return groups.flat_map(in_group).collect();
+    }
+    let mut settings = Vec::new();
+    if has_max_fails(old) && !has_max_fails(new) && new.configured_count() > 1 {
+        settings.push(assign("max_fails", 0));
+    }
+    let (old, new) = (old.balancer(0), new.balancer(0));
+    let (old_retries, new_retries) = (&old.attempts.retries, &new.attempts.retries);
+    if *case == TIMEOUTS {
+        settings.extend(longer_attempt_timeout(old_retries, new_retries));
+    } else if let Some((old, new)) = old
+        .health
+        .outlier_detection
+        .zip(new.health.outlier_detection)
+    {
+        let limit = new.max_ejected.min(old.max_ejected);
+        settings.push(assign("outlier_detection.max_ejected", limit));
+    } else if old.health.outlier_detection.is_none() {
+        let is_response = |kind| ERROR_RESPONSES.contains(&kind);
+        settings.extend(fewer_retried_kinds(is_response, old_retries, new_retries));
+    }
+    settings
 }
 
 /// Returns the read timeout of NGINX if it is short, and counts toward `max_fails`. The timeout of a

@@ -109,7 +109,7 @@ fn has_checked_cookie(tier: &Tier<'_>) -> bool {
     tier.proxy == Proxy::Haproxy
         && sticky.is_some_and(|sticky| sticky.by == StickyBy::Cookie)
         && tier.checks().is_some()
-        && !tier.facts.has_unchecked_servers
+        && tier.facts.unchecked_servers.is_empty()
         && tier.settings.keep.is_empty()
 }
 

@@ -44,7 +44,7 @@ impl Rule {
 }
 
 /// One situation in which a [`Rule`] applies.
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Case {
     /// The condition on the configuration.
     pub condition: &'static str,
@@ -126,6 +126,12 @@ impl Proposal {
             setting: Some(setting),
             overrides: Vec::new(),
         });
+    }
+
+    /// Returns whether any edit goes to a route, as opposed to the upstream behind it.
+    pub fn edits_routes(&self) -> bool {
+        let mut places = self.edits.iter().map(|edit| edit.place);
+        places.any(|place| matches!(place, Place::Routes | Place::IngressAnnotations))
     }
 
     /// Returns whether any edit goes to a DestinationRule or a BackendTrafficPolicy.

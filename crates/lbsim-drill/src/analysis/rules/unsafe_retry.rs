@@ -2,11 +2,15 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
+use lbsim_study::{Assignment, assign};
+use sim_core::config::Model;
 use sim_core::model::failure::FailureKind;
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
-use super::settings::{has_writes, repeated_writes, retried};
+use super::settings::{
+    fewer_retried_kinds, has_writes, longer_attempt_timeout, repeated_writes, retried,
+};
 use super::syntax::{ENVOY_GET_ONLY, HAPROXY_GET_ONLY, retry_conditions, set_next_upstream};
 use super::tier::Tier;
 
@@ -87,6 +91,29 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         }
     }
     (!proposal.cases.is_empty()).then_some(proposal)
+}
+
+/// Returns the settings with which `new` has removed `case` from `old`.
+pub(super) fn find_repair(case: &Case, old: &Model, new: &Model) -> Vec<Assignment> {
+    let (old, new) = (
+        old.balancer(0).attempts.retries,
+        new.balancer(0).attempts.retries,
+    );
+    let mut settings = Vec::new();
+    if *case == RETRY_STORM {
+        settings.extend(longer_attempt_timeout(&old, &new));
+        if (1..old.max).contains(&new.max) {
+            settings.push(assign("workload.retries.max", new.max));
+        }
+    } else if new.non_idempotent == old.non_idempotent {
+        // Nothing excludes a POST, so no request that has reached a server is retried.
+        settings.extend(fewer_retried_kinds(
+            FailureKind::may_have_been_processed,
+            &old,
+            &new,
+        ));
+    }
+    settings
 }
 
 /// Returns the setting with the timeout for each try. The other proxies have only a response

@@ -32,6 +32,7 @@ pub(super) fn apply(
     let mut editor = Editor {
         files: files.to_vec(),
         cluster: &upstream.name,
+        routes: upstream.edited_routes(upstream.routes.len()),
     };
     if editor.read(|resources| Ok(resources.is_config_dump()))? {
         return Err(EditError::NoPlace);
@@ -62,6 +63,8 @@ fn format_entry(key: &str, value: Node<'_>) -> String {
 struct Editor<'a> {
     files: Vec<SourceFile>,
     cluster: &'a str,
+    /// The positions of the routes to edit among those to the cluster, the simulated one first.
+    routes: Vec<usize>,
 }
 
 impl Editor<'_> {
@@ -96,16 +99,14 @@ impl Editor<'_> {
         &mut self,
         change: impl Fn(Route<'_>, Route<'_>) -> Result<Option<SourceFile>, EditError>,
     ) -> Result<(), EditError> {
-        let count = self.read(|all| Ok(all.routes_to(self.cluster).len()))?;
-        if count == 0 {
-            return Err(EditError::NoPlace);
-        }
+        let simulated = *self.routes.first().ok_or(EditError::NoPlace)?;
         // The simulated route comes last, so that the others are compared with its old settings.
-        for index in (0..count).rev() {
+        for index in self.routes.clone().into_iter().rev() {
             let edited = self.read(|all| {
                 let routes = all.routes_to(self.cluster);
                 let route = *routes.get(index).ok_or(EditError::NoPlace)?;
-                let edited = change(route, routes[0])?.filter(|it| it != route.action.file());
+                let edited =
+                    change(route, routes[simulated])?.filter(|it| it != route.action.file());
                 if edited.is_some() && route.clusters().any(|(name, _)| name != self.cluster) {
                     return Err(EditError::Unsafe("a route also leads to another cluster"));
                 }

@@ -72,8 +72,19 @@ fn parse(files: &[SourceFile]) -> Result<Vec<Configuration>, UserError> {
 }
 
 fn build_upstream<'t>(cluster: Node<'t>, resources: &Resources<'t>) -> Upstream {
+    let routes = resources.routes_to(cluster.text_at("name"));
+    let mut upstream = build_with(cluster, resources, &routes);
+    let entries = routes.iter().map(|route| route.to_entry());
+    upstream.add_routes(entries.collect(), |positions| {
+        let routes: Vec<Route<'_>> = positions.iter().map(|it| routes[*it]).collect();
+        build_with(cluster, resources, &routes)
+    });
+    upstream
+}
+
+/// Returns the upstream with the settings of the first of `routes`.
+fn build_with<'t>(cluster: Node<'t>, resources: &Resources<'t>, routes: &[Route<'t>]) -> Upstream {
     let name = cluster.text_at("name");
-    let routes = resources.routes_to(name);
     let is_other_protocol = resources.is_behind_network_filter(name);
     let mut upstream = Upstream {
         system: SystemId::Envoy,
@@ -88,12 +99,15 @@ fn build_upstream<'t>(cluster: Node<'t>, resources: &Resources<'t>) -> Upstream 
     };
     let priority = routes.first().map(|route| route.action.text_at("priority"));
     cluster::read(cluster, priority.unwrap_or_default(), &mut upstream);
-    route::read(&routes, &mut upstream);
-    upstream.stated_facts.retries_sent_requests = routes.iter().any(route::retries_sent_requests);
+    route::read(routes, &mut upstream);
+    // The limit on retries is shared by all routes to the cluster.
+    let all_routes = resources.routes_to(name);
+    upstream.stated_facts.retries_sent_requests =
+        all_routes.iter().any(route::retries_sent_requests);
     if routes.is_empty() {
         read_tcp_proxies(&resources.tcp_proxies_to(name), &mut upstream);
     }
-    replace_unkeyed_hashing(cluster, &routes, &mut upstream);
+    replace_unkeyed_hashing(cluster, routes, &mut upstream);
     endpoints::read_locality_weights(cluster, resources, &mut upstream);
     if let Some(route) = routes.first() {
         endpoints::read_weighted_clusters(cluster, *route, resources, &mut upstream);

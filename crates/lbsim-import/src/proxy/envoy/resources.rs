@@ -3,7 +3,7 @@
 use sim_core::UserError;
 
 use crate::SourceFile;
-use crate::proxy::{BrokenRoute, Directive};
+use crate::proxy::{BrokenRoute, Directive, RouteEntry};
 use crate::syntax::yaml::{self, Node};
 
 /// Keys that identify a mapping as a cluster. Camel case such as `lbPolicy` matches too.
@@ -232,6 +232,19 @@ impl<'t> Route<'t> {
     /// the two.
     pub(super) fn retry_policy(self) -> Option<Node<'t>> {
         self.inherit("retry_policy")
+    }
+
+    /// Returns what identifies the route, and its timeout and retries.
+    pub(super) fn to_entry(self) -> RouteEntry {
+        let format = |node: Option<Node<'_>>| node.map(|it| it.to_flow_style(&[]));
+        let condition = format(self.condition).unwrap_or_default();
+        let settings = [self.action.get("timeout"), self.retry_policy()];
+        RouteEntry {
+            name: format!("{} {condition}", self.virtual_host.text_at("name")),
+            location: self.condition.unwrap_or(self.action).key_location(),
+            settings: settings.map(|it| format(it).unwrap_or_default()).join(";"),
+            is_inherited: self.action.get("retry_policy").is_none(),
+        }
     }
 
     /// Returns a setting of the route, or else of its virtual host.

@@ -95,7 +95,8 @@ pub fn edit(
             others: others.filter(|other| !other.is_stopped()).collect(),
         };
         let mut steps = Vec::new();
-        for target in &group.targets {
+        let variant = (upstream.is_variant()).then(|| group.with_routes(&upstream.variant_routes));
+        for target in &variant.as_ref().unwrap_or(group).targets {
             for step in target.plan(edit, &workloads)? {
                 if !steps.contains(&step) {
                     steps.push(step);

@@ -23,6 +23,7 @@ const POD_SETTINGS: [(Place, &str); 7] = [
 
 /// The workloads that make up one upstream: a single one, those behind the same Service, or those
 /// among which a route splits its traffic, such as a stable version and its canary.
+#[derive(Clone)]
 pub struct Group<'a> {
     /// The first one provides the settings.
     pub targets: Vec<Target<'a>>,
@@ -101,6 +102,19 @@ impl<'a> Pool<'a> {
 }
 
 impl<'a> Group<'a> {
+    /// Returns the group with only those routes of its first workload that are at `positions`.
+    pub fn with_routes(&self, positions: &[usize]) -> Self {
+        let kept: Vec<_> = positions
+            .iter()
+            .map(|it| self.targets[0].routes[*it])
+            .collect();
+        let mut group = self.clone();
+        for target in &mut group.targets {
+            (target.routes).retain(|route| kept.iter().any(|it| std::ptr::eq(*it, *route)));
+        }
+        group
+    }
+
     /// Returns the groups of all workloads, in file order.
     pub fn all(manifests: &'a Manifests<'a>, routes: &'a [Route<'a>]) -> Vec<Self> {
         let workloads = manifests.workloads.iter();

@@ -41,9 +41,9 @@ use self::routes::{Route, Rule};
 use self::target::Target;
 use super::chain::Configuration;
 use super::format::Handler;
-use super::{Directive, NotHttp, Upstream};
+use super::{Directive, NotHttp, RouteEntry, Upstream};
 use crate::DiagnosticKind::{NotSimulated, Note, Suspicious};
-use crate::syntax::yaml;
+use crate::syntax::yaml::{self, Node};
 use crate::{Diagnostic, Mechanism, SourceFile};
 
 /// Words in the name of a workload that suggest that it receives the requests of users.
@@ -121,6 +121,9 @@ fn build_upstreams(groups: &[Group<'_>]) -> Vec<Upstream> {
     let best_rank = ranks.max();
     let build = |group: &Group<'_>| {
         let mut upstream = group.to_upstream();
+        let target = &group.targets[0];
+        let entries = target.routes.iter().map(|route| target.route_entry(route));
+        upstream.add_routes(entries.collect(), |it| group.with_routes(it).to_upstream());
         upstream.is_default = Some(group.targets[0].entry_rank()) == best_rank;
         group.warn_about_omitted_pods(groups, &mut upstream);
         warn_about_dangling_objects(groups, &mut upstream);
@@ -232,6 +235,27 @@ impl<'a> Target<'a> {
             is_front || has_type("NodePort"),
             self.speaks_http() || self.speaks_grpc(),
         ]
+    }
+
+    fn route_entry(&self, route: &Route<'a>) -> RouteEntry {
+        let format = |node: Node<'_>| node.to_flow_style(&[]);
+        let conditions = ["match", "matches"].into_iter();
+        let conditions = conditions.filter_map(|key| route.node()?.get(key));
+        let annotations = route.object.node.get("metadata.annotations");
+        let policies = self.backend_policies(route).into_iter();
+        let policies = policies.filter_map(|policy| policy.node.get("spec"));
+        let shared: String = annotations
+            .into_iter()
+            .chain(policies)
+            .map(format)
+            .collect();
+        let (kind, settings) = (route.object.kind, rule_settings(route).unwrap_or_default());
+        RouteEntry {
+            name: route.object.title() + &conditions.map(format).collect::<String>(),
+            location: route.location(),
+            settings: format!("{kind} {} {shared} {settings}", route.is_external()),
+            is_inherited: route.node().is_some() && !route.has_retry_policy(),
+        }
     }
 
     /// Says what decided the data plane, and warns about the objects that it does not apply.

@@ -11,7 +11,7 @@ use super::tree::is_main;
 use super::value::is_same_value;
 use crate::proxy::role_check::{Role, RoleCheck};
 use crate::proxy::status::is_in_range;
-use crate::proxy::{Directive, NotHttp, ServerEntry, Upstream};
+use crate::proxy::{Directive, NotHttp, RouteEntry, ServerEntry, Upstream};
 use crate::syntax::statement::Statement;
 use crate::{Diagnostic, DiagnosticKind, Mechanism};
 
@@ -22,6 +22,37 @@ const PARAMETERIZED: [&str; 3] = ["sticky", "queue", "health_check"];
 
 /// Returns the upstream that `pool` is imported as.
 pub fn build<'t>(pools: &Pools<'t>, pool: &Pool<'t>, top_level: &[Statement]) -> Upstream {
+    let routes: Vec<&Route<'_>> = pools.routes_to(pool).collect();
+    let mut upstream = build_with(pools, pool, top_level, &routes);
+    let entries = routes.iter().map(|route| route_entry(route));
+    upstream.add_routes(entries.collect(), |positions| {
+        let mut routes = routes.clone();
+        routes.swap(0, positions[0]);
+        build_with(pools, pool, top_level, &routes)
+    });
+    upstream
+}
+
+fn route_entry(route: &Route<'_>) -> RouteEntry {
+    let server = route.block("server").map_or(&[][..], Statement::children);
+    let names = named(server, "listen").chain(named(server, "server_name"));
+    let names = names.chain(route.blocks.iter().copied()).map(joined_words);
+    let settings = RETRY_SETTINGS.map(|setting| route.value(setting).join(" "));
+    RouteEntry {
+        name: names.collect::<Vec<_>>().join(";"),
+        location: route.home().unwrap_or(route.pass).location(),
+        settings: settings.join(";"),
+        is_inherited: !route.home_statements().iter().any(is_retry_setting),
+    }
+}
+
+/// Returns the upstream with the settings of the first of `routes`.
+fn build_with<'t>(
+    pools: &Pools<'t>,
+    pool: &Pool<'t>,
+    top_level: &[Statement],
+    routes: &[&Route<'_>],
+) -> Upstream {
     let mut upstream = Upstream {
         system: SystemId::Nginx,
         kind: "upstream".to_owned(),
@@ -37,7 +68,6 @@ pub fn build<'t>(pools: &Pools<'t>, pool: &Pool<'t>, top_level: &[Statement]) ->
             .directives
             .push(directive(pool.definition, "stream"));
     }
-    let routes: Vec<&Route<'_>> = pools.routes_to(pool).collect();
     if let Some((route, others)) = routes.split_first() {
         add_route(&mut upstream, route);
         add_other_routes(&mut upstream, route, others);

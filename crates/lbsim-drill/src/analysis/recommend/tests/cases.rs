@@ -116,19 +116,9 @@ fn hidden_lines(change: &Change) -> Vec<String> {
     hidden.map(|line| line.to_string()).collect()
 }
 
-/// Returns every fifth sample, or all of them in the complete check. Each takes about a second.
-fn samples_to_patch() -> impl Iterator<Item = Sample> {
-    let step = if std::env::var_os("LBSIM_COMPLETE").is_some() {
-        1
-    } else {
-        5
-    };
-    Sample::all(&["cases", "fleets"]).into_iter().step_by(step)
-}
-
 #[test]
 fn a_patched_file_is_what_was_simulated_and_needs_no_further_fix() {
-    for sample in samples_to_patch() {
+    for sample in Sample::some(5) {
         let sample = sample.with_arguments(CHECK_ARGUMENTS);
         let import = sample.import();
         sample.with_target(&import, |target| {
@@ -168,7 +158,7 @@ fn the_patch_does_not_depend_on_the_seed() {
 /// The odd numbers of a minimal configuration must not reach the scenario.
 #[test]
 fn a_scenario_without_a_file_gets_edits_of_a_minimal_configuration() {
-    for sample in samples_to_patch() {
+    for sample in Sample::some(5) {
         let sample = sample.with_arguments(CHECK_ARGUMENTS);
         sample.with_target(&sample.import(), |target| {
             target.config = None;

@@ -68,3 +68,11 @@ fn a_bad_url_has_a_status_and_a_duration_to_which_nginx_reacts() {
         );
     }
 }
+
+#[test]
+fn a_client_that_sticks_waits_for_its_slow_server() {
+    let sticky = "stick-table type ip size 1m\n    stick on src\n    default-server maxconn 4";
+    let sample = Sample::read("cases/01-plain.cfg").replace("balance roundrobin", sticky);
+    let [current, _] = error_rates(&sample.with_arguments("--rate 40/s"), "server-slow");
+    assert!(current > 0.1, "{current}");
+}

@@ -5,6 +5,8 @@ use std::io::Cursor;
 use std::path::Path;
 
 use lbsim_import::{Import, ImportOptions, Input, Inputs};
+use lbsim_runner::execute::Executor;
+use lbsim_runner::results::Results;
 use lbsim_study::{Document, Study};
 
 use crate::analysis::change::{Change, EditedFiles};
@@ -51,6 +53,13 @@ impl Sample {
         }
         paths.sort();
         paths.iter().map(|path| Self::read(path)).collect()
+    }
+
+    /// Returns every `step`th sample of both folders, or all of them in the complete check.
+    pub fn some(step: usize) -> impl Iterator<Item = Self> {
+        let is_complete = std::env::var_os("LBSIM_COMPLETE").is_some();
+        let all = Self::all(&["cases", "fleets"]).into_iter();
+        all.step_by(if is_complete { 1 } else { step })
     }
 
     /// Returns the sample with `new` in place of every `old`.
@@ -103,7 +112,15 @@ impl Sample {
             .map(|(key, value)| (key.into(), value.into()))
             .collect();
         let document = Document::parse(&toml, &overrides).expect(&toml);
-        let simulate: &Simulate<'_> = &|_| unreachable!("nothing is simulated");
+        let simulate: &Simulate<'_> = &|scenarios| {
+            let mut all = Results::default();
+            for (_, scenario) in scenarios {
+                let results = lbsim_runner::simulate::simulate(scenario, &Executor::new(Some(1)));
+                all.points
+                    .extend(results.expect("no files").expect("results").points);
+            }
+            Ok(all)
+        };
         let mut target = DrillTarget::new(document, &Study::from_document, simulate).expect(&toml);
         target.config = UserConfig::new(&import.config, import.upstream().expect("an upstream"));
         target.with = values("--with").filter_map(RuleId::parse).collect();

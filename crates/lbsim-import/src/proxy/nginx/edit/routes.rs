@@ -8,7 +8,7 @@
 use super::layout::{Changes, is_same_text, is_written_in};
 use super::{MALFORMED, check_complete, load};
 use crate::SourceFile;
-use crate::proxy::nginx::pool::{Pool, Pools};
+use crate::proxy::nginx::pool::Pools;
 use crate::proxy::nginx::route::{RETRY_SETTINGS, Route, find_routes, named, split_family};
 use crate::proxy::nginx::tree::Tree;
 use crate::proxy::nginx::value::{is_same_value, parse_time, without_fraction};
@@ -43,7 +43,9 @@ pub fn edit(
     let mut tree = load(files)?;
     let pools = Pools::new(&tree.statements).map_err(|_| MALFORMED)?;
     let pool = pools.find(upstream).ok_or(EditError::NoPlace)?;
-    let wanted = wanted_values(&pools, pool, setting, &value)?;
+    let edited = upstream.edited_routes(pool.routes.len()).into_iter();
+    let edited: Vec<usize> = edited.map(|index| pool.routes[index]).collect();
+    let wanted = wanted_values(&pools, &edited, setting, &value)?;
     let mut files = files.to_vec();
     for _ in 0..MAX_ROUNDS {
         let routes = find_routes(&tree.statements);
@@ -131,10 +133,11 @@ fn depth_of(route: &Route<'_>) -> usize {
         .count()
 }
 
-/// Returns the value that each route of `pools` should have after the edit.
+/// Returns the value that each route of `pools` should have after the edit. `edited` has the
+/// positions of the routes that it applies to, the simulated one first.
 fn wanted_values(
     pools: &Pools<'_>,
-    pool: &Pool<'_>,
+    edited: &[usize],
     setting: Setting,
     new: &Value,
 ) -> Result<Vec<Value>, EditError> {
@@ -146,9 +149,9 @@ fn wanted_values(
             .collect()
     };
     let mut values: Vec<Value> = pools.routes.iter().map(present).collect();
-    let simulated = *pool.routes.first().ok_or(EditError::NoPlace)?;
+    let simulated = *edited.first().ok_or(EditError::NoPlace)?;
     let simulated_value = values[simulated].clone();
-    for &position in &pool.routes {
+    for &position in edited {
         let (route, old) = (&pools.routes[position], &values[position]);
         let value = match setting.0 {
             "next_upstream" if route.is_stream() && *new == ["on"] => {

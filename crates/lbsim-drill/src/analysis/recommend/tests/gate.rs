@@ -1,0 +1,142 @@
+//! Checks on the samples that a comparison of two versions agrees with the rules.
+
+use lbsim_import::Import;
+use lbsim_import::proxy::{ConfigFiles, Difference};
+
+use super::harness::{CHECK_ARGUMENTS, Sample};
+use crate::analysis::recommend::applicable_rules;
+use crate::analysis::rules::RuleId;
+use crate::analysis::target::DrillTarget;
+use crate::analysis::{check_regressions, check_rules};
+use crate::text::diff::diff_lines;
+
+/// Returns the sample with its fixes, and with each hazard and the health check in addition. Each
+/// comes with the rule of the selected decision.
+fn recommended(sample: &Sample, import: &Import) -> Vec<(Option<RuleId>, Import)> {
+    sample.with_target(import, |target| {
+        let findings = applicable_rules(target).expect(&sample.name).findings;
+        let available = findings.iter().filter(|it| it.obstacle.is_none());
+        let rules = available.map(|finding| finding.rule);
+        let rules = rules.filter(|rule| rule.is_hazard() || *rule == RuleId::HealthCheck);
+        let patch = |rule: Option<RuleId>| {
+            target.with = rule.into_iter().collect();
+            let files = applicable_rules(target).expect(&sample.name).patch?.files?;
+            Some((rule, import.with_config(files.edited).expect(&sample.name)))
+        };
+        rules.map(Some).chain([None]).filter_map(patch).collect()
+    })
+}
+
+fn with_versions<T>(
+    sample: &Sample,
+    [old, new]: [&Import; 2],
+    work: impl FnOnce(&DrillTarget<'_>, &DrillTarget<'_>) -> T,
+) -> T {
+    sample.with_target(old, |old| sample.with_target(new, |new| work(old, new)))
+}
+
+#[test]
+fn what_a_drill_recommends_passes_the_gate() {
+    let mut blocked = Vec::new();
+    for sample in Sample::some(80) {
+        let sample = sample
+            .with_arguments(CHECK_ARGUMENTS)
+            .with_arguments("--rate 30/s");
+        let import = sample.import();
+        for (rule, patched) in recommended(&sample, &import) {
+            let report = with_versions(&sample, [&import, &patched], check_regressions);
+            let report = report.expect(&sample.name);
+            if report.is_blocked() {
+                let tests = report.tests.iter().filter(|test| test.blocks());
+                let tests: Vec<_> = tests.map(|test| (&test.id, test.regression)).collect();
+                let rules = report.config_regressions;
+                blocked.push(format!(
+                    "{} with {rule:?}: {tests:?} {rules:?}",
+                    sample.name
+                ));
+            }
+        }
+    }
+    assert!(blocked.is_empty(), "{}", blocked.join("\n"));
+}
+
+#[test]
+fn reverting_what_a_drill_recommends_fails_the_gate() {
+    for sample in Sample::some(7) {
+        let sample = sample.with_arguments(CHECK_ARGUMENTS);
+        let import = sample.import();
+        let findings = sample.advice().findings;
+        for (decision, patched) in recommended(&sample, &import) {
+            let report = with_versions(&sample, [&patched, &import], |old, new| {
+                check_rules(old, new, Difference::Settings).expect(&sample.name)
+            });
+            let fixes = findings.iter().filter(|it| it.is_selected);
+            for rule in fixes.map(|finding| finding.rule).chain(decision) {
+                let mut regressions = report.config_regressions.iter();
+                assert!(
+                    regressions.any(|it| it.rule == rule),
+                    "{}: {rule}",
+                    sample.name
+                );
+            }
+        }
+    }
+}
+
+/// Reverses each run of lines that list active servers.
+fn reverse_servers(text: &str) -> String {
+    let is_server = |line: &str| {
+        let starts = ["server ", "- endpoint: {", "- url: "];
+        starts
+            .iter()
+            .any(|start| line.trim_start().starts_with(start))
+            && !line.contains("backup")
+            && !line.ends_with('{')
+    };
+    let mut lines: Vec<&str> = text.lines().collect();
+    for run in lines.chunk_by_mut(|a, b| is_server(a) && is_server(b)) {
+        run.reverse();
+    }
+    lines.join("\n") + "\n"
+}
+
+#[test]
+fn the_order_of_servers_and_backends_makes_no_difference() {
+    let weighted = Sample::read("cases/01-plain.cfg").replace("1.1:8080", "1.1:8080 weight 9");
+    let mut changed = 0;
+    for sample in Sample::all(&["cases", "fleets"])
+        .into_iter()
+        .chain([weighted])
+    {
+        if sample.text.contains("balance first") {
+            continue;
+        }
+        let mut versions = [sample.text.clone(), reverse_servers(&sample.text)];
+        if let Some((start, rest)) = versions[1].split_once("\nbackend ") {
+            let other = "\nbackend zzz\n    server z 127.0.9.1:80\n";
+            versions = [
+                sample.text.clone() + other,
+                format!("{start}{other}backend {rest}"),
+            ];
+        }
+        let [old, new] = versions;
+        if old == new {
+            continue;
+        }
+        changed += 1;
+        let new = ConfigFiles::parse_one(&sample.name, &new)
+            .expect(&new)
+            .expect(&new);
+        let old = Sample {
+            text: old,
+            ..sample
+        };
+        let comparison = old
+            .import()
+            .compare(&new, false, diff_lines)
+            .expect(&old.name);
+        let differences: Vec<_> = comparison.backends.iter().map(|it| it.difference).collect();
+        assert_eq!(differences, [Difference::None], "{}", old.name);
+    }
+    assert!(changed > 30, "{changed}");
+}
