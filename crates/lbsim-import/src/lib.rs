@@ -278,6 +278,11 @@ impl ImportedScenario {
         self.warnings.iter().filter(|it| it.is_difference())
     }
 
+    /// Removes the warning about the backends that were skipped, for a caller that examines them.
+    pub fn remove_skipped_backends(&mut self) {
+        self.warnings.retain(|it| !it.is_about(proxy::BACKEND_KEY));
+    }
+
     fn is_assumed(&self, key: &str) -> bool {
         self.assumptions
             .iter()

@@ -259,7 +259,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
         let written = args
             .patch
             .as_deref()
-            .map(|it| patch::write(it, report.patch.as_ref()));
+            .map(|it| patch::write(it, report.whole_patch()));
         let mut next = text::cli::next_steps(&report, written.transpose()?);
         let results = DrillText {
             report: &report,
@@ -397,7 +397,13 @@ fn import_deployment(
 /// configuration files.
 fn load_files(args: &DrillArgs) -> Result<LoadedFleet, UserError> {
     let (requests, custom) = (LoggedRequests::Replay, &args.custom_policies);
-    let (fleet, paths) = args.fleet.load_with_config(&args.files, requests, custom)?;
+    let (mut fleet, paths) = args.fleet.load_with_config(&args.files, requests, custom)?;
+    if let Some(import) = &mut fleet.import
+        && args.fleet.flags.policies().is_empty()
+        && args.against.is_none()
+    {
+        import.imported.scenario.remove_skipped_backends();
+    }
     Ok(LoadedFleet {
         config: ScenarioConfig::load(&fleet.given, &fleet.overrides, &paths)?,
         ..LoadedFleet::new(args, fleet)
@@ -453,6 +459,8 @@ impl LoadedFleet {
         };
         config.has_diff =
             args.deployment.is_none() && !args.files.iter().any(|file| file == Path::new("-"));
+        // The other Deployments of a namespace get their own drills.
+        config.includes_others = args.deployment.is_none();
         Some(config)
     }
 

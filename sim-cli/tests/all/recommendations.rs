@@ -113,3 +113,49 @@ fn a_rule_that_cannot_be_selected_is_an_error() {
         assert_contains(&errors, &[expected]);
     }
 }
+
+#[test]
+fn the_rules_apply_to_every_backend_and_one_patch_has_all_fixes() {
+    let text = "defaults\n  mode http\n  timeout connect 5s\n  timeout server 30s\n  option httpchk\n\
+                frontend web\n  bind :80\n  default_backend app\n\
+                backend app\n  server-template a 2 192.0.2.1:80 check\n\
+                backend orders\n  option redispatch\n  timeout connect 1h\n  \
+                server-template o 3 192.0.2.2:80 check\n\
+                backend single\n  server s 192.0.2.3:80 check\n\
+                backend off\n  server s 192.0.2.4:80 disabled\n\
+                backend stats\n  stats enable\n";
+    let sandbox = Sandbox::with_files(&[("lb.cfg", text)]);
+    let screen = sandbox.stdout(&format!("drill lb.cfg {LOAD} --patch fix.patch"));
+    let screen = screen.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_contains(
+        &screen,
+        &[
+            "3 of 4 backends examined",
+            "orders (lb.cfg:11): connect-timeout (fix)",
+            "off is not examined: lb.cfg:17",
+            "single: no findings",
+        ],
+    );
+    apply_diff(&sandbox, "lb.cfg", &sandbox.read("fix.patch"));
+    assert_eq!(
+        findings(&sandbox, &format!("lb.cfg {LOAD} --test baseline")),
+        [""; 0]
+    );
+}
+
+#[test]
+fn a_hazard_in_a_second_location_is_found_and_only_that_location_is_edited() {
+    let text = "upstream app {\nserver 192.0.2.1;\nserver 192.0.2.2;\n}\n\
+                server {\nproxy_connect_timeout 3s;\n\
+                location / {\nproxy_pass http://app;\n}\n\
+                location /pay/ {\nproxy_pass http://app;\n\
+                proxy_next_upstream error timeout http_500 non_idempotent;\n}\n}\n";
+    let sandbox = Sandbox::with_files(&[("site.conf", text)]);
+    let drill = format!("site.conf {LOAD} --with mass-ejection --patch fix.patch");
+    assert_eq!(
+        findings(&sandbox, &drill),
+        ["mass-ejection=decision", "unsafe-retry=decision"]
+    );
+    apply_diff(&sandbox, "site.conf", &sandbox.read("fix.patch"));
+    assert_eq!(sandbox.read("site.conf"), text.replace(" http_500", ""));
+}

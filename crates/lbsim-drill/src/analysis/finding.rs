@@ -79,7 +79,7 @@ pub struct Effect {
 impl Finding {
     /// Returns whether the configuration itself can cause an outage, or run a request twice.
     pub const fn is_hazard(&self) -> bool {
-        matches!(self.rule, RuleId::MassEjection | RuleId::UnsafeRetry)
+        self.rule.is_hazard()
     }
 
     /// Returns whether the edit is a decision that `--against` judges by its price alone.

@@ -21,6 +21,7 @@
 
 mod affinity;
 mod amplification;
+mod backends;
 mod change;
 mod error;
 mod failure_tests;
@@ -54,6 +55,7 @@ mod user_config;
 mod weakness;
 
 pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
+pub use backends::{Backends, Examination, OtherBackend};
 pub use change::{Change, ChangePart, Directive, EditedFiles, MinVersion};
 pub use error::DrillError;
 pub use failure_tests::MatrixFault;
@@ -87,6 +89,7 @@ pub use target::{DrillTarget, Simulate};
 pub use user_config::UserConfig;
 pub use weakness::{ConfigRegression, Weakness};
 
+use backends::OtherAdvice;
 use headroom::CurveSearch;
 use runner::{AdaptiveSearch, Runner};
 use sensitivity::SensitivityCheck;
@@ -106,7 +109,20 @@ pub fn preview(target: &DrillTarget<'_>, test_count: usize) -> Result<DrillRepor
 /// The report lists the assumptions without checking them. It has no headroom and no minimum server
 /// count.
 pub fn recommend(target: &DrillTarget<'_>) -> Result<DrillReport, DrillError> {
-    let advice = applicable_rules(target)?;
+    let Some(config) = target.config.as_ref().filter(|it| it.includes_others) else {
+        return simulate_advice(target, applicable_rules(target)?);
+    };
+    let advice = recommend::advise(target)?;
+    let others = OtherAdvice::new(target, config, &advice)?;
+    let findings: Vec<&Finding> = advice.findings.iter().chain(others.findings()).collect();
+    recommend::check_selected(&target.with, &findings)?;
+    let mut report = simulate_advice(target, advice)?;
+    report.backends = Some(others.simulate()?);
+    Ok(report)
+}
+
+/// Evaluates the current configuration, and simulates the findings in `advice`.
+fn simulate_advice(target: &DrillTarget<'_>, advice: Advice) -> Result<DrillReport, DrillError> {
     let (runner, results) = Runner::evaluate_current(target, &target.tests().collect(), None)?;
     let (assumptions, forecast) = (assumptions(&target.builder), Forecast::new(&target.builder));
     let mut report = DrillReport::new(runner.slo.clone(), results, assumptions, forecast);

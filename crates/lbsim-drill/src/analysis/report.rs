@@ -5,6 +5,7 @@ use lbsim_study::{FailureTest, Verdict};
 use serde::Serialize;
 use sim_core::util::format::unique;
 
+use super::backends::{Backends, OtherBackend};
 use super::change::Change;
 use super::finding::{Effect, Finding};
 use super::forecast::Forecast;
@@ -35,6 +36,9 @@ pub struct DrillReport {
     /// The fixes and the decisions. Hazards come first, and the others are ordered by the loss that
     /// they remove.
     pub findings: Vec<Finding>,
+    /// The other backends and routes in the user's files. `None` if they were not examined.
+    #[serde(skip)]
+    pub backends: Option<Backends>,
     /// The limits of the load balancer that no rule can remove.
     pub limits: Vec<Limit>,
     /// The traffic that a log confirms, and the estimated traffic at which the fleet saturates.
@@ -64,6 +68,7 @@ impl DrillReport {
             patch: None,
             recommendation: None,
             findings: Vec::new(),
+            backends: None,
             limits: Vec::new(),
             forecast,
             headroom: Vec::new(),
@@ -83,6 +88,17 @@ impl DrillReport {
         let assumption = changed.find_map(|result| idempotency(builder, &result.point.scenario));
         let new = assumption.filter(|new| self.assumed().all(|listed| listed != new));
         self.assumptions.extend(new.map(Sensitivity::unchecked));
+    }
+
+    /// Returns the patch with the edits of all backends. It is saved, but not simulated as a whole.
+    pub fn whole_patch(&self) -> Option<&Change> {
+        let of_all = self.backends.as_ref().and_then(|it| it.patch.as_ref());
+        of_all.or(self.patch.as_ref())
+    }
+
+    /// Iterates over the other backends and routes that have findings.
+    pub fn other_reports(&self) -> impl Iterator<Item = (&OtherBackend, &Self)> {
+        self.backends.iter().flat_map(Backends::reports)
     }
 
     /// Returns the result of the current configuration without a fault.

@@ -62,7 +62,8 @@ pub struct ScenarioBuilder<'a> {
     pub(super) time_scale: u64,
     /// The p99 latency of each tier without queueing, or `None` if it cannot be estimated.
     pub(super) unqueued_p99_ns: Vec<Option<Nanos>>,
-    read: &'a ReadScenario<'a>,
+    /// Resolves a document.
+    pub(super) read: &'a ReadScenario<'a>,
     /// The overrides that every test has.
     warm_caches: Vec<Assignment>,
 }

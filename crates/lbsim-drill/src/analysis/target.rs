@@ -51,6 +51,11 @@ impl<'a> DrillTarget<'a> {
         })
     }
 
+    /// Creates the target of another fleet, which is resolved and simulated in the same way.
+    pub(super) fn for_document(&self, document: Document) -> ConfigResult<Self> {
+        Self::new(document, self.builder.read, self.simulate)
+    }
+
     /// Returns the test that injects no fault.
     pub const fn baseline(&self) -> &FailureTest {
         &self.suite.baseline.test

@@ -20,9 +20,9 @@ use sim_core::util::time::seconds;
 use self::headroom::{BacktestJson, HeadroomJson, PeriodJson};
 use self::matrix::MatrixRowJson;
 use crate::analysis::{
-    Assumption, ChangePart, DrillReport, Effect, Finding, FindingKind, Measurement, MinServers,
-    Outcome, Recommendation, Regression, Sensitivity, SizedFleet, Slo, Symptom, TestComparison,
-    TestResult, Trend,
+    Assumption, ChangePart, DrillReport, Effect, Examination, Finding, FindingKind, Measurement,
+    MinServers, OtherBackend, Outcome, Recommendation, Regression, Sensitivity, SizedFleet, Slo,
+    Symptom, TestComparison, TestResult, Trend,
 };
 use crate::text::cli::NamespaceText;
 use crate::text::format::{slo_warning, test_ids};
@@ -50,8 +50,10 @@ pub struct DrillJson<'a> {
     recommendation: Option<RecommendationJson<'a>>,
     /// The IDs of the tests that still fail with the recommendation, worst first, without similar ones.
     unsolved: Vec<&'a str>,
-    /// The fixes and the decisions, the most valuable first.
+    /// The fixes and the decisions, the most valuable first. Those of the other backends follow.
     findings: Vec<FindingJson<'a>>,
+    /// The other backends in your files, and the routes that have findings of their own.
+    other_backends: Vec<OtherBackendJson<'a>>,
     /// Why no rule removes some of the problems, as sentences.
     limits: Vec<String>,
     /// How much traffic the fleet can take, and how many servers it can lose.
@@ -88,6 +90,7 @@ impl<'a> DrillJson<'a> {
         let sizing = report.min_servers.as_ref();
         let min_servers = sizing.and_then(|sizing| sizing.as_ref().ok());
         let required = text.failing_required.iter();
+        let others = report.backends.iter().flat_map(|it| &it.others);
         Self {
             text: plain(&text.to_string()),
             slo: BoundJson::list(&report.slo),
@@ -104,11 +107,8 @@ impl<'a> DrillJson<'a> {
                 .recommendation
                 .as_ref()
                 .map(|it| RecommendationJson::new(report, it)),
-            findings: report
-                .findings
-                .iter()
-                .map(|it| FindingJson::new(report, it))
-                .collect(),
+            findings: FindingJson::list(report),
+            other_backends: others.map(OtherBackendJson::new).collect(),
             headroom: HeadroomJson::new(report),
             replay: PeriodJson::replay(report.forecast.evidence.as_ref()),
             backtest: BacktestJson::new(report.forecast.evidence.as_ref()),
@@ -684,6 +684,8 @@ struct FindingJson<'a> {
     tier: Option<&'a str>,
     /// The name of the backend in your files. `null` if you gave none.
     backend: Option<&'a str>,
+    /// The `location` of its entry in `other_backends`. `null` for the main backend.
+    location: Option<String>,
     /// What the configuration does now. Its wording may change.
     cause: &'a str,
     /// The changed lines of your configuration files, with `***` for text that could be secret.
@@ -714,7 +716,48 @@ struct EffectJson<'a> {
     after: MeasurementJson,
 }
 
+/// Another backend than the main one, or a route with its own timeouts and retries.
+#[derive(JsonSchema, Serialize)]
+struct OtherBackendJson<'a> {
+    /// The name of the backend.
+    name: &'a str,
+    /// Where the backend or the route is defined, as `FILE:LINE`.
+    location: String,
+    /// Whether this is a route.
+    is_route: bool,
+    /// Why the rules could not be applied, or `null`.
+    skipped: Option<&'a str>,
+}
+
+impl<'a> OtherBackendJson<'a> {
+    fn new(other: &'a OtherBackend) -> Self {
+        Self {
+            name: &other.name,
+            location: other.location.to_string(),
+            is_route: other.is_route,
+            skipped: match &other.result {
+                Examination::Skipped(reason) => Some(reason),
+                Examination::NoFindings | Examination::Findings(_) => None,
+            },
+        }
+    }
+}
+
 impl<'a> FindingJson<'a> {
+    fn list(report: &'a DrillReport) -> Vec<Self> {
+        let mut all: Vec<Self> = (report.findings.iter())
+            .map(|it| Self::new(report, it))
+            .collect();
+        for (other, report) in report.other_reports() {
+            all.extend(report.findings.iter().map(|finding| Self {
+                location: Some(other.location.to_string()),
+                recommended: finding.is_selected,
+                ..Self::new(report, finding)
+            }));
+        }
+        all
+    }
+
     fn new(report: &'a DrillReport, finding: &'a Finding) -> Self {
         let convert = |effect: &Effect| EffectJson {
             test: &report.tests[effect.test].test.id,
@@ -732,6 +775,7 @@ impl<'a> FindingJson<'a> {
             recommended: finding.is_recommended,
             tier: finding.tier.as_deref(),
             backend,
+            location: None,
             cause: &finding.cause,
             diff: diff::RedactedDiff::new(&finding.change, backend).map(|diff| diff.to_string()),
             settings: finding.change.parts.iter().map(SettingJson::new).collect(),

@@ -56,7 +56,14 @@ pub fn next_steps(report: &DrillReport, written: Option<WrittenPatch<'_>>) -> Ve
     let (selected, open): (Vec<_>, Vec<_>) =
         report.recommended_findings().partition(|it| it.is_selected);
     let mut lines = unique(open.iter().map(|it| how_to_select(it)));
-    let content = if open.is_empty() {
+    let of_others = report
+        .other_reports()
+        .flat_map(|(_, other)| &other.findings);
+    let of_others: Vec<_> = of_others.filter(|it| it.is_selected).collect();
+    let content = if !of_others.is_empty() {
+        let rules = selected.iter().chain(&of_others).map(|it| it.rule.as_str());
+        format!("{} for all backends", list_ids(unique(rules)))
+    } else if open.is_empty() {
         "the edits".to_owned()
     } else {
         format!(
@@ -65,7 +72,7 @@ pub fn next_steps(report: &DrillReport, written: Option<WrittenPatch<'_>>) -> Ve
         )
     };
     let has_diff = |change: &Change| change.files.is_some();
-    let patch = report.patch.as_ref().filter(|it| has_diff(it));
+    let patch = report.whole_patch().filter(|it| has_diff(it));
     match (written, patch) {
         (Some(WrittenPatch { file, is_from_root }), Some(patch)) => {
             let directory = if is_from_root { " -d /" } else { "" };

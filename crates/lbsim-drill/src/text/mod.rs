@@ -4,6 +4,7 @@
 //! web page are assembled from the same parts. Functions that return a sentence return plain text.
 
 pub mod assumptions;
+pub mod backends;
 pub mod cli;
 pub mod diff;
 pub mod error;
@@ -75,7 +76,11 @@ impl DrillText<'_> {
 
     /// Says in one line what was simulated.
     pub fn title(&self) -> String {
-        summary::describe_fleet(&self.report.baseline().point)
+        let fleet = summary::describe_fleet(&self.report.baseline().point);
+        match &self.report.backends {
+            Some(all) => format!("{fleet}; {}", backends::describe_counts(all)),
+            None => fleet,
+        }
     }
 
     /// Describes the findings outside the recommendation. The brief output has none of them.
@@ -89,7 +94,15 @@ impl DrillText<'_> {
             FindingText { facts, ..text }
         };
         let others = self.report.findings.iter().filter(|it| !it.is_recommended);
-        others.map(describe).collect()
+        let mut texts: Vec<FindingText> = others.map(describe).collect();
+        for (other, report) in self.report.other_reports() {
+            for finding in &report.findings {
+                let mut text = FindingText::new(report, finding);
+                text.title = format!("{}: {}", backends::title(other), text.title);
+                texts.push(text);
+            }
+        }
+        texts
     }
 
     /// Lists what follows the facts of the recommendation: the assumptions, the warnings and the next
@@ -99,7 +112,8 @@ impl DrillText<'_> {
         let required = self.failing_required.iter().map(|result| &*result.test.id);
         let partial = (self.is_partial && report.recommendation.is_some())
             .then_some("Only the selected tests ran. Run all tests before you apply the edits.");
-        Facts::new()
+        (report.backends.as_ref())
+            .map_or_else(Facts::new, backends::list)
             .row("Required", describe_failing_required(required))
             .rows("Caution", partial)
             .rows("Tiers", summary::describe_tiers(report))

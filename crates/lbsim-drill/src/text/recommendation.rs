@@ -141,6 +141,9 @@ fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) 
 
 /// Names the findings of a drill that recommends none of them.
 fn describe_open_findings(report: &DrillReport) -> String {
+    if report.findings.is_empty() && report.other_reports().next().is_some() {
+        return "None in the main backend and route. See the others below.".to_owned();
+    }
     if report.findings.is_empty() {
         return format!(
             "None. lbsim ran {}.",

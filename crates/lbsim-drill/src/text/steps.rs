@@ -88,7 +88,7 @@ pub fn location(part: &ChangePart, directive: &Directive) -> String {
 /// Says how to validate and load the configuration after applying the patch. Returns `None`
 /// if the scenario has several tiers, or if the proxy has no known procedure.
 pub fn reload_instructions(report: &DrillReport) -> Option<String> {
-    let change = report.patch.as_ref()?;
+    let change = report.whole_patch()?;
     let scenario = &report.baseline().point.scenario;
     let (system, _) = scenario.policies[0]
         .system()

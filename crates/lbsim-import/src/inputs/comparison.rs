@@ -87,8 +87,7 @@ impl Import {
                     if imported_name == Some(old) {
                         let mut new = self.with_version(config.clone(), Some(new.clone()), None)?;
                         if !is_single {
-                            let warnings = &mut new.scenario.warnings;
-                            warnings.retain(|warning| !warning.is_about(proxy::BACKEND_KEY));
+                            new.scenario.remove_skipped_backends();
                         }
                         comparison.backends.push(BackendVersions {
                             old: self.clone(),

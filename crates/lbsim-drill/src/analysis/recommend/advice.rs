@@ -30,6 +30,25 @@ pub struct Advice {
 ///
 /// Fails if a comment names an unknown rule, or if a rule in [`DrillTarget::with`] cannot be patched.
 pub fn applicable_rules(target: &DrillTarget<'_>) -> Result<Advice, DrillError> {
+    let advice = advise(target)?;
+    check_selected(&target.with, &advice.findings.iter().collect::<Vec<_>>())?;
+    Ok(advice)
+}
+
+/// Fails unless each rule in `with` has a finding that is in the patch.
+pub fn check_selected(with: &[RuleId], findings: &[&Finding]) -> Result<(), DrillError> {
+    for &rule in with {
+        let mut of_rule = findings.iter().filter(|finding| finding.rule == rule);
+        if !of_rule.clone().any(|finding| finding.is_selected) {
+            let obstacle = of_rule.next().and_then(|finding| finding.obstacle.clone());
+            return Err(DrillError::UnavailableRule { rule, obstacle });
+        }
+    }
+    Ok(())
+}
+
+/// Works like [`applicable_rules`], and allows a rule in [`DrillTarget::with`] that does not apply.
+pub fn advise(target: &DrillTarget<'_>) -> Result<Advice, DrillError> {
     let fleet = Fleet::new(&target.builder, target.config.as_ref());
     let advisor = Advisor { target, fleet };
     let mut findings = Vec::new();
@@ -54,13 +73,6 @@ pub fn applicable_rules(target: &DrillTarget<'_>) -> Result<Advice, DrillError> 
                 draft = next;
             }
             findings.push(finding);
-        }
-    }
-    for &rule in &target.with {
-        if selected.iter().all(|(_, selected)| *selected != rule) {
-            let finding = findings.iter().find(|finding| finding.rule == rule);
-            let obstacle = finding.and_then(|finding| finding.obstacle.clone());
-            return Err(DrillError::UnavailableRule { rule, obstacle });
         }
     }
     let application = application_tier(&target.builder.base);
@@ -170,7 +182,6 @@ impl Advisor<'_> {
             obstacle: proposal.obstacle,
             is_selected: false,
             is_recommended: false,
-            tier_number: number,
             gain: Vec::new(),
             price: Vec::new(),
             cases: proposal.cases,

@@ -17,7 +17,7 @@ mod minimal;
 mod repair;
 mod safety;
 
-pub use advice::{Advice, applicable_rules};
+pub use advice::{Advice, advise, applicable_rules, check_selected};
 pub(super) use draft::Fleet;
 pub use evidence::add_results;
 pub use repair::{RemovedHazard, remove_hazards};

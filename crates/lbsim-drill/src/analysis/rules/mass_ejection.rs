@@ -138,7 +138,8 @@ pub(super) fn find_repair(case: &Case, old: &Model, new: &Model) -> Vec<Assignme
     }
     let mut settings = Vec::new();
     if has_max_fails(old) && !has_max_fails(new) && new.configured_count() > 1 {
-        settings.push(assign("max_fails", 0));
+        // It is a parameter of the policy, and so no key of a scenario.
+        settings.push(("max_fails".to_owned(), 0.into()));
     }
     let (old, new) = (old.balancer(0), new.balancer(0));
     let (old_retries, new_retries) = (&old.attempts.retries, &new.attempts.retries);
