@@ -33,6 +33,7 @@ mod odd_inputs;
 mod processes;
 mod readme;
 mod recommendations;
+mod recordings;
 mod reference;
 mod run;
 mod safety;

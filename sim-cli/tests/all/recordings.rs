@@ -1,0 +1,208 @@
+//! Checks that the recordings in `data` are of this engine, and that the README quotes them.
+//!
+//! [`fleets`](crate::fleets) does the same for `data/fleets`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use lbsim_render::format::number::{count, percentage};
+use lbsim_runner::execute::Executor;
+use lbsim_runner::results::Inputs;
+use lbsim_runner::results_dir;
+use lbsim_runner::simulate::Task;
+use lbsim_runner::sweep::grid::PlannedPoint;
+use lbsim_runner::sweep::plan::Plan;
+use rayon::prelude::*;
+use serde::Deserialize;
+use sim_core::config::TraceConfig;
+
+use crate::sandbox::{ROOT, Row, Sandbox, number};
+
+/// An entry of `data/results/recordings.toml`. The fields are documented there.
+#[derive(Deserialize)]
+struct Recording {
+    command: String,
+    files: Vec<String>,
+    sample: Option<Vec<usize>>,
+}
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(format!("{ROOT}/{path}")).expect(path)
+}
+
+fn recorded_rows(name: &str, file: &str) -> Vec<Row> {
+    let text = read(&format!("data/results/{name}/{file}"));
+    Sandbox::with_files(&[(file, &text)]).table(file)
+}
+
+/// Simulates the points with these numbers of a sweep. Returns their rows of `points.csv`, and the
+/// number of points in the whole sweep.
+fn simulate_points(sweep: &str, numbers: &[usize]) -> (Vec<Row>, usize) {
+    let inputs = Inputs {
+        sweep: Some(read(&format!("data/sweeps/{sweep}.toml"))),
+        ..Inputs::default()
+    };
+    let whole = Plan::for_sweep(inputs, &Path::new(ROOT).join("data/sweeps"), &[]).expect(sweep);
+    let mut plan = Plan {
+        specs: Vec::new(),
+        points: Vec::new(),
+        ..whole.clone()
+    };
+    for (index, number) in numbers.iter().enumerate() {
+        let point = &whole.points[*number];
+        plan.specs.push(whole.specs[point.spec as usize].clone());
+        plan.specs[index].point = index;
+        plan.points.push(PlannedPoint {
+            spec: index as u32,
+            baseline: None,
+            ..point.clone()
+        });
+    }
+    let (executor, no_traces) = (Executor::new(Some(1)), |_: &TraceConfig| {
+        Err("a trace".into())
+    });
+    let runs = Task::new(&plan, &executor, &no_traces).run().expect(sweep);
+    let sandbox = Sandbox::with_files(&[]);
+    results_dir::write(&sandbox.path(""), &runs.results(&plan), &runs, ()).expect(sweep);
+    (sandbox.table("points.csv"), whole.points.len())
+}
+
+/// Describes the first cell of `simulated` that `recorded` does not have. Points may be numbered
+/// differently.
+fn find_difference(recorded: &Row, simulated: &Row) -> Option<String> {
+    let mut cells = simulated.iter().filter(|(column, _)| *column != "point");
+    let (column, value) = cells.find(|(column, value)| recorded.get(*column) != Some(value))?;
+    let before = recorded.get(column).map_or("missing", String::as_str);
+    Some(format!(
+        "`{column}` is {before}, and lbsim now gives {value}"
+    ))
+}
+
+/// Simulates the sample of a recording, or else all of it, and describes the first difference.
+fn check_recording(name: &str, recording: &Recording) -> Result<(), String> {
+    let check_length = |file: &str, recorded: &[Row], length: usize| {
+        if recorded.len() == length {
+            return Ok(());
+        }
+        let before = recorded.len();
+        Err(format!(
+            "{name}/{file} has {before} rows, and lbsim now gives {length}"
+        ))
+    };
+    let check_row =
+        |file: &str, index: usize, recorded: &Row, simulated: &Row| match find_difference(
+            recorded, simulated,
+        ) {
+            Some(difference) => Err(format!("{name}/{file}:{}: {difference}", index + 2)),
+            None => Ok(()),
+        };
+    if let Some(sample) = &recording.sample {
+        assert_eq!(recording.command, format!("lbsim sweep {name}"));
+        let (simulated, length) = simulate_points(name, sample);
+        let recorded = recorded_rows(name, "points.csv");
+        check_length("points.csv", &recorded, length)?;
+        for (number, simulated) in sample.iter().zip(&simulated) {
+            check_row("points.csv", *number, &recorded[*number], simulated)?;
+        }
+        return Ok(());
+    }
+    let sandbox = Sandbox::with_files(&[]);
+    let arguments = recording.command.trim_start_matches("lbsim ");
+    sandbox.run_quietly(&format!("{arguments} --out out"));
+    for file in &recording.files {
+        let (recorded, simulated) = (
+            recorded_rows(name, file),
+            sandbox.table(&format!("out/{file}")),
+        );
+        check_length(file, &recorded, simulated.len())?;
+        for (index, (recorded, simulated)) in recorded.iter().zip(&simulated).enumerate() {
+            check_row(file, index, recorded, simulated)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_sample_of_each_recording_is_what_this_engine_gives() {
+    let recordings = read("data/results/recordings.toml");
+    let recordings: BTreeMap<String, Recording> = toml::from_str(&recordings).expect("recordings");
+    let stale: Vec<String> = recordings
+        .par_iter()
+        .filter_map(|(name, recording)| check_recording(name, recording).err())
+        .collect();
+    assert!(
+        stale.is_empty(),
+        "If the change is intended, run `cargo xtask record`.\n{}",
+        stale.join("\n")
+    );
+}
+
+/// Returns a metric of the only recorded point that has these values, written as `column=value`.
+fn recorded(name: &str, values: &[&str], metric: &str) -> f64 {
+    let mut rows = recorded_rows(name, "points.csv");
+    for (column, value) in values.iter().filter_map(|text| text.split_once('=')) {
+        rows.retain(|row| row[column] == value);
+    }
+    assert_eq!(rows.len(), 1, "{name}: {values:?}");
+    number(&rows[0], metric)
+}
+
+/// Add each number that the README takes from a recording.
+#[test]
+fn the_readme_quotes_the_recordings() {
+    let ms = |value: f64| format!("{} ms", count(value.round()));
+    let quickstart = |policy, metric| {
+        ms(recorded(
+            "quickstart",
+            &[policy, "heartbeat.interval=1s"],
+            metric,
+        ))
+    };
+    let traffic = |design, decimals: usize| {
+        let values = [design, "variant=no fault"];
+        let bytes_per_s = recorded("state-sharing", &values, "control_bytes_per_s");
+        format!("{:.decimals$} MB/s", bytes_per_s / 1e6)
+    };
+    let thousand_servers = |policy, nodes| {
+        let values = [policy, nodes, "servers.0.count=800", "variant=broadcast"];
+        ms(recorded("scale", &values, "latency_ms_p99"))
+    };
+    let without_retries = [
+        "policy=lowest_latency",
+        "nodes.count=32",
+        "workload.retries.max=0",
+    ];
+    let mut claims = vec![
+        quickstart("policy=lowest_latency", "latency_ms_p99"),
+        quickstart("policy=round_robin", "latency_ms_p99"),
+        quickstart("policy=adaptive", "latency_ms_p99"),
+        quickstart("policy=adaptive", "lower_bound_ms_p99"),
+        traffic("design=broadcast", 1),
+        traffic("design=subsets", 2),
+        traffic("design=registry", 2),
+        percentage(recorded("capacity-limit", &without_retries, "error_rate")),
+        thousand_servers("policy=lowest_latency", "nodes.count=1"),
+        thousand_servers("policy=lowest_latency", "nodes.count=128"),
+    ];
+    let readme = read("README.md");
+    // The end of a longer number does not count.
+    claims.retain(|claim| {
+        ![" ", "*", "\n"]
+            .iter()
+            .any(|before| readme.contains(&format!("{before}{claim}")))
+    });
+    assert!(claims.is_empty(), "README.md should quote {claims:?}");
+}
+
+#[test]
+fn recorded_timings_name_their_commit() {
+    let machine = read("data/scalability/machine.json");
+    let machine: serde_json::Value = serde_json::from_str(&machine).expect("JSON");
+    let commit = machine["commit"].as_str().unwrap_or_default();
+    assert!(
+        !commit.is_empty() && commit.chars().all(|digit| digit.is_ascii_hexdigit()),
+        "Measure with LBSIM_COMMIT set, as data/scalability/README.md shows."
+    );
+    let page = "docs/explanation/performance.md";
+    assert!(read(page).contains(commit), "{page} should name {commit}");
+}
