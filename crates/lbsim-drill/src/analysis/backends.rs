@@ -5,7 +5,7 @@
 //! load.
 
 use lbsim_import::Location;
-use lbsim_import::proxy::{BackendId, ConfigFiles};
+use lbsim_import::proxy::{BackendId, ConfigFiles, Upstream};
 use lbsim_study::{Document, Study};
 
 use super::change::{Change, EditedFiles};
@@ -105,7 +105,7 @@ impl<'a> OtherAdvice<'a> {
         };
         walk.add_routes(config.id, &advice.findings)?;
         for id in config.files.backend_ids() {
-            let is_balanced = config.files.upstream(id).is_some_and(|it| it.is_balanced());
+            let is_balanced = config.files.upstream(id).is_some_and(Upstream::is_balanced);
             if is_balanced && !id.shares_upstream_with(config.id) {
                 let findings = walk.add(id, None)?;
                 walk.add_routes(id, &findings)?;
@@ -228,8 +228,9 @@ impl<'a> Walk<'_, 'a> {
                 let tier_number = application_tier(&target.builder.base);
                 let is_repeated = |finding: &Finding| {
                     let mut known = of_backend.into_iter().flatten();
+                    let is_route_hazard = finding.rule.is_hazard() && finding.edits_routes;
                     !finding.is_selected
-                        && !(finding.rule.is_hazard() && finding.edits_routes)
+                        && !is_route_hazard
                         && known.any(|it| finding.cases.iter().all(|case| it.cases.contains(case)))
                 };
                 (advice.findings).retain(|it| it.tier_number == tier_number && !is_repeated(it));

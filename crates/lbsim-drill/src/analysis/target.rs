@@ -7,13 +7,19 @@ use lbsim_runner::results::{Point, Results};
 use lbsim_study::{Document, FailureTest, Study, Verdict};
 use sim_core::config::ConfigError;
 use sim_core::settings::did_you_mean;
+use sim_core::util::time::{Nanos, SECOND};
 
 use super::error::DrillError;
 use super::failure_tests::{SelectedTest, select};
+use super::measurement::TestResult;
+use super::outcome::Outcome;
 use super::rules::RuleId;
 use super::scenario_builder::{ReadScenario, ScenarioBuilder};
 use super::suite::Suite;
 use super::user_config::UserConfig;
+
+/// How long an animated fault lasts after a recovery, so that the viewer sees the difference.
+const SHOWN_RECOVERY_NS: Nanos = 15 * SECOND;
 
 /// Simulates named scenarios, and returns one point for each, in the same order.
 ///
@@ -97,6 +103,24 @@ impl<'a> DrillTarget<'a> {
             test.shorten(&self.builder);
         }
         target
+    }
+
+    /// Returns the test of `result` as it is animated. A long fault is shortened, but lasts until each
+    /// configuration that recovers has done so.
+    pub fn animated_test(&self, result: &TestResult) -> FailureTest {
+        let mut test = result.test.clone();
+        let short = self.with_short_faults();
+        let Some(shortened) = short.tests().find(|it| it.id == test.id) else {
+            return test;
+        };
+        let mut duration_ns = shortened.duration_ns;
+        for measurement in result.measurements() {
+            if let Outcome::EndsAfter(ns) = measurement.outcome {
+                duration_ns = duration_ns.max(ns + SHOWN_RECOVERY_NS);
+            }
+        }
+        test.duration_ns = duration_ns.min(test.duration_ns);
+        test
     }
 
     /// Returns whether the scenario lists `test` under `drill.required`, the tests that have to

@@ -113,13 +113,11 @@ impl DrillPage<'_> {
         // The report has room for one animation per test.
         let builder = &self.target.builder;
         let sides = animation_sides(report, builder).remove(0);
-        let short = self.target.with_short_faults();
         let mut html = String::new();
         for id in tests.iter().take(MAX_ANIMATIONS) {
             let result = &report.tests[*id];
-            let test = short.tests().find(|it| it.id == result.test.id);
-            let Ok(scenario) = builder.build_side_by_side(test.unwrap_or(&result.test), &sides)
-            else {
+            let test = self.target.animated_test(result);
+            let Ok(scenario) = builder.build_side_by_side(&test, &sides) else {
                 continue;
             };
             let Some(animation) = animate(&scenario).map(|bytes| STANDARD.encode(bytes)) else {

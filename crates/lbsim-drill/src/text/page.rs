@@ -14,7 +14,7 @@ pub const SIMULATING_FINDINGS: &str = "Simulating fixes and decisions";
 pub const SEARCHING_FOR_HEADROOM: &str = "Estimating the capacity";
 
 /// Explains how an animation relates to the results.
-pub const ANIMATION_NOTE: &str = "An animation shows one run, and shortens a long fault to 20 s. \
+pub const ANIMATION_NOTE: &str = "An animation shows one run, and shortens a long fault. \
     Errors include stuck requests, which get no response before the test ends.";
 
 /// Returns the warnings that must be shown wherever the recommendation is, also in a shared image.

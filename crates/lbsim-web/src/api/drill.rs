@@ -289,7 +289,6 @@ impl PageDrill<'_> {
     fn update(&self, report: &DrillReport, stage: Stage) -> Update {
         let has_all_tests = stage >= Stage::AllTests;
         let sides = animation_sides(report, &self.target.builder);
-        let short = self.target.with_short_faults();
         let tests = report.worst_first().enumerate().map(|(rank, (_, result))| {
             let names = ["Now", CHANGED_HEADING].into_iter();
             let results = names
@@ -299,9 +298,8 @@ impl PageDrill<'_> {
                     curve: ErrorCurve::new(measurement),
                     cell: Cell::with_mark(result.test.verdict, measurement, &report.slo).into(),
                 });
-            let animated = short.tests().find(|it| it.id == result.test.id);
-            let animation =
-                |sides: &Vec<Change>| self.animation_json(animated.unwrap_or(&result.test), sides);
+            let animated = self.target.animated_test(result);
+            let animation = |sides: &Vec<Change>| self.animation_json(&animated, sides);
             TestJson {
                 id: result.test.id.clone(),
                 description: result.test.description.clone(),

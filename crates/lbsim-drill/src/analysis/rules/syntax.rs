@@ -34,8 +34,14 @@ pub fn haproxy_time(duration_ns: Nanos) -> String {
 /// if those state any, and otherwise from the scenario.
 pub fn retry_conditions(tier: &Tier<'_>) -> Vec<String> {
     use FailureKind::{Failed, GatewayError, Lost, Refused, TimedOut};
-    if tier.has_retries_off() {
+    if tier.facts.has_retries_off {
         return Vec::new();
+    }
+    if tier.has_retries_off() {
+        // Conditions that are not simulated, such as a status of 425, are still in effect.
+        let mut stated = tier.facts.retry_conditions.clone();
+        stated.retain(|word| !matches!(word.as_str(), "none" | "off"));
+        return stated;
     }
     if !tier.facts.retry_conditions.is_empty() {
         return tier.facts.retry_conditions.clone();

@@ -351,3 +351,15 @@ fn a_header_that_limits_envoys_retries_is_not_replaced() {
     let finding = findings.find(|it| it.rule == UnsafeRetry);
     assert!(finding.expect("a finding").obstacle.is_some());
 }
+
+#[test]
+fn an_edit_keeps_retry_conditions_that_are_not_simulated() {
+    for (stated, expected) in [
+        ("retry-on 425", "retry-on 425 conn-failure"),
+        ("retry-on none", "retry-on conn-failure"),
+    ] {
+        let sample = case("01-plain.cfg").replace("balance roundrobin", stated);
+        let text = patched(&sample.with_arguments("--with retry-connect"));
+        assert!(text.contains(expected), "{text}");
+    }
+}

@@ -1,10 +1,11 @@
 //! Tests which findings are reported and recommended, with invented results.
 
 use sim_core::config::{FaultKind, Model};
+use sim_core::util::time::SECOND;
 
 use crate::analysis::fixtures::{Metrics, with_fake_simulator};
 use crate::analysis::rules::RuleId::{self, HealthCheck, MassEjection, TwoChoices};
-use crate::analysis::{DrillReport, recommend};
+use crate::analysis::{DrillReport, Outcome, recommend};
 
 /// Drills HAProxy with `leastconn`. A failing server fails 40% of the requests, or `two_choices_rate`
 /// of them with `balance random`.
@@ -53,4 +54,23 @@ fn findings_are_ordered_by_gain_and_a_weak_trade_off_is_left_out() {
         let rules: Vec<_> = report.findings.iter().map(|it| it.rule).collect();
         assert_eq!(rules, expected);
     }
+}
+
+#[test]
+fn an_animated_fault_lasts_until_the_recovery_is_visible() {
+    with_fake_simulator(&[], &|_, _| Metrics::errors(0.0), |target| {
+        let target = target.with_only(&["server-hang".to_owned()]);
+        let report = recommend(&target).expect("a report");
+        let mut result = report.tests.iter().last().expect("a test").clone();
+        for (outcome, expected_s) in [
+            (Outcome::KeepsFailing, 20),
+            (Outcome::EndsAfter(5 * SECOND), 20),
+            (Outcome::EndsAfter(30 * SECOND), 45),
+            (Outcome::EndsAfter(170 * SECOND), 180),
+        ] {
+            result.current.outcome = outcome;
+            let test = target.animated_test(&result);
+            assert_eq!(test.duration_ns, expected_s * SECOND, "{outcome:?}");
+        }
+    });
 }
