@@ -74,6 +74,7 @@ const DRILL_LAYERS: (&str, &[&[&str]]) = (
         &["recommendation"],
         &["report"],
         &["matrix", "recommend"],
+        &["backends", "weakness"],
         &["gate"],
         &["mod"],
     ],

@@ -226,7 +226,7 @@ fn a_new_backend_blocks_only_for_what_it_adds() {
 #[test]
 fn removing_a_hazard_passes_despite_its_price_and_other_edits_are_still_judged() {
     let old = nginx(&[("/", ON_503)]);
-    let tests = "--test server-503 --test host-down";
+    let tests = "--test server-503 --test server-hang";
     let removed = compare(&old, &nginx(&[("/", "")]), tests);
     assert_eq!(removed["passed"], true, "{}", text(&removed));
     assert_contains(
@@ -247,7 +247,7 @@ fn removing_a_hazard_passes_despite_its_price_and_other_edits_are_still_judged()
     assert!(
         blocking(&without_retries)
             .iter()
-            .any(|it| it.contains("host-down"))
+            .any(|it| it.contains("server-hang"))
     );
 }
 

@@ -27,7 +27,7 @@ fn an_imported_tcp_backend_gets_no_http_directive() {
     );
     let drill = drill_json(
         &sandbox,
-        "fleet.toml --test server-5xx --set servers.0.service_time.exponential.mean=200ms",
+        "fleet.toml --test server-crash --set servers.0.service_time.exponential.mean=200ms",
     );
     let changes = drill["findings"].to_string();
     assert!(changes.contains("option redispatch"), "{changes}");

@@ -230,6 +230,16 @@ impl<'a> Server<'a> {
         if is_accepted && checks.is_some_and(HealthChecks::are_connect_only) {
             return self.respond_to_check(check, Status::Ok, events);
         }
+        if self.crash_mode == Some(CrashMode::Unreachable)
+            && let Some(timeout_ns) = self.params.check_connect_timeout_ns()
+        {
+            let response = Event::CheckResponse {
+                server: self.id.0,
+                check,
+                status: Status::Refused,
+            };
+            return events.add_after(timeout_ns + check.response_delay_ns, response);
+        }
         let status = if self.crash_mode.is_some() || self.is_absent {
             Status::Refused
         } else if !are_requests {

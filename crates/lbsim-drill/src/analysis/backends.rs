@@ -12,8 +12,8 @@ use super::change::{Change, EditedFiles};
 use super::error::DrillError;
 use super::finding::Finding;
 use super::graph::application_tier;
-use super::recommend::{Advice, advise};
-use super::report::DrillReport;
+use super::recommend::{Advice, apply_rules, simulate_advice};
+use super::report::{Backends, Examination, OtherBackend};
 use super::rules::RuleId;
 use super::target::DrillTarget;
 use super::user_config::UserConfig;
@@ -21,60 +21,6 @@ use super::user_config::UserConfig;
 /// The highest assumed request rate of another backend. A test then has enough requests to show an
 /// error rate of 0.1%, and a file with dozens of backends takes seconds.
 const MAX_RATE_PER_S: f64 = 50.0;
-
-/// The backends and routes in the user's files, apart from the main one.
-#[derive(Clone, Debug, Default)]
-pub struct Backends {
-    /// Every other backend, and each route with a finding that its backend lacks.
-    pub others: Vec<OtherBackend>,
-    /// The patch for all backends, if any other one adds to it. Only its parts and files are set.
-    pub patch: Option<Change>,
-}
-
-/// A backend other than the main one, or a route with its own timeouts and retries.
-#[derive(Clone, Debug)]
-pub struct OtherBackend {
-    /// The name of the backend.
-    pub name: String,
-    /// The line that defines the backend or the route.
-    pub location: Location,
-    /// Whether this is a route.
-    pub is_route: bool,
-    /// What the rules say about it.
-    pub result: Examination,
-}
-
-/// What the rules say about an [`OtherBackend`].
-#[derive(Clone, Debug)]
-pub enum Examination {
-    /// It cannot be imported, for this reason.
-    Skipped(String),
-    /// No rule applies.
-    NoFindings,
-    /// The findings, and the results of their tests.
-    Findings(Box<DrillReport>),
-}
-
-impl Backends {
-    /// Returns the number of backends to which the rules were applied, and the number of all. Both
-    /// include the main one.
-    pub fn counts(&self) -> (usize, usize) {
-        let backends = self.others.iter().filter(|other| !other.is_route);
-        let is_examined = |other: &&OtherBackend| !matches!(other.result, Examination::Skipped(_));
-        (
-            1 + backends.clone().filter(is_examined).count(),
-            1 + backends.count(),
-        )
-    }
-
-    /// Iterates over the other backends and routes that have findings.
-    pub fn reports(&self) -> impl Iterator<Item = (&OtherBackend, &DrillReport)> {
-        self.others.iter().filter_map(|other| match &other.result {
-            Examination::Findings(report) => Some((other, &**report)),
-            Examination::Skipped(_) | Examination::NoFindings => None,
-        })
-    }
-}
 
 /// What the rules say about the other backends and routes, before anything is simulated.
 pub struct OtherAdvice<'a> {
@@ -86,7 +32,7 @@ struct Entry<'a> {
     name: String,
     location: Location,
     is_route: bool,
-    advised: Result<(DrillTarget<'a>, Advice), String>,
+    examined: Result<(DrillTarget<'a>, Advice), String>,
 }
 
 impl<'a> OtherAdvice<'a> {
@@ -112,8 +58,8 @@ impl<'a> OtherAdvice<'a> {
             }
         }
 
-        let advised = walk.entries.iter().flat_map(|entry| &entry.advised);
-        let patches: Vec<&Change> = advised.flat_map(|(_, advice)| &advice.patch).collect();
+        let examined = walk.entries.iter().flat_map(|entry| &entry.examined);
+        let patches: Vec<&Change> = examined.flat_map(|(_, advice)| &advice.patch).collect();
         let parts = advice.patch.iter().chain(patches.iter().copied());
         let has_diff = patches.iter().any(|patch| patch.files.is_some());
         let patch = has_diff.then(|| Change {
@@ -132,20 +78,20 @@ impl<'a> OtherAdvice<'a> {
 
     /// Iterates over the findings of all other backends and routes.
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
-        let advised = self.entries.iter().flat_map(|entry| &entry.advised);
-        advised.flat_map(|(_, advice)| &advice.findings)
+        let examined = self.entries.iter().flat_map(|entry| &entry.examined);
+        examined.flat_map(|(_, advice)| &advice.findings)
     }
 
     /// Simulates each finding in the first test of its gain and of its price.
     pub fn simulate(self) -> Result<Backends, DrillError> {
         let mut others = Vec::new();
         for entry in self.entries {
-            let result = match entry.advised {
+            let result = match entry.examined {
                 Err(reason) => Examination::Skipped(reason),
                 Ok((_, advice)) if advice.findings.is_empty() => Examination::NoFindings,
                 Ok((target, advice)) => {
                     let target = target.with_only(&leading_tests(&target, &advice));
-                    match super::simulate_advice(&target, advice)? {
+                    match simulate_advice(&target, advice)? {
                         report if report.findings.is_empty() => Examination::NoFindings,
                         report => Examination::Findings(Box::new(report)),
                     }
@@ -200,7 +146,7 @@ impl<'a> Walk<'_, 'a> {
         if self
             .entries
             .last()
-            .is_some_and(|it| !it.is_route && it.advised.is_err())
+            .is_some_and(|it| !it.is_route && it.examined.is_err())
         {
             return Ok(());
         }
@@ -222,9 +168,9 @@ impl<'a> Walk<'_, 'a> {
         else {
             return Ok(Vec::new());
         };
-        let advised = match self.import(id) {
+        let examined = match self.import(id) {
             Ok(target) => {
-                let mut advice = advise(&target)?;
+                let mut advice = apply_rules(&target)?;
                 let tier_number = application_tier(&target.builder.base);
                 let is_repeated = |finding: &Finding| {
                     let mut known = of_backend.into_iter().flatten();
@@ -241,7 +187,7 @@ impl<'a> Walk<'_, 'a> {
             }
             Err(reason) => Err(reason),
         };
-        let findings = advised
+        let findings = examined
             .iter()
             .flat_map(|(_, advice)| advice.findings.clone())
             .collect();
@@ -249,7 +195,7 @@ impl<'a> Walk<'_, 'a> {
             name: upstream.name.clone(),
             location: location.clone(),
             is_route: of_backend.is_some(),
-            advised,
+            examined,
         });
         Ok(findings)
     }

@@ -9,7 +9,7 @@ use sim_core::util::time::{Nanos, SECOND};
 use super::outcome::{Outcome, Symptom};
 
 /// A fault whose impact ends within this time is no problem. No safe setting reacts much sooner.
-const MAX_BRIEF_NS: Nanos = 5 * SECOND;
+pub(super) const MAX_BRIEF_NS: Nanos = 5 * SECOND;
 /// A request that is too slow counts as this fraction of an error when results are ranked.
 const SLOW_REQUEST_WEIGHT: f64 = 0.1;
 /// An error rate that rises by no more than this is attributed to chance.

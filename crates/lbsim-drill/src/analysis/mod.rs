@@ -55,7 +55,6 @@ mod user_config;
 mod weakness;
 
 pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
-pub use backends::{Backends, Examination, OtherBackend};
 pub use change::{Change, ChangePart, Directive, EditedFiles, MinVersion};
 pub use error::DrillError;
 pub use failure_tests::MatrixFault;
@@ -77,7 +76,7 @@ pub use outcome::{Outcome, Symptom, error_rate_over_time};
 pub use recommend::{Advice, applicable_rules};
 pub use recommendation::Recommendation;
 pub use regression::{MAX_ATTEMPTS_PER_REQUEST, OptionalCallErrors, Regression};
-pub use report::DrillReport;
+pub use report::{Backends, DrillReport, Examination, OtherBackend};
 pub use rules::{Case, Rule, RuleId, are_pods};
 pub use scenario_builder::{ReadScenario, ScenarioBuilder};
 pub use sensitivity::{
@@ -91,6 +90,7 @@ pub use weakness::{ConfigRegression, Weakness};
 
 use backends::OtherAdvice;
 use headroom::CurveSearch;
+use recommend::simulate_advice;
 use runner::{AdaptiveSearch, Runner};
 use sensitivity::SensitivityCheck;
 
@@ -112,22 +112,12 @@ pub fn recommend(target: &DrillTarget<'_>) -> Result<DrillReport, DrillError> {
     let Some(config) = target.config.as_ref().filter(|it| it.includes_others) else {
         return simulate_advice(target, applicable_rules(target)?);
     };
-    let advice = recommend::advise(target)?;
+    let advice = recommend::apply_rules(target)?;
     let others = OtherAdvice::new(target, config, &advice)?;
     let findings: Vec<&Finding> = advice.findings.iter().chain(others.findings()).collect();
     recommend::check_selected(&target.with, &findings)?;
     let mut report = simulate_advice(target, advice)?;
     report.backends = Some(others.simulate()?);
-    Ok(report)
-}
-
-/// Evaluates the current configuration, and simulates the findings in `advice`.
-fn simulate_advice(target: &DrillTarget<'_>, advice: Advice) -> Result<DrillReport, DrillError> {
-    let (runner, results) = Runner::evaluate_current(target, &target.tests().collect(), None)?;
-    let (assumptions, forecast) = (assumptions(&target.builder), Forecast::new(&target.builder));
-    let mut report = DrillReport::new(runner.slo.clone(), results, assumptions, forecast);
-    recommend::add_results(&runner, advice, &mut report)?;
-    report.add_assumptions_of_changes(&target.builder);
     Ok(report)
 }
 

@@ -6,8 +6,9 @@ use serde::Serialize;
 
 use super::change::Change;
 use super::finding::Finding;
-use super::measurement::{Difference, Measurement, TestResult};
+use super::measurement::{Difference, MAX_BRIEF_NS, Measurement, TestResult};
 use super::outcome::Outcome;
+use super::regression::Regression;
 use super::suite::{Suite, TestId};
 
 /// A test counts as improved if its severity falls below this fraction of the current one.
@@ -24,6 +25,9 @@ pub struct Recommendation {
     /// The tests that get worse, each with the metric that shows it. The highest price comes first.
     #[serde(skip)]
     pub prices: Vec<(TestId, Difference)>,
+    /// The tests in which `--against` would find a regression. It allows the price of removing a hazard.
+    #[serde(skip)]
+    pub regressions: Vec<TestId>,
 }
 
 impl Recommendation {
@@ -34,8 +38,11 @@ impl Recommendation {
             .flat_map(|it| &it.gain)
             .map(|it| it.test)
             .collect();
-        let (mut improved, mut prices) = (Vec::new(), Vec::new());
+        let (mut improved, mut prices, mut regressions) = (Vec::new(), Vec::new(), Vec::new());
         for (id, result) in tests.entries() {
+            if Regression::find(&result.test, &result.current, result.recommended()).is_some() {
+                regressions.push(id);
+            }
             let is_better = is_improved(result);
             if is_better && (result.test.verdict != Verdict::None || evidence.contains(&id)) {
                 improved.push(id);
@@ -52,6 +59,7 @@ impl Recommendation {
             change,
             improved,
             prices,
+            regressions,
         }
     }
 }
@@ -59,8 +67,10 @@ impl Recommendation {
 fn is_improved(result: &TestResult) -> bool {
     let (current, changed) = (&result.current, result.recommended());
     let [before, after] = [current, changed].map(|it| it.outcome_for(result.test.verdict));
+    let stays_brief = before <= Outcome::EndsAfter(MAX_BRIEF_NS) && after != Outcome::WithinSlo;
     // Turning slow responses into errors improves nothing.
     before != Outcome::WithinSlo
+        && !stays_brief
         && !changed.has_more_errors_than(current)
         && (result.is_problem() && !changed.is_problem_in(&result.test)
             || before == Outcome::KeepsFailing
@@ -116,6 +126,16 @@ mod tests {
             let effects = classify([(current, changed)]);
             assert_eq!([effects.improved.len(), effects.prices.len()], expected);
         }
+    }
+
+    #[test]
+    fn a_regression_is_what_the_gate_would_report() {
+        let effects = classify([
+            (with_errors(0.1), with_errors(0.149)),
+            (with_errors(0.1), with_errors(0.151)),
+        ]);
+        assert_eq!(effects.prices.len(), 2);
+        assert_eq!(effects.regressions, [effects.prices[0].0]);
     }
 
     #[test]

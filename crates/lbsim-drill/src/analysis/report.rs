@@ -1,11 +1,11 @@
 //! The result of a drill.
 
 use lbsim_analysis::diagnosis::ProblemKind;
+use lbsim_import::Location;
 use lbsim_study::{FailureTest, Verdict};
 use serde::Serialize;
 use sim_core::util::format::unique;
 
-use super::backends::{Backends, OtherBackend};
 use super::change::Change;
 use super::finding::{Effect, Finding};
 use super::forecast::Forecast;
@@ -245,6 +245,60 @@ impl DrillReport {
     pub fn patch_reduces_headroom(&self) -> bool {
         let mut headroom = self.headroom.iter();
         headroom.any(|headroom| headroom.reduced_by_change().is_some())
+    }
+}
+
+/// The backends and routes in the user's files, apart from the main one.
+#[derive(Clone, Debug, Default)]
+pub struct Backends {
+    /// Every other backend, and each route with a finding that its backend lacks.
+    pub others: Vec<OtherBackend>,
+    /// The patch for all backends, if any other one adds to it. Only its parts and files are set.
+    pub patch: Option<Change>,
+}
+
+/// A backend other than the main one, or a route with its own timeouts and retries.
+#[derive(Clone, Debug)]
+pub struct OtherBackend {
+    /// The name of the backend.
+    pub name: String,
+    /// The line that defines the backend or the route.
+    pub location: Location,
+    /// Whether this is a route.
+    pub is_route: bool,
+    /// What the rules say about it.
+    pub result: Examination,
+}
+
+/// What the rules say about an [`OtherBackend`].
+#[derive(Clone, Debug)]
+pub enum Examination {
+    /// It cannot be imported, for this reason.
+    Skipped(String),
+    /// No rule applies.
+    NoFindings,
+    /// The findings, and the results of their tests.
+    Findings(Box<DrillReport>),
+}
+
+impl Backends {
+    /// Returns the number of backends to which the rules were applied, and the number of all. Both
+    /// include the main one.
+    pub fn counts(&self) -> (usize, usize) {
+        let backends = self.others.iter().filter(|other| !other.is_route);
+        let is_examined = |other: &&OtherBackend| !matches!(other.result, Examination::Skipped(_));
+        (
+            1 + backends.clone().filter(is_examined).count(),
+            1 + backends.count(),
+        )
+    }
+
+    /// Iterates over the other backends and routes that have findings.
+    pub fn reports(&self) -> impl Iterator<Item = (&OtherBackend, &DrillReport)> {
+        self.others.iter().filter_map(|other| match &other.result {
+            Examination::Findings(report) => Some((other, &**report)),
+            Examination::Skipped(_) | Examination::NoFindings => None,
+        })
     }
 }
 

@@ -30,8 +30,10 @@ impl FindingText {
             FindingKind::Fix => "Fix",
             FindingKind::Decision => "Decision",
         };
-        let prices = describe_effects(report, &finding.price, Effect::worse_metric);
-        let has_price = !prices.is_empty();
+        let mut prices = describe_effects(report, &finding.price, Effect::worse_metric);
+        if !prices.is_empty() && finding.is_trade_off() {
+            prices.push("`--against` can report this price as a regression.".to_owned());
+        }
         Self {
             title: format!("{kind} {}: {}", label(finding), finding.rule.rule().summary),
             steps: steps(&finding.change, finding.backend.as_deref()),
@@ -41,12 +43,7 @@ impl FindingText {
                     "Gain",
                     describe_effects(report, &finding.gain, Effect::better_metric),
                 )
-                .rows(
-                    "Price",
-                    prices
-                        .into_iter()
-                        .chain(gate_notice(has_price && finding.is_trade_off())),
-                )
+                .rows("Price", prices)
                 .rows("Question", &finding.question)
                 .rows("Caution", &finding.cautions)
                 .rows("Needs", min_versions(&finding.change)),
@@ -60,11 +57,6 @@ pub(super) fn label(finding: &Finding) -> String {
         Some(tier) => format!("{} for {tier}", finding.rule),
         None => finding.rule.to_string(),
     }
-}
-
-/// Says that the gate does not excuse the price of a trade-off.
-pub(super) fn gate_notice(is_trade_off: bool) -> Option<String> {
-    is_trade_off.then(|| "The gate (`--against`) can report this price as a regression.".to_owned())
 }
 
 /// Names the oldest versions that have the directives of `change`.

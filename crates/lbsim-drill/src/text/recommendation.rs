@@ -3,10 +3,10 @@
 use lbsim_render::format::facts::Facts;
 use lbsim_render::format::number::pluralize;
 use lbsim_study::Verdict;
-use sim_core::util::format::unique;
+use sim_core::util::format::{join_truncated, unique};
 
 use super::Detail;
-use super::findings::{self, describe_difference, describe_effects, gate_notice, label};
+use super::findings::{self, describe_difference, describe_effects, label};
 use super::format::{slo_with_source, whole_seconds};
 use super::steps::{Step, manual_steps, steps};
 use super::table::{Cell, OutcomeTable, describe_test};
@@ -116,9 +116,16 @@ fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) 
     if detail == Detail::Brief {
         prices.truncate(1);
     }
-    prices.extend(gate_notice(
-        !prices.is_empty() && recommended.clone().any(Finding::is_trade_off),
-    ));
+    let regressions = report.recommendation.iter().flat_map(|it| &it.regressions);
+    let regressions: Vec<_> = regressions
+        .map(|id| report.tests[*id].test.id.clone())
+        .collect();
+    let is_excused = recommended.clone().any(Finding::is_hazard)
+        && !recommended.clone().any(Finding::is_trade_off);
+    if !regressions.is_empty() && !is_excused {
+        let ids = join_truncated(&regressions);
+        prices.push(format!("`--against` will report a regression in {ids}."));
+    }
 
     let changes = report.recommendation.iter().map(|it| &it.change);
     let needs_versions = detail == Detail::Verbose

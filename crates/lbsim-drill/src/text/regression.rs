@@ -28,7 +28,8 @@ pub struct RegressionText<'a> {
     pub old_name: &'a str,
     /// The name of the new file.
     pub new_name: &'a str,
-    /// The backends and routes that were simulated, or in which a rule newly applies. Two scenarios count as one backend.
+    /// The backends and routes that were simulated, or in which a rule newly applies. Two scenarios
+    /// count as one backend.
     pub backends: &'a [BackendText<'a>],
     /// The names of the backends that only the old version has.
     pub removed: &'a [String],

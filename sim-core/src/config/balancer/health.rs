@@ -125,6 +125,9 @@ settings! {
         "timeout" => timeout_ns: Nanos = *interval_ns,
             WithRangeText("at least a round trip", POSITIVE_TIME),
             "the interval";
+        /// Whether a check of an unreachable host already fails after the interval, or after
+        /// `workload.retries.connect_timeout` if that is shorter. HAProxy does so with `timeout check`.
+        "limit_connect" => limits_connect: bool = false, Flag;
         /// Consecutive failed checks before a server is marked down.
         "fall" => fall: u32 = 3, count(1..).with_unit("checks");
         /// Replaces `fall` when the last check got an error or was rejected by a full server. Envoy

@@ -9,6 +9,14 @@ use crate::util::time::{Nanos, SECOND};
 const FIRST_RETRANSMISSION_NS: Nanos = SECOND;
 
 impl RunParams {
+    /// Returns the time after which a health check of an unreachable host fails, or `None` if only the
+    /// timeout of the check applies.
+    pub(crate) fn check_connect_timeout_ns(&self) -> Option<Nanos> {
+        let checks = self.health.health_checks.filter(|it| it.limits_connect)?;
+        let of_requests_ns = self.workload.attempts.retries.connect_timeout_ns;
+        Some(checks.interval_ns.min(of_requests_ns.unwrap_or(Nanos::MAX)))
+    }
+
     fn is_unreachable(&self, server: ServerId, at_ns: Nanos) -> bool {
         let quantum = at_ns / self.ticks.quantum_ns;
         self.plan.is_unreachable(server.0, quantum)

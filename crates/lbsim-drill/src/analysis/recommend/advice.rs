@@ -30,7 +30,7 @@ pub struct Advice {
 ///
 /// Fails if a comment names an unknown rule, or if a rule in [`DrillTarget::with`] cannot be patched.
 pub fn applicable_rules(target: &DrillTarget<'_>) -> Result<Advice, DrillError> {
-    let advice = advise(target)?;
+    let advice = apply_rules(target)?;
     check_selected(&target.with, &advice.findings.iter().collect::<Vec<_>>())?;
     Ok(advice)
 }
@@ -48,7 +48,7 @@ pub fn check_selected(with: &[RuleId], findings: &[&Finding]) -> Result<(), Dril
 }
 
 /// Works like [`applicable_rules`], and allows a rule in [`DrillTarget::with`] that does not apply.
-pub fn advise(target: &DrillTarget<'_>) -> Result<Advice, DrillError> {
+pub fn apply_rules(target: &DrillTarget<'_>) -> Result<Advice, DrillError> {
     let fleet = Fleet::new(&target.builder, target.config.as_ref());
     let advisor = Advisor { target, fleet };
     let mut findings = Vec::new();

@@ -3,15 +3,31 @@
 use super::advice::{Advice, combine};
 use crate::analysis::error::DrillError;
 use crate::analysis::finding::{Effect, Finding, NEGLIGIBLE_IMPACT};
+use crate::analysis::forecast::Forecast;
 use crate::analysis::recommendation::Recommendation;
 use crate::analysis::report::DrillReport;
 use crate::analysis::rules::{Case, RuleId};
 use crate::analysis::runner::Runner;
+use crate::analysis::sensitivity::assumptions;
 use crate::analysis::suite::TestId;
+use crate::analysis::target::DrillTarget;
+
+/// Evaluates the current configuration, and simulates the findings in `advice`.
+pub fn simulate_advice(
+    target: &DrillTarget<'_>,
+    advice: Advice,
+) -> Result<DrillReport, DrillError> {
+    let (runner, results) = Runner::evaluate_current(target, &target.tests().collect(), None)?;
+    let (assumptions, forecast) = (assumptions(&target.builder), Forecast::new(&target.builder));
+    let mut report = DrillReport::new(runner.slo.clone(), results, assumptions, forecast);
+    add_results(&runner, advice, &mut report)?;
+    report.add_assumptions_of_changes(&target.builder);
+    Ok(report)
+}
 
 /// Adds the findings that are worth reporting to `report`, with their gain and their price. Also adds
 /// the limits, the patch, and the recommendation with its results in all tests.
-pub fn add_results(
+fn add_results(
     runner: &Runner<'_>,
     advice: Advice,
     report: &mut DrillReport,

@@ -17,9 +17,9 @@ mod minimal;
 mod repair;
 mod safety;
 
-pub use advice::{Advice, advise, applicable_rules, check_selected};
+pub use advice::{Advice, applicable_rules, apply_rules, check_selected};
 pub(super) use draft::Fleet;
-pub use evidence::add_results;
+pub use evidence::simulate_advice;
 pub use repair::{RemovedHazard, remove_hazards};
 
 #[cfg(test)]

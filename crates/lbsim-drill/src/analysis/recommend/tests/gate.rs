@@ -8,18 +8,29 @@ use crate::analysis::recommend::applicable_rules;
 use crate::analysis::rules::RuleId;
 use crate::analysis::target::DrillTarget;
 use crate::analysis::{check_regressions, check_rules};
-use crate::text::diff::diff_lines;
 
-/// Returns the sample with its fixes, and with each hazard and the health check in addition. Each
-/// comes with the rule of the selected decision.
+/// The samples whose recommendation has a price that the gate reports, as the drill says.
+const WITH_REPORTED_PRICE: [&str; 2] = [
+    // At 75% utilization, taking one of four servers out overloads the others.
+    "28-envoy-busy.yaml",
+    // At this test's low rate, requests take seconds. In a spike, their timeouts eject a server.
+    "29-envoy-twelve.yaml",
+];
+
+/// Returns the sample with its fixes, with each hazard in addition, and with the health check after
+/// all hazards. Each comes with the rule of the selected decision.
 fn recommended(sample: &Sample, import: &Import) -> Vec<(Option<RuleId>, Import)> {
     sample.with_target(import, |target| {
         let findings = applicable_rules(target).expect(&sample.name).findings;
         let available = findings.iter().filter(|it| it.obstacle.is_none());
         let rules = available.map(|finding| finding.rule);
         let rules = rules.filter(|rule| rule.is_hazard() || *rule == RuleId::HealthCheck);
+        let hazards: Vec<RuleId> = rules.clone().filter(|rule| rule.is_hazard()).collect();
         let patch = |rule: Option<RuleId>| {
             target.with = rule.into_iter().collect();
+            if rule == Some(RuleId::HealthCheck) {
+                target.with.extend(&hazards);
+            }
             let files = applicable_rules(target).expect(&sample.name).patch?.files?;
             Some((rule, import.with_config(files.edited).expect(&sample.name)))
         };
@@ -38,7 +49,15 @@ fn with_versions<T>(
 #[test]
 fn what_a_drill_recommends_passes_the_gate() {
     let mut blocked = Vec::new();
-    for sample in Sample::some(80) {
+    // Each sample takes seconds.
+    let is_campaign = std::env::var_os("LBSIM_CAMPAIGN").is_some();
+    let mut samples = Sample::all(&["cases", "fleets"]);
+    samples.retain(|sample| !WITH_REPORTED_PRICE.contains(&&*sample.name));
+    for sample in samples
+        .into_iter()
+        .rev()
+        .step_by(if is_campaign { 1 } else { 12 })
+    {
         let sample = sample
             .with_arguments(CHECK_ARGUMENTS)
             .with_arguments("--rate 30/s");
@@ -133,7 +152,7 @@ fn the_order_of_servers_and_backends_makes_no_difference() {
         };
         let comparison = old
             .import()
-            .compare(&new, false, diff_lines)
+            .compare(&new, false, |_, _| Vec::new())
             .expect(&old.name);
         let differences: Vec<_> = comparison.backends.iter().map(|it| it.difference).collect();
         assert_eq!(differences, [Difference::None], "{}", old.name);
