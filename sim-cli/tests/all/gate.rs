@@ -168,6 +168,34 @@ fn a_hazard_blocks_if_its_condition_or_its_location_is_new() {
 }
 
 #[test]
+fn a_route_that_is_added_above_the_others_is_not_taken_for_the_first() {
+    let (api, added) = (("/api", ON_503), ("/a", "proxy_connect_timeout 60s;"));
+    for new in [[added, api], [api, added]] {
+        let document = compare(&nginx(&[api]), &nginx(&new), "--test host-down");
+        let text = text(&document);
+        assert_eq!(document["passed"], true, "{text}");
+        assert!(!text.contains("Removed"), "{text}");
+    }
+    let new = nginx(&[("/pay", ON_POST), api]);
+    let document = compare(&nginx(&[api]), &new, "--test baseline");
+    assert_eq!(blocking_rules(&document), ["unsafe-retry"]);
+}
+
+#[test]
+fn a_hazard_blocks_once_most_servers_have_it() {
+    let with_uncounted = |servers: &[u32]| {
+        servers.iter().fold(nginx(&[("/", ON_503)]), |text, it| {
+            edit(&text, &format!(".{it};"), &format!(".{it} max_fails=0;"))
+        })
+    };
+    for (uncounted, expected) in [(&[1][..], Some("mass-ejection")), (&[2, 3], None)] {
+        let (old, new) = (with_uncounted(&[1, 2, 3]), with_uncounted(uncounted));
+        let document = compare(&old, &new, "--test baseline");
+        assert_eq!(blocking_rules(&document), expected.as_slice());
+    }
+}
+
+#[test]
 fn a_hazard_of_one_route_blocks_in_envoy_and_istio() {
     let routes = "- {match: {prefix: /pay}, route: {cluster: app, PAY}}\n  \
                   - {match: {prefix: /}, route: {cluster: app}}";

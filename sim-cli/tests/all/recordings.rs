@@ -193,3 +193,16 @@ fn the_readme_quotes_the_recordings() {
     });
     assert!(claims.is_empty(), "README.md should quote {claims:?}");
 }
+
+#[test]
+fn recorded_timings_name_their_commit() {
+    let machine = read("data/scalability/machine.json");
+    let machine: serde_json::Value = serde_json::from_str(&machine).expect("JSON");
+    let commit = machine["commit"].as_str().unwrap_or_default();
+    assert!(
+        !commit.is_empty() && commit.chars().all(|digit| digit.is_ascii_hexdigit()),
+        "Measure with LBSIM_COMMIT set, as data/scalability/README.md shows."
+    );
+    let page = "docs/explanation/performance.md";
+    assert!(read(page).contains(commit), "{page} should name {commit}");
+}

@@ -81,8 +81,9 @@ pub struct Capacity<'r> {
 impl<'r> Capacity<'r> {
     /// Returns the limits of a table of `metric`, or `None` if it asks no question about capacity.
     ///
-    /// Without an SLO, a table asks none if it shows another metric than the p99, or if it compares
-    /// alternatives at several request rates.
+    /// Without an SLO, a table asks none if it shows another metric than the p99, if it compares
+    /// alternatives at several request rates, or if its easiest value is far from the fastest, as when
+    /// the added servers are slow.
     pub fn find(slice: &Slice<'r>, metric: &Metric) -> Option<Self> {
         let columns = slice.columns.as_ref()?;
         let axis = CapacityAxis::from_key(columns.key)?;
@@ -108,7 +109,12 @@ impl<'r> Capacity<'r> {
                 .cells
                 .iter()
                 .filter_map(|row| row[easiest_first[0]]?.mean(metric));
-            slo = default_slo(easiest.reduce(f64::min)?);
+            let baseline_ms = easiest.reduce(f64::min)?;
+            let mut all_ms = slice.points().filter_map(|point| point.mean(metric));
+            if all_ms.any(|ms| baseline_ms > DEFAULT_MAX_P99_FACTOR * ms) {
+                return None;
+            }
+            slo = default_slo(baseline_ms);
         }
         let limit = |row: &Vec<Option<&'r Point>>| {
             let points: Vec<_> = easiest_first

@@ -32,8 +32,8 @@ pub enum Margin {
 impl<'r> Leader<'r> {
     /// Returns the leader among `points`.
     ///
-    /// There is none if `metric` has no better direction, if fewer than two points have a value, or
-    /// if the best value would be worse in a longer run.
+    /// There is none if `metric` has no better direction, if fewer than two points have a value, if
+    /// more than two have exactly the best value, or if that would be worse in a longer run.
     pub fn find(points: &[&'r Point], metric: &Metric) -> Option<Self> {
         metric.better?;
         let sorted = best_first(points.iter().copied(), metric);
@@ -42,6 +42,10 @@ impl<'r> Leader<'r> {
         };
         let (best, second) = (point.estimate(metric)?, next.estimate(metric)?);
         if best.is_lower_bound || metric.id.needs_steady_state() && !point.is_steady() {
+            return None;
+        }
+        let third = sorted.get(2).and_then(|third| third.mean(metric));
+        if third.is_some_and(|mean| mean.total_cmp(&best.mean).is_eq()) {
             return None;
         }
         let difference = next.difference(point, metric);

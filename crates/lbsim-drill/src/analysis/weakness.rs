@@ -121,6 +121,7 @@ impl<'a> Versions<'a> {
             old.rule == finding.rule && old_number.is_none_or(|it| it == old.tier_number)
         };
         finding.kind == FindingKind::Fix
+            && difference != Difference::NewRoute
             && !is_due_to_size
             && !self.old_advice.findings.iter().any(is_known)
     }

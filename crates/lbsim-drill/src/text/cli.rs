@@ -56,13 +56,12 @@ pub fn next_steps(report: &DrillReport, written: Option<WrittenPatch<'_>>) -> Ve
     let (selected, open): (Vec<_>, Vec<_>) =
         report.recommended_findings().partition(|it| it.is_selected);
     let mut lines = unique(open.iter().map(|it| how_to_select(it)));
-    let of_others = report
-        .other_reports()
-        .flat_map(|(_, other)| &other.findings);
-    let of_others: Vec<_> = of_others.filter(|it| it.is_selected).collect();
-    let content = if !of_others.is_empty() {
-        let rules = selected.iter().chain(&of_others).map(|it| it.rule.as_str());
-        format!("{} for all backends", list_ids(unique(rules)))
+    let of_others = report.other_reports().map(|(_, other)| &other.patch);
+    let other_count = of_others.flatten().filter(|it| it.files.is_some()).count();
+    let content = if other_count > 0 {
+        let rules = list_ids(unique(selected.iter().map(|it| it.rule.as_str())));
+        let main = if rules.is_empty() { "" } else { " and " };
+        format!("{rules}{main}the edits for {other_count} of the others")
     } else if open.is_empty() {
         "the edits".to_owned()
     } else {

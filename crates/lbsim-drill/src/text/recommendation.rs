@@ -10,7 +10,7 @@ use super::findings::{self, describe_difference, describe_effects, label};
 use super::format::{slo_with_source, whole_seconds};
 use super::steps::{Step, manual_steps, steps};
 use super::table::{Cell, OutcomeTable, describe_test};
-use crate::analysis::{DrillReport, Effect, Finding, Outcome, TestId};
+use crate::analysis::{Difference, DrillReport, Effect, Finding, Outcome, TestId};
 
 /// The most rows of the table.
 const MAX_ROWS: usize = 5;
@@ -91,6 +91,25 @@ fn table_tests(report: &DrillReport) -> Vec<TestId> {
     tests
 }
 
+/// Returns the prices to show. The brief output has the highest, and the highest in which a fault no
+/// longer ends.
+fn shown_prices(report: &DrillReport, detail: Detail) -> Vec<(TestId, Difference)> {
+    let all = report.recommendation.iter().flat_map(|it| &it.prices);
+    let all = all.copied();
+    if detail == Detail::Verbose {
+        return all.collect();
+    }
+    let lasting = all.clone().find(|(id, _)| {
+        let result = &report.tests[*id];
+        result.test.verdict == Verdict::Outcome
+            && result.current.outcome != Outcome::KeepsFailing
+            && result.recommended().outcome == Outcome::KeepsFailing
+    });
+    let mut shown: Vec<_> = all.take(1).chain(lasting).collect();
+    shown.dedup_by_key(|(id, _)| *id);
+    shown
+}
+
 /// Says what the recommendation gains beyond the `rows` of the table, what it costs, and what the user
 /// has to know.
 fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) -> Facts {
@@ -104,17 +123,10 @@ fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) 
     });
 
     let mut prices = Vec::new();
-    for (id, metric) in report.recommendation.iter().flat_map(|it| &it.prices) {
-        let result = &report.tests[*id];
-        prices.push(describe_difference(
-            report,
-            *id,
-            *metric,
-            [&result.current, result.recommended()],
-        ));
-    }
-    if detail == Detail::Brief {
-        prices.truncate(1);
+    for (id, metric) in shown_prices(report, detail) {
+        let result = &report.tests[id];
+        let results = [&result.current, result.recommended()];
+        prices.push(describe_difference(report, id, metric, results));
     }
     let regressions = report.recommendation.iter().flat_map(|it| &it.regressions);
     let regressions: Vec<_> = regressions

@@ -35,8 +35,8 @@ pub struct BackendVersions {
 
 impl BackendVersions {
     /// Returns whether this is the backend of the original import. The load of any other is assumed.
-    pub const fn is_main(&self) -> bool {
-        self.new.load.other.is_none()
+    pub fn is_main(&self) -> bool {
+        self.old.load.other.is_none() && self.difference != Difference::NewBackend
     }
 }
 
@@ -85,7 +85,9 @@ impl Import {
                         return Err(UserError::new(problem).with_help(help));
                     }
                     if imported_name == Some(old) {
-                        let mut new = self.with_version(config.clone(), Some(new.clone()), None)?;
+                        let route = (new_id != new_id.main_route()).then_some(new_id);
+                        let mut new =
+                            self.with_version(config.clone(), Some(new.clone()), route)?;
                         if !is_single {
                             new.scenario.remove_skipped_backends();
                         }

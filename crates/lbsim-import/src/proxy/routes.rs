@@ -25,7 +25,8 @@ pub(super) struct RouteEntry {
 pub struct BackendId {
     /// The position in [`ConfigFiles::upstreams`].
     upstream: usize,
-    route: usize,
+    /// The position among the routes to it. The main route has 0.
+    pub(super) route: usize,
 }
 
 impl Upstream {
@@ -65,6 +66,11 @@ impl BackendId {
     /// Returns whether both have the same servers.
     pub const fn shares_upstream_with(self, other: Self) -> bool {
         self.upstream == other.upstream
+    }
+
+    /// Returns the main route to the same upstream.
+    pub(crate) const fn main_route(self) -> Self {
+        self.with_route(0)
     }
 
     pub(super) const fn with_route(self, route: usize) -> Self {

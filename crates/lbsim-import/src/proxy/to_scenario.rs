@@ -289,7 +289,7 @@ impl Upstream {
         warnings.extend(warn_about_same_address(&servers));
         let keeps_order = self.arguments_of("balance") == Some("first");
         if !keeps_order {
-            servers.sort_by_cached_key(|(server, effects)| rank(server, effects));
+            sort_servers(&mut servers);
         }
         let mut first = servers[0].0.clone();
         if self.simulates_only_leader() {
@@ -426,12 +426,29 @@ impl Upstream {
     }
 }
 
-/// Returns the key by which servers are sorted, so that the order of their lines changes no scenario.
+/// Sorts servers, so that the order of their lines changes no scenario.
 ///
-/// The first server is the one that failure tests break, and its health check is simulated for all.
-/// That is the active server with the highest weight, and then the one with the slowest check.
-/// Backup servers keep their order, in which a proxy may use them.
-fn rank(server: &ServerEntry, effects: &[Effect]) -> impl Ord + use<> {
+/// The first server is the one that failure tests break, and its health checks are simulated for all.
+/// That is the active server with the highest weight, then the one with the slowest check, and then
+/// one with the most common settings. Backup servers keep their order, in which a proxy may use them.
+fn sort_servers(servers: &mut [(&ServerEntry, Vec<Effect>)]) {
+    let shared_settings = |effects: &[Effect]| {
+        let mut settings = Table::new();
+        apply(&mut settings, effects.to_vec());
+        settings.retain(|key, _| !PER_SERVER_KEYS.contains(&key));
+        settings.to_string()
+    };
+    let mut counts = BTreeMap::new();
+    for (server, effects) in &*servers {
+        *counts.entry(shared_settings(effects)).or_insert(0) += u64::from(server.count);
+    }
+    servers.sort_by_cached_key(|(server, effects)| {
+        rank(server, effects, counts[&shared_settings(effects)])
+    });
+}
+
+/// Returns the key of [`sort_servers`]. `alike_count` servers have the settings of this one.
+fn rank(server: &ServerEntry, effects: &[Effect], alike_count: u64) -> impl Ord + use<> {
     let mut settings = Table::new();
     apply(&mut settings, effects.to_vec());
     let integer = |key| settings.get("servers")?.get(key)?.as_integer();
@@ -443,7 +460,11 @@ fn rank(server: &ServerEntry, effects: &[Effect]) -> impl Ord + use<> {
     let interval = get(&settings, "health_checks.interval").and_then(Value::as_str);
     let interval_ns = interval.and_then(|text| parse_duration(text).ok());
     let name = group_name(&server.name).to_owned();
-    let rank = (Reverse((weight, interval_ns)), settings.to_string(), name);
+    let rank = (
+        Reverse((weight, interval_ns, alike_count)),
+        settings.to_string(),
+        name,
+    );
     (priority, Some(rank))
 }
 

@@ -3,7 +3,7 @@
 use sim_core::util::format::unique;
 use toml::Table;
 
-use super::{BackendId, ConfigFiles, Upstream};
+use super::{BackendId, ConfigFiles, RouteEntry, Upstream};
 use crate::ImportedScenario;
 
 /// The names that one upstream has in two versions of a configuration.
@@ -70,20 +70,36 @@ impl UpstreamMatch {
     /// Returns whether the two versions differ in anything that is simulated for the main route to
     /// this upstream, or in the health checks and hooks that its scenario does not show.
     pub fn differs(&self, old: &ConfigFiles, new: &ConfigFiles) -> bool {
-        let summary = |config, name: Option<&str>| {
-            let upstream = find(config, name?)?;
+        let summary = |config: &ConfigFiles, id: Option<BackendId>| {
+            let upstream = config.upstream(id?)?;
             let facts = upstream.facts();
             let pods = (facts.pods).map(|it| (it.has_readiness_probe, it.containers_without_hook));
             Some((tier_settings(upstream), facts.unchecked_servers.len(), pods))
         };
-        summary(old, self.old_name()) != summary(new, self.new_name())
+        let [old_id, new_id] = self.ids(old, new);
+        summary(old, old_id) != summary(new, new_id)
     }
 
-    /// Returns the ID of the upstream in the old and in the new version.
+    /// Returns the ID of the upstream in the old and in the new version. The route of both is the main
+    /// one of the old version if it still exists, so that a route added above it is not taken for it.
     pub fn ids(&self, old: &ConfigFiles, new: &ConfigFiles) -> [Option<BackendId>; 2] {
-        [(old, self.old_name()), (new, self.new_name())]
-            .map(|(config, name)| config.id_of(find(config, name?)?))
+        let [old_id, mut new_id] = [(old, self.old_name()), (new, self.new_name())]
+            .map(|(config, name)| config.id_of(find(config, name?)?));
+        if let (Some(old_id), Some(id)) = (old_id, &mut new_id)
+            && let Some(main) = routes(old, old_id).first()
+            && let Some(position) = routes(new, *id).iter().position(|it| it.name == main.name)
+            && routes(new, *id)[position].settings != routes(new, *id)[0].settings
+        {
+            *id = id.with_route(position);
+        }
+        [old_id, new_id]
     }
+}
+
+/// Returns all routes to the upstream of `id`.
+fn routes(config: &ConfigFiles, id: BackendId) -> &[RouteEntry] {
+    let upstream = config.upstream(id.main_route());
+    upstream.map_or(&[], |it| &it.routes)
 }
 
 /// What distinguishes the new version of a backend or a route from the old one.
@@ -112,9 +128,9 @@ impl RouteMatch {
     /// Matches the routes to one upstream, and returns those that the comparison of its main routes
     /// does not cover. Of the routes that change in the same way, it returns the first.
     pub fn find_all([old, new]: [(&ConfigFiles, BackendId); 2]) -> Vec<Self> {
-        let [old_routes, new_routes] =
-            [old, new].map(|(config, id)| config.upstream(id).map_or(&[][..], |it| &it.routes));
-        let (Some(old_main), Some(new_main)) = (old_routes.first(), new_routes.first()) else {
+        let [old_routes, new_routes] = [old, new].map(|(config, id)| routes(config, id));
+        let (Some(old_main), Some(new_main)) = (old_routes.first(), new_routes.get(new.1.route))
+        else {
             return Vec::new();
         };
         let mut removed: Vec<usize> = (0..old_routes.len()).collect();
@@ -125,7 +141,10 @@ impl RouteMatch {
         });
         let mut covered = vec![(Some(&old_main.settings), &new_main.settings)];
         let mut matches = Vec::new();
-        for (position, route) in new_routes.iter().enumerate().skip(1) {
+        for (position, route) in new_routes.iter().enumerate() {
+            if position == new.1.route {
+                continue;
+            }
             let is_alike = |it: &usize| old_routes[*it].settings == route.settings;
             let namesakes = (0..old_routes.len()).filter(|it| old_routes[*it].name == route.name);
             let mut predecessor = namesakes.min_by_key(|it| !is_alike(it));

@@ -148,6 +148,14 @@ fn covered(text: &str) -> Vec<u32> {
     values.collect()
 }
 
+#[test]
+fn three_equal_values_have_no_two_winners() {
+    let point = (1, [1, 2, 3], 0);
+    let lines = |third| sentences(&invent("nodes.count", &[point, point, third]));
+    assert!(lines(point).is_empty());
+    assert_eq!(lines((2, [1, 2, 3], 0)).len(), 1);
+}
+
 proptest! {
     #[test]
     fn the_claims_about_a_sweep_hold_in_its_csv(points in points(VALUES.len())) {
@@ -197,9 +205,14 @@ proptest! {
     fn the_claims_about_capacity_hold_in_the_csv(points in points(VALUES.len()), is_load: bool) {
         let results = invent(if is_load { "traffic" } else { "servers.0.count" }, &points);
         let (csv, lines) = (Csv::new(&results), sentences(&results));
+        let easiest_first = if is_load { [1, 4, 16, 64] } else { [64, 16, 4, 1] };
+        let lowest = easiest_first.map(|value| csv.mean(value, csv.sorted(value, P99)[0], P99));
+        if lowest.iter().any(|other| lowest[0] > 2.0 * other) {
+            prop_assert!(lines.iter().all(|line| !line.contains("SLO")), "{lines:?}");
+            return Ok(());
+        }
         let limit = lines[1].strip_prefix("SLO: error rate <= 1%, p99 latency <= ").expect(&lines[1]);
         let limit_ms: f64 = limit.split_once(" ms").expect(limit).0.parse().expect(limit);
-        let easiest_first = if is_load { [1, 4, 16, 64] } else { [64, 16, 4, 1] };
         for claim in lines[0].split_once("SLO: ").expect(&lines[0]).1.split("; ") {
             let (limit, policies) = claim.split_once(" for ").unwrap_or((claim, "a, b, c"));
             for policy in policies.split(", ") {
