@@ -25,6 +25,8 @@ const EVENTS_BYTES: f64 = 800.0;
 const VIEW_BYTES: f64 = 28.0;
 /// State per server that most policies keep in addition to the view.
 const POLICY_BYTES: f64 = 46.0;
+/// What `adaptive` keeps per server beyond [`POLICY_BYTES`]. Measured peaks need up to 15 more.
+const ADAPTIVE_BYTES: f64 = 20.0;
 /// The cached values that an expression policy keeps per server.
 const VALUES_BYTES: f64 = 64.0;
 /// One server's entry in a gossip table, and in the snapshots of the table that are in transit.
@@ -149,8 +151,11 @@ fn view_bytes(scenario: &Model) -> f64 {
             Random(_) | RoundRobin(_) | TwoChoices(_)
         )
     };
-    let has_values =
-        |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Expression(_));
+    let extra_bytes = |policy: &PolicyConfig| match policy.underlying() {
+        PolicyConfig::Expression(_) => VALUES_BYTES,
+        PolicyConfig::Adaptive(_) => ADAPTIVE_BYTES,
+        _ => 0.0,
+    };
     let health = &scenario.health;
     let trackers = [
         health.health_checks.is_some(),
@@ -165,11 +170,11 @@ fn view_bytes(scenario: &Model) -> f64 {
         } else {
             POLICY_BYTES
         }
-        + if scenario.policies.iter().any(has_values) {
-            VALUES_BYTES
-        } else {
-            0.0
-        }
+        + scenario
+            .policies
+            .iter()
+            .map(extra_bytes)
+            .fold(0.0, f64::max)
         + if scenario.gossip.is_some() {
             GOSSIP_BYTES
         } else {

@@ -354,12 +354,8 @@ impl Upstream {
         {
             set(&mut settings, RATE_KEY, target);
         }
-        // Later effects override earlier ones, so reverse the servers to let the first one win.
-        let effects = servers
-            .iter()
-            .rev()
-            .flat_map(|(_, effects)| effects.iter().cloned());
-        let mut all: Vec<Effect> = effects.chain(shared_effects).collect();
+        let mut all = merge_server_effects(&servers);
+        all.extend(shared_effects);
         let zones: BTreeMap<&str, u32> = servers
             .iter()
             .map(|(server, _)| (&*server.zone, 1))
@@ -424,6 +420,20 @@ impl Upstream {
             ..imported
         })
     }
+}
+
+/// Returns the effects of all `servers`, in an order in which those of the first one win. It alone
+/// decides on passive health checks, so that an exception for one server does not count for all.
+fn merge_server_effects(servers: &[(&ServerEntry, Vec<Effect>)]) -> Vec<Effect> {
+    let is_passive = |key: &str| key.ends_with("max_fails") || key.starts_with("outlier_detection");
+    let mut merged = Vec::new();
+    for (position, (_, effects)) in servers.iter().enumerate().rev() {
+        let used = effects
+            .iter()
+            .filter(|it| position == 0 || !is_passive(it.key));
+        merged.extend(used.cloned());
+    }
+    merged
 }
 
 /// Sorts servers, so that the order of their lines changes no scenario.
