@@ -120,6 +120,13 @@ fn a_server_without_a_check_is_named() {
     assert_contains(text(&document), &["FAIL", "Add `check` to web4."]);
 }
 
+/// Checks that `rule` is the only rule that blocks the new version, or that none does.
+#[track_caller]
+fn assert_blocked_by(document: &Value, rule: Option<&str>) {
+    let rules = blocking_rules(document);
+    assert_eq!(rules, rule.as_slice(), "{}", text(document));
+}
+
 /// Returns an NGINX configuration with three servers, and the statements of each location.
 fn nginx(locations: &[(&str, &str)]) -> String {
     let location = |(path, statements): &(&str, &str)| {
@@ -158,12 +165,7 @@ fn a_hazard_blocks_if_its_condition_or_its_location_is_new() {
         (&[("/", ON_503)], &[("/", ON_503), ("/new", "")], None),
     ] {
         let document = compare(&nginx(old), &nginx(new), "--test baseline");
-        assert_eq!(
-            blocking_rules(&document),
-            expected.as_slice(),
-            "{}",
-            text(&document)
-        );
+        assert_blocked_by(&document, expected);
     }
 }
 
@@ -191,7 +193,7 @@ fn a_hazard_blocks_once_most_servers_have_it() {
     for (uncounted, expected) in [(&[1][..], Some("mass-ejection")), (&[2, 3], None)] {
         let (old, new) = (with_uncounted(&[1, 2, 3]), with_uncounted(uncounted));
         let document = compare(&old, &new, "--test baseline");
-        assert_eq!(blocking_rules(&document), expected.as_slice());
+        assert_blocked_by(&document, expected);
     }
 }
 
@@ -242,12 +244,7 @@ fn a_new_backend_blocks_only_for_what_it_adds() {
     ] {
         let new = format!("{lax}backend new\n  {settings}\n  server-template s 3 192.0.2.9:80\n");
         let document = compare(&lax, &new, "--test baseline");
-        assert_eq!(
-            blocking_rules(&document),
-            expected.as_slice(),
-            "{}",
-            text(&document)
-        );
+        assert_blocked_by(&document, expected);
     }
 }
 

@@ -159,3 +159,17 @@ fn a_hazard_in_a_second_location_is_found_and_only_that_location_is_edited() {
     apply_diff(&sandbox, "site.conf", &sandbox.read("fix.patch"));
     assert_eq!(sandbox.read("site.conf"), text.replace(" http_500", ""));
 }
+
+#[test]
+fn the_screen_shows_a_price_that_lasts_even_if_another_is_higher() {
+    let config = "upstream app {\nserver 192.0.2.1;\nserver 192.0.2.2;\nserver 192.0.2.3;\n}\n\
+                  server {\nlocation / {\nproxy_pass http://app;\nproxy_read_timeout 5s;\n}\n}\n";
+    let output = Sandbox::with_files(&[("nginx.conf", config)]).stdout(
+        "drill nginx.conf --rate 50/s --service-time 100ms --concurrency 4 \
+         --test overload --test server-hang --test slow-url",
+    );
+    let (_, price) = output.split_once("\nPrice").expect(&output);
+    let lines: Vec<&str> = price.lines().take(2).collect();
+    assert_contains(lines[0], &["120% of capacity"]);
+    assert_contains(lines[1], &["1 server hangs", "keep failing"]);
+}

@@ -52,8 +52,10 @@ impl<'a> OtherAdvice<'a> {
         walk.add_routes(config.id, &advice.findings)?;
         for id in config.files.backend_ids() {
             let is_balanced = config.files.upstream(id).is_some_and(Upstream::is_balanced);
-            if is_balanced && !id.shares_upstream_with(config.id) {
-                let findings = walk.add(id, None)?;
+            if is_balanced
+                && !id.shares_upstream_with(config.id)
+                && let Some(findings) = walk.add(id, None)?
+            {
                 walk.add_routes(id, &findings)?;
             }
         }
@@ -143,30 +145,23 @@ struct Walk<'w, 'a> {
 impl<'a> Walk<'_, 'a> {
     /// Adds the routes to the backend `id` whose settings differ. It has `findings` itself.
     fn add_routes(&mut self, id: BackendId, findings: &[Finding]) -> Result<(), DrillError> {
-        if self
-            .entries
-            .last()
-            .is_some_and(|it| !it.is_route && it.examined.is_err())
-        {
-            return Ok(());
-        }
         for route in self.files.variant_ids(id) {
             self.add(route, Some(findings))?;
         }
         Ok(())
     }
 
-    /// Applies the rules to `id`, and returns its findings. For a route, `of_backend` has the findings
-    /// of its backend, which are not repeated.
+    /// Applies the rules to `id`, and returns its findings, or `None` if it cannot be imported. For a
+    /// route, `of_backend` has the findings of its backend, which are not repeated.
     fn add(
         &mut self,
         id: BackendId,
         of_backend: Option<&[Finding]>,
-    ) -> Result<Vec<Finding>, DrillError> {
+    ) -> Result<Option<Vec<Finding>>, DrillError> {
         let original = &self.config.files;
         let (Some(upstream), Some(location)) = (original.upstream(id), original.location_of(id))
         else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
         let examined = match self.import(id) {
             Ok(target) => {
@@ -187,10 +182,10 @@ impl<'a> Walk<'_, 'a> {
             }
             Err(reason) => Err(reason),
         };
-        let findings = examined
-            .iter()
-            .flat_map(|(_, advice)| advice.findings.clone())
-            .collect();
+        let findings = match &examined {
+            Ok((_, advice)) => Some(advice.findings.clone()),
+            Err(_) => None,
+        };
         self.entries.push(Entry {
             name: upstream.name.clone(),
             location: location.clone(),
