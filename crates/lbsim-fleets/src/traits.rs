@@ -251,7 +251,7 @@ pub enum Hazard {
     ManyFaulty,
     /// A third of the servers have a short fault, which ends before the measurement starts.
     AfterFault,
-    /// Servers respond at once without doing the work, and the load balancers see a success.
+    /// Servers respond immediately without doing the work, and the load balancers see a success.
     WrongResponses,
 }
 

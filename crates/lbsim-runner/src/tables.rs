@@ -1,6 +1,6 @@
 //! Formats results as CSV tables and as a histogram log. A scenario and a sweep have the same files.
 //!
-//! pandas, polars and `DuckDB` guess the type of a column from its first rows. A column that can hold
+//! pandas, polars and `DuckDB` infer the type of a column from its first rows. A column that can hold
 //! a fraction therefore has a decimal point in every row.
 
 mod axes;

@@ -7,7 +7,7 @@ use crate::util::time::{Nanos, SECOND};
 
 /// The default of `drain` for a service with short requests.
 pub const MIN_DEFAULT_DRAIN_NS: Nanos = 10 * SECOND;
-/// In an M/M/1 queue at 95% load, one request in 20,000 takes more mean service times than this.
+/// In an M/M/1 queue at 95% load, 0.005% of requests take more mean service times than this.
 const DRAIN_SERVICE_TIMES: f64 = 200.0;
 /// With a heavy tail, a request can wait for several long ones. The drain allows for this many.
 const DRAIN_LONG_REQUESTS: f64 = 20.0;

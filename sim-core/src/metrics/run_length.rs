@@ -136,7 +136,7 @@ pub(super) fn ends_before_queues_settle(replications: &[&RunMetrics]) -> bool {
 }
 
 /// Returns how many times as long the replications of one policy should be, or `None` if they are
-/// long enough. The factor is a guess, because a short run cannot show how slow its queues are.
+/// long enough. The factor is an estimate: a short run cannot show how slow its queues are.
 ///
 /// Runs that show more load than capacity are not too short, because no length would be enough.
 pub fn suggested_factor(replications: &[&RunMetrics]) -> Option<u64> {

@@ -6,7 +6,7 @@
 //! * **Incoming requests:** [`traffic`], [`clients`], [`sessions`] and [`trace_feed`].
 //! * **Requests in flight:** [`requests`], [`connections`] and [`counters`].
 //! * **Which servers a node uses:** [`health`], [`service_discovery`] and [`subset`].
-//! * **Who receives the heartbeats:** [`subscriptions`], [`monitors`] and [`registry`].
+//! * **Heartbeat recipients:** [`subscriptions`], [`monitors`] and [`registry`].
 //! * **Communication between nodes:** [`gossip`], [`membership`], [`cluster`] and
 //!   [`peer_messages`].
 //! * **The true state of the fleet:** [`actual_state`], [`statuses`] and [`partitions`].

@@ -384,7 +384,7 @@ fn instantiate(
     }
     let base = front.service(tier);
     if template.id == SLOW_URL_TEST_ID {
-        // Nothing happens until the first request has timed out.
+        // No server is ejected until the first request has timed out.
         test.duration_ns += short_ejecting_timeout_ns(base).unwrap_or(0);
     }
     if has_restart(template) && !can_mask_restart(base, template) {

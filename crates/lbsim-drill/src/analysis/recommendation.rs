@@ -80,7 +80,7 @@ fn is_improved(result: &TestResult) -> bool {
 }
 
 /// Returns the metric in which the recommendation is worse. If a test `is_better` overall, slower
-/// responses and more attempts are how it gets there, and only the harm to writes is a price.
+/// responses and more attempts are how it gets there, and only the impact on writes is a price.
 fn find_price(result: &TestResult, is_better: bool) -> Option<Difference> {
     let (current, changed) = (&result.current, result.recommended());
     if changed.has_notable_write_errors(current) && !changed.has_more_errors_than(current) {

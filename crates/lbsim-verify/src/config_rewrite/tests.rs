@@ -269,7 +269,7 @@ fn proxies_that_die_or_stall_behind_a_wrapper_are_detected() {
             r#"printf '%s\n' '#!/bin/sh' 'PATH=$PATH:/usr/sbin' '{proxy} "$@" &' \
             'echo $! > "$0.id"' 'wait $!' > wrapper && chmod +x wrapper"#
         ));
-        // The progress reaches 1 a second before the trial ends.
+        // The progress reaches 100% one second before the trial ends.
         let once = Once::new();
         let on_progress = |share| {
             if share >= 1.0 {

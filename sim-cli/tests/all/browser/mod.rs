@@ -436,7 +436,7 @@ fn try_the_control_of_herding(page: &mut Browser) {
     );
 }
 
-/// News of a crash reaches the load balancers one after the other. The reader then crashes one of
+/// A crash report reaches the load balancers one after the other. The reader then crashes one of
 /// them, and changes how they share state.
 fn watch_gossip_and_change_the_cluster(page: &mut Browser) {
     page.wait("player.animation.name === 'crash-news' && player.animation.results");
@@ -445,7 +445,7 @@ fn watch_gossip_and_change_the_cluster(page: &mut Browser) {
     wait_for_sentence(page, &["4", r"\d+", "4", "0", "8"]);
     page.run("player.seek(8)");
     wait_for_sentence(page, &["4", r"\d+", "4", "8", "8"]);
-    has(&page.run("$('.key').textContent"), "news of a crash");
+    has(&page.run("$('.key').textContent"), "crash report");
     // While playing, the sentence does not wait for the next update of the text.
     let informed = "player.play(true); [1.5, 8].map(t => (player.t = t, player.draw(player.lastTextUpdate ?? 1), $('.sentence').textContent)).at(-1)";
     has(&page.run(informed), "8\u{a0}of\u{a0}8");

@@ -47,7 +47,7 @@ const MIN_CHECK_TIMEOUT_RATIO: f64 = 3.0;
 impl Design {
     /// Returns the recommended settings for `fleet`, as TOML.
     fn settings(self, fleet: &Model) -> String {
-        // News from a third party says nothing about the path from this load balancer to a server.
+        // A third-party report says nothing about the path from this load balancer to a server.
         let indirect = format!("{EJECTION}\n{LAST_RESORT_PANIC}");
         let specific = match self {
             Self::Broadcast => String::new(),

@@ -71,7 +71,7 @@ settings! {
         /// After health checks or ejections change the set of available servers, further changes
         /// are batched for this long. Failed servers stay in use in the meantime.
         "merge_window" => merge_window_ns: Option<Nanos> = None, OrWord("off", POSITIVE_TIME);
-        /// Time for which a load balancer remembers that a server was removed. If an older message
+        /// Time for which a load balancer keeps the record of a removed server. If an older message
         /// arrives after this time, the server reappears in the view.
         "tombstone_ttl" => tombstone_ttl_ns: Nanos = 60 * SECOND, POSITIVE_TIME;
     }

@@ -32,7 +32,7 @@ settings! {
         "synchronized" => synchronized: bool = false, Flag;
         /// Probability that a heartbeat to one load balancer is lost.
         "loss" => loss: f64 = 0.0, at_least(0.0).below(1.0), "0";
-        /// Who receives each heartbeat. `all`: every load balancer. With `[subset]` and without
+        /// Recipients of each heartbeat. `all`: every load balancer. With `[subset]` and without
         /// gossip, that means those that use the server. `registry`: a central registry, which
         /// pushes changes of status to all load balancers after `discovery.delay`.
         "fanout" => fanout: Fanout = Fanout::All, OneOf;

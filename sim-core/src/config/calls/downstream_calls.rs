@@ -21,7 +21,7 @@ settings! {
             NonEmptyText("the name of a [dependency.NAME]"), "required";
         /// Mean number of calls per request. With 0.3, 30% of requests make one call.
         "each" => each: f64 = 1.0, above(0.0).to(MAX_CALLS_PER_ENTRY);
-        /// Whether all `each` calls start at once, together with those of the adjacent entries
+        /// Whether all `each` calls start concurrently, along with those of the adjacent entries
         /// that are also parallel. The request continues when all have ended. The first call that
         /// fails ends the request immediately, and the calls that are in flight run to their end.
         "parallel" => parallel: bool = false, Flag;

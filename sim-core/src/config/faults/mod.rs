@@ -99,7 +99,7 @@ settings! {
             "nodes" => nodes: Targets = Targets::Percent(100.0), NODES;
             /// Number of bad requests that are sent simultaneously through each load balancer.
             "count" => requests: u32 = 10, count(1..=10_000).with_unit("requests");
-            /// Time after which the requests are sent again. The load balancers take turns within
+            /// Time after which the requests are sent again. The load balancers are staggered over
             /// this time, except with `client_error`.
             "every" => every_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "only once";
         };

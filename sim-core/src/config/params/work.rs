@@ -87,7 +87,7 @@ impl RunParams {
 
     /// Returns whether the request with this work and this arrival time is safe to repeat.
     ///
-    /// The answer is a hash of the request, so it needs no storage and no random stream. Bad
+    /// The result is a hash of the request, so it needs no storage and no random stream. Bad
     /// requests are always safe to repeat, which is the worst case for the servers.
     pub fn is_idempotent(&self, work: Work, arrived_ns: Nanos) -> bool {
         let mut bits = work.to_bits();

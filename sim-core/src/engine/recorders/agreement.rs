@@ -21,7 +21,7 @@ pub(crate) struct Agreement {
     formed_ns: Option<Nanos>,
 }
 
-/// How far the news of one change has spread.
+/// How far one change has propagated.
 #[derive(Clone, Copy, Debug)]
 struct Progress {
     change: MembershipChange,

@@ -200,7 +200,7 @@ impl Recorders {
         if in_window {
             spread::record(servers, &mut self.result.spread);
         }
-        // A node that has left gets no news, so its view would count as stale.
+        // A node that has left gets no updates, so its view would count as stale.
         let up = (0..).zip(nodes).filter(|&(id, _)| statuses.is_up(id));
         sample_members(params, up.clone().map(|(_, node)| node.cluster), &mut bin);
         let views: Vec<&View> = up.map(|(_, node)| node.view).collect();

@@ -45,7 +45,7 @@ pub(crate) fn health(
     };
     let changes_truth = step.changes_truth();
     let is_idle =
-        |wakeup: &NextWakeup, view: &View| wakeup.health_quantum > quantum && !view.has_news();
+        |wakeup: &NextWakeup, view: &View| wakeup.health_quantum > quantum && !view.has_updates();
     let mut next = NEVER;
     let all_idle = wakeups.iter().zip(&*views).all(|(wakeup, view)| {
         next = next.min(wakeup.health_quantum);

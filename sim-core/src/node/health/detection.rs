@@ -314,7 +314,7 @@ impl DetectionTracker {
         }
     }
 
-    /// Records the time until the first news of a server, if it was unknown `before`.
+    /// Records the time until the first report about a server, if it was unknown `before`.
     fn record_discovery(&mut self, step: &ControlStep<'_>, before: &MergeRecord) {
         if before.reasons.has(BlockReasons::UNKNOWN) {
             let entered = self.entered.remove(&before.server.0).max(self.started);

@@ -89,7 +89,7 @@ impl View {
 
     /// Returns whether [`Self::take_merge_records`] or [`Self::take_reassessed`] would return
     /// anything.
-    pub(crate) const fn has_news(&self) -> bool {
+    pub(crate) const fn has_updates(&self) -> bool {
         !self.merge_log.records.is_empty() || !self.blocklist.reassessed.is_empty()
     }
 

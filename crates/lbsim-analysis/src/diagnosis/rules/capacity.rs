@@ -516,7 +516,7 @@ pub(super) fn check_herding(run: &Observations<'_>) -> Option<Diagnosis> {
     if !run.balancer.has_heartbeats || !selects_by_heartbeats {
         return None;
     }
-    // A preference for one server does no harm while requests neither wait nor overflow there.
+    // A preference for one server has no impact while requests neither wait nor overflow there.
     if !run.fails_with(&[Full]) && significant_wait(run).is_none() {
         return None;
     }

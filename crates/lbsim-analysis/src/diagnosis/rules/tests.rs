@@ -26,7 +26,7 @@ const NO_HEARTBEATS: &str = "heartbeat = 'off'";
 /// The servers can handle exactly the 10 req/s that arrive.
 const AT_CAPACITY: &str = "servers.0.service_time.constant.mean = '3200ms'";
 
-/// Returns a point in which one request in 8 ends with `outcome`.
+/// Returns a point in which 12.5% of requests end with `outcome`.
 fn failing(changes: &[&str], outcome: MetricId, values: Values<'_>) -> Point {
     point(
         &changes.join("\n"),

@@ -14,7 +14,7 @@ use super::tier::Tier;
 
 /// The new interval in seconds. It is the default period of a Kubernetes probe.
 const INTERVAL_S: u64 = 10;
-/// From this time on, a failed server loses requests for so long that people notice.
+/// From this time on, a failed server loses requests long enough for users to notice.
 const SLOW_DETECTION_NS: Nanos = 60 * SECOND;
 
 pub const RULE: Rule = Rule {

@@ -712,14 +712,17 @@ class Player {
     const { animation, theme, parts, range } = this,
       t = Math.min(this.t, animation.end_s),
       i = animation.frame(t);
-    // While playing, text changes only five times per second, so that it can be read. The news of
-    // a crash cannot wait, because the picture shows it too.
-    const news = describeNews(animation, i),
+    // While playing, text changes only five times per second, so that it can be read. The number of
+    // load balancers that know of a crash cannot wait, because the picture shows it too.
+    const convergence = describeConvergence(animation, i),
       updatesText =
-        !this.isPlaying || !this.lastTextUpdate || now - this.lastTextUpdate > 200 || news !== this.news;
+        !this.isPlaying ||
+        !this.lastTextUpdate ||
+        now - this.lastTextUpdate > 200 ||
+        convergence !== this.convergence;
     if (updatesText) {
-      Object.assign(this, { lastTextUpdate: now, news });
-      this.showSentence(describeMoment(animation, i) + news);
+      Object.assign(this, { lastTextUpdate: now, convergence });
+      this.showSentence(describeMoment(animation, i) + convergence);
       this.options.onFrame?.(animation, i);
     }
     this.queueScale = Math.max(this.queueScale, animation.maxWaiting);
@@ -807,7 +810,7 @@ class Player {
       ['cross', 'failure', sides.some(side => side.failed[animation.framesLoaded - 1]) || messageKinds.has(FAILURE)],
       ['heart', 'heartbeat', messageKinds.has(HEARTBEAT)],
       ['diamond', 'gossip', messageKinds.has(GOSSIP)],
-      ['alert', 'news of a crash', messageKinds.has(DOWN_REPORT)],
+      ['alert', 'crash report', messageKinds.has(DOWN_REPORT)],
     ];
     const icon = name =>
       `<svg class="${name}" viewBox="-6 -6 12 12" aria-hidden="true"><path d="${SHAPES[name.split(' ')[0]]}"/></svg>`;

@@ -243,7 +243,7 @@ function describeMoment(animation, i) {
  * Says how many load balancers know of the crash that is in progress in frame `i`. It is empty if
  * there is none, if not all views are recorded, or if several sides would make it too long.
  */
-function describeNews(animation, i) {
+function describeConvergence(animation, i) {
   const [side, other] = animation.sides,
     { nodes } = side.frames[i],
     time_s = (i + 1) * animation.step_s,
