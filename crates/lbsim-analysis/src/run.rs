@@ -98,6 +98,14 @@ impl Problem {
         })
     }
 
+    /// Returns the period that stands out, if the front tier was examined in isolation and has one.
+    pub const fn worst_period(&self) -> Option<&BadPeriod> {
+        match self {
+            Self::Local { worst_period, .. } => worst_period.as_ref(),
+            Self::InTier(_) => None,
+        }
+    }
+
     /// Returns whether both problems have the same cause and remedies. Their evidence may differ.
     pub fn has_same_explanation(&self, other: &Self) -> bool {
         match (self, other) {

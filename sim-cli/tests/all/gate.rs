@@ -285,7 +285,7 @@ fn a_host_name_stands_for_three_servers() {
     };
     let document = compare(&with("3s"), &with("2m"), "--test baseline");
     assert_eq!(blocking_rules(&document), ["connect-timeout"]);
-    assert_contains(text(&document), &["`servers.0.count = 3`"]);
+    assert_contains(text(&document), &["The number of servers is 3."]);
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //!
 //! 1. `overloaded`: less than 99% of the requests succeeded, and the servers could not do more.
 //!    Either the requests alone were too much work (`offered_load >= 1`), or retries and other
-//!    additional work saturated the servers (`utilization > 0.95`).
+//!    additional work saturated the servers (`utilization > 0.95`). The second case does not apply if
+//!    the queues have drained by the end of the run, as after a short fault.
 //! 2. `backlogged`: work piled up, so the latencies depend on the length of the run. One of three
 //!    quantities is more than 1.5 times as high in the last tenth of the measurement window as in
 //!    the first tenth. It is still rising, unlike a queue that has leveled off, oscillates or
@@ -54,6 +55,9 @@ const MIN_LATE_GROWTH: f64 = 0.2;
 const EARLY_TENTHS: usize = 6;
 /// A queue drains if it ends below its peak by more than this share of its growth.
 const MAX_DECLINE: f64 = 0.1;
+/// Queues have drained if they end below this share of their peak. In an overload that goes on, they
+/// stay full.
+const MAX_DRAINED_SHARE: f64 = 0.1;
 /// Allowance for noise in the growth of all queues together, as a share of the arrivals.
 const TOTAL_NOISE_SHARE: f64 = 0.02;
 /// Allowance for noise in the growth of the longest queue, in square roots of the attempts per
@@ -158,7 +162,8 @@ pub fn classify(replications: &[&RunMetrics]) -> Verdict {
             .sum::<f64>()
     };
     let (arrived, ok) = (sum(MetricId::Arrived), sum(MetricId::Ok));
-    if (load >= 1.0 || utilization > SATURATED_UTILIZATION) && ok / arrived < MIN_SUCCESS_RATE {
+    let is_saturated = utilization > SATURATED_UTILIZATION && !has_drained(replications);
+    if (load >= 1.0 || is_saturated) && ok / arrived < MIN_SUCCESS_RATE {
         Verdict::Overloaded
     } else if has_piled_up(replications, load >= 1.0) {
         Verdict::Backlogged
@@ -171,6 +176,15 @@ pub fn classify(replications: &[&RunMetrics]) -> Verdict {
     } else {
         Verdict::Stable
     }
+}
+
+/// Returns whether the queues of every replication end far below their peak.
+fn has_drained(replications: &[&RunMetrics]) -> bool {
+    replications.iter().all(|run| {
+        let [earlier @ .., last] = run.growth.waiting;
+        let peak = earlier.into_iter().max().unwrap_or(0);
+        (last as f64) < MAX_DRAINED_SHARE * peak as f64
+    })
 }
 
 fn has_piled_up(replications: &[&RunMetrics], is_overfull: bool) -> bool {
@@ -303,6 +317,26 @@ mod tests {
                 ..RunMetrics::from_values([
                     (MetricId::OfferedLoad, load),
                     (MetricId::WaitedShare, 0.5),
+                ])
+            };
+            assert_eq!(super::classify(&[&run]), expected);
+        }
+    }
+
+    #[test]
+    fn saturated_servers_are_not_overloaded_once_their_queues_have_drained() {
+        for (last, expected) in [(99, Verdict::Failing), (100, Verdict::Overloaded)] {
+            let run = RunMetrics {
+                growth: QueueGrowth {
+                    tenth: 1,
+                    waiting: [0, 1_000, 800, 600, 400, 200, 100, 100, 100, last],
+                    ..QueueGrowth::default()
+                },
+                ..RunMetrics::from_values([
+                    (MetricId::OfferedLoad, 0.95),
+                    (MetricId::Utilization, 0.96),
+                    (MetricId::Arrived, 100.0),
+                    (MetricId::Ok, 60.0),
                 ])
             };
             assert_eq!(super::classify(&[&run]), expected);

@@ -4,6 +4,10 @@ use lbsim_runner::results::Point;
 use serde::Serialize;
 use sim_core::metrics::{Metric, MetricId};
 
+/// Latencies are comparable if the shares of the requests that they leave out differ by at most this
+/// much, which is half of the tail beyond the p99.
+const MAX_OMITTED_SHARE: f64 = 0.005;
+
 /// The point with the best value of a metric. Nothing else, such as errors, affects the choice.
 #[derive(Clone, Copy, Debug)]
 pub struct Leader<'r> {
@@ -70,6 +74,20 @@ impl<'r> Leader<'r> {
             Margin::Indistinct => vec![self.point, self.next],
             Margin::Clear | Margin::Unknown => vec![self.point],
         }
+    }
+
+    /// Returns whether `metric` is a latency, and so many more of the leader's requests fail without
+    /// one that this can explain its lead.
+    pub fn may_owe_latency_to_errors(&self, metric: &Metric) -> bool {
+        let without_latency = |point: &Point| {
+            let count = |id: MetricId| point.mean(id).unwrap_or(0.0);
+            let with_latency = count(MetricId::TimedOut) + count(MetricId::InFlight);
+            error_rate(point) - with_latency / count(MetricId::Arrived).max(1.0)
+        };
+        (metric.id == MetricId::LatencyMsMean || metric.id.latency_percentile().is_some())
+            && self.margin != Margin::Indistinct
+            && self.has_more_errors(self.point)
+            && without_latency(self.point) - without_latency(self.most_reliable) > MAX_OMITTED_SHARE
     }
 
     /// Returns whether `point` has a higher error rate than the most reliable one.

@@ -59,6 +59,8 @@ pub enum Cause {
 
     /// Server queues are so short that they overflow although requests hardly wait.
     ShortQueues,
+    /// After a fault, servers still work through a queue whose requests time out before their turn.
+    ExpiredQueue,
     /// Servers shed requests that they have admitted.
     LoadShedding,
     /// Servers serve the newest request first, so the oldest ones starve.

@@ -75,6 +75,8 @@ pub enum Remedy {
 
     /// Raise the servers' backlog.
     RaiseBacklog,
+    /// Shorten the servers' queues, so that a request in them is served before it times out.
+    ShortenQueues,
     /// Raise the load balancers' limit for each server.
     RaiseServerLimit,
     /// Raise the load balancers' limit of requests in flight.
@@ -197,6 +199,7 @@ impl Remedy {
             Self::RaiseTimeout => run.timeout_ns().is_some(),
 
             Self::RaiseBacklog => is_set("servers.N.backlog"),
+            Self::ShortenQueues => !is_set("servers.N.shed"),
             Self::RaiseServerLimit => is_set("servers.N.limit"),
             Self::RaiseRequestLimit => run.request_limit().is_some() && has_headroom(),
             Self::RaiseConnectionLimit => health.max_connections.is_some(),

@@ -51,6 +51,7 @@ const CAPACITY_RULES: &[Rule] = &[
     capacity::check_handshakes,
     capacity::check_cache_misses,
     capacity::check_cold_server,
+    capacity::check_expired_queue,
     capacity::check_slow_servers,
     capacity::check_overload,
     capacity::check_unused_servers,

@@ -28,6 +28,8 @@ const ONE_SERVER_TESTS: [&str; 6] = [
 pub enum Limit {
     /// Only one server takes requests.
     OneServer,
+    /// The given load exceeds the capacity that is left without the largest server.
+    NoSpareServer,
     /// The health check passes only on the leader of the servers.
     LeaderCheck,
     /// Open-source NGINX has no active health checks.
@@ -69,6 +71,7 @@ impl Limit {
         }
         let title = system.map_or("its generic policies", |(system, _)| system.title);
         let candidates = [
+            (tier.is_overloaded_without_one_server(), Self::NoSpareServer),
             (
                 tier.proxy == Proxy::Nginx && !tier.facts.is_nginx_plus && tier.checks().is_none(),
                 Self::NoActiveChecks,
@@ -98,7 +101,7 @@ impl Limit {
     /// It is empty if the limit is worth stating whatever the results are.
     pub const fn tests(self) -> &'static [&'static str] {
         match self {
-            Self::OneServer | Self::LeaderCheck | Self::NoRules(_) => &[],
+            Self::OneServer | Self::NoSpareServer | Self::LeaderCheck | Self::NoRules(_) => &[],
             Self::NoActiveChecks | Self::NotHttp => {
                 &["server-5xx", "server-5xx-gray", "server-hang"]
             }
@@ -113,6 +116,10 @@ impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::OneServer => "Only one server is active, so no other one can take its requests.",
+            Self::NoSpareServer => {
+                "The fleet cannot lose a server: its load would overload the others. No edit \
+                 solves that, so add servers first."
+            }
             Self::LeaderCheck => {
                 "The health check passes only on the leader, so no other server can take its \
                  requests."

@@ -1,6 +1,7 @@
 //! The result of one configuration in one failure test, and the tolerances for comparing two
 //! results.
 
+use lbsim_analysis::diagnosis::{Cause, Diagnosis};
 use lbsim_runner::results::Point;
 use lbsim_study::{FailureTest, Verdict};
 use serde::{Serialize, Serializer};
@@ -222,6 +223,28 @@ impl TestResult {
         self.with_change.as_ref().unwrap_or(&self.current)
     }
 
+    /// Returns the time after which the recommendation ends errors that now go on. Returns `None` if
+    /// it does not, or if another symptom outlasts them.
+    pub fn new_end_of_errors_ns(&self) -> Option<Nanos> {
+        let changed = self.with_change.as_ref()?;
+        match (self.current.symptoms.first()?, changed.symptoms.first()?) {
+            ((Symptom::Errors(_), Outcome::KeepsFailing), &(Symptom::Errors(_), outcome))
+                if let Outcome::EndsAfter(ns) = outcome
+                    && changed.outcome_for(self.test.verdict) == outcome =>
+            {
+                Some(ns)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether the test is a problem because the current policy prefers a failed server.
+    pub fn attracts_requests(&self) -> bool {
+        self.is_problem()
+            && Diagnosis::for_violation(&self.current.point)
+                .is_some_and(|it| it.cause() == Cause::PrefersFailedServers)
+    }
+
     /// Iterates over the result with the current configuration and then over `with_change`.
     pub fn measurements(&self) -> impl Iterator<Item = &Measurement> {
         std::iter::once(&self.current).chain(&self.with_change)
@@ -298,6 +321,32 @@ mod tests {
                 expected,
                 "{verdict:?} {outcome:?}"
             );
+        }
+    }
+
+    #[test]
+    fn errors_newly_end_only_if_nothing_outlasts_them() {
+        let [short, long] = [6, 9].map(|s| Outcome::EndsAfter(s * SECOND));
+        let result = |errors: Outcome, latency: Outcome| Measurement {
+            outcome: errors.max(latency),
+            symptoms: vec![(Symptom::Errors(0.3), errors), (Symptom::Latency, latency)],
+            ..with_errors(0.3)
+        };
+        for (errors_now, errors, latency, expected) in [
+            (Outcome::KeepsFailing, long, short, Some(9 * SECOND)),
+            (Outcome::KeepsFailing, short, long, None),
+            (Outcome::KeepsFailing, Outcome::KeepsFailing, short, None),
+            (long, short, short, None),
+        ] {
+            let test = TestResult {
+                test: FailureTest {
+                    verdict: Verdict::Outcome,
+                    ..FailureTest::baseline(SECOND)
+                },
+                current: result(errors_now, short),
+                with_change: Some(result(errors, latency)),
+            };
+            assert_eq!(test.new_end_of_errors_ns(), expected);
         }
     }
 

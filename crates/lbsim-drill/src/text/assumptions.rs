@@ -31,7 +31,7 @@ pub fn describe(assumption: &Assumption) -> AssumptionText<'_> {
             ..
         } => (
             "Load",
-            format!("`{key} = {value}`, which all results depend on."),
+            describe_load(key, value),
             Some(key.as_str()),
             is_service_time.then(|| "twice the service time and twice the concurrency".to_owned()),
         ),
@@ -121,6 +121,20 @@ pub fn describe(assumption: &Assumption) -> AssumptionText<'_> {
         statement,
         key,
         alternative,
+    }
+}
+
+/// States the `value`, in TOML syntax, of a scenario key that determines the load.
+fn describe_load(key: &str, value: &str) -> String {
+    let plain = value.trim_matches('"');
+    match key {
+        "workload.arrivals.poisson.rate" if plain.ends_with('%') => {
+            format!("The request rate is {plain} of the capacity.")
+        }
+        "servers.0.service_time.exponential.mean" => format!("A request takes {plain} on average."),
+        "servers.0.concurrency" => format!("A server has a concurrency of {plain}."),
+        "servers.0.count" => format!("The number of servers is {plain}."),
+        _ => format!("`{key} = {value}`."),
     }
 }
 

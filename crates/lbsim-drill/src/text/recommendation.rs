@@ -16,8 +16,6 @@ use crate::analysis::{Difference, DrillReport, Effect, Finding, Outcome, TestId}
 const MAX_ROWS: usize = 5;
 /// The most unsolved tests that the brief output names.
 const MAX_UNSOLVED: usize = 2;
-/// The most tests whose recovery time is stated.
-const MAX_RECOVERIES: usize = 3;
 /// A longer diff repeats the same edit for each server, so the brief output has its directives.
 const MAX_BRIEF_DIFF_LINES: usize = 16;
 
@@ -54,24 +52,23 @@ impl RecommendationText {
                 edit = manual_steps(&recommendation.change.parts);
             }
         }
+        let unsolved = describe_unsolved(report, &rows, detail);
         let facts = match &report.recommendation {
-            Some(_) => describe_consequences(report, &rows, detail),
+            Some(_) => describe_consequences(report, &rows, detail).rows("Not solved", unsolved),
             None => Facts::new()
                 .row("Findings", describe_open_findings(report))
-                .row("Recovery", describe_recoveries(report)),
+                .rows("Recovery", describe_recoveries(report))
+                .rows("Risks", unsolved),
         };
         Self {
             findings,
             steps: edit,
             table: (!rows.is_empty()).then(|| OutcomeTable::new(report, &rows)),
-            facts: facts
-                .rows("Not solved", describe_unsolved(report, &rows, detail))
-                .rows("Limit", findings::limits(report))
-                .rows(
-                    "SLO",
-                    (!rows.is_empty() || detail == Detail::Verbose)
-                        .then(|| slo_with_source(&report.slo)),
-                ),
+            facts: facts.rows("Limit", findings::limits(report)).rows(
+                "SLO",
+                (!rows.is_empty() || detail == Detail::Verbose)
+                    .then(|| slo_with_source(&report.slo)),
+            ),
         }
     }
 }
@@ -165,7 +162,7 @@ fn describe_open_findings(report: &DrillReport) -> String {
     }
     if report.findings.is_empty() {
         return format!(
-            "None. lbsim ran {}.",
+            "None: no rule suggests an edit. lbsim ran {}.",
             pluralize(report.tests.count() as u64, "test")
         );
     }
@@ -176,24 +173,21 @@ fn describe_open_findings(report: &DrillReport) -> String {
     )
 }
 
-/// States how long the faults with the slowest recovery violate the SLO.
-fn describe_recoveries(report: &DrillReport) -> String {
-    let mut recoveries = Vec::new();
-    for result in report
-        .tests
-        .iter()
-        .filter(|it| it.test.verdict == Verdict::Outcome)
-    {
-        if let Outcome::EndsAfter(ns) = result.current.outcome {
-            recoveries.push((ns, &result.test.id));
+/// States how soon the faults end that violate the SLO only for a time, if there are any.
+fn describe_recoveries(report: &DrillReport) -> Option<String> {
+    let mut durations_ns = Vec::new();
+    for result in report.tests.iter() {
+        if result.test.verdict == Verdict::Outcome
+            && let Outcome::EndsAfter(ns) = result.current.outcome
+        {
+            durations_ns.push(ns);
         }
     }
-    recoveries.sort_by_key(|(ns, _)| std::cmp::Reverse(*ns));
-    let slowest = recoveries.into_iter().take(MAX_RECOVERIES);
-    let texts: Vec<_> = slowest
-        .map(|(ns, id)| format!("{id} {}", whole_seconds(ns)))
-        .collect();
-    texts.join(", ")
+    let longest = whole_seconds(*durations_ns.iter().max()?);
+    let faults = pluralize(durations_ns.len() as u64, "fault");
+    Some(format!(
+        "The fleet recovers from {faults} by itself, within {longest}."
+    ))
 }
 
 /// Lists the worst tests that still fail and are not among the `rows` of the table.

@@ -131,7 +131,13 @@ pub struct OutcomeTable {
 impl OutcomeTable {
     /// Creates the table of `tests`, which it names by their descriptions.
     pub fn new(report: &DrillReport, tests: &[TestId]) -> Self {
-        Self::with_names(report, tests, "If", |id| describe_test(report, id))
+        let mut table = Self::with_names(report, tests, "If", |id| describe_test(report, id));
+        if tests.iter().any(|id| report.tests[*id].attracts_requests()) {
+            let reason =
+                "A server that fails instantly looks idle, so it gets more than its share.";
+            table.legend.push(reason);
+        }
+        table
     }
 
     /// Creates the table of all tests, worst first, which it names by their IDs.
@@ -157,7 +163,14 @@ impl OutcomeTable {
             let cells = result
                 .measurements()
                 .map(|it| Cell::with_mark(verdict, it, &report.slo));
-            rows.push((name(*id), cells.collect()));
+            let mut cells: Vec<Cell> = cells.collect();
+            // Beside `38% keep failing`, `34% fail for 6 s` would read as a small gain.
+            if let (Some(ns), Some(changed)) = (result.new_end_of_errors_ns(), cells.get_mut(1))
+                && !omits_errors(result.recommended(), &report.slo)
+            {
+                changed.text = format!("errors end after {}", whole_seconds(ns));
+            }
+            rows.push((name(*id), cells));
             shown.extend(result.measurements().map(|it| (verdict, it)));
         }
         Self {

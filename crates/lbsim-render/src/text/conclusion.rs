@@ -43,6 +43,9 @@ pub fn conclude(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
     let title = format!("{superlative} {}", metrics::label(metric));
     match (&slice.columns, leaders[0]) {
         (Some(columns), _) => describe_leaders(&title, &slice.rows, columns, &leaders),
+        (None, Some(leader)) if leader.may_owe_latency_to_errors(metric) => {
+            describe_biased_leader(&slice.rows, leader, metric)
+        }
         (None, Some(leader)) => describe_leader(&title, &slice.rows, leader),
         (None, None)
             if metric.better.is_some() && slice.points().all(|point| !point.is_steady()) =>
@@ -74,6 +77,22 @@ fn describe_point(point: &Point, metric: &Metric) -> String {
 
 fn name(rows: &Dimension<'_>, point: &Point) -> String {
     labels::value(rows, rows.value_of(point))
+}
+
+/// Describes a leader whose latency leaves out more failed requests than that of another point.
+fn describe_biased_leader(
+    rows: &Dimension<'_>,
+    leader: Leader<'_>,
+    metric: &Metric,
+) -> Vec<String> {
+    let points = [leader.point, leader.most_reliable];
+    let [more, fewer] = distinct_percentages(points.map(error_rate));
+    let [first, other] = points.map(|point| name(rows, point));
+    let label = metrics::label(metric);
+    vec![
+        format!("No clear winner. Fewest errors: {other} ({fewer} against {more})."),
+        format!("Lowest {label}: {first}, but its extra errors do not count in the latency."),
+    ]
 }
 
 fn describe_leader(title: &str, rows: &Dimension<'_>, leader: Leader<'_>) -> Vec<String> {

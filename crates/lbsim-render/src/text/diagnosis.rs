@@ -182,6 +182,10 @@ const fn describe_cause(cause: Cause) -> (&'static str, &'static str) {
             "server queues are too short",
             "The server queues are so short that random bursts overflow them",
         ),
+        Cause::ExpiredQueue => (
+            "queued requests time out",
+            "After the fault, servers are still busy with queued requests that have timed out",
+        ),
         Cause::LoadShedding => (
             "load shedding",
             "Servers shed requests that have waited too long",
@@ -386,6 +390,9 @@ fn describe_remedy(remedy: &Remedy) -> String {
         Remedy::RaiseDrain => "Raise `drain`, or remove it.",
         Remedy::RaiseTimeout => "Raise the timeout.",
         Remedy::RaiseBacklog => "Raise the servers' `backlog`.",
+        Remedy::ShortenQueues => {
+            "Lower the servers' `backlog`, or drop old requests with `shed.queue_timeout`."
+        }
         Remedy::RaiseServerLimit => {
             "Raise the servers' `limit` (`maxconn` in HAProxy, `max_conns` in NGINX)."
         }

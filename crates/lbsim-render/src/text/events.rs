@@ -68,7 +68,7 @@ fn with_policy_columns(
             .filter_map(|(point, effect)| Some(format!("{} ({})", shares(effect)?, point.policy)))
             .collect();
         if !changes.is_empty() {
-            table.push_line(format!("        share: {}", changes.join(", ")));
+            table.push_line(format!("        share of traffic: {}", changes.join(", ")));
         }
     }
     table
@@ -102,7 +102,9 @@ fn with_policy_rows(points: &[Point], reports: &[EventReport], [first, all]: [&s
         column("FAILED REQUESTS", failed),
     ];
     if effects(reports).any(|effect| effect.shares.is_some()) {
-        columns.push(column("SHARE", |effect| shares(effect).unwrap_or_default()));
+        columns.push(column("TRAFFIC SHARE", |effect| {
+            shares(effect).unwrap_or_default()
+        }));
     }
     Table::from_columns(columns)
 }
@@ -154,10 +156,6 @@ fn notes(points: &[Point], reports: &[EventReport]) -> Vec<String> {
             "never: in some run, not before the fault or the run ended.",
         ),
         (
-            effects(reports).any(|effect| effect.shares.is_some()),
-            "A share is the affected servers' part of the traffic.",
-        ),
-        (
             reports.iter().any(|report| report.service > 0),
             "The failed requests of a [dependency] are the calls to it.",
         ),
@@ -166,5 +164,9 @@ fn notes(points: &[Point], reports: &[EventReport]) -> Vec<String> {
         .into_iter()
         .filter_map(|(applies, note)| applies.then_some(note))
         .collect();
-    Vec::from_iter((!notes.is_empty()).then(|| notes.join(" ")))
+    let mut lines = Vec::from_iter((!notes.is_empty()).then(|| notes.join(" ")));
+    if effects(reports).any(|effect| effect.first_noticed_s.is_none()) {
+        lines.push("A dash means that nothing has to be marked as up or down.".to_owned());
+    }
+    lines
 }

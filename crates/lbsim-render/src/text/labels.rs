@@ -95,7 +95,9 @@ pub fn footnotes(slice: &Slice<'_>) -> Vec<String> {
         for other in points.map(changed_parameters) {
             parameters.retain(|parameter| other.contains(parameter));
         }
-        parameters.retain(|parameter| !policy.contains(parameter));
+        // A label such as `ring_hash(...)` also names the policy that it is a variant of.
+        let base = format!("of={}", policy.split('(').next().unwrap_or_default());
+        parameters.retain(|parameter| !policy.contains(parameter) && *parameter != base);
         if !parameters.is_empty() {
             lines.push(format!("{policy} runs with {}.", parameters.join(", ")));
         }

@@ -123,7 +123,7 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
     let mut hits = limits_hit(results);
     hits.retain(|hit| is_verbose || !hit.settings.is_empty());
     let health = per_policy(describe_false_failures).chain(per_policy(describe_healthy_ejections));
-    describe_problems(points)
+    describe_problems(points, is_verbose)
         .rows("Shares", per_policy(describe_shares))
         .rows("Health", health)
         .rows("Members", per_policy(describe_false_suspicions))
@@ -157,7 +157,7 @@ pub(super) fn explain_problem(problem: &Problem) -> (Option<Explanation>, &[Evid
 
 /// Describes each problem, its cause and a remedy. Policies with the same cause and remedy share
 /// the rows.
-fn describe_problems(points: &[Point]) -> Facts {
+fn describe_problems(points: &[Point], is_verbose: bool) -> Facts {
     let problems: Vec<_> = (points.iter())
         .filter_map(|point| Some((point, Problem::for_point(point, &Vec::from_iter(points))?)))
         .collect();
@@ -168,42 +168,34 @@ fn describe_problems(points: &[Point]) -> Facts {
             continue;
         }
         let group: Vec<_> = problems.iter().filter(is_alike).collect();
-        let symptoms = (group.iter()).map(|(point, problem)| describe_symptom(point, problem));
-        // With faults, the table of events shows the symptoms.
+        // The table of events shows the symptoms of faults, but not how long they last.
         let has_events = has_faults(&points[0].scenario);
-        if !has_events {
-            facts = facts.rows("Problem", symptoms);
-        }
-        let (Some(Explanation { mut cause, remedy }), evidence) = explain_problem(&group[0].1)
-        else {
+        let mut symptoms = group.clone();
+        symptoms.retain(|(_, problem)| !has_events || problem.worst_period().is_some());
+        let names_all = symptoms.len() == group.len();
+        facts = facts.rows(
+            "Problem",
+            (symptoms.iter()).map(|(point, problem)| describe_symptom(point, problem)),
+        );
+        let (Some(Explanation { cause, remedy }), evidence) = explain_problem(&group[0].1) else {
             continue;
         };
-        // One cause cannot explain several events, so the row says which time it is about.
-        if let Problem::Local {
-            worst_period: Some(period),
-            ..
-        } = &group[0].1
-            && has_events
-            && points[0].scenario.faults.len() > 1
-        {
-            let from = format_rounded_duration(period.time_ns.start as f64);
-            cause = format!("Worst period, from {from}: {cause}");
-        }
         let mut lines = Vec::new();
-        if group.len() == 1 {
+        if let [(point, _)] = group[..] {
             let cited = diagnosis::cite(cause.trim_end_matches('.'), evidence);
-            let needs_name = has_events && points.len() > 1;
-            lines.push(if needs_name {
-                format!("{}: {cited}", group[0].0.policy)
-            } else {
+            lines.push(if names_all || points.len() == 1 {
                 cited
+            } else {
+                format!("{}: {cited}", point.policy)
             });
         } else {
             lines.push(cause);
-            lines.extend(group.iter().map(|(point, problem)| {
-                let evidence = diagnosis::list_evidence(explain_problem(problem).1);
-                format!("{}: {evidence}.", point.policy)
-            }));
+            if is_verbose || !has_events || !names_all {
+                lines.extend(group.iter().map(|(point, problem)| {
+                    let evidence = diagnosis::list_evidence(explain_problem(problem).1);
+                    format!("{}: {evidence}.", point.policy)
+                }));
+            }
         }
         facts = facts.rows("Cause", lines).rows("Remedy", remedy);
     }
@@ -213,11 +205,7 @@ fn describe_problems(points: &[Point]) -> Facts {
 /// Describes the worst period of a policy or, if none stands out, its status.
 fn describe_symptom(point: &Point, problem: &Problem) -> String {
     let policy = &point.policy;
-    let Problem::Local {
-        worst_period: Some(period),
-        ..
-    } = problem
-    else {
+    let Some(period) = problem.worst_period() else {
         return if point.verdict() == Some(Verdict::Stable) {
             format!("{policy}: stable, but performs worse than it could.")
         } else {

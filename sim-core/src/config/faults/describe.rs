@@ -208,20 +208,22 @@ impl Event {
             FaultKind::RegistryCrash {} => ("an unused registry".to_owned(), 1),
             FaultKind::Reconnect { .. } => return "all connections close".to_owned(),
             _ => {
-                let noun = if kind.targets_nodes() {
-                    "load balancer"
+                let (noun, total) = if kind.targets_nodes() {
+                    ("load balancer", scenario.nodes.count)
                 } else {
-                    "server"
+                    ("server", scenario.planned_count())
                 };
                 let count = id_count(&self.servers) + id_count(&self.nodes);
-                (pluralize(count as u64, noun), count)
+                let is_all = count > 2 && count == total as usize && !scenario.is_autoscaled();
+                let all = if is_all { "all " } else { "" };
+                (format!("{all}{}", pluralize(count as u64, noun)), count)
             }
         };
         let action = match (kind, self.is_end) {
             (FaultKind::Partition { .. }, false) => "begin",
             (FaultKind::Partition { .. }, true) => "heal",
-            (FaultKind::Lie { .. }, false) => "lie",
-            (FaultKind::Lie { .. }, true) => "stop lying",
+            (FaultKind::Lie { .. }, false) => "send false reports",
+            (FaultKind::Lie { .. }, true) => "report correctly",
             (FaultKind::NodeLeave { .. }, true) => "rejoin",
             (FaultKind::Drain { .. } | FaultKind::Pause { .. }, true) => "resume",
             (FaultKind::BadRequests { .. }, true) => return "the bad requests end".to_owned(),

@@ -293,6 +293,34 @@ fn starts_cold_servers(run: &Observations<'_>, fault: &ActiveFault) -> bool {
         && (run.worst_period.is_some() || singles_out(run, fault))
 }
 
+/// Finds timeouts that go on after the faults have ended, for longer than they lasted, because the
+/// wait in a server's queue still exceeds the timeout.
+pub(super) fn check_expired_queue(run: &Observations<'_>) -> Option<Diagnosis> {
+    let period_ns = &run.worst_period.as_ref()?.time_ns;
+    let mut end_ns = None;
+    for ActiveFault { fault, .. } in &run.faults {
+        end_ns = end_ns.max(Some(fault.at_ns + fault.for_ns?));
+    }
+    let aftermath_ns = end_ns?..period_ns.end;
+    if aftermath_ns.start > period_ns.start.midpoint(period_ns.end)
+        || run.nominal_load() >= 1.0
+        || !run.fails_with(&[TimedOut])
+    {
+        return None;
+    }
+    let longest_queue = run.sum_samples(&aftermath_ns, |bin| bin.waiting_max)
+        / run.sum_samples(&aftermath_ns, |_| 1);
+    let groups = run.scenario.servers.iter();
+    let fastest_per_s = groups.map(|group| run.scenario.server_capacity(group).per_s());
+    let wait_s = longest_queue / fastest_per_s.fold(0.0, f64::max);
+    if wait_s.is_nan() || wait_s <= seconds(run.timeout_ns()?) {
+        return None;
+    }
+    let diagnosis = Diagnosis::new(Cause::ExpiredQueue, run.metric(MetricId::TimedOut)?)
+        .with(run.setting("servers.N.backlog"));
+    Some(diagnosis.suggest([Remedy::ShortenQueues]))
+}
+
 pub(super) fn check_slow_servers(run: &Observations<'_>) -> Option<Diagnosis> {
     if run.nominal_load() >= 1.0 {
         return None;

@@ -8,11 +8,13 @@
     reason = "the tables are easier to read without prefixes"
 )]
 
+use std::sync::Arc;
+
 use lbsim_runner::results::Point;
 use sim_core::metrics::MetricId::{self, *};
 use sim_core::metrics::worst_period::WorstPeriod;
 use sim_core::model::failure::FailureKind;
-use sim_core::model::result::{Counts, Outcome};
+use sim_core::model::result::{Counts, Outcome, RunResult, SeriesBin};
 use sim_core::util::time::SECOND;
 
 use crate::diagnosis::{Cause, Diagnosis, Evidence, Observations, Remedy, ScalingLimit};
@@ -293,6 +295,36 @@ fn cache_misses_must_be_frequent_and_costly() {
 }
 
 /// The pause ends at 11 s, and its aftermath a tenth of the window later.
+/// A server completes 800 req/s, so the wait in its queue exceeds the timeout from 801 requests on.
+#[test]
+fn timeouts_long_after_a_fault_are_blamed_on_the_queue_that_it_left() {
+    let slow = "faults = [{ at = '10s', for = '5s', slow = { servers = '100%', factor = 9 } }]
+         workload.timeout = '1s'
+         engine.sample_interval = '1s'";
+    for (end_s, waiting_max, expected) in [
+        (20, 801, Cause::ExpiredQueue),
+        (19, 801, Cause::AllServersSlow),
+        (20, 800, Cause::AllServersSlow),
+    ] {
+        let mut point = failing(&[slow], TimedOut, &[]);
+        let bin = SeriesBin {
+            waiting_max,
+            ..SeriesBin::default()
+        };
+        point.runs[0].details = Some(Arc::new(RunResult {
+            series: vec![bin; 100],
+            ..RunResult::default()
+        }));
+        let period = WorstPeriod {
+            time_ns: 10 * SECOND..end_s * SECOND,
+            p99_ns: 0.0,
+            counts: Counts::default(),
+        };
+        let diagnosis = super::diagnose(&Observations::with_worst_period(&point, Some(period)));
+        assert_eq!(diagnosis.map(|it| it.cause()), Some(expected), "{end_s} s");
+    }
+}
+
 #[test]
 fn a_fault_explains_only_a_period_that_begins_during_it_or_soon_afterwards() {
     let pause = "faults = [{ at = '10s', for = '1s', pause.nodes = '100%' }]";

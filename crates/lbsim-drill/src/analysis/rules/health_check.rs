@@ -49,7 +49,7 @@ pub const RULE: Rule = Rule {
              otherwise the defaults of Kubernetes",
         ),
     ],
-    question: "Which URL path returns 200 on a healthy server, even if a dependency is down?",
+    question: "Which URL of a server returns 200 even if a dependency is down?",
     known_problems: &[
         "A wrong path or a wrong `Host` header marks every server down.",
         "If a shared dependency fails the check, all servers are marked down. Only Envoy and an ALB \
@@ -96,9 +96,9 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
     }
     let cause = match tier.checks() {
         Some(checks) if !checks.are_connect_only() => {
-            "The health check sends no request, so a failing server passes it."
+            "The check sends no request, so a failing server passes it."
         }
-        Some(_) => "The health check only connects, so a hung or failing server passes it.",
+        Some(_) => "The check only connects, so a hung or failing server passes it.",
         None => "No health check notices a hung or failing server.",
     };
     let mut proposal = Proposal::new(&NO_REQUEST, cause);
@@ -139,7 +139,7 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
             "Does `{path}` return 200 on every healthy server, even if a dependency is down?"
         ));
     }
-    proposal.caution("A check that fails on every server, as with a wrong path, is an outage.");
+    proposal.caution("A wrong URL marks all servers down, which is an outage.");
     Some(proposal)
 }
 

@@ -150,6 +150,20 @@ impl<'a> Tier<'a> {
         Some(tier.offered_per_s()? / tier.capacity_per_s())
     }
 
+    /// Returns whether the given load exceeds the capacity of all servers but the largest. It is false
+    /// if the load is assumed, or if backups or an autoscaler could make up for the loss.
+    pub fn is_overloaded_without_one_server(&self) -> bool {
+        let tier = self.front.service(self.number);
+        let Some(utilization) = self.given_utilization() else {
+            return false;
+        };
+        let capacity = |group| tier.server_capacity(group).per_s();
+        let groups = tier.servers.iter();
+        let total: f64 = (groups.clone().map(|it| f64::from(it.count) * capacity(it))).sum();
+        let largest = groups.map(capacity).fold(0.0, f64::max);
+        !tier.has_priorities() && !tier.is_autoscaled() && utilization * total >= total - largest
+    }
+
     /// Returns whether any caller of this tier is application code, as opposed to a proxy.
     pub fn is_called_by_application(&self) -> bool {
         let mut callers = self.front.callers(self.number).iter();

@@ -190,6 +190,17 @@ proptest! {
         let results = invent("nodes.count", &points);
         let (csv, lines, value) = (Csv::new(&results), sentences(&results), VALUES[0]);
         let [first, next, _] = csv.sorted(value, P99);
+        // Errors come in steps of 0.4%, so one step is below the limit of 0.5% and two are above it.
+        let fewest = csv.mean(value, csv.sorted(value, ERRORS)[0], ERRORS);
+        let leads_with_errors = !csv.is_tie(value) && csv.mean(value, first, ERRORS) - fewest > 0.005;
+        prop_assert_eq!(lines[0].starts_with("No clear winner"), leads_with_errors);
+        if leads_with_errors {
+            let most_reliable = &lines[0].split_once("errors: ").expect(&lines[0]).1[..1];
+            prop_assert!(!csv.has_more_errors(value, most_reliable));
+            let claim = format!("Lowest p99 latency: {first}, but");
+            prop_assert!(lines[1].starts_with(&claim));
+            return Ok(());
+        }
         let tie = csv.is_tie(value).then(|| format!(" and {next} cannot be told apart"));
         prop_assert_eq!(&lines[0], &format!("Lowest p99 latency: {first}{}", tie.unwrap_or_default()));
         for (policy, is_named) in [(first, true), (next, csv.is_tie(value))] {

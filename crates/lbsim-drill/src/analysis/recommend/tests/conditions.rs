@@ -257,6 +257,18 @@ fn limits_are_named() {
     }
 }
 
+#[test]
+fn a_fleet_that_cannot_lose_a_server_is_told_so() {
+    for (load, expected) in [(74, false), (76, true)] {
+        let advice = advice_for(&format!(
+            "name = 'four'\nduration = '60s'\npolicy = 'haproxy'\n\
+             workload.arrivals.poisson.rate = '{load}%'\n\
+             servers = [{{ count = 4, concurrency = 8, service_time.constant.mean = '10ms' }}]"
+        ));
+        assert_eq!(advice.limits.contains(&Limit::NoSpareServer), expected);
+    }
+}
+
 fn advice_for(toml: &str) -> Advice {
     with_scenario(toml, |target| applicable_rules(target).expect(toml))
 }
