@@ -2,6 +2,7 @@
 
 use sim_core::UserError;
 
+use super::route::matches_method;
 use crate::SourceFile;
 use crate::proxy::{BrokenRoute, Directive, RouteEntry};
 use crate::syntax::yaml::{self, Node};
@@ -234,11 +235,19 @@ impl<'t> Route<'t> {
         self.inherit("retry_policy")
     }
 
+    /// Returns the header matcher that keeps POST and PATCH requests from the route, if it has one.
+    pub(super) fn idempotent_matcher(self) -> Option<Node<'t>> {
+        let rejects = |matcher, method| matches_method(matcher, method) == Some(false);
+        let mut matchers = self.condition?.repeated("headers");
+        matchers.find(|it| rejects(*it, "POST") && rejects(*it, "PATCH"))
+    }
+
     /// Returns what identifies the route, and its timeout and retries.
     pub(super) fn to_entry(self) -> RouteEntry {
         let format = |node: Option<Node<'_>>| node.map(|it| it.to_flow_style(&[]));
         let condition = format(self.condition).unwrap_or_default();
-        let settings = [self.action.get("timeout"), self.retry_policy()];
+        let methods = self.retry_policy().and(self.idempotent_matcher());
+        let settings = [self.action.get("timeout"), self.retry_policy(), methods];
         RouteEntry {
             name: format!("{} {condition}", self.virtual_host.text_at("name")),
             location: self.condition.unwrap_or(self.action).key_location(),

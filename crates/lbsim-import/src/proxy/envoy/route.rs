@@ -60,6 +60,14 @@ pub(super) fn read(routes: &[Route<'_>], upstream: &mut Upstream) {
         read_conditions(policy, upstream);
         read_request_headers(policy, upstream);
         read_host_predicates(policy, upstream);
+        if let Some(matcher) = simulated.idempotent_matcher() {
+            let field = ("match.headers", &matcher.location());
+            upstream.derive(
+                "workload.retries.non_idempotent",
+                Vec::<String>::new(),
+                field,
+            );
+        }
     }
 }
 
@@ -151,7 +159,7 @@ fn read_request_headers(policy: Node<'_>, upstream: &mut Upstream) {
 }
 
 /// Returns whether a header matcher accepts `method`, or `None` if that cannot be determined.
-fn matches_method(matcher: Node<'_>, method: &str) -> Option<bool> {
+pub(super) fn matches_method(matcher: Node<'_>, method: &str) -> Option<bool> {
     let find = |keys: [&str; 2]| keys.iter().find_map(|key| matcher.get(key)).map(Node::text);
     if matcher.text_at("name") != ":method" {
         return None;
