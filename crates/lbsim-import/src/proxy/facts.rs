@@ -86,7 +86,8 @@ pub struct PodFacts {
     pub has_service: bool,
     /// How new pods replace old ones.
     pub rollout: Rollout,
-    /// The number of containers with a `preStop` hook. The proxy of a mesh is not counted.
+    /// The number of containers with a `preStop` hook that runs and does something. The proxy of a
+    /// mesh is not counted.
     pub containers_with_hook: usize,
     /// The number of other containers.
     pub containers_without_hook: usize,

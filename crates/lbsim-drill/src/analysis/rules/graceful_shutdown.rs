@@ -44,7 +44,7 @@ pub const RULE: Rule = Rule {
 
 const NO_HOOK: Case = Case {
     condition: "Pods are behind a Service, a container has no `preStop` hook, and the strategy is \
-                not `Recreate`.",
+                not `Recreate`. A hook that does nothing, or has a grace period of 0, counts as none.",
     remedy: "Keeps a terminating pod serving until the load balancer has stopped using it.",
     evidence: &[ROLLOUT_TEST_ID, "restart-no-grace"],
     price: &[],

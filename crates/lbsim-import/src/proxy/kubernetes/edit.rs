@@ -310,16 +310,19 @@ impl<'a> Target<'a> {
         Ok(steps)
     }
 
-    /// Adds the hook of `action` to each container that has none.
+    /// Adds the hook of `action` to each container that has none, or one that does nothing.
     fn plan_pre_stop(&self, action: &Action) -> Vec<Step> {
+        let mut steps = Vec::new();
         let containers = self.application_containers();
-        let steps = containers
-            .filter(|(_, it)| !it.has_hook())
-            .map(|(position, _)| {
-                let path = format!("spec.template.spec.containers.{position}");
-                Step::new(&self.workload.template_owner, &path, nest(action, &[]))
-            });
-        steps.collect()
+        for (position, container) in containers.filter(|(_, it)| !it.has_hook()) {
+            let path = format!("spec.template.spec.containers.{position}");
+            let step = |change| Step::new(&self.workload.template_owner, &path, change);
+            steps.push(step(nest(action, &[])));
+            if (container.lifecycle.pre_stop.as_ref()).is_some_and(|hook| hook.exec.is_some()) {
+                steps.push(step(Change::Remove("lifecycle.preStop.exec".to_owned())));
+            }
+        }
+        steps
     }
 
     /// Returns the Service for which a new mesh resource is written.

@@ -45,9 +45,20 @@ impl Probe {
 }
 
 impl Hook {
-    /// Returns whether the hook does anything.
-    pub const fn has_handler(&self) -> bool {
-        self.sleep.is_some() || self.exec.is_some() || self.http_get.is_some()
+    /// Returns whether the hook does anything. One such as `sleep 0` or `/bin/true` does not.
+    fn has_effect(&self) -> bool {
+        const NO_EFFECT: [&str; 9] = ["sh", "bash", "-c", "true", ":", "exit", "sleep", "0", "0s"];
+        self.sleep.as_ref().is_some_and(|sleep| sleep.seconds > 0)
+            || self.words().any(|word| !NO_EFFECT.contains(&word))
+            || self.http_get.is_some()
+    }
+
+    /// Iterates over the words of the command, without their directories.
+    fn words(&self) -> impl Iterator<Item = &str> {
+        (self.exec.iter().flat_map(|exec| &exec.command))
+            .flat_map(|argument| argument.split([' ', '\n', ';', '&', '"', '\'']))
+            .filter(|word| !word.is_empty())
+            .filter_map(|word| word.rsplit('/').next())
     }
 
     /// Returns the seconds that the hook sleeps before it stops the process or starts a loop.
@@ -59,12 +70,7 @@ impl Hook {
         if let Some(sleep) = &self.sleep {
             return Some(sleep.seconds);
         }
-        let words: Vec<&str> = (self.exec.as_ref()?.command.iter())
-            .flat_map(|argument| argument.split([' ', '\n', ';', '&', '"', '\'']))
-            .filter(|word| !word.is_empty())
-            .filter_map(|word| word.rsplit('/').next())
-            .take_while(|word| !ENDS.contains(word))
-            .collect();
+        let words: Vec<&str> = self.words().take_while(|it| !ENDS.contains(it)).collect();
         let parse_s = |time: &str| {
             let (number, unit_s) = time
                 .strip_suffix('m')
@@ -88,7 +94,7 @@ impl Container {
 
     pub fn pre_stop(&self) -> Option<&Located<Hook>> {
         let hook = self.lifecycle.pre_stop.as_ref();
-        hook.filter(|hook| hook.has_handler())
+        hook.filter(|hook| hook.has_effect())
     }
 
     /// Returns whether the container has a `preStop` hook that does anything.
@@ -111,9 +117,12 @@ fn is_ordinary_path(path: &str) -> bool {
 /// Returns the facts about the pods of `targets`, which share their requests. The first is the one
 /// that is simulated.
 pub fn find_facts(targets: &[Target<'_>], has_proxy_checks: bool) -> PodFacts {
-    let containers = targets.iter().flat_map(Target::application_containers);
-    let (with_hook, without_hook): (Vec<_>, Vec<_>) =
-        containers.partition(|(_, container)| container.has_hook());
+    // The kubelet runs no hook without a grace period.
+    let hooks = targets.iter().flat_map(|target| {
+        let containers = target.application_containers();
+        containers.map(|(_, container)| container.has_hook() && target.grace_s() > 0)
+    });
+    let (with_hook, without_hook): (Vec<_>, Vec<_>) = hooks.partition(|is_run| *is_run);
     let is_deployment = |target: &Target<'_>| target.workload.object.kind == "Deployment";
     PodFacts {
         has_service: !targets[0].services.is_empty(),
