@@ -85,10 +85,13 @@ fn against_names_changed_lines_without_their_values() {
             if format == "--json" {
                 let document: Value = serde_json::from_str(&output).expect("JSON");
                 let lines = document["unsimulated_lines"].as_array().expect("lines");
-                assert!(
-                    expected.iter().all(|line| lines.contains(line)),
-                    "{lines:?}"
-                );
+                let is_listed = |line: &Value| {
+                    let keys = ["file", "line", "directive"];
+                    lines
+                        .iter()
+                        .any(|it| keys.iter().all(|key| it[key] == line[key]))
+                };
+                assert!(expected.iter().all(is_listed), "{lines:?}");
             }
         }
     }

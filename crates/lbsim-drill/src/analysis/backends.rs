@@ -12,6 +12,7 @@ use super::change::{Change, EditedFiles};
 use super::error::DrillError;
 use super::finding::Finding;
 use super::graph::application_tier;
+use super::limit::Limit;
 use super::recommend::{Advice, apply_rules, simulate_advice};
 use super::report::{Backends, Examination, OtherBackend};
 use super::rules::RuleId;
@@ -88,6 +89,8 @@ impl<'a> OtherAdvice<'a> {
     pub fn simulate(self) -> Result<Backends, DrillError> {
         let mut others = Vec::new();
         for entry in self.entries {
+            let is_recreated = !entry.is_route
+                && (entry.examined.iter()).any(|(_, it)| it.limits.contains(&Limit::Recreate));
             let result = match entry.examined {
                 Err(reason) => Examination::Skipped(reason),
                 Ok((_, advice)) if advice.findings.is_empty() => Examination::NoFindings,
@@ -104,6 +107,7 @@ impl<'a> OtherAdvice<'a> {
                     name: entry.name,
                     location: entry.location,
                     is_route: entry.is_route,
+                    is_recreated,
                     result,
                 });
             }

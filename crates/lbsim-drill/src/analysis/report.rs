@@ -266,6 +266,8 @@ pub struct OtherBackend {
     pub location: Location,
     /// Whether this is a route.
     pub is_route: bool,
+    /// Whether each rollout stops all its pods, which no rule changes.
+    pub is_recreated: bool,
     /// What the rules say about it.
     pub result: Examination,
 }

@@ -41,6 +41,8 @@ pub enum Weakness {
     CheckOnlyConnects,
     /// The servers with these names have no health check, although others have one.
     UncheckedServers(Vec<String>),
+    /// A new workload behind a Service stops all pods in each rollout.
+    Recreate,
 }
 
 /// Two versions of a fleet, and what the rules say about each.
@@ -88,6 +90,16 @@ impl<'a> Versions<'a> {
             {
                 add(RuleId::HealthCheck, number, weakness);
             }
+        }
+        let application = application_tier(front);
+        let recreates = |advice: &Advice| advice.limits.contains(&Limit::Recreate);
+        if difference == Difference::NewBackend
+            && recreates(&self.new_advice)
+            && !recreates(&self.old_advice)
+            && (new.tier(&new_draft, application).facts.pods.as_ref())
+                .is_some_and(|it| it.has_service)
+        {
+            add(RuleId::GracefulShutdown, application, Weakness::Recreate);
         }
         for finding in &self.new_advice.findings {
             if self.is_new(finding, difference) {

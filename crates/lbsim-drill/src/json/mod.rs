@@ -142,6 +142,9 @@ pub struct RegressionJson<'a> {
     text: String,
     /// `false` if any test or rule `blocks` the new version. The exit code is then 1.
     passed: bool,
+    /// `false` if a backend was added or removed, or if a line in `unsimulated_lines` is not harmless.
+    /// `passed` then holds only for what was simulated.
+    is_complete: bool,
     /// The backends and routes that were simulated, or in which a rule newly applies. Two scenarios
     /// count as one backend. Empty if nothing differs and no test is required.
     backends: Vec<BackendJson<'a>>,
@@ -151,7 +154,7 @@ pub struct RegressionJson<'a> {
     added_backends: &'a [String],
     /// The value of `drill.accept` that accepts all regressions. `null` if none is left to accept.
     accept: Option<Vec<&'a str>>,
-    /// The changed configuration lines that make no difference to the simulation.
+    /// The changed configuration lines that are not simulated, or only in part.
     unsimulated_lines: Vec<ChangedLineJson<'a>>,
 }
 
@@ -161,15 +164,12 @@ impl<'a> RegressionJson<'a> {
         Self {
             text: plain(&text.to_string()),
             passed: !text.is_blocked(),
+            is_complete: text.is_complete(),
             backends: text.backends.iter().map(BackendJson::new).collect(),
             removed_backends: text.removed,
             added_backends: text.added,
             accept: text.ids_to_accept(),
-            unsimulated_lines: text
-                .unsimulated_lines
-                .iter()
-                .map(ChangedLineJson::new)
-                .collect(),
+            unsimulated_lines: text.listed_lines().map(ChangedLineJson::new).collect(),
         }
     }
 }
@@ -406,6 +406,8 @@ struct ChangedLineJson<'a> {
     line: usize,
     /// The name of the directive. `null` if lbsim does not know it.
     directive: Option<&'a str>,
+    /// Whether the line cannot affect load balancing, routing, retries, probes or shutdown.
+    is_harmless: bool,
 }
 
 impl<'a> ChangedLineJson<'a> {
@@ -414,6 +416,7 @@ impl<'a> ChangedLineJson<'a> {
             file: &line.location.file,
             line: line.location.line,
             directive: line.directive.as_deref(),
+            is_harmless: line.is_harmless,
         }
     }
 }
@@ -725,6 +728,8 @@ struct OtherBackendJson<'a> {
     location: String,
     /// Whether this is a route.
     is_route: bool,
+    /// Whether its strategy is `Recreate`, so that each rollout stops all its pods.
+    is_recreated: bool,
     /// Why the rules could not be applied, or `null`.
     skipped: Option<&'a str>,
 }
@@ -735,6 +740,7 @@ impl<'a> OtherBackendJson<'a> {
             name: &other.name,
             location: other.location.to_string(),
             is_route: other.is_route,
+            is_recreated: other.is_recreated,
             skipped: match &other.result {
                 Examination::Skipped(reason) => Some(reason),
                 Examination::NoFindings | Examination::Findings(_) => None,

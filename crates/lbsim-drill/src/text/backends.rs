@@ -3,7 +3,7 @@
 use lbsim_render::format::facts::Facts;
 use sim_core::util::format::join_truncated;
 
-use crate::analysis::{Backends, Examination, Finding, FindingKind, OtherBackend};
+use crate::analysis::{Backends, Examination, Finding, FindingKind, Limit, OtherBackend};
 
 /// Says to how many backends the rules were applied.
 pub(super) fn describe_counts(backends: &Backends) -> String {
@@ -18,7 +18,7 @@ pub fn title(other: &OtherBackend) -> String {
 }
 
 /// Gives each other backend or route one line. Those without findings share one.
-pub(super) fn list(backends: &Backends) -> Facts {
+pub(crate) fn list(backends: &Backends) -> Facts {
     let describe = |finding: &Finding| match finding.kind {
         FindingKind::Fix => format!("{} (fix)", finding.rule),
         FindingKind::Decision if finding.is_selected => format!("{} (selected)", finding.rule),
@@ -34,7 +34,11 @@ pub(super) fn list(backends: &Backends) -> Facts {
             Examination::Skipped(reason) => {
                 lines.push(format!("{:.100} is not examined: {reason}", other.name));
             }
+            Examination::NoFindings if other.is_recreated => {}
             Examination::NoFindings => sound.push(format!("{:.100}", other.name)),
+        }
+        if other.is_recreated {
+            lines.push(format!("{}: {}", title(other), Limit::Recreate));
         }
     }
     if !sound.is_empty() {

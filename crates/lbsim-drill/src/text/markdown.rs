@@ -68,7 +68,11 @@ fn edit(steps: &[Step]) -> String {
 
 /// Summarizes a comparison of two versions.
 pub fn comparison(text: &RegressionText<'_>) -> String {
-    let verdict = if text.is_blocked() { "FAIL" } else { "PASS" };
+    let verdict = match text.partial_pass() {
+        Some(verdict) => plain(&verdict),
+        None if text.is_blocked() => "FAIL".to_owned(),
+        None => "PASS".to_owned(),
+    };
     let mut markdown = format!("### lbsim drill: {verdict}\n\n");
     for facts in text.summaries() {
         markdown += &list(&facts);

@@ -1,6 +1,6 @@
 //! The output of `lbsim drill --against`.
 
-use std::fmt::{self, Display};
+use std::fmt::{self, Display, Write};
 
 use lbsim_import::proxy::ChangedLine;
 use lbsim_import::{ImportedScenario, Location};
@@ -15,8 +15,8 @@ use super::sections::{import_differences, import_notes, import_warnings};
 use super::table::{ResultsTable, TestRow};
 use super::{Detail, describe_failing_required};
 use crate::analysis::{
-    Assumption, ConfigRegression, Measurement, OptionalCallErrors, Regression, RegressionReport,
-    Slo, TestComparison, Trend, Weakness,
+    Assumption, ConfigRegression, Limit, Measurement, OptionalCallErrors, Regression,
+    RegressionReport, Slo, TestComparison, Trend, Weakness,
 };
 
 /// The most changed lines that the brief output lists.
@@ -35,7 +35,7 @@ pub struct RegressionText<'a> {
     pub removed: &'a [String],
     /// The names of the backends that only the new version has.
     pub added: &'a [String],
-    /// The changed configuration lines that make no difference to the simulation.
+    /// The changed configuration lines that are not simulated, or only in part.
     pub unsimulated_lines: &'a [ChangedLine],
     /// Whether the user has passed `--set`.
     pub has_overrides: bool,
@@ -166,6 +166,7 @@ pub fn describe_config_regression(regression: &ConfigRegression) -> String {
         Weakness::CheckRemoved => "The active health check is gone.".to_owned(),
         Weakness::ProbeRemoved => "The readiness probe is gone.".to_owned(),
         Weakness::CheckOnlyConnects => "The health check no longer sends a request.".to_owned(),
+        Weakness::Recreate => Limit::Recreate.to_string(),
         Weakness::UncheckedServers(names) => format!(
             "Only some servers have a health check. Add `check` to {}.",
             join_truncated(names)
@@ -175,8 +176,8 @@ pub fn describe_config_regression(regression: &ConfigRegression) -> String {
 }
 
 impl BackendText<'_> {
-    /// Says whether any test blocks the new version, and why.
-    fn verdict(&self) -> Vec<String> {
+    /// Says whether any test blocks the new version, and why. `partial_pass` replaces a plain `PASS`.
+    fn verdict(&self, partial_pass: Option<String>) -> Vec<String> {
         let regressed = self.regressions(false);
         let mut lines = Vec::new();
         if !regressed.is_empty() {
@@ -202,7 +203,10 @@ impl BackendText<'_> {
             } else {
                 ""
             };
-            lines.push(format!("{}: no regression{exception}", style::pass("PASS")));
+            match partial_pass {
+                Some(verdict) => lines.extend([verdict, format!("  No regression{exception}")]),
+                None => lines.push(format!("{}: no regression{exception}", style::pass("PASS"))),
+            }
         }
         lines
     }
@@ -244,7 +248,7 @@ impl BackendText<'_> {
         })
     }
 
-    fn facts(&self, detail: Detail) -> Facts {
+    fn facts(&self, detail: Detail, partial_pass: Option<String>) -> Facts {
         let measurements = self.lacks_measurements.then_some(
             "The logs and metrics describe another backend, so the load of this one is assumed.\n\
              To use its real load, compare it separately with --backend NAME.",
@@ -252,14 +256,14 @@ impl BackendText<'_> {
         let facts = Facts::new().rows("Backend", self.title());
         let Some(slo) = &self.report.slo else {
             return facts
-                .rows("Result", self.verdict())
+                .rows("Result", self.verdict(partial_pass))
                 .rows("Accepted", self.regressions(true));
         };
         let removed = self.report.removed_hazards.iter().map(|rule| rule.as_str());
         facts
             .append(import_differences(self.import))
             .row("SLO", slo_with_source(slo))
-            .rows("Result", self.verdict())
+            .rows("Result", self.verdict(partial_pass))
             .rows("Accepted", self.regressions(true))
             .row("Removed", list_ids(removed))
             .rows("Price", self.prices())
@@ -321,6 +325,51 @@ impl<'a> RegressionText<'a> {
         self.backends.iter().any(|it| it.report.is_blocked())
     }
 
+    /// Iterates over the backends and routes, those that block the new version first.
+    fn failing_first(&self) -> impl Iterator<Item = &'a BackendText<'a>> {
+        let (failing, passing): (Vec<_>, Vec<_>) =
+            self.backends.iter().partition(|it| it.report.is_blocked());
+        failing.into_iter().chain(passing)
+    }
+
+    /// Iterates over the unsimulated lines, without those that start a route which fails.
+    pub fn listed_lines(&self) -> impl Iterator<Item = &'a ChangedLine> {
+        let failing = self.backends.iter().filter(|it| it.report.is_blocked());
+        let routes: Vec<&Location> = failing.filter_map(|it| it.route).collect();
+        (self.unsimulated_lines.iter()).filter(move |line| !routes.contains(&&line.location))
+    }
+
+    /// Returns whether every change is simulated or harmless.
+    pub fn is_complete(&self) -> bool {
+        self.added.is_empty()
+            && self.removed.is_empty()
+            && self.listed_lines().all(|line| line.is_harmless)
+    }
+
+    /// Returns the verdict if the new version passes, although some changes were not examined.
+    pub(super) fn partial_pass(&self) -> Option<String> {
+        if self.is_blocked() || self.is_complete() {
+            return None;
+        }
+        let lines = self.listed_lines().filter(|line| !line.is_harmless);
+        let mut verdict = format!("{} for what was simulated", style::warn("PASS"));
+        for (count, noun, predicate) in [
+            (lines.count(), "changed line", "not examined"),
+            (self.added.len(), "backend", "added"),
+            (self.removed.len(), "backend", "removed"),
+        ] {
+            if count > 0 {
+                let verb = if count == 1 { "was" } else { "were" };
+                let _ = write!(
+                    verdict,
+                    "; {} {verb} {predicate}",
+                    pluralize(count as u64, noun)
+                );
+            }
+        }
+        Some(verdict)
+    }
+
     /// Returns the value of `drill.accept` that keeps its entries and accepts all regressions. Returns
     /// `None` if there is no regression left to accept.
     pub fn ids_to_accept(&self) -> Option<Vec<&'a str>> {
@@ -354,14 +403,14 @@ impl<'a> RegressionText<'a> {
         if let [backend] = self.backends {
             return vec![
                 files
-                    .append(backend.facts(self.detail))
+                    .append(backend.facts(self.detail, self.partial_pass()))
                     .append(self.warnings()),
             ];
         }
         let overview = files
             .row("Result", self.overall_verdict())
             .append(self.warnings());
-        let backends = self.backends.iter().map(|it| it.facts(self.detail));
+        let backends = self.failing_first().map(|it| it.facts(self.detail, None));
         std::iter::once(overview).chain(backends).collect()
     }
 
@@ -374,10 +423,10 @@ impl<'a> RegressionText<'a> {
         let count = pluralize(names.len() as u64, "backend");
         if !blocked.is_empty() {
             format!("{fail} in {blocked} ({count} compared)")
+        } else if let Some(verdict) = self.partial_pass() {
+            verdict
         } else if !self.backends.is_empty() {
             format!("{pass} ({count} compared)")
-        } else if !self.added.is_empty() || !self.removed.is_empty() {
-            format!("{pass}: nothing that is simulated differs in the backends of both versions")
         } else if self.has_overrides {
             format!("{pass}: nothing that is simulated differs (--set applies to both versions)")
         } else {
@@ -394,14 +443,24 @@ impl<'a> RegressionText<'a> {
         let added = self.added.iter().map(|name| {
             format!("The backend {name} is new, so it was not simulated. Drill it with --backend {name}.")
         });
+        let (harmless, unexamined): (Vec<_>, Vec<_>) =
+            self.listed_lines().partition(|line| line.is_harmless);
+        let warning =
+            "These changed lines were not examined, or only in part. Review them yourself.";
+        let note = "These changed lines are unrelated to load balancing, and are not simulated.";
+        let secrets = "The values of changed lines are hidden, because they may be secrets.";
+        let note = self.list_lines(note, &harmless).into_iter();
         Facts::new()
             .rows("Warning", removed.chain(added))
-            .rows("Warning", self.unsimulated_lines_warning())
+            .rows("Warning", self.list_lines(warning, &unexamined))
+            .rows(
+                "Note",
+                note.chain(self.listed_lines().next().map(|_| secrets.to_owned())),
+            )
     }
 
-    /// Lists the changed lines that have no effect on the simulation, by number and directive name.
-    fn unsimulated_lines_warning(&self) -> Vec<String> {
-        let changed = self.unsimulated_lines;
+    /// Lists `changed` below `heading`, by number and directive name.
+    fn list_lines(&self, heading: &str, changed: &[&ChangedLine]) -> Vec<String> {
         if changed.is_empty() {
             return Vec::new();
         }
@@ -409,11 +468,7 @@ impl<'a> RegressionText<'a> {
             Detail::Brief => changed.len().min(MAX_BRIEF_LINES),
             Detail::Verbose => changed.len(),
         });
-        let mut lines = vec![
-            "These changed lines make no difference to the simulation, so review them yourself."
-                .to_owned(),
-            "Their values are hidden, because they may be secrets.".to_owned(),
-        ];
+        let mut lines = vec![heading.to_owned()];
         lines.extend(shown.iter().map(|line| {
             let directive = line.directive.as_deref().unwrap_or_default();
             format!("  {} {directive}", line.location)
@@ -430,7 +485,7 @@ impl Display for RegressionText<'_> {
         let summaries = self.summaries();
         let (overview, by_backend) = summaries.split_at(summaries.len() - self.backends.len());
         overview.iter().try_for_each(|facts| write!(f, "{facts}"))?;
-        for (facts, backend) in by_backend.iter().zip(self.backends) {
+        for (facts, backend) in by_backend.iter().zip(self.failing_first()) {
             write!(f, "{}{facts}", if overview.is_empty() { "" } else { "\n" })?;
             backend.write_details(f, self.detail)?;
         }
@@ -441,5 +496,99 @@ impl Display for RegressionText<'_> {
             )?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_import::SourceFile;
+
+    use super::*;
+    use crate::analysis::RuleId;
+    use crate::json::RegressionJson;
+    use crate::text::markdown;
+
+    /// Returns a route to `app`. It fails unless it is the main one.
+    fn backend(route: Option<&Location>) -> BackendText<'_> {
+        let regression = route.map(|_| ConfigRegression {
+            rule: RuleId::HealthCheck,
+            tier: None,
+            weakness: Weakness::CheckRemoved,
+            is_accepted: false,
+        });
+        BackendText {
+            name: Some("app"),
+            old_name: Some("app"),
+            route,
+            report: RegressionReport {
+                slo: None,
+                tests: Vec::new(),
+                config_regressions: regression.into_iter().collect(),
+                removed_hazards: Vec::new(),
+                accepted: Vec::new(),
+            },
+            lacks_measurements: false,
+            assumptions: Vec::new(),
+            import: None,
+        }
+    }
+
+    fn line(is_harmless: bool) -> ChangedLine {
+        ChangedLine {
+            location: SourceFile::new("new", "a\n").line(1),
+            directive: None,
+            is_harmless,
+        }
+    }
+
+    fn comparison<'a>(
+        backends: &'a [BackendText<'a>],
+        lines: &'a [ChangedLine],
+    ) -> RegressionText<'a> {
+        RegressionText {
+            old_name: "old",
+            new_name: "new",
+            backends,
+            removed: &[],
+            added: &[],
+            unsimulated_lines: lines,
+            has_overrides: false,
+            detail: Detail::Brief,
+        }
+    }
+
+    #[test]
+    fn the_verdict_counts_the_lines_that_were_not_examined() {
+        let verdict = "PASS for what was simulated; 1 changed line was not examined\n";
+        let (backends, lines) = ([backend(None), backend(None)], [line(true), line(false)]);
+        for count in 0..=backends.len() {
+            for (lines, is_complete) in [(&lines[..1], true), (&lines[..], false)] {
+                let text = comparison(&backends[..count], lines);
+                let screen = style::plain(&text.to_string());
+                let (_, result) = screen.split_once("Result").expect("a result");
+                assert_eq!(
+                    result.trim_start().starts_with(verdict),
+                    !is_complete,
+                    "{screen}"
+                );
+                let heading = format!("### lbsim drill: {verdict}");
+                assert_eq!(
+                    markdown::comparison(&text).starts_with(&heading),
+                    !is_complete
+                );
+                let json = serde_json::json!(RegressionJson::new(&text));
+                assert_eq!(json["is_complete"], is_complete);
+                assert_eq!(json["passed"], true);
+            }
+        }
+    }
+
+    #[test]
+    fn a_failing_route_comes_first_and_is_not_listed_as_unexamined() {
+        let lines = [line(false)];
+        let backends = [backend(None), backend(Some(&lines[0].location))];
+        let screen = comparison(&backends, &lines).to_string();
+        assert!(screen.find("route at") < screen.find("PASS"), "{screen}");
+        assert!(!screen.contains("not examined"), "{screen}");
     }
 }

@@ -5,7 +5,8 @@ use sim_core::UserError;
 use super::{Import, Load, check_backend_exists};
 use crate::Location;
 use crate::proxy::{
-    self, BackendId, ChangedLine, ConfigFiles, DiffLines, Difference, RouteMatch, UpstreamMatch,
+    self, BackendId, ChangedLine, ConfigFiles, DiffLines, Difference, RouteMatch, Upstream,
+    UpstreamMatch,
 };
 
 /// How two versions of a configuration differ.
@@ -17,7 +18,7 @@ pub struct ConfigComparison {
     pub removed: Vec<String>,
     /// The names of the backends that only the new version has.
     pub added: Vec<String>,
-    /// The changed lines that make no difference to the simulation.
+    /// The changed lines that are not simulated, or only in part.
     pub unsimulated_lines: Vec<ChangedLine>,
 }
 
@@ -58,21 +59,20 @@ impl Import {
         diff: DiffLines,
     ) -> Result<ConfigComparison, UserError> {
         proxy::reject_new_broken_routes(&self.config, config)?;
-        let imported_name = self.upstream().map(|upstream| upstream.name.as_str());
+        let imported = self.upstream().map(Upstream::key);
         let mut matches = UpstreamMatch::find_all(&self.config, config);
-        matches.retain(|it| !is_single || it.old_name() == imported_name);
+        matches.retain(|it| !is_single || it.old_key() == imported.as_ref());
         let mut comparison = ConfigComparison {
             backends: Vec::new(),
             removed: Vec::new(),
             added: Vec::new(),
             unsimulated_lines: Vec::new(),
         };
-        let mut changed = Vec::new();
-        for upstream in matches {
+        for upstream in &matches {
             let differs = upstream.differs(&self.config, config);
-            let mut has_changed_routes = false;
-            match (&upstream, upstream.ids(&self.config, config)) {
+            match (upstream, upstream.ids(&self.config, config)) {
                 (UpstreamMatch::Both { old, new }, [Some(old_id), Some(new_id)]) => {
+                    let name = &new.name;
                     let difference = if differs {
                         Difference::Settings
                     } else {
@@ -80,14 +80,16 @@ impl Import {
                     };
                     if config.upstream(new_id).is_none_or(|it| it.size() == 0) {
                         let problem =
-                            format!("the backend `{new}` has no servers in the new version");
+                            format!("the backend `{name}` has no servers in the new version");
                         let help = "remove it, or select another one with --backend NAME";
                         return Err(UserError::new(problem).with_help(help));
                     }
-                    if imported_name == Some(old) {
-                        let route = (new_id != new_id.main_route()).then_some(new_id);
-                        let mut new =
-                            self.with_version(config.clone(), Some(new.clone()), route)?;
+                    if imported.as_ref() == Some(old) {
+                        // The name alone can select another route, or a namesake.
+                        let named = proxy::select_upstream(config.upstreams(), Some(name));
+                        let is_named = named.and_then(|it| config.id_of(it)) == Some(new_id);
+                        let id = (!is_named).then_some(new_id);
+                        let mut new = self.with_version(config.clone(), Some(name.clone()), id)?;
                         if !is_single {
                             new.scenario.remove_skipped_backends();
                         }
@@ -102,7 +104,6 @@ impl Import {
                         comparison.backends.push(versions);
                     }
                     for route in RouteMatch::find_all([(&self.config, old_id), (config, new_id)]) {
-                        has_changed_routes = true;
                         comparison.backends.push(BackendVersions {
                             route: config.location_of(route.new).cloned(),
                             ..self.compare_other(
@@ -113,20 +114,19 @@ impl Import {
                         });
                     }
                 }
-                (UpstreamMatch::Added(name), [_, Some(id)]) => {
-                    comparison.added.push(name.clone());
+                (UpstreamMatch::Added(key), [_, Some(id)]) => {
+                    comparison.added.push(key.name.clone());
                     comparison.backends.extend(self.import_added(config, id));
                 }
-                (UpstreamMatch::Removed(name), _) if is_single => {
-                    check_backend_exists(config, name)?;
+                (UpstreamMatch::Removed(key), _) if is_single => {
+                    check_backend_exists(config, &key.name)?;
                 }
-                (UpstreamMatch::Removed(name), _) => comparison.removed.push(name.clone()),
+                (UpstreamMatch::Removed(key), _) => comparison.removed.push(key.name.clone()),
                 _ => unreachable!("a match names upstreams that exist"),
             }
-            changed.extend((differs || has_changed_routes).then_some(upstream));
         }
         comparison.unsimulated_lines =
-            proxy::unsimulated_lines(&self.config, config, &changed, diff);
+            proxy::unsimulated_lines(&self.config, config, &matches, diff);
         Ok(comparison)
     }
 

@@ -1,17 +1,16 @@
-//! Finds the changed lines of a configuration that make no difference to the simulation.
+//! Finds the changed lines of a configuration that a comparison does not simulate.
 //!
-//! The lines are found by experiment: the files are imported again without the change, and the
-//! settings are compared. This works in the same way for every format.
+//! Most lines are found by experiment: the files are imported again without the change, and the
+//! settings are compared. This works in the same way for every format. The directive tables add the
+//! lines that are simulated only in part, and say which lines are harmless.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
-use toml::Table;
-
-use super::ConfigFiles;
-use super::directives::known_name;
-use super::versions::{UpstreamMatch, find, settings};
+use super::directives::{STATEMENT_SYSTEMS, Support, known_name};
+use super::versions::{RouteMatch, Summary, UpstreamKey, UpstreamMatch, find};
+use super::{ConfigFiles, Upstream};
 use crate::{Location, SourceFile};
 
 /// The line that starts a YAML document.
@@ -30,57 +29,139 @@ pub struct ChangedLine {
     pub location: Location,
     /// The name of the directive, if lbsim knows it. Any other word could be a secret.
     pub directive: Option<String>,
+    /// Whether the line cannot affect load balancing, routing, retries, probes or shutdown.
+    pub is_harmless: bool,
 }
 
-/// Returns the changed lines that make no difference to the `changed` upstreams: first those of
-/// the new version, and then those of the old one. Comments and blank lines are skipped.
+/// Returns the changed lines that make no difference to the `compared` upstreams, or that have a
+/// setting which is not simulated: first those of the new version, and then those of the old one.
+/// Comments and blank lines are skipped.
 pub fn unsimulated_lines(
     old: &ConfigFiles,
     new: &ConfigFiles,
-    changed: &[UpstreamMatch],
+    compared: &[UpstreamMatch],
     diff: DiffLines,
 ) -> Vec<ChangedLine> {
-    let old_names = changed.iter().filter_map(UpstreamMatch::old_name);
-    let new_names = changed.iter().filter_map(UpstreamMatch::new_name);
-    let mut old = Version::new(old, old_names.collect());
-    let mut new = Version::new(new, new_names.collect());
+    let mut versions = [old, new].map(Version::new);
+    for upstream in compared {
+        let has_changed_routes = match upstream.ids(old, new) {
+            [Some(old_id), Some(new_id)] => {
+                !RouteMatch::find_all([(old, old_id), (new, new_id)]).is_empty()
+            }
+            _ => false,
+        };
+        let has_changed = has_changed_routes || upstream.differs(old, new);
+        versions[0].add_upstream(upstream.old_key(), has_changed);
+        versions[1].add_upstream(upstream.new_key(), has_changed);
+    }
+    let [old, new] = versions;
+    let (mut old_listed, mut new_listed) = (Vec::new(), Vec::new());
     for (old_file, new_file) in pair_files(old.config, new.config) {
         let [old_lines, new_lines] = [old_file, new_file].map(lines);
         let [old_code, new_code] = [&old_lines, &new_lines]
             .map(|lines| lines.iter().map(|line| line.trim()).collect::<Vec<_>>());
         for (removed, added) in diff(&old_code, &new_code) {
-            // A server with a new address is simulated, but the new address changes nothing.
-            let is_neutral = !removed.is_empty()
-                && !added.is_empty()
-                && new_file.is_some_and(|file| {
-                    !new.depends_on(file, added.clone(), &old_lines[removed.clone()])
-                });
-            let (old_effective, old_rest) = old.classify(old_file, &old_lines, removed, is_neutral);
-            let (new_effective, new_rest) = new.classify(new_file, &new_lines, added, is_neutral);
-            old.record(&old_effective, old_rest, &new_effective);
-            new.record(&new_effective, new_rest, &old_effective);
+            let mut before = old.read_lines(old_file, &old_lines, removed.clone());
+            let mut after = new.read_lines(new_file, &new_lines, added.clone());
+            let is_replacement = !before.is_empty() && !after.is_empty();
+            let effect = new_file
+                .filter(|_| is_replacement)
+                .map(|file| new.effect_of(file, added.clone(), &old_lines[removed.clone()]));
+            match (effect, &mut before[..], &mut after[..]) {
+                // A server with a new address is simulated, but the new address changes nothing.
+                (Some(Effect::None), ..) | (Some(Effect::Routes), [_], [_]) => {}
+                (_, [before], [after]) => (before.is_effective, after.is_effective) = (true, true),
+                _ => {
+                    old.mark_effective(old_file, &old_lines, removed, &mut before);
+                    new.mark_effective(new_file, &new_lines, added, &mut after);
+                }
+            }
+            old_listed.extend(before.iter().filter(|it| !it.is_simulated(&after)).cloned());
+            new_listed.extend(after.iter().filter(|it| !it.is_simulated(&before)).cloned());
         }
     }
-    new.unsimulated().chain(old.unsimulated()).collect()
+    let sides = [(&new_listed, &old_listed), (&old_listed, &new_listed)];
+    let lines = sides.into_iter().flat_map(|(lines, opposite)| {
+        (lines.iter()).filter(move |line| !opposite.iter().any(|it| line.has_moved_from(it)))
+    });
+    lines.map(|line| line.changed.clone()).collect()
 }
 
-/// One version of a configuration, and what is known about its changed lines.
+/// One version of a configuration.
 struct Version<'c> {
     config: &'c ConfigFiles,
-    /// The names of the upstreams that differ from the other version, each with its settings.
-    upstreams: Vec<(&'c str, Option<Vec<Table>>)>,
-    /// The lines that the import has translated into settings of `upstreams`.
+    /// The text of the directives on each line, each with an upstream that it applies to.
+    directives: BTreeMap<&'c Location, BTreeMap<&'c str, &'c Upstream>>,
+    /// The upstreams that differ from the other version.
+    changed: Vec<ChangedUpstream<'c>>,
+    /// The lines that the import has translated into settings of the compared upstreams.
     translated: BTreeSet<Location>,
-    /// The changed lines that make a difference, without their indentation.
-    effective: BTreeSet<&'c str>,
-    /// The other changed lines.
-    ineffective: Vec<Line<'c>>,
+    /// The lines that define a compared upstream, its servers or its simulated settings, each with
+    /// that upstream.
+    owners: BTreeMap<&'c Location, &'c UpstreamKey>,
+    /// The lines that start a route. Nothing simulates which requests it takes.
+    routes: BTreeSet<&'c Location>,
 }
 
-/// A changed line, and its text without the indentation.
+/// What an edit does to the upstreams that differ from the other version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// Nothing that is judged changes.
+    None,
+    /// Something that is judged changes, or the files become malformed.
+    Settings,
+    /// A route is added, is removed or matches other requests. No test depends on that.
+    Routes,
+}
+
+/// Returns the names of the routes to `upstream`, sorted, each with the position of its settings in
+/// [`with_variants`].
+fn sorted_routes(upstream: &Upstream) -> Vec<(&str, usize)> {
+    let routes = upstream.routes.iter().enumerate().map(|(number, route)| {
+        let position = with_variants(upstream).position(|it| it.variant_routes.contains(&number));
+        (&*route.name, position.unwrap_or(0))
+    });
+    let mut routes: Vec<_> = routes.collect();
+    routes.sort_by_key(|(name, _)| *name);
+    routes
+}
+
+/// An upstream that differs from the other version.
+struct ChangedUpstream<'c> {
+    key: &'c UpstreamKey,
+    /// The result of [`sorted_routes`].
+    routes: Vec<(&'c str, usize)>,
+    /// The summaries of the upstream and of its variants.
+    summaries: Vec<Summary>,
+}
+
+impl ChangedUpstream<'_> {
+    fn has_same_routes(&self, edited: &Upstream) -> bool {
+        let names = sorted_routes(edited).into_iter().map(|(name, _)| name);
+        names.eq(self.routes.iter().map(|(name, _)| *name))
+    }
+
+    /// Compares route by route. `edited` must have the same routes.
+    fn has_same_settings(&self, edited: &Upstream) -> bool {
+        let summaries: Vec<Summary> = with_variants(edited).map(Summary::new).collect();
+        let mut routes = self.routes.iter().zip(sorted_routes(edited));
+        summaries[0] == self.summaries[0]
+            && routes.all(|(old, new)| self.summaries[old.1] == summaries[new.1])
+    }
+}
+
+/// A changed line of code.
+#[derive(Clone)]
 struct Line<'c> {
     changed: ChangedLine,
+    /// The text without the indentation.
     text: &'c str,
+    /// The directives that the parser has found on it.
+    directives: Vec<(&'c str, Support)>,
+    /// The upstream within which the line can move without an effect that is not simulated.
+    owner: Option<&'c UpstreamKey>,
+    /// Whether it makes a difference to something that is judged.
+    is_effective: bool,
 }
 
 impl Line<'_> {
@@ -89,111 +170,241 @@ impl Line<'_> {
         let key = self.text.split_once(": ").map(|(key, _)| key);
         self.changed.directive.as_deref().or(key)
     }
+
+    /// Returns whether the whole change of this line is judged. `opposite` are the lines of the
+    /// other version that take its place.
+    fn is_simulated(&self, opposite: &[Self]) -> bool {
+        let is_new = |directive| opposite.iter().all(|it| !it.directives.contains(directive));
+        let mut directives = self.directives.iter();
+        if directives.any(|it| it.1 == Support::NotSimulated && is_new(it)) {
+            return false;
+        }
+        // A line with the name of an effective one states the default value, so it is a part of
+        // that change.
+        let is_replacement = |it: &Self| it.is_effective && it.name() == self.name();
+        self.is_effective || self.name().is_some() && opposite.iter().any(is_replacement)
+    }
+
+    /// Returns whether `other` is the same line of the same upstream in the other version.
+    fn has_moved_from(&self, other: &Self) -> bool {
+        self.owner.is_some() && (self.owner, self.text) == (other.owner, other.text)
+    }
 }
 
 impl<'c> Version<'c> {
-    fn new(config: &'c ConfigFiles, names: Vec<&'c str>) -> Self {
-        let imports = names
-            .iter()
-            .filter_map(|name| find(config, name)?.to_scenario().ok());
-        let notes = imports.flat_map(|imported| imported.notes);
-        let translations = notes.filter(|note| note.translation().is_some());
+    fn new(config: &'c ConfigFiles) -> Self {
+        let mut directives: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        let mut routes = BTreeSet::new();
+        for upstream in config.upstreams().iter().flat_map(with_variants_and_front) {
+            let of_servers = upstream.servers.iter().flat_map(|it| &it.directives);
+            for directive in
+                (upstream.directives.iter().chain(&upstream.unapplied)).chain(of_servers)
+            {
+                let of_line = directives.entry(&directive.location).or_default();
+                of_line.insert(directive.text.for_parsing(), upstream);
+            }
+            routes.extend(upstream.routes.iter().map(|it| &it.location));
+        }
         Self {
             config,
-            translated: translations
-                .filter_map(|note| note.location().cloned())
-                .collect(),
-            upstreams: names
-                .into_iter()
-                .map(|name| (name, settings(config, name)))
-                .collect(),
-            effective: BTreeSet::new(),
-            ineffective: Vec::new(),
+            directives,
+            changed: Vec::new(),
+            translated: BTreeSet::new(),
+            owners: BTreeMap::new(),
+            routes,
         }
     }
 
-    /// Splits the `changed` lines into those that make a difference and the others. `is_neutral`
-    /// says that none of them does.
-    fn classify(
+    /// Adds an upstream that is compared, if this version has it.
+    fn add_upstream(&mut self, key: Option<&'c UpstreamKey>, has_changed: bool) {
+        let Some((key, upstream)) = key.and_then(|key| Some((key, find(self.config, key)?))) else {
+            return;
+        };
+        for variant in with_variants_and_front(upstream) {
+            let notes = variant.to_scenario().map(|it| it.notes).unwrap_or_default();
+            let translations = notes.iter().filter(|note| note.translation().is_some());
+            (self.translated).extend(translations.filter_map(|note| note.location().cloned()));
+        }
+        let table = upstream.directive_table();
+        let settings = (upstream.directives.iter())
+            .filter(|it| table.support(it.text.for_parsing()) == Support::Simulated)
+            .map(|it| &it.location);
+        let servers = upstream.servers.iter().flat_map(|server| {
+            let directives = server.directives.iter().map(|it| &it.location);
+            directives.chain(&server.location)
+        });
+        let lines = settings.chain(servers).chain([&upstream.location]);
+        let lines = lines.filter(|it| !self.routes.contains(it));
+        self.owners.extend(lines.map(|location| (location, key)));
+        if has_changed {
+            self.changed.push(ChangedUpstream {
+                key,
+                routes: sorted_routes(upstream),
+                summaries: with_variants(upstream).map(Summary::new).collect(),
+            });
+        }
+    }
+
+    /// Returns the lines of code among the `changed` ones. None is marked as effective.
+    fn read_lines(
         &self,
         file: Option<&SourceFile>,
         lines: &[&'c str],
         changed: Range<usize>,
-        is_neutral: bool,
-    ) -> (Vec<Line<'c>>, Vec<Line<'c>>) {
-        let (mut effective, mut ineffective) = (Vec::new(), Vec::new());
-        let mut start = changed.start;
-        while let Some(file) = file
-            && start < changed.end
-        {
-            let statement = start..start + statement_length(&lines[start..changed.end]);
-            start = statement.end;
-            let code = statement.clone().filter(|index| is_code(lines[*index]));
-            let is_translated = |index| self.translated.contains(&file.line(index + 1));
-            let is_effective = !is_neutral
-                && code.clone().next().is_some()
-                && (code.clone().any(is_translated) || self.depends_on(file, statement, &[]));
-            let group = if is_effective {
-                &mut effective
-            } else {
-                &mut ineffective
-            };
-            group.extend(code.map(|index| Line {
+    ) -> Vec<Line<'c>> {
+        let Some(file) = file else {
+            return Vec::new();
+        };
+        let read = |index: usize| {
+            let (location, text) = (file.line(index + 1), lines[index].trim());
+            Line {
+                text,
+                directives: self.directives_at(&location),
+                owner: self.owners.get(&location).copied(),
+                is_effective: false,
                 changed: ChangedLine {
-                    location: file.line(index + 1),
-                    directive: self.directive_name(file, lines[index].trim()),
+                    directive: self.directive_name(file, text),
+                    is_harmless: !self.routes.contains(&location)
+                        && self.is_harmless(file, &lines[..=index]),
+                    location,
                 },
-                text: lines[index].trim(),
-            }));
-        }
-        (effective, ineffective)
+            }
+        };
+        changed.filter(|it| is_code(lines[*it])).map(read).collect()
     }
 
-    /// Records a run of changed lines. `opposite` are the lines of the other version that take its
-    /// place and make a difference. A line with the name of one of those states the default value,
-    /// so it is a part of that change.
-    fn record(&mut self, effective: &[Line<'c>], mut others: Vec<Line<'c>>, opposite: &[Line<'_>]) {
-        others.retain(|line| {
-            line.name().is_none() || opposite.iter().all(|it| it.name() != line.name())
-        });
-        self.effective
-            .extend(effective.iter().map(|line| line.text));
-        self.ineffective.extend(others);
+    fn directives_at(&self, location: &Location) -> Vec<(&'c str, Support)> {
+        let directives = self.directives.get(location).into_iter().flatten();
+        directives
+            .map(|(text, upstream)| (*text, upstream.directive_table().support(text)))
+            .collect()
     }
 
-    /// Returns whether the settings change, or the files become malformed, if `replacement` takes
-    /// the place of the lines with the indices in `range`.
-    fn depends_on(&self, file: &SourceFile, range: Range<usize>, replacement: &[&str]) -> bool {
-        if self.upstreams.is_empty() {
+    /// Returns whether the last of `lines`, which start `file`, has only harmless directives.
+    fn is_harmless(&self, file: &SourceFile, lines: &[&str]) -> bool {
+        let Some((line, earlier)) = lines.split_last() else {
             return false;
+        };
+        // Of several NGINX statements on one line, some may not be directives.
+        let unquoted: String = line.split(['"', '\'']).step_by(2).collect();
+        if unquoted
+            .split_once(';')
+            .is_some_and(|(_, rest)| is_code(rest))
+        {
+            return false;
+        }
+        let directives = self.directives_at(&file.line(lines.len()));
+        if !directives.is_empty() {
+            return directives.iter().all(|it| it.1 == Support::Harmless);
+        }
+        match self.upstream_in(file) {
+            // The statement applies to no upstream, as in a location with static files.
+            Some(upstream) if STATEMENT_SYSTEMS.contains(&upstream.system) => {
+                let words: Vec<&str> = line.split_whitespace().collect();
+                upstream.directive_table().support(&words.join(" ")) == Support::Harmless
+            }
+            // The parser does not read the content of some keys, such as `env`.
+            _ => {
+                let is_parent = |it: &&str| is_code(it) && statement_length(&[it, line]) == 2;
+                let Some(index) = earlier.iter().rposition(is_parent) else {
+                    return false;
+                };
+                // The first key of a list item does not contain the other keys.
+                let is_sibling = lines[index].trim_start().starts_with('-')
+                    && self.directives.contains_key(&file.line(index + 1));
+                !is_sibling && self.is_harmless(file, &lines[..=index])
+            }
+        }
+    }
+
+    /// Marks those of `code` that make a difference and have their index in `range`.
+    fn mark_effective(
+        &self,
+        file: Option<&SourceFile>,
+        lines: &[&str],
+        range: Range<usize>,
+        code: &mut [Line<'_>],
+    ) {
+        let mut start = range.start;
+        while let Some(file) = file
+            && start < range.end
+        {
+            let statement = start..start + statement_length(&lines[start..range.end]);
+            start = statement.end;
+            let [first, end] = [statement.start, statement.end]
+                .map(|index| code.partition_point(|it| it.changed.location.line <= index));
+            let Some(head) = code[first..end].first() else {
+                continue;
+            };
+            let location = &head.changed.location;
+            let is_route = self.routes.contains(location);
+            let is_setting = !head.directives.is_empty() && !is_route;
+            let is_effective = !head.changed.is_harmless
+                && (self.translated.contains(location) && !is_route
+                    || self.effect_of(file, statement.clone(), &[]) == Effect::Settings);
+            if is_effective && is_setting {
+                code[first..end]
+                    .iter_mut()
+                    .for_each(|it| it.is_effective = true);
+            } else {
+                let nested = location.line..statement.end;
+                code[first].is_effective = is_effective;
+                self.mark_effective(Some(file), lines, nested, code);
+            }
+        }
+    }
+
+    /// Returns what happens if `replacement` takes the place of the lines with the indices in `range`.
+    fn effect_of(&self, file: &SourceFile, range: Range<usize>, replacement: &[&str]) -> Effect {
+        if self.changed.is_empty() {
+            return Effect::None;
         }
         let mut lines = lines(Some(file));
         lines.splice(range, replacement.iter().copied());
         let file = SourceFile::new(file.name(), &(lines.join("\n") + "\n"));
-        !self.config.with_files(&[file]).is_ok_and(|config| {
-            let mut upstreams = self.upstreams.iter();
-            upstreams.all(|(name, expected)| settings(&config, name) == *expected)
-        })
+        let Ok(config) = self.config.with_files(&[file]) else {
+            return Effect::Settings;
+        };
+        let pairs = (self.changed.iter()).map(|it| Some((it, find(&config, it.key)?)));
+        let Some(pairs) = pairs.collect::<Option<Vec<_>>>() else {
+            return Effect::Settings;
+        };
+        if !pairs.iter().all(|(it, edited)| it.has_same_routes(edited)) {
+            Effect::Routes
+        } else if pairs
+            .iter()
+            .all(|(it, edited)| it.has_same_settings(edited))
+        {
+            Effect::None
+        } else {
+            Effect::Settings
+        }
     }
 
-    /// Lists the lines that make no difference. It skips copies of a line that does: a setting is
-    /// often repeated for every route, of which only one is simulated.
-    fn unsimulated(&self) -> impl Iterator<Item = ChangedLine> {
-        let lines = self.ineffective.iter();
-        lines
-            .filter(|line| !self.effective.contains(line.text))
-            .map(|line| line.changed.clone())
+    /// Returns an upstream that has the format of `file`.
+    fn upstream_in(&self, file: &SourceFile) -> Option<&'c Upstream> {
+        let mut tiers = self
+            .config
+            .upstreams()
+            .iter()
+            .flat_map(with_variants_and_front);
+        tiers.find(|it| self.config.files_of(it).contains(file))
     }
 
     /// Returns the name of the directive that `line` starts with, if lbsim knows that name.
     fn directive_name(&self, file: &SourceFile, line: &str) -> Option<String> {
-        let upstreams = self.config.upstreams().iter();
-        let mut tiers = upstreams.flat_map(|it| std::iter::once(it).chain(it.front.as_deref()));
-        let upstream = tiers.find(|it| self.config.files_of(it).contains(file))?;
         let code = line.split('#').next()?.trim_start_matches(['-', ' ']);
         let words: Vec<&str> = code.trim_end().split([' ', '\t', ':', ';']).collect();
-        known_name(upstream, &words)
+        known_name(self.upstream_in(file)?, &words)
     }
+}
+
+fn with_variants(upstream: &Upstream) -> impl Iterator<Item = &Upstream> {
+    std::iter::once(upstream).chain(&upstream.variants)
+}
+
+fn with_variants_and_front(upstream: &Upstream) -> impl Iterator<Item = &Upstream> {
+    with_variants(upstream).chain(upstream.front.as_deref())
 }
 
 /// Pairs the files by their paths, then by their base names, and then in their order.
@@ -261,23 +472,28 @@ mod tests {
                            server a 192.0.2.1:80 check\n  balance roundrobin\n  \
                            server b 192.0.2.2:80 check\n";
 
-    /// Lists the unsimulated lines between two sets of files, as `file:line name`.
-    fn list(format: Format, old: &[(&str, &str)], new: &[(&str, &str)]) -> Vec<String> {
+    fn compare(format: Format, old: &[(&str, &str)], new: &[(&str, &str)]) -> Vec<ChangedLine> {
         let [old, new] = [old, new].map(|files| {
             let files = files.iter().map(|(name, text)| SourceFile::new(name, text));
             ConfigFiles::parse(files.map(|file| (format, file)).collect()).expect("valid")
         });
-        let mut changed = UpstreamMatch::find_all(&old, &new);
-        changed.retain(|it| it.differs(&old, &new));
+        let compared = UpstreamMatch::find_all(&old, &new);
         let diff: DiffLines = |old, new| {
             let operations = capture_diff_slices(Algorithm::Patience, old, new).into_iter();
             let changes = operations.filter(|it| it.tag() != DiffTag::Equal);
             changes.map(|it| (it.old_range(), it.new_range())).collect()
         };
-        let lines = unsimulated_lines(&old, &new, &changed, diff).into_iter();
+        unsimulated_lines(&old, &new, &compared, diff)
+    }
+
+    /// Lists the unsimulated lines between two sets of files, as `file:line name`.
+    fn list(format: Format, old: &[(&str, &str)], new: &[(&str, &str)]) -> Vec<String> {
         let describe =
             |it: ChangedLine| format!("{} {}", it.location, it.directive.unwrap_or_default());
-        lines.map(describe).collect()
+        compare(format, old, new)
+            .into_iter()
+            .map(describe)
+            .collect()
     }
 
     #[test]
@@ -317,6 +533,112 @@ mod tests {
             &[("site.conf", &new_site), ("upstream.conf", &new_upstream)],
         );
         assert_eq!(lines, ["site.conf:2 proxy_set*"]);
+    }
+
+    /// Lists the places of the unsimulated lines between two versions of one file.
+    fn places(format: Format, old: &str, new: &str) -> String {
+        assert_ne!(old, new);
+        let lines = list(format, &[("old", old)], &[("new", new)]);
+        let places: Vec<_> = lines.iter().filter_map(|it| it.split(' ').next()).collect();
+        places.join(" ")
+    }
+
+    /// Returns an NGINX file with two upstreams, in which `locations` start at line 5.
+    fn nginx(locations: &str) -> String {
+        "upstream app { server 192.0.2.1; server 192.0.2.2; }\n\
+         upstream api { server 192.0.2.3; server 192.0.2.4; }\n\
+         server {\nlocation / { proxy_pass http://app; }\n"
+            .to_owned()
+            + locations
+            + "\n}\n"
+    }
+
+    #[test]
+    fn a_line_that_moves_requests_is_listed_and_the_settings_of_its_route_are_not() {
+        let route = |path: &str, upstream: &str, setting: &str| {
+            format!("location {path} {{\n  proxy_pass http://{upstream};\n  {setting}\n}}\n")
+        };
+        let off = "proxy_next_upstream off;";
+        let (a, b) = (route("/a", "app", off), route("/b", "app", ""));
+        for (old, new, expected) in [
+            (String::new(), a.clone(), "new:5 new:6"),
+            (a.clone(), String::new(), "old:5 old:6 old:7"),
+            (a.clone(), route("/wider", "app", off), "new:5 old:5"),
+            (a.clone(), route("/a", "api", off), "new:6 old:6"),
+            (a.clone() + &b, a.clone() + &route("/b", "app", off), ""),
+            (a.clone(), a.replace("off", "error"), ""),
+        ] {
+            let actual = places(Format::Nginx, &nginx(&old), &nginx(&new));
+            assert_eq!(actual, expected, "{old}{new}");
+        }
+    }
+
+    #[test]
+    fn a_line_that_changes_both_a_match_and_a_setting_is_listed() {
+        let old = nginx("location /a { proxy_pass http://app; proxy_read_timeout 5s; }");
+        let slower = old.replace("5s", "9s");
+        assert_eq!(places(Format::Nginx, &old, &slower), "");
+        let moved = slower.replace("/a {", "/b {");
+        assert_eq!(places(Format::Nginx, &old, &moved), "new:5 old:5");
+    }
+
+    #[test]
+    fn a_line_that_is_simulated_only_in_part_is_listed() {
+        let old = "virtual_hosts:\n- routes:\n  - match: {prefix: /}\n    route:\n      \
+                   cluster: app\nclusters:\n- name: app\n  load_assignment: {endpoints: \
+                   [{lb_endpoints: [{endpoint: {address: {pipe: {path: /a}}}}]}]}\n";
+        for (conditions, expected) in [("reset", ""), ("'reset,unavailable'", "new:7")] {
+            let policy = format!("      retry_policy:\n        retry_on: {conditions}\nclusters:");
+            let new = old.replace("clusters:", &policy);
+            assert_eq!(places(Format::Envoy, old, &new), expected);
+        }
+    }
+
+    #[test]
+    fn a_new_order_is_listed_for_routing_rules_but_not_for_servers() {
+        let start = "frontend web\n  use_backend app if A\n  use_backend api if B\n\
+                     backend api\n  server c 192.0.2.3:80\n";
+        let old = start.to_owned() + HAPROXY;
+        let swap = |first, second| {
+            let mut lines: Vec<&str> = old.lines().collect();
+            lines.swap(first, second);
+            places(Format::Haproxy, &old, &(lines.join("\n") + "\n"))
+        };
+        assert_eq!(swap(8, 10), "");
+        assert_ne!(swap(1, 2), "");
+    }
+
+    #[test]
+    fn a_line_is_harmless_only_if_its_table_says_so() {
+        let haproxy = HAPROXY.to_owned() + "  NEW\n";
+        let nginx = nginx("location /static {\nNEW\n}");
+        let pod = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: app}\nspec:\n  \
+                   template:\n    spec:\n      containers:\n      - name: app\n        NEW\n";
+        for (format, file, text, expected) in [
+            (Format::Haproxy, &*haproxy, "option forwardfor", true),
+            (Format::Haproxy, &haproxy, "acl api path_beg /", false),
+            (Format::Haproxy, &haproxy, "unknown 1", false),
+            (Format::Nginx, &nginx, "add_header A 'b; c';", true),
+            (Format::Nginx, &nginx, "expires 1h; return 503;", false),
+            (Format::Nginx, &nginx, "rewrite ^ /api last;", false),
+            (
+                Format::Kubernetes,
+                pod,
+                "env:\n        - name: A\n          value: b",
+                true,
+            ),
+            (
+                Format::Kubernetes,
+                pod,
+                "unknown:\n          image: a",
+                false,
+            ),
+        ] {
+            let [old, new] = ["", text].map(|it| file.replace("NEW", it));
+            let lines = compare(format, &[("old", &old)], &[("new", &new)]);
+            assert_eq!(lines.len(), text.lines().count(), "{text}");
+            assert!(lines.iter().all(|it| it.is_harmless == expected), "{text}");
+        }
     }
 
     #[test]

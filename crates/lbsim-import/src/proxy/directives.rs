@@ -48,7 +48,7 @@ const TABLES: &[(&str, &str)] = &[
     ("caddy", include_str!("directives/caddy.txt")),
 ];
 /// The systems whose files consist of statements. The others have keys.
-const STATEMENT_SYSTEMS: [SystemId; 3] = [SystemId::Haproxy, SystemId::Nginx, SystemId::Caddy];
+pub const STATEMENT_SYSTEMS: [SystemId; 3] = [SystemId::Haproxy, SystemId::Nginx, SystemId::Caddy];
 /// Starts a row that translates a retry condition, such as `condition http_500 -> failed`.
 const CONDITION: &str = "condition ";
 
@@ -83,6 +83,19 @@ pub enum Scope {
     Applied,
     /// The directives are only reported, such as those of a second route.
     Unapplied,
+}
+
+/// What a table says about a directive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Support {
+    /// It sets scenario keys.
+    Simulated,
+    /// It is unknown, or it concerns load balancing and is not simulated in full.
+    NotSimulated,
+    /// It cannot affect load balancing, routing, retries, probes or shutdown.
+    Harmless,
+    /// The table does not show whether its value makes a difference.
+    Undetermined,
 }
 
 /// The table for one load balancer.
@@ -370,6 +383,30 @@ impl DirectiveTable {
             .iter()
             .filter_map(|row| Some((row, strip_directive(text, row.directive)?)));
         fitting.max_by_key(|(row, _)| row.directive.len())
+    }
+
+    /// Classifies the directive `text`.
+    pub fn support(&self, text: &str) -> Support {
+        let row = self.row(text).filter(|(row, _)| row.covers(text));
+        let Some((row, arguments)) = row else {
+            // A key without a value only holds other directives.
+            return if text.trim_end().contains(' ') {
+                Support::NotSimulated
+            } else {
+                Support::Undetermined
+            };
+        };
+        let has_unsimulated_condition = row.effects.contains("FAILURES")
+            && (self.conditions(arguments))
+                .any(|it| it.effects.is_empty() && !it.reason.is_empty());
+        match row.effects {
+            _ if has_unsimulated_condition => Support::NotSimulated,
+            _ if row.has_keys() => Support::Simulated,
+            IGNORED if row.mechanisms.is_empty() => Support::Harmless,
+            IGNORED | NEUTRAL | READ => Support::Undetermined,
+            _ if row.reason.is_empty() => Support::Undetermined,
+            _ => Support::NotSimulated,
+        }
     }
 
     /// Returns the rows of the table `name` that are neither [`IGNORED`] nor [`NEUTRAL`], and that

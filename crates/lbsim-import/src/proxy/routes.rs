@@ -69,7 +69,7 @@ impl BackendId {
     }
 
     /// Returns the main route to the same upstream.
-    pub(crate) const fn main_route(self) -> Self {
+    pub(super) const fn main_route(self) -> Self {
         self.with_route(0)
     }
 

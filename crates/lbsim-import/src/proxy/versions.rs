@@ -1,68 +1,86 @@
 //! Matches the upstreams of two versions of a configuration, and finds those that differ.
 
+use sim_core::config::SystemId;
 use sim_core::util::format::unique;
 use toml::Table;
 
 use super::{BackendId, ConfigFiles, RouteEntry, Upstream};
 use crate::ImportedScenario;
 
-/// The names that one upstream has in two versions of a configuration.
+/// Identifies an upstream in another version of the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpstreamKey {
+    pub name: String,
+    /// Whether it is in `stream`, for which NGINX has other names than for `http`.
+    is_stream: bool,
+}
+
+impl Upstream {
+    pub(crate) fn key(&self) -> UpstreamKey {
+        UpstreamKey {
+            name: self.name.clone(),
+            is_stream: self.system == SystemId::Nginx && self.arguments_of("stream").is_some(),
+        }
+    }
+}
+
+/// The keys that one upstream has in two versions of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpstreamMatch {
-    /// `new` takes the requests of `old`. The names differ if the upstream was renamed or replaced.
+    /// `new` takes the requests of `old`. The keys differ if the upstream was renamed or replaced.
     Both {
-        /// The name in the old version.
-        old: String,
-        /// The name in the new version.
-        new: String,
+        /// The key in the old version.
+        old: UpstreamKey,
+        /// The key in the new version.
+        new: UpstreamKey,
     },
     /// Only the old version has the upstream.
-    Removed(String),
+    Removed(UpstreamKey),
     /// Only the new version has servers for the upstream.
-    Added(String),
+    Added(UpstreamKey),
 }
 
 impl UpstreamMatch {
     /// Matches all upstreams that have servers: those of `old` in file order, then the added ones.
     pub fn find_all(old: &ConfigFiles, new: &ConfigFiles) -> Vec<Self> {
-        let names = |config| unique(with_servers(config).map(|upstream| upstream.name.as_str()));
+        let keys = |config| unique(with_servers(config).map(Upstream::key));
         let mut matches = Vec::new();
-        for name in names(old) {
-            let successor = find(old, name).and_then(|it| find_successor(it, old, new));
+        for key in keys(old) {
+            let successor = find(old, &key).and_then(|it| find_successor(it, old, new));
             matches.push(match successor {
                 Some(successor) => Self::Both {
-                    old: name.to_owned(),
-                    new: successor.name.clone(),
+                    old: key,
+                    new: successor.key(),
                 },
-                None => Self::Removed(name.to_owned()),
+                None => Self::Removed(key),
             });
         }
-        for name in names(new) {
-            if matches.iter().all(|other| other.new_name() != Some(name)) {
-                matches.push(match find(old, name).filter(|it| it.size() > 0) {
+        for key in keys(new) {
+            if matches.iter().all(|other| other.new_key() != Some(&key)) {
+                matches.push(match find(old, &key).filter(|it| it.size() > 0) {
                     Some(previous) => Self::Both {
-                        old: previous.name.clone(),
-                        new: name.to_owned(),
+                        old: previous.key(),
+                        new: key,
                     },
-                    None => Self::Added(name.to_owned()),
+                    None => Self::Added(key),
                 });
             }
         }
         matches
     }
 
-    /// Returns the name in the old version, unless the upstream was added.
-    pub fn old_name(&self) -> Option<&str> {
+    /// Returns the key in the old version, unless the upstream was added.
+    pub const fn old_key(&self) -> Option<&UpstreamKey> {
         match self {
-            Self::Both { old: name, .. } | Self::Removed(name) => Some(name),
+            Self::Both { old: key, .. } | Self::Removed(key) => Some(key),
             Self::Added(_) => None,
         }
     }
 
-    /// Returns the name in the new version, unless the upstream was removed.
-    pub fn new_name(&self) -> Option<&str> {
+    /// Returns the key in the new version, unless the upstream was removed.
+    pub const fn new_key(&self) -> Option<&UpstreamKey> {
         match self {
-            Self::Both { new: name, .. } | Self::Added(name) => Some(name),
+            Self::Both { new: key, .. } | Self::Added(key) => Some(key),
             Self::Removed(_) => None,
         }
     }
@@ -70,12 +88,8 @@ impl UpstreamMatch {
     /// Returns whether the two versions differ in anything that is simulated for the main route to
     /// this upstream, or in the health checks and hooks that its scenario does not show.
     pub fn differs(&self, old: &ConfigFiles, new: &ConfigFiles) -> bool {
-        let summary = |config: &ConfigFiles, id: Option<BackendId>| {
-            let upstream = config.upstream(id?)?;
-            let facts = upstream.facts();
-            let pods = (facts.pods).map(|it| (it.has_readiness_probe, it.containers_without_hook));
-            Some((tier_settings(upstream), facts.unchecked_servers.len(), pods))
-        };
+        let summary =
+            |config: &ConfigFiles, id: Option<BackendId>| Some(Summary::new(config.upstream(id?)?));
         let [old_id, new_id] = self.ids(old, new);
         summary(old, old_id) != summary(new, new_id)
     }
@@ -83,8 +97,8 @@ impl UpstreamMatch {
     /// Returns the ID of the upstream in the old and in the new version. The route of both is the main
     /// one of the old version if it still exists, so that a route added above it is not taken for it.
     pub fn ids(&self, old: &ConfigFiles, new: &ConfigFiles) -> [Option<BackendId>; 2] {
-        let [old_id, mut new_id] = [(old, self.old_name()), (new, self.new_name())]
-            .map(|(config, name)| config.id_of(find(config, name?)?));
+        let [old_id, mut new_id] = [(old, self.old_key()), (new, self.new_key())]
+            .map(|(config, key)| config.id_of(find(config, key?)?));
         if let (Some(old_id), Some(id)) = (old_id, &mut new_id)
             && let Some(main) = routes(old, old_id).first()
             && let Some(position) = routes(new, *id).iter().position(|it| it.name == main.name)
@@ -180,17 +194,25 @@ impl RouteMatch {
     }
 }
 
-/// Returns the simulated settings of each tier and of each variant of the upstream `name`. Returns
-/// `None` if there is no such upstream or if it cannot be imported.
-pub(super) fn settings(config: &ConfigFiles, name: &str) -> Option<Vec<Table>> {
-    let upstream = find(config, name)?;
-    let mut all = tier_settings(upstream)?;
-    for settings in upstream.variants.iter().filter_map(back_tier_settings) {
-        if !all.contains(&settings) {
-            all.push(settings);
+/// Everything about one route to an upstream that a comparison judges.
+#[derive(PartialEq)]
+pub(super) struct Summary {
+    /// The simulated settings of each tier. `None` if the upstream cannot be imported.
+    tiers: Option<Vec<Table>>,
+    unchecked_servers: usize,
+    /// Whether the pods have a readiness probe, and how many of their containers lack a hook.
+    pods: Option<(bool, usize)>,
+}
+
+impl Summary {
+    pub fn new(upstream: &Upstream) -> Self {
+        let facts = upstream.facts();
+        Self {
+            tiers: tier_settings(upstream),
+            unchecked_servers: facts.unchecked_servers.len(),
+            pods: (facts.pods).map(|it| (it.has_readiness_probe, it.containers_without_hook)),
         }
     }
-    Some(all)
 }
 
 fn tier_settings(upstream: &Upstream) -> Option<Vec<Table>> {
@@ -212,9 +234,9 @@ fn without_name(mut imported: ImportedScenario) -> Table {
     imported.settings
 }
 
-/// Returns the upstream called `name`. Of several, it returns the one that an import selects.
-pub(super) fn find<'c>(config: &'c ConfigFiles, name: &str) -> Option<&'c Upstream> {
-    let named = config.upstreams().iter().filter(|it| it.name == name);
+/// Returns the upstream that has `key`. Of several, it returns the one that an import selects.
+pub(super) fn find<'c>(config: &'c ConfigFiles, key: &UpstreamKey) -> Option<&'c Upstream> {
+    let named = config.upstreams().iter().filter(|it| it.key() == *key);
     named
         .rev()
         .max_by_key(|it| (it.size() > 0, it.is_default, it.size()))
@@ -230,19 +252,19 @@ fn find_successor<'c>(
     old: &ConfigFiles,
     new: &'c ConfigFiles,
 ) -> Option<&'c Upstream> {
-    let namesake = find(new, &upstream.name);
+    let namesake = find(new, &upstream.key());
     if upstream.is_default && !namesake.is_some_and(|it| it.is_default) {
-        let was_default = |name| find(old, name).is_some_and(|it| it.is_default);
-        let new_default = with_servers(new).find(|it| it.is_default && !was_default(&it.name));
+        let was_default = |key| find(old, &key).is_some_and(|it| it.is_default);
+        let new_default = with_servers(new).find(|it| it.is_default && !was_default(it.key()));
         if new_default.is_some() {
             return new_default;
         }
     }
     namesake.or_else(|| {
         let added: Vec<_> = with_servers(new)
-            .filter(|it| find(old, &it.name).is_none())
+            .filter(|it| find(old, &it.key()).is_none())
             .collect();
-        let removed = with_servers(old).filter(|it| find(new, &it.name).is_none());
+        let removed = with_servers(old).filter(|it| find(new, &it.key()).is_none());
         match added[..] {
             [only] if removed.count() == 1 => Some(only),
             _ => added.into_iter().find(|it| share_a_server(it, upstream)),
@@ -287,8 +309,8 @@ mod tests {
             let new = config(default, backends);
             let matches = UpstreamMatch::find_all(&old, &new);
             let names = matches.iter().map(|it| {
-                let names = [it.old_name(), it.new_name()];
-                names.map(Option::unwrap_or_default).join(">")
+                let keys = [it.old_key(), it.new_key()];
+                keys.map(|key| key.map_or("", |it| &it.name)).join(">")
             });
             assert_eq!(names.collect::<Vec<_>>().join(" "), expected);
             // A backend that becomes the default also gets the settings of the frontend.
@@ -297,5 +319,22 @@ mod tests {
                 assert_eq!(it.differs(&old, &new), is_one_sided, "{it:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_stream_upstream_is_not_taken_for_the_http_upstream_of_the_same_name() {
+        let with = |setting: &str| {
+            let upstream = "upstream app { server 192.0.2.1:80; server 192.0.2.2:80; }";
+            let text = format!(
+                "http {{ {upstream} server {{ location / {{ proxy_pass http://app; }} }} }}\n\
+                 stream {{ {upstream} server {{ proxy_pass app; {setting} }} }}\n"
+            );
+            let parsed = ConfigFiles::parse_one("nginx.conf", &text);
+            parsed.expect("NGINX").expect("valid")
+        };
+        let (old, new) = (with(""), with("proxy_next_upstream off;"));
+        let matches = UpstreamMatch::find_all(&old, &new);
+        let differences: Vec<_> = matches.iter().map(|it| it.differs(&old, &new)).collect();
+        assert_eq!(differences, [false, true]);
     }
 }

@@ -3,7 +3,8 @@
 use lbsim_import::Import;
 use lbsim_import::proxy::{ConfigFiles, Difference};
 
-use super::harness::{CHECK_ARGUMENTS, Sample};
+use super::harness::{CHECK_ARGUMENTS, Sample, edited_text};
+use crate::analysis::backends::OtherAdvice;
 use crate::analysis::recommend::applicable_rules;
 use crate::analysis::rules::RuleId;
 use crate::analysis::target::DrillTarget;
@@ -100,6 +101,112 @@ fn reverting_what_a_drill_recommends_fails_the_gate() {
             }
         }
     }
+}
+
+/// Returns the rules that block `new`, without a simulation.
+fn blocking_rules(old: &Sample, new: &Sample) -> Vec<RuleId> {
+    let config = new.import().config;
+    let comparison = old.import().compare(&config, false, |_, _| Vec::new());
+    let mut rules = Vec::new();
+    for backend in comparison.expect(&new.text).backends {
+        let report = with_versions(old, [&backend.old, &backend.new], |old, new| {
+            check_rules(old, new, backend.difference).expect("a report")
+        });
+        rules.extend(report.config_regressions.iter().map(|it| it.rule));
+    }
+    rules
+}
+
+/// Returns a Deployment with a readiness probe and a `preStop` hook, and its Service.
+fn deployment() -> Sample {
+    let hook = "          lifecycle: {preStop: {sleep: {seconds: 10}}}\n---";
+    Sample::read("cases/26-one-replica.yaml")
+        .replace("replicas: 1", "replicas: 3")
+        .replace("type: Recreate", "type: RollingUpdate")
+        .replace("---", hook)
+}
+
+#[test]
+fn a_hook_that_does_not_wait_counts_as_none() {
+    let sleep = "sleep: {seconds: 10}";
+    let no_grace = "terminationGracePeriodSeconds: 0\n      containers:";
+    for (from, to, waits) in [
+        (sleep, "sleep: {seconds: 0}", false),
+        (sleep, "exec: {command: [/bin/true]}", false),
+        (sleep, "exec: {command: [sh, -c, 'sleep 0']}", false),
+        ("containers:", no_grace, false),
+        (sleep, "exec: {command: [/bin/drain]}", true),
+        (sleep, "exec: {command: [sleep, '10']}", true),
+    ] {
+        let new = deployment().replace(from, to);
+        let expected = (!waits).then_some(RuleId::GracefulShutdown);
+        assert_eq!(
+            blocking_rules(&deployment(), &new),
+            expected.as_slice(),
+            "{to}"
+        );
+        if !waits {
+            let text = edited_text(&new.advice().patch.expect(to));
+            assert!(text.contains(sleep) && !text.contains("exec"), "{text}");
+            assert!(Sample { text, ..new }.advice().patch.is_none(), "{to}");
+        }
+    }
+}
+
+/// Returns [`deployment`] together with a second one that has `strategy`.
+fn with_second_deployment(strategy: &str) -> Sample {
+    let second = deployment().replace(": app}", ": api}");
+    let mut both = deployment().with_arguments("--backend app");
+    both.text += "---\n";
+    both.text += &second.replace("RollingUpdate", strategy).text;
+    both
+}
+
+#[test]
+fn a_new_deployment_that_stops_all_pods_blocks() {
+    for (strategy, expected) in [
+        ("RollingUpdate", None),
+        ("Recreate", Some(RuleId::GracefulShutdown)),
+    ] {
+        let rules = blocking_rules(&deployment(), &with_second_deployment(strategy));
+        assert_eq!(rules, expected.as_slice());
+    }
+}
+
+#[test]
+fn a_drill_does_not_call_another_deployment_sound_if_it_stops_all_pods() {
+    let sample = with_second_deployment("Recreate");
+    let backends = sample.with_target(&sample.import(), |target| {
+        let (config, advice) = (target.config.as_ref().expect("files"), sample.advice());
+        OtherAdvice::new(target, config, &advice)?.simulate()
+    });
+    let text = crate::text::backends::list(&backends.expect("backends")).to_string();
+    assert!(
+        text.contains("`Recreate`") && !text.contains("no findings"),
+        "{text}"
+    );
+}
+
+#[test]
+fn an_envoy_route_that_matches_no_post_cannot_repeat_one() {
+    let with_route = |route: &str| Sample {
+        name: "envoy.yaml".to_owned(),
+        text: format!(
+            "virtual_hosts:\n- routes:\n{route}  - {{match: {{prefix: /}}, route: {{cluster: app}}}}\n\
+             clusters:\n- name: app\n  type: STRICT_DNS\n  load_assignment: {{endpoints: \
+             [{{lb_endpoints: [{{endpoint: {{address: {{socket_address: {{address: app.example}}}}}}}}]}}]}}\n"
+        ),
+        arguments: "--rate 100/s".to_owned(),
+    };
+    let [get, post, patch] = ["GET", "POST", "PATCH"].map(|method| {
+        with_route(&format!(
+            "  - match: {{prefix: /a, headers: [{{name: ':method', exact_match: {method}}}]}}\n    \
+             route: {{cluster: app, retry_policy: {{retry_on: 5xx}}}}\n"
+        ))
+    });
+    assert_eq!(blocking_rules(&with_route(""), &get), []);
+    assert_eq!(blocking_rules(&get, &post), [RuleId::UnsafeRetry]);
+    assert_eq!(blocking_rules(&get, &patch), [RuleId::UnsafeRetry]);
 }
 
 /// Reverses each run of lines that list active servers.
