@@ -18,7 +18,7 @@ pub fn title(other: &OtherBackend) -> String {
 }
 
 /// Gives each other backend or route one line. Those without findings share one.
-pub(crate) fn list(backends: &Backends) -> Facts {
+pub(super) fn list(backends: &Backends) -> Facts {
     let describe = |finding: &Finding| match finding.kind {
         FindingKind::Fix => format!("{} (fix)", finding.rule),
         FindingKind::Decision if finding.is_selected => format!("{} (selected)", finding.rule),
@@ -48,4 +48,29 @@ pub(crate) fn list(backends: &Backends) -> Facts {
         lines.push("Their load is assumed. --backend NAME runs all tests on one.".to_owned());
     }
     Facts::new().rows("Others", lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backend_that_stops_all_pods_is_not_called_sound() {
+        let other = OtherBackend {
+            name: "api".to_owned(),
+            location: lbsim_import::Location::default(),
+            is_route: false,
+            is_recreated: true,
+            result: Examination::NoFindings,
+        };
+        let backends = Backends {
+            others: vec![other],
+            patch: None,
+        };
+        let text = list(&backends).to_string();
+        assert!(
+            text.contains("`Recreate`") && !text.contains("no findings"),
+            "{text}"
+        );
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Most lines are found by experiment: the files are imported again without the change, and the
 //! settings are compared. This works in the same way for every format. The directive tables add the
-//! lines that are simulated only in part, and say which lines are harmless.
+//! lines that are simulated only in part, and identify the harmless ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -174,17 +174,13 @@ fn a_new_deployment_that_stops_all_pods_blocks() {
 }
 
 #[test]
-fn a_drill_does_not_call_another_deployment_sound_if_it_stops_all_pods() {
+fn a_drill_notices_another_deployment_that_stops_all_pods() {
     let sample = with_second_deployment("Recreate");
     let backends = sample.with_target(&sample.import(), |target| {
         let (config, advice) = (target.config.as_ref().expect("files"), sample.advice());
         OtherAdvice::new(target, config, &advice)?.simulate()
     });
-    let text = crate::text::backends::list(&backends.expect("backends")).to_string();
-    assert!(
-        text.contains("`Recreate`") && !text.contains("no findings"),
-        "{text}"
-    );
+    assert!(backends.expect("backends").others[0].is_recreated);
 }
 
 #[test]
