@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::outcome::{Outcome, Symptom};
+use super::timeline::disturbed_span;
 
 /// A fault whose impact ends within this time is no problem. No safe setting reacts much sooner.
 pub(super) const MAX_BRIEF_NS: Nanos = 5 * SECOND;
@@ -127,6 +128,13 @@ impl Measurement {
             Verdict::Outcome => self.outcome > Outcome::EndsAfter(MAX_BRIEF_NS),
             Verdict::None => false,
         }
+    }
+
+    /// Returns for how long the recovery was observed, if only the time after the faults is measured.
+    pub fn observed_recovery_ns(&self) -> Option<Nanos> {
+        let scenario = &self.point.scenario;
+        (disturbed_span(scenario).end <= scenario.warmup_ns)
+            .then(|| scenario.duration_ns - scenario.warmup_ns)
     }
 
     /// Returns whether the SLO is met and the fleet reaches a steady state.
@@ -258,7 +266,7 @@ fn serialize_id<S: Serializer>(test: &FailureTest, serializer: S) -> Result<S::O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::analysis::fixtures::{with_errors, with_p99};
+    use crate::analysis::fixtures::{Metrics, with_errors, with_p99};
 
     #[test]
     fn more_errors_must_exceed_both_tolerances() {
@@ -347,6 +355,19 @@ mod tests {
                 with_change: Some(result(errors, latency)),
             };
             assert_eq!(test.new_end_of_errors_ns(), expected);
+        }
+    }
+
+    #[test]
+    fn a_recovery_is_observed_only_if_the_fault_ends_before_the_measurement() {
+        for (warmup, expected) in [("5s", Some(20 * SECOND)), ("4s", None)] {
+            let fault = "[{ at = '0s', for = '5s', pause.servers = '100%' }]";
+            let timeline = [("faults", fault), ("warmup", warmup), ("duration", "25s")];
+            let result = Measurement {
+                point: Metrics::default().point_in(&timeline),
+                ..with_errors(1.0)
+            };
+            assert_eq!(result.observed_recovery_ns(), expected);
         }
     }
 

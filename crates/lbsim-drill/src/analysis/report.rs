@@ -16,6 +16,7 @@ use super::measurement::{Measurement, TestResult};
 use super::min_servers::Sizing;
 use super::outcome::Outcome;
 use super::recommendation::Recommendation;
+use super::regression::is_routine;
 use super::scenario_builder::ScenarioBuilder;
 use super::sensitivity::{Assumption, Sensitivity, idempotency};
 use super::slo::Slo;
@@ -161,8 +162,9 @@ impl DrillReport {
         self.findings.iter().filter(|it| it.is_recommended)
     }
 
-    /// Returns the problems that still fail with the recommendation, worst first. Of several with the
-    /// same cause and a similar result, it has only the one that is defined first.
+    /// Returns the problems that still fail with the recommendation: first those of normal operation,
+    /// such as a rollout, and then the worst. Of several with the same cause and a similar result, it
+    /// has only the one that is defined first.
     pub fn unsolved(&self) -> Vec<TestId> {
         let mut unsolved: Vec<(TestId, Option<ProblemKind>, &Measurement)> = Vec::new();
         for (id, result) in self.tests.entries() {
@@ -175,6 +177,7 @@ impl DrillReport {
             let cause = ProblemKind::for_violation(&changed.point);
             let is_alike = |(other_id, other_cause, other): &(TestId, _, &Measurement)| {
                 *other_cause == cause
+                    && is_routine(&self.tests[*other_id].test) == is_routine(test)
                     && self.tests[*other_id].test.dependency == test.dependency
                     && !changed.is_worse_than(other)
                     && !other.is_worse_than(changed)
@@ -184,6 +187,7 @@ impl DrillReport {
             }
         }
         unsolved.sort_by(|(.., a), (.., b)| b.severity().total_cmp(&a.severity()));
+        unsolved.sort_by_key(|(id, ..)| !is_routine(&self.tests[*id].test));
         unsolved.into_iter().map(|(id, ..)| id).collect()
     }
 
@@ -338,6 +342,13 @@ mod tests {
             result.with_change = Some(with_errors(rate));
         }
         assert_eq!(positions(&report, report.unsolved()), [1, 4]);
+    }
+
+    #[test]
+    fn an_unsolved_test_of_normal_operation_comes_before_a_worse_one() {
+        let mut report = report([0.05, 0.9].map(|rate| test_result(with_errors(rate))));
+        report.tests.failure_tests[1].test.traffic = 2.0;
+        assert_eq!(positions(&report, report.unsolved()), [1, 2]);
     }
 
     #[test]

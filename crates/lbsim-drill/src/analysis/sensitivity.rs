@@ -181,13 +181,18 @@ fn has_replays(measurement: &Measurement) -> bool {
     nodes.any(|node| node.retried > node.extra_attempts.retried_for[FailureKind::Refused as usize])
 }
 
+/// Returns whether the scenario states `key`, and not as an assumption of the import.
+fn is_from_user(builder: &ScenarioBuilder<'_>, key: &str) -> bool {
+    builder.stated.has(key) && builder.base.assumptions.iter().all(|it| it.key != key)
+}
+
 /// Returns the assumed fraction of idempotent requests, if the user has not stated it and the
 /// retries of `scenario` depend on it. They do if they can follow more than a refused connection.
 pub(super) fn idempotency(builder: &ScenarioBuilder<'_>, scenario: &Model) -> Option<Assumption> {
     let retries = scenario.balancer(0).attempts.retries;
     let replays = retries.max > 0 && retries.on.iter().any(|kind| *kind != FailureKind::Refused);
     let share = f64::from(scenario.workload.idempotent_ppm) / 1e6;
-    (replays && !builder.stated.has("workload.idempotent"))
+    (replays && !is_from_user(builder, "workload.idempotent"))
         .then_some(Assumption::IdempotentShare { share })
 }
 
@@ -238,13 +243,6 @@ fn is_without_failures(result: &RunResult) -> bool {
 pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
     let (scenario, stated) = (&builder.base, &builder.stated);
     let nodes = &scenario.nodes;
-    let is_from_user = |key: &str| {
-        stated.has(key)
-            && scenario
-                .assumptions
-                .iter()
-                .all(|assumed| assumed.key != key)
-    };
 
     let mut assumptions: Vec<Assumption> = scenario
         .load_assumptions()
@@ -259,7 +257,7 @@ pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
     if !scenario.is_fault_free() {
         assumptions.push(Assumption::FaultsIgnored);
     }
-    if scenario.policies.len() > 1 || !is_from_user("policy") {
+    if scenario.policies.len() > 1 || !is_from_user(builder, "policy") {
         let name = builder.current.name.clone();
         assumptions.push(Assumption::CurrentPolicy { name });
     }
@@ -275,7 +273,7 @@ pub fn assumptions(builder: &ScenarioBuilder<'_>) -> Vec<Assumption> {
         let round_trip_ns = scenario.network.round_trip_ns();
         assumptions.push(Assumption::NetworkDelay { round_trip_ns });
     }
-    if !is_from_user("nodes.count") {
+    if !is_from_user(builder, "nodes.count") {
         let zones = nodes.by_zone.len().max(1) as u32;
         let per_zone = if nodes.count == zones { 3 } else { 1 };
         assumptions.push(Assumption::BalancerCount {

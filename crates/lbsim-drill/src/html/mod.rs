@@ -56,7 +56,7 @@ impl DrillPage<'_> {
         let report = text.report;
         let tests = report.leading_tests();
         let summary = RecommendationText::new(report, Detail::Brief);
-        let results = format!(
+        let mut results = format!(
             "<p class=\"top\"><strong>lbsim drill</strong><span>{}. No real traffic was sent.</span></p>\n\
              {}<h1>{}</h1>\n{}{}{}{}",
             escape(&text.title()),
@@ -71,11 +71,8 @@ impl DrillPage<'_> {
                 .unwrap_or_default(),
             definition_list(&summary.facts.append(text.facts())),
         );
-        let mut details = tests
-            .first()
-            .map(|id| error_chart::section(report, *id))
-            .unwrap_or_default();
-        details += &heat_map::section(report);
+        results.extend(tests.first().map(|id| error_chart::section(report, *id)));
+        let mut details = heat_map::section(report);
         details += &fold("All tests", &outcome_table(&OutcomeTable::all(report)));
         for finding in text.other_findings() {
             let content = edit(&finding.steps) + &definition_list(&finding.facts);
@@ -114,6 +111,11 @@ impl DrillPage<'_> {
         let builder = &self.target.builder;
         let sides = animation_sides(report, builder).remove(0);
         let mut html = String::new();
+        // In a test that the recommendation does not improve, both sides would look the same.
+        let tests = match &report.recommendation {
+            Some(recommendation) if !recommendation.improved.is_empty() => &recommendation.improved,
+            _ => tests,
+        };
         for id in tests.iter().take(MAX_ANIMATIONS) {
             let result = &report.tests[*id];
             let test = self.target.animated_test(result);

@@ -109,7 +109,7 @@ pub fn describe(assumption: &Assumption) -> AssumptionText<'_> {
         Assumption::IdempotentShare { share } => (
             "Retries",
             format!(
-                "{} of the requests are idempotent, so they are safe to retry.",
+                "{} of the requests are idempotent, and thus safe to retry.",
                 percentage(*share)
             ),
             Some("workload.idempotent"),

@@ -150,18 +150,22 @@ impl DrillText<'_> {
 impl Display for DrillText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let report = self.report;
-        write!(
-            f,
-            "{}{}",
-            self.differences(),
-            wrap(&style::heading(self.title()))
-        )?;
+        write!(f, "{}", self.differences())?;
+        if let Some(all) = &report.backends {
+            writeln!(f, "{}", backends::describe_counts(all))?;
+        }
+        let fleet = summary::describe_fleet(&report.baseline().point);
+        write!(f, "{}", wrap(&style::heading(fleet)))?;
         let matrix = FaultMatrix::new(report).filter(|_| !self.is_partial);
         let mut blocks =
             Vec::from_iter(matrix.map(|matrix| MatrixText { report, matrix }.to_string()));
         let text = RecommendationText::new(report, self.detail);
         let steps: String = text.steps.iter().map(ToString::to_string).collect();
-        blocks.push(format!("{}{steps}", text.findings));
+        let heading = match report.recommendation {
+            Some(_) => style::heading("Recommendation") + "\n",
+            None => String::new(),
+        };
+        blocks.push(format!("{heading}{}{steps}", text.findings));
         if self.detail == Detail::Verbose || self.is_partial {
             blocks.push(OutcomeTable::all(report).to_string());
         } else {

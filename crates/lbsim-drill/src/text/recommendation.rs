@@ -125,6 +125,10 @@ fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) 
         let results = [&result.current, result.recommended()];
         prices.push(describe_difference(report, id, metric, results));
     }
+    let count: usize = report.recommendation.iter().map(|it| it.prices.len()).sum();
+    if count > prices.len() {
+        prices.push(format!("and {} more", count - prices.len()));
+    }
     let regressions = report.recommendation.iter().flat_map(|it| &it.regressions);
     let regressions: Vec<_> = regressions
         .map(|id| report.tests[*id].test.id.clone())

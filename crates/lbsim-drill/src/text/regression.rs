@@ -19,6 +19,8 @@ use crate::analysis::{
     RegressionReport, Slo, TestComparison, Trend, Weakness,
 };
 
+/// The most regressions that the brief output describes. Beyond that, they have a common cause.
+const MAX_BRIEF_REGRESSIONS: usize = 6;
 /// The most changed lines that the brief output lists.
 const MAX_BRIEF_LINES: usize = 10;
 
@@ -177,12 +179,16 @@ pub fn describe_config_regression(regression: &ConfigRegression) -> String {
 
 impl BackendText<'_> {
     /// Says whether any test blocks the new version, and why. `partial_pass` replaces a plain `PASS`.
-    fn verdict(&self, partial_pass: Option<String>) -> Vec<String> {
-        let regressed = self.regressions(false);
+    fn verdict(&self, partial_pass: Option<String>, detail: Detail) -> Vec<String> {
+        let mut regressed = self.regressions(false);
         let mut lines = Vec::new();
         if !regressed.is_empty() {
             let count = pluralize(regressed.len() as u64, "regression");
             lines.push(format!("{}: {count}", style::fail("FAIL")));
+            if detail == Detail::Brief && regressed.len() > MAX_BRIEF_REGRESSIONS + 1 {
+                let omitted = regressed.split_off(MAX_BRIEF_REGRESSIONS).len();
+                regressed.push(format!("and {omitted} more"));
+            }
             lines.extend(regressed.iter().map(|regression| format!("  {regression}")));
         }
         let required = self
@@ -256,14 +262,14 @@ impl BackendText<'_> {
         let facts = Facts::new().rows("Backend", self.title());
         let Some(slo) = &self.report.slo else {
             return facts
-                .rows("Result", self.verdict(partial_pass))
+                .rows("Result", self.verdict(partial_pass, detail))
                 .rows("Accepted", self.regressions(true));
         };
         let removed = self.report.removed_hazards.iter().map(|rule| rule.as_str());
         facts
             .append(import_differences(self.import))
             .row("SLO", slo_with_source(slo))
-            .rows("Result", self.verdict(partial_pass))
+            .rows("Result", self.verdict(partial_pass, detail))
             .rows("Accepted", self.regressions(true))
             .row("Removed", list_ids(removed))
             .rows("Price", self.prices())
@@ -580,6 +586,18 @@ mod tests {
                 assert_eq!(json["is_complete"], is_complete);
                 assert_eq!(json["passed"], true);
             }
+        }
+    }
+
+    #[test]
+    fn the_brief_verdict_counts_the_regressions_that_it_omits() {
+        let route = line(false).location;
+        for (count, last) in [(7, "is gone."), (8, "and 2 more")] {
+            let mut backend = backend(Some(&route));
+            let regressions = &mut backend.report.config_regressions;
+            *regressions = vec![regressions[0].clone(); count];
+            let lines = backend.verdict(None, Detail::Brief);
+            assert!(lines.len() == 8 && lines[7].ends_with(last), "{lines:?}");
         }
     }
 

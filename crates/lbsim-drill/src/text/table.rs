@@ -80,6 +80,10 @@ impl Cell {
             (Symptom::Errors(share), Outcome::EndsAfter(ns)) => {
                 format!("{} fail for {}", rate(*share), whole_seconds(ns))
             }
+            // The fault is over, so the errors may well end after the test does.
+            (Symptom::Errors(share), _) if let Some(ns) = measurement.observed_recovery_ns() => {
+                format!("{} still fail after {}", rate(*share), whole_seconds(ns))
+            }
             (Symptom::Errors(share), _) => format!("{} keep failing", rate(*share)),
             (Symptom::Latency, Outcome::EndsAfter(ns)) => format!("slow for {}", whole_seconds(ns)),
             (Symptom::Latency, _) => format!("stays slow (p99 {})", p99(measurement)),
@@ -154,7 +158,7 @@ impl OutcomeTable {
         header: &'static str,
         name: impl Fn(TestId) -> String,
     ) -> Self {
-        let mut headers = vec![header, "Now"];
+        let mut headers = vec![header, "Requests now"];
         headers.extend(report.recommendation.is_some().then_some(CHANGED_HEADING));
         let (mut rows, mut shown) = (Vec::new(), Vec::new());
         for id in tests {
@@ -301,7 +305,7 @@ fn legend(results: &[(Verdict, &Measurement)], slo: &Slo) -> Vec<&'static str> {
         sentences.push("* The fault hits all servers. Only the errors beyond that count.");
     }
     if results.iter().any(|(verdict, _)| *verdict == Verdict::None) {
-        sentences.push("No load balancer can mask a stall, overload or timeouts on all servers.");
+        sentences.push("A stall, an overload or timeouts on all servers have no verdict.");
     }
     sentences
 }

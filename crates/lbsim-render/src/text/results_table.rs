@@ -137,6 +137,16 @@ pub fn describe_run_lengths<'p>(points: impl Iterator<Item = &'p Point>) -> Vec<
 fn describe_short_runs(points: &[&Point]) -> Option<String> {
     let mut marked = points.to_vec();
     marked.retain(|point| Mark::of(point).contains(&Mark::TooShort));
+    let is_at_capacity = |point: &&Point| {
+        let scenario = &point.scenario;
+        !scenario.is_autoscaled() && scenario.offered_per_s() >= Some(scenario.capacity_per_s())
+    };
+    if !marked.is_empty() && marked.iter().all(is_at_capacity) {
+        return Some(format!(
+            "{TOO_SHORT_SYMBOL} marks a load of 100% of the capacity or more, where latencies depend \
+             on the length of the run."
+        ));
+    }
     let duration_ns = marked
         .iter()
         .filter_map(|point| point.suggested_duration_ns())

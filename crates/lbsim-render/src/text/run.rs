@@ -77,7 +77,9 @@ impl RunScreen<'_> {
             footnotes: mut legend,
             ..
         } = ResultsTable::new(slice, &[self.ranked_on], max_width());
-        let mut text = format!("{setup}\n{table}");
+        // The events come first, so that the result directly follows the table that it is about.
+        let events = events::render(points).map(|table| format!("\n{table}"));
+        let mut text = format!("{setup}{}\n{table}", events.unwrap_or_default());
         for table in tiers::tables(results) {
             let _ = write!(text, "\n{}", table.into_text());
         }
@@ -89,7 +91,6 @@ impl RunScreen<'_> {
         }
         legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
         text += format::footnotes(&legend).trim_start();
-        text.extend(events::render(points).map(|table| format!("\n{table}")));
         if self.is_verbose {
             let latencies: Vec<_> = (points.iter())
                 .map(|point| (point.policy.as_str(), point.latency().to_hdr()))

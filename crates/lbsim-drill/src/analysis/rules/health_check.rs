@@ -139,7 +139,7 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
             "Does `{path}` return 200 on every healthy server, even if a dependency is down?"
         ));
     }
-    proposal.caution("A wrong URL marks all servers down, which is an outage.");
+    proposal.caution("With a wrong URL or in a stall, the check marks all servers down.");
     Some(proposal)
 }
 
