@@ -82,7 +82,8 @@ fn a_drill_finds_the_problems_and_their_remedies() {
     let page = sandbox.read("page.html");
     let (_, body) = page.split_once("<main>").expect("a body");
     let (results, animations) = body.split_once("<section hidden>").expect("an animation");
-    assert_contains(animations, &[">now<", ">with ", ">SLO<"]);
+    let (results, chart) = results.split_once("<svg").expect("a chart");
+    assert_contains(chart, &[">now<", ">with ", ">SLO<"]);
     assert_snapshot!("html", results);
     assert_contains(animations, &["<div class=\"stage\" data-from=\"4\">"]);
 }
