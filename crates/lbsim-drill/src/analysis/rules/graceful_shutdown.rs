@@ -13,6 +13,8 @@ use crate::analysis::scenario_builder::system_of;
 const SLEEP_S: u64 = 10;
 /// The same behind an ALB, which sends requests to a deregistered target for about 20 s.
 const ALB_SLEEP_S: u64 = 25;
+/// The least time that a process gets to shut down after the sleep. It is the default grace period.
+const MIN_SHUTDOWN_S: u64 = 30;
 /// The default idle timeout of an ALB, which ends any request that waits longer for its response.
 const DEREGISTRATION_DELAY_S: u64 = 60;
 
@@ -27,7 +29,8 @@ pub const RULE: Rule = Rule {
         (
             "Pods",
             "A `preStop` hook that sleeps for 10 s, or for 25 s behind an ALB, in each container that \
-         has none. `terminationGracePeriodSeconds` grows by the same time.",
+         has none. `terminationGracePeriodSeconds` becomes that time plus its old value, or plus 30 s \
+         if that is more.",
         ),
     ],
     question: "Can every container of a pod keep running for that long after its deletion?",
@@ -96,7 +99,7 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
             "The existing `preStop` hook must also wait {sleep_s} s before it stops anything."
         ));
     }
-    let grace_s = pods.grace_s.saturating_add(sleep_s);
+    let grace_s = pods.grace_s.max(MIN_SHUTDOWN_S).saturating_add(sleep_s);
     proposal.set(
         Place::Pod,
         format!("terminationGracePeriodSeconds: {grace_s}"),

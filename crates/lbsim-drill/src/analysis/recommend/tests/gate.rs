@@ -127,6 +127,18 @@ fn deployment() -> Sample {
 }
 
 #[test]
+fn the_patch_leaves_time_to_shut_down_after_the_hook() {
+    for (old_s, new_s) in [(0, 40), (5, 40), (60, 70)] {
+        let grace = format!("terminationGracePeriodSeconds: {old_s}\n      containers:");
+        let sample = deployment().replace("containers:", &grace);
+        let advice = sample.replace("{seconds: 10}", "{seconds: 0}").advice();
+        let text = edited_text(&advice.patch.expect("a patch"));
+        let expected = format!("terminationGracePeriodSeconds: {new_s}\n");
+        assert!(text.contains(&expected), "{text}");
+    }
+}
+
+#[test]
 fn a_hook_that_does_not_wait_counts_as_none() {
     let sleep = "sleep: {seconds: 10}";
     let no_grace = "terminationGracePeriodSeconds: 0\n      containers:";
