@@ -439,7 +439,7 @@ fn overrides_describe_both_versions() {
 
 #[test]
 fn nothing_is_simulated_if_nothing_simulated_differs() {
-    let headers = "leastconn\n    option forwardfor\n    http-request set-header X-Env prod\n";
+    let headers = "leastconn\n    option httplog\n    http-response set-header X-Env prod\n";
     for (new, line_count) in [(RAILS, 0), (&edit(RAILS, "leastconn\n", headers), 2)] {
         let document = compare(RAILS, new, "");
         assert_eq!(document["backends"], json!([]));

@@ -406,7 +406,7 @@ struct ChangedLineJson<'a> {
     line: usize,
     /// The name of the directive. `null` if lbsim does not know it.
     directive: Option<&'a str>,
-    /// Whether the line cannot affect load balancing, routing, retries, probes or shutdown.
+    /// Whether the line only concerns logs, statistics, response headers or the like.
     is_harmless: bool,
 }
 

@@ -16,7 +16,7 @@ use crate::{Location, SourceFile};
 /// The line that starts a YAML document.
 const DOCUMENT_START: &str = "---";
 
-/// Compares the old and the new lines of a file. For each run of changed lines, it returns the
+/// Compares two sequences of lines or words. For each run of changed ones, it returns the
 /// indices of the removed and of the added ones.
 pub type DiffLines = fn(&[&str], &[&str]) -> Vec<(Range<usize>, Range<usize>)>;
 
@@ -29,7 +29,7 @@ pub struct ChangedLine {
     pub location: Location,
     /// The name of the directive, if lbsim knows it. Any other word could be a secret.
     pub directive: Option<String>,
-    /// Whether the line cannot affect load balancing, routing, retries, probes or shutdown.
+    /// Whether the line only concerns logs, statistics, response headers or the like.
     pub is_harmless: bool,
 }
 
@@ -75,6 +75,9 @@ pub fn unsimulated_lines(
                     old.mark_effective(old_file, &old_lines, removed, &mut before);
                     new.mark_effective(new_file, &new_lines, added, &mut after);
                 }
+            }
+            if let Some(file) = new_file.filter(|_| effect.is_some_and(|it| it != Effect::None)) {
+                new.mark_unexamined_words(file, &before, &mut after, diff);
             }
             old_listed.extend(before.iter().filter(|it| !it.is_simulated(&after)).cloned());
             new_listed.extend(after.iter().filter(|it| !it.is_simulated(&before)).cloned());
@@ -162,6 +165,8 @@ struct Line<'c> {
     owner: Option<&'c UpstreamKey>,
     /// Whether it makes a difference to something that is judged.
     is_effective: bool,
+    /// Whether one of its words replaces another one without such a difference.
+    has_unexamined_word: bool,
 }
 
 impl Line<'_> {
@@ -176,7 +181,9 @@ impl Line<'_> {
     fn is_simulated(&self, opposite: &[Self]) -> bool {
         let is_new = |directive| opposite.iter().all(|it| !it.directives.contains(directive));
         let mut directives = self.directives.iter();
-        if directives.any(|it| it.1 == Support::NotSimulated && is_new(it)) {
+        if self.has_unexamined_word
+            || directives.any(|it| it.1 == Support::NotSimulated && is_new(it))
+        {
             return false;
         }
         // A line with the name of an effective one states the default value, so it is a part of
@@ -189,6 +196,31 @@ impl Line<'_> {
     fn has_moved_from(&self, other: &Self) -> bool {
         self.owner.is_some() && (self.owner, self.text) == (other.owner, other.text)
     }
+}
+
+/// A name or a value in a changed line.
+struct Word<'c> {
+    text: &'c str,
+    /// The index of its line among the changed ones.
+    line: usize,
+    /// Its byte offset after the indentation.
+    start: usize,
+}
+
+/// Returns the words of `lines`, without those of comments.
+fn words<'c>(lines: &[Line<'c>]) -> Vec<Word<'c>> {
+    const SEPARATORS: [char; 9] = [' ', '\t', ',', ';', '=', '{', '}', '[', ']'];
+    let mut words = Vec::new();
+    for (line, code) in lines.iter().enumerate() {
+        let mut start = 0;
+        for text in (code.text.split(SEPARATORS)).take_while(|it| !it.starts_with('#')) {
+            if !text.is_empty() {
+                words.push(Word { text, line, start });
+            }
+            start += text.len() + 1;
+        }
+    }
+    words
 }
 
 impl<'c> Version<'c> {
@@ -262,6 +294,7 @@ impl<'c> Version<'c> {
                 directives: self.directives_at(&location),
                 owner: self.owners.get(&location).copied(),
                 is_effective: false,
+                has_unexamined_word: false,
                 changed: ChangedLine {
                     directive: self.directive_name(file, text),
                     is_harmless: !self.routes.contains(&location)
@@ -301,9 +334,11 @@ impl<'c> Version<'c> {
             // The statement applies to no upstream, as in a location with static files.
             Some(upstream) if STATEMENT_SYSTEMS.contains(&upstream.system) => {
                 let words: Vec<&str> = line.split_whitespace().collect();
-                upstream.directive_table().support(&words.join(" ")) == Support::Harmless
+                // A table would take the host `log.example.com` for a key within `log`.
+                !words[0].contains('.')
+                    && upstream.directive_table().support(&words.join(" ")) == Support::Harmless
             }
-            // The parser does not read the content of some keys, such as `env`.
+            // The parser does not read the content of some keys, such as `tags`.
             _ => {
                 let is_parent = |it: &&str| is_code(it) && statement_length(&[it, line]) == 2;
                 let Some(index) = earlier.iter().rposition(is_parent) else {
@@ -350,6 +385,42 @@ impl<'c> Version<'c> {
                 let nested = location.line..statement.end;
                 code[first].is_effective = is_effective;
                 self.mark_effective(Some(file), lines, nested, code);
+            }
+        }
+    }
+
+    /// Marks those of the lines `after` in which a word replaces one of the lines `before` and makes
+    /// no difference, such as the port of a server that also gets another weight.
+    fn mark_unexamined_words(
+        &self,
+        file: &SourceFile,
+        before: &[Line<'_>],
+        after: &mut [Line<'_>],
+        diff: DiffLines,
+    ) {
+        let [old_words, new_words] = [before, &*after].map(words);
+        let [old_texts, new_texts] = [&old_words, &new_words]
+            .map(|words| words.iter().map(|it| it.text).collect::<Vec<_>>());
+        // Equal edits are reverted together, because a setting that servers share may be read from
+        // only one of them.
+        let mut edits: BTreeMap<_, Vec<&Word<'_>>> = BTreeMap::new();
+        for (removed, added) in diff(&old_texts, &new_texts) {
+            for (old, new) in old_texts[removed].iter().zip(&new_words[added]) {
+                edits.entry((*old, new.text)).or_default().push(new);
+            }
+        }
+        for ((old_text, _), edited) in edits {
+            let mut reverted: Vec<String> = lines(Some(file)).into_iter().map(Into::into).collect();
+            for word in edited.iter().rev() {
+                let line = &mut reverted[after[word.line].changed.location.line - 1];
+                let start = line.len() - line.trim_start().len() + word.start;
+                line.replace_range(start..start + word.text.len(), old_text);
+            }
+            let reverted: Vec<&str> = reverted.iter().map(String::as_str).collect();
+            if self.effect_of(file, 0..reverted.len(), &reverted) != Effect::Settings {
+                for word in edited {
+                    after[word.line].has_unexamined_word = true;
+                }
             }
         }
     }
@@ -471,6 +542,8 @@ mod tests {
     const HAPROXY: &str = "backend app\n  mode http\n  timeout server 5s\n  \
                            server a 192.0.2.1:80 check\n  balance roundrobin\n  \
                            server b 192.0.2.2:80 check\n";
+    const POD: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: app}\nspec:\n  \
+                       template:\n    spec:\n      containers:\n      - name: app\n        NEW\n";
 
     fn compare(format: Format, old: &[(&str, &str)], new: &[(&str, &str)]) -> Vec<ChangedLine> {
         let [old, new] = [old, new].map(|files| {
@@ -595,6 +668,46 @@ mod tests {
     }
 
     #[test]
+    fn a_simulated_edit_does_not_hide_another_edit_of_the_same_lines() {
+        let old = "backend app\n  server a 192.0.2.1:80 check inter 1s\n  \
+                   server b 192.0.2.2:80 check inter 1s\n";
+        let slower = old.replace("1s", "5s");
+        let third = "  server c 192.0.2.3:80 check inter 1s\n";
+        for (new, expected) in [
+            (slower.clone(), ""),
+            (old.to_owned() + third, ""),
+            (slower.replace(".2:80", ".2:81"), "new:3"),
+            (old.replace(":80", ":81") + third, "new:2 new:3"),
+            (slower.replace("5s", "5s send-proxy"), "new:2 new:3"),
+        ] {
+            assert_eq!(places(Format::Haproxy, old, &new), expected, "{new}");
+        }
+        let probe = "readinessProbe: {httpGet: {path: /a, port: 80}, periodSeconds: 5} # Often.";
+        let old = POD.replace("NEW", probe);
+        let slower = old.replace("5} # Often", "9} # Seldom");
+        assert_eq!(places(Format::Kubernetes, &old, &slower), "");
+        let moved = slower.replace("/a,", "/b,");
+        assert_eq!(places(Format::Kubernetes, &old, &moved), "new:9");
+    }
+
+    #[test]
+    fn a_hook_that_leaves_no_time_to_shut_down_is_listed() {
+        let hook = "lifecycle:\n          preStop:\n            sleep:\n              \
+                    seconds: 10\n      terminationGracePeriodSeconds: 40";
+        let old = POD.replace("NEW", hook);
+        for (from, to, expected) in [
+            ("10", "20", ""),
+            ("10", "60", "new:12"),
+            ("40", "5", "new:13"),
+        ] {
+            let new = old.replace(from, to);
+            assert_eq!(places(Format::Kubernetes, &old, &new), expected);
+        }
+        let [none, short] = ["0", "10"].map(|grace| old.replace("40", grace));
+        assert_eq!(places(Format::Kubernetes, &none, &short), "new:13 old:13");
+    }
+
+    #[test]
     fn a_new_order_is_listed_for_routing_rules_but_not_for_servers() {
         let start = "frontend web\n  use_backend app if A\n  use_backend api if B\n\
                      backend api\n  server c 192.0.2.3:80\n";
@@ -612,25 +725,32 @@ mod tests {
     fn a_line_is_harmless_only_if_its_table_says_so() {
         let haproxy = HAPROXY.to_owned() + "  NEW\n";
         let nginx = nginx("location /static {\nNEW\n}");
-        let pod = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: app}\nspec:\n  \
-                   template:\n    spec:\n      containers:\n      - name: app\n        NEW\n";
+        let caddy = "example.com {\n  reverse_proxy 192.0.2.1\n}\n:80 {\n  NEW\n}\n";
         for (format, file, text, expected) in [
-            (Format::Haproxy, &*haproxy, "option forwardfor", true),
+            (Format::Haproxy, &*haproxy, "option httplog", true),
+            (
+                Format::Haproxy,
+                &haproxy,
+                "http-response del-header A",
+                true,
+            ),
+            (Format::Haproxy, &haproxy, "http-response deny", false),
+            (Format::Haproxy, &haproxy, "option forwardfor", false),
+            (Format::Haproxy, &haproxy, "timeout client 30", false),
             (Format::Haproxy, &haproxy, "acl api path_beg /", false),
             (Format::Haproxy, &haproxy, "unknown 1", false),
             (Format::Nginx, &nginx, "add_header A 'b; c';", true),
             (Format::Nginx, &nginx, "expires 1h; return 503;", false),
             (Format::Nginx, &nginx, "rewrite ^ /api last;", false),
+            (Format::Nginx, &nginx, "deny all;", false),
+            (Format::Caddy, caddy, "encode gzip", true),
+            (Format::Caddy, caddy, "log.example.com", false),
+            (Format::Kubernetes, POD, "image: app:2", false),
+            (Format::Kubernetes, POD, "terminationMessagePath: /a", true),
             (
                 Format::Kubernetes,
-                pod,
-                "env:\n        - name: A\n          value: b",
-                true,
-            ),
-            (
-                Format::Kubernetes,
-                pod,
-                "unknown:\n          image: a",
+                POD,
+                "unknown:\n          terminationMessagePath: /a",
                 false,
             ),
         ] {

@@ -55,7 +55,7 @@ const CONDITION: &str = "condition ";
 /// One directive of a table.
 struct Row {
     directive: &'static str,
-    /// `key = VALUE; key = VALUE`, [`IGNORED`], [`NEUTRAL`], [`READ`], [`OTHER`], [`DIFFERS`], or empty.
+    /// `key = VALUE; key = VALUE`, a marker such as [`IGNORED`], or empty.
     effects: &'static str,
     /// A remark for the user, such as why the directive is not modeled. May be empty.
     reason: &'static str,
@@ -67,6 +67,8 @@ struct Row {
 
 /// Marks a directive that is unrelated to load balancing.
 const IGNORED: &str = "ignored";
+/// Marks a directive that is unrelated to load balancing, and that may change without a review.
+const HARMLESS: &str = "harmless";
 /// Marks a directive that concerns load balancing, but changes nothing in a simulation.
 const NEUTRAL: &str = "neutral";
 /// Marks a directive that the parser has already taken into account.
@@ -90,9 +92,9 @@ pub enum Scope {
 pub enum Support {
     /// It sets scenario keys.
     Simulated,
-    /// It is unknown, or it concerns load balancing and is not simulated in full.
+    /// It is unknown, or it can affect requests and is not simulated in full.
     NotSimulated,
-    /// It cannot affect load balancing, routing, retries, probes or shutdown.
+    /// It only concerns logs, statistics, response headers or the like.
     Harmless,
     /// The table does not show whether its value makes a difference.
     Undetermined,
@@ -402,15 +404,15 @@ impl DirectiveTable {
         match row.effects {
             _ if has_unsimulated_condition => Support::NotSimulated,
             _ if row.has_keys() => Support::Simulated,
-            IGNORED if row.mechanisms.is_empty() => Support::Harmless,
-            IGNORED | NEUTRAL | READ => Support::Undetermined,
+            HARMLESS => Support::Harmless,
+            NEUTRAL | READ => Support::Undetermined,
             _ if row.reason.is_empty() => Support::Undetermined,
             _ => Support::NotSimulated,
         }
     }
 
-    /// Returns the rows of the table `name` that are neither [`IGNORED`] nor [`NEUTRAL`], and that
-    /// match none of `directives`.
+    /// Returns the rows of the table `name` that need a test case, and that match none of
+    /// `directives`.
     #[cfg(test)]
     pub fn rows_without(name: &str, directives: &[&Directive]) -> Vec<&'static str> {
         let table = Self {
@@ -425,7 +427,7 @@ impl DirectiveTable {
             used.push(row.directive);
             used.extend(table.conditions(arguments).map(|row| row.directive));
         }
-        let is_needed = |row: &&Row| !matches!(row.effects, IGNORED | NEUTRAL);
+        let is_needed = |row: &&Row| !matches!(row.effects, IGNORED | HARMLESS | NEUTRAL);
         let names = table.rows.iter().filter(is_needed).map(|row| row.directive);
         names.filter(|name| !used.contains(name)).collect()
     }
@@ -482,7 +484,7 @@ impl DirectiveTable {
                     .any(|row| strip_directive(row.directive, key).is_some())
             };
             match self.row(text).map(|(row, _)| row) {
-                Some(row) if row.effects == IGNORED => {
+                Some(row) if matches!(row.effects, IGNORED | HARMLESS) => {
                     let length = row.directive.split(' ').count();
                     if !is_within(reported_table, text) {
                         reported_table = key;
@@ -719,7 +721,7 @@ mod tests {
     #[test]
     fn a_row_that_changes_nothing_says_why() {
         for row in TABLES.iter().flat_map(|(name, _)| rows(name)) {
-            let needs_reason = matches!(row.effects, IGNORED | NEUTRAL);
+            let needs_reason = matches!(row.effects, IGNORED | HARMLESS | NEUTRAL);
             assert!(!needs_reason || !row.reason.is_empty(), "{}", row.directive);
         }
     }

@@ -10,7 +10,7 @@ use super::target::Target;
 use super::{DataPlane, seconds};
 use crate::DiagnosticKind::NotSimulated;
 use crate::proxy::facts::is_plain;
-use crate::proxy::{PodFacts, Rollout, Upstream};
+use crate::proxy::{Directive, PodFacts, Rollout, Upstream};
 use crate::syntax::yaml::Located;
 
 /// The assumed time from the start of a pod to its first probe. No manifest provides it.
@@ -330,7 +330,26 @@ impl<'a> Target<'a> {
                 ),
             }
         }
+        self.report_hook_timeout(upstream);
         self.warn_about_sidecars(upstream, position);
+    }
+
+    /// Adds the directive `preStop timeout` to the lines of the hook and of the grace period, if the
+    /// hook lasts until the end of that period.
+    fn report_hook_timeout(&self, upstream: &mut Upstream) {
+        const CAUSES: [&str; 2] = [
+            "containers.lifecycle.preStop",
+            "template.spec.terminationGracePeriodSeconds",
+        ];
+        if self.pre_stop_s() != Some(self.grace_s()) {
+            return;
+        }
+        let text = format!("preStop timeout {}", self.grace_s());
+        let timeouts: Vec<Directive> = (upstream.directives.iter())
+            .filter(|it| CAUSES.iter().any(|name| it.starts_with(name)))
+            .map(|it| Directive::new(it.location.clone(), &*text))
+            .collect();
+        upstream.directives.extend(timeouts);
     }
 
     /// Returns whether the readiness probe is simulated.

@@ -1,7 +1,7 @@
 //! Tests that no directive is recognized without being understood.
 //!
 //! Each directive of the test cases is changed in its file. That must change the scenario or the
-//! warnings in at least one case, unless its row is `neutral` or `ignored` and says why.
+//! warnings in at least one case, unless its row is `neutral`, `ignored` or `harmless`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
