@@ -134,6 +134,7 @@ fn the_rules_apply_to_every_backend_and_one_patch_has_all_fixes() {
             "orders (lb.cfg:11): connect-timeout (fix)",
             "off is not examined: lb.cfg:17",
             "single: no findings",
+            "Saved retry-connect and the edits for 1 of the others.",
         ],
     );
     apply_diff(&sandbox, "lb.cfg", &sandbox.read("fix.patch"));

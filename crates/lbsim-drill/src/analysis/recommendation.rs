@@ -129,6 +129,19 @@ mod tests {
     }
 
     #[test]
+    fn a_brief_violation_that_only_gets_smaller_is_no_improvement() {
+        for (before_ns, expected) in [(MAX_BRIEF_NS, false), (MAX_BRIEF_NS + 1, true)] {
+            let result = |ns, error_rate| Measurement {
+                outcome: Outcome::EndsAfter(ns),
+                ..with_errors(error_rate)
+            };
+            let mut test = test_result(result(before_ns, 0.3));
+            (test.test.verdict, test.with_change) = (Verdict::Outcome, Some(result(1, 0.1)));
+            assert_eq!(is_improved(&test), expected);
+        }
+    }
+
+    #[test]
     fn a_regression_is_what_the_gate_would_report() {
         let effects = classify([
             (with_errors(0.1), with_errors(0.149)),
