@@ -10,7 +10,7 @@ use std::path::Path;
 
 use super::directives::{STATEMENT_SYSTEMS, Support, known_name};
 use super::versions::{RouteMatch, Summary, UpstreamKey, UpstreamMatch, find};
-use super::{ConfigFiles, Upstream};
+use super::{ConfigFiles, Format, Upstream};
 use crate::{Location, SourceFile};
 
 /// The line that starts a YAML document.
@@ -58,8 +58,10 @@ pub fn unsimulated_lines(
     let (mut old_listed, mut new_listed) = (Vec::new(), Vec::new());
     for (old_file, new_file) in pair_files(old.config, new.config) {
         let [old_lines, new_lines] = [old_file, new_file].map(lines);
-        let [old_code, new_code] = [&old_lines, &new_lines]
-            .map(|lines| lines.iter().map(|line| line.trim()).collect::<Vec<_>>());
+        let keys = [(old.config, old_file), (new.config, new_file)]
+            .map(|(config, file)| lines_with_depth(config, file));
+        let [old_code, new_code] =
+            (keys.each_ref()).map(|keys| keys.iter().map(String::as_str).collect::<Vec<_>>());
         for (removed, added) in diff(&old_code, &new_code) {
             let mut before = old.read_lines(old_file, &old_lines, removed.clone());
             let mut after = new.read_lines(new_file, &new_lines, added.clone());
@@ -506,6 +508,28 @@ fn lines(file: Option<&SourceFile>) -> Vec<&str> {
     file.map_or("", SourceFile::content).lines().collect()
 }
 
+/// Returns each line of `file` with its depth in place of its indentation. A line that moves into or
+/// out of a block, or a block comment, then counts as changed even if the order of the lines stays.
+fn lines_with_depth(config: &ConfigFiles, file: Option<&SourceFile>) -> Vec<String> {
+    let is_indented = matches!(
+        file.and_then(|file| config.format_of_file(file.name())),
+        Some(Format::Kubernetes | Format::Envoy | Format::Traefik | Format::Compose)
+    );
+    let mut depth = 0;
+    let mut keys = Vec::new();
+    for line in lines(file) {
+        let text = line.trim();
+        if is_indented {
+            depth = line.len() - line.trim_start().len();
+        }
+        keys.push(format!("{depth} {text}"));
+        let code = text.split('#').next().unwrap_or_default();
+        depth += code.matches('{').count() + usize::from(code.starts_with("/*"));
+        depth = depth.saturating_sub(code.matches('}').count() + usize::from(code.ends_with("*/")));
+    }
+    keys
+}
+
 /// Returns whether a line has more than a comment and punctuation.
 fn is_code(line: &str) -> bool {
     let line = line.trim_start();
@@ -688,6 +712,25 @@ mod tests {
         assert_eq!(places(Format::Kubernetes, &old, &slower), "");
         let moved = slower.replace("/a,", "/b,");
         assert_eq!(places(Format::Kubernetes, &old, &moved), "new:9");
+    }
+
+    #[test]
+    fn a_line_that_leaves_its_block_has_changed() {
+        let [inside, outside] = ["deny all;\n}", "}\ndeny all;"]
+            .map(|end| nginx(&format!("location /admin {{\nexpires 1h;\n{end}")));
+        assert_ne!(places(Format::Nginx, &inside, &outside), "");
+        let indented = inside.replace("deny", "  deny");
+        assert_eq!(places(Format::Nginx, &inside, &indented), "");
+
+        let of_container = POD.replace("NEW", "securityContext: {runAsUser: 1}");
+        let of_pod = of_container.replace("  securityContext", "securityContext");
+        let changed = places(Format::Kubernetes, &of_container, &of_pod);
+        assert_eq!(changed, "new:9 old:9");
+
+        let group = "resource \"aws_lb_target_group\" \"app\" {\n  port = 80\n}\n";
+        let rule = "resource \"aws_security_group_rule\" \"all\" {\n}\n";
+        let [active, commented] = [format!("{group}{rule}"), format!("{group}/*\n{rule}*/\n")];
+        assert_ne!(places(Format::Terraform, &active, &commented), "");
     }
 
     #[test]

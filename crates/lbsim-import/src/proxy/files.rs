@@ -75,8 +75,12 @@ impl ConfigFiles {
 
     /// Returns the format of the file that defines `upstream`.
     pub fn format_of(&self, upstream: &Upstream) -> Option<Format> {
-        let mut files = self.files.iter();
-        let (format, _) = files.find(|(_, file)| file.name() == &*upstream.location.file)?;
+        self.format_of_file(&upstream.location.file)
+    }
+
+    /// Returns the format of the file called `name`.
+    pub(super) fn format_of_file(&self, name: &str) -> Option<Format> {
+        let (format, _) = self.files.iter().find(|(_, file)| file.name() == name)?;
         Some(*format)
     }
 
