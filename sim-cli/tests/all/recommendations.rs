@@ -145,6 +145,26 @@ fn the_rules_apply_to_every_backend_and_one_patch_has_all_fixes() {
 }
 
 #[test]
+fn a_rollout_that_overloads_the_remaining_pods_is_explained() {
+    for (unavailable, is_overloaded) in [(2, true), (1, false)] {
+        let text = format!(
+            "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: app}}\nspec:\n  replicas: 4\n  \
+             strategy: {{rollingUpdate: {{maxUnavailable: {unavailable}, maxSurge: 0}}}}\n  \
+             template:\n    metadata: {{labels: {{app: app}}}}\n    spec:\n      containers:\n      \
+             - name: app\n        readinessProbe: {{httpGet: {{path: /, port: 80}}}}\n---\n\
+             apiVersion: v1\nkind: Service\nmetadata: {{name: app}}\nspec: {{selector: {{app: app}}}}\n"
+        );
+        let sandbox = Sandbox::with_files(&[("app.yaml", &text)]);
+        let screen = sandbox.stdout("drill app.yaml --rate 160/s --utilization 60% --test rollout");
+        assert_eq!(
+            screen.contains("`maxUnavailable`"),
+            is_overloaded,
+            "{screen}"
+        );
+    }
+}
+
+#[test]
 fn a_hazard_in_a_second_location_is_found_and_only_that_location_is_edited() {
     let text = "upstream app {\nserver 192.0.2.1;\nserver 192.0.2.2;\n}\n\
                 server {\nproxy_connect_timeout 3s;\n\

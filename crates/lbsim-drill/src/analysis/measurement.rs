@@ -2,6 +2,7 @@
 //! results.
 
 use lbsim_analysis::diagnosis::{Cause, Diagnosis};
+use lbsim_import::proxy::ROLLOUT_TEST_ID;
 use lbsim_runner::results::Point;
 use lbsim_study::{FailureTest, Verdict};
 use serde::{Serialize, Serializer};
@@ -251,6 +252,16 @@ impl TestResult {
         self.is_problem()
             && Diagnosis::for_violation(&self.current.point)
                 .is_some_and(|it| it.cause() == Cause::PrefersFailedServers)
+    }
+
+    /// Returns whether this is a rollout that overloads the remaining pods, even with the
+    /// recommendation.
+    pub fn is_overloaded_rollout(&self) -> bool {
+        let result = self.recommended();
+        self.test.id == ROLLOUT_TEST_ID
+            && result.is_problem_in(&self.test)
+            && Diagnosis::for_violation(&result.point)
+                .is_some_and(|it| matches!(it.cause(), Cause::Overload | Cause::TemporaryOverload))
     }
 
     /// Iterates over the result with the current configuration and then over `with_change`.

@@ -180,10 +180,15 @@ impl Violation {
         Some(violation)
     }
 
-    /// Returns the violation as if it went on for `extra_ns` longer.
-    pub const fn extended(self, extra_ns: Nanos) -> Self {
+    /// Extends the violation by the wait of the requests that end after the fault. Those requests
+    /// would have failed if the fault had gone on, so the errors seem to end that much earlier.
+    /// Requests that never end are not among them.
+    pub fn extended_by_last_wait(self, point: &Point) -> Self {
+        let fault_end_ns = ongoing_fault_end_ns(&point.scenario).unwrap_or(Nanos::MAX);
+        let later = window_bins(point).filter(|(end_ns, _)| *end_ns > fault_end_ns);
+        let waits_ns = later.flat_map(|(_, bins)| bins).map(|it| it.latency_p99_ns);
         Self {
-            end_ns: self.end_ns + extra_ns,
+            end_ns: self.end_ns + waits_ns.max().unwrap_or(0),
             ..self
         }
     }
@@ -276,6 +281,19 @@ mod tests {
         ] {
             let second = |s| failing(if s < until_s { 300 } else { afterward });
             assert_eq!(outcome(CRASH, second), expected, "{until_s} s");
+        }
+    }
+
+    #[test]
+    fn errors_last_if_only_the_end_of_the_fault_rescues_the_waiting_requests() {
+        for (slow_s, expected) in [(180, true), (179, false)] {
+            let point = invent(CRASH, |s| Second {
+                p99_ms: if s == slow_s { 60_000 } else { 100 },
+                ..failing(if s < 120 { 300 } else { 0 })
+            });
+            let (violation, _) = Violation::of_error_rate(&point, 0.01).expect("a violation");
+            let extended = violation.extended_by_last_wait(&point);
+            assert_eq!(extended.outcome(&point) == Outcome::KeepsFailing, expected);
         }
     }
 

@@ -128,13 +128,11 @@ impl Slo {
         let point = &measurement.point;
         let mut symptoms = Vec::new();
         if let Some((violation, rate)) = Violation::of_error_rate(point, self.max_error_rate()) {
-            // Requests that are still waiting when the fault ends succeed late, so the errors seem to
-            // end that much earlier.
-            let wait_ms = match measurement.p99_ms {
-                Some(p99_ms) if measurement.slow_rate > P99_TAIL => p99_ms,
-                _ => 0.0,
+            let extended = if measurement.slow_rate > P99_TAIL {
+                violation.extended_by_last_wait(point)
+            } else {
+                violation
             };
-            let extended = violation.extended((wait_ms * MILLISECOND as f64) as Nanos);
             let outcome = match extended.outcome(point) {
                 Outcome::KeepsFailing if ongoing_fault_end_ns(&point.scenario).is_some() => {
                     Outcome::KeepsFailing

@@ -137,7 +137,9 @@ impl DrillPage<'_> {
                 caption.push(format!("Now, and {}.", CHANGED_HEADING.to_lowercase()));
             }
             caption.push(ANIMATION_NOTE.to_owned());
-            let start_s = seconds(scenario.warmup_ns) + ANIMATION_OFFSET_S;
+            // The two sides look the same until the recommendation takes effect.
+            let effect_ns = result.new_end_of_errors_ns().unwrap_or(0);
+            let start_s = seconds(scenario.warmup_ns + effect_ns) + ANIMATION_OFFSET_S;
             let _ = write!(
                 html,
                 "<section hidden><h2>{}</h2>\n<p>{}</p>\n{STAGE_START_TAG} data-from=\"{start_s}\"></div>\

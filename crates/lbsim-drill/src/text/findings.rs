@@ -10,7 +10,7 @@ use super::steps::{Step, steps};
 use super::table::{Cell, describe_test};
 use crate::analysis::{
     Change, Difference, Directive, DrillReport, Effect, Finding, FindingKind, Limit, Measurement,
-    Outcome, TestId,
+    Outcome, TestId, TestResult,
 };
 
 /// A finding outside the recommendation in words.
@@ -129,7 +129,17 @@ pub fn limits(report: &DrillReport) -> Vec<String> {
     let is_relevant =
         |it: &&Limit| it.tests().is_empty() || it.tests().iter().any(|id| unsolved.contains(id));
     let relevant = report.limits.iter().filter(is_relevant);
-    relevant.map(ToString::to_string).collect()
+    let mut lines = Vec::new();
+    if !report.limits.contains(&Limit::Recreate)
+        && report.baseline().is_healthy()
+        && report.tests.iter().any(TestResult::is_overloaded_rollout)
+    {
+        let text = "A rollout stops so many pods that the others are overloaded. Lower \
+                    `maxUnavailable`, and raise `maxSurge`.";
+        lines.push(text.to_owned());
+    }
+    lines.extend(relevant.map(ToString::to_string));
+    lines
 }
 
 /// Returns all directives of a change on one line.

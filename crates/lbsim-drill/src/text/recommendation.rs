@@ -14,6 +14,8 @@ use crate::analysis::{Difference, DrillReport, Effect, Finding, Outcome, TestId}
 
 /// The most rows of the table.
 const MAX_ROWS: usize = 5;
+/// The brief output has all prices if there are no more than this.
+const MAX_LISTED_PRICES: usize = 3;
 /// The most unsolved tests that the brief output names.
 const MAX_UNSOLVED: usize = 2;
 /// A longer diff repeats the same edit for each server, so the brief output has its directives.
@@ -88,12 +90,12 @@ fn table_tests(report: &DrillReport) -> Vec<TestId> {
     tests
 }
 
-/// Returns the prices to show. The brief output has the highest, and the highest in which a fault no
-/// longer ends.
+/// Returns the prices to show. Of many, the brief output has the highest, and the highest in which a
+/// fault no longer ends.
 fn shown_prices(report: &DrillReport, detail: Detail) -> Vec<(TestId, Difference)> {
     let all = report.recommendation.iter().flat_map(|it| &it.prices);
     let all = all.copied();
-    if detail == Detail::Verbose {
+    if detail == Detail::Verbose || all.clone().count() <= MAX_LISTED_PRICES {
         return all.collect();
     }
     let lasting = all.clone().find(|(id, _)| {
@@ -127,7 +129,7 @@ fn describe_consequences(report: &DrillReport, rows: &[TestId], detail: Detail) 
     }
     let count: usize = report.recommendation.iter().map(|it| it.prices.len()).sum();
     if count > prices.len() {
-        prices.push(format!("and {} more", count - prices.len()));
+        prices.push(format!("and {} more (--verbose)", count - prices.len()));
     }
     let regressions = report.recommendation.iter().flat_map(|it| &it.regressions);
     let regressions: Vec<_> = regressions

@@ -305,7 +305,9 @@ fn legend(results: &[(Verdict, &Measurement)], slo: &Slo) -> Vec<&'static str> {
         sentences.push("* The fault hits all servers. Only the errors beyond that count.");
     }
     if results.iter().any(|(verdict, _)| *verdict == Verdict::None) {
-        sentences.push("A stall, an overload or timeouts on all servers have no verdict.");
+        sentences.push(
+            "A test that stalls, overloads or times out all servers never counts as a problem.",
+        );
     }
     sentences
 }

@@ -165,8 +165,10 @@ fn notes(points: &[Point], reports: &[EventReport]) -> Vec<String> {
         .filter_map(|(applies, note)| applies.then_some(note))
         .collect();
     let mut lines = Vec::from_iter((!notes.is_empty()).then(|| notes.join(" ")));
+    let mut noticed = "Noticed: a load balancer marks a server or a peer as up or down.".to_owned();
     if effects(reports).any(|effect| effect.first_noticed_s.is_none()) {
-        lines.push("A dash means that nothing has to be marked as up or down.".to_owned());
+        noticed += " A dash means that none has to.";
     }
+    lines.insert(0, noticed);
     lines
 }

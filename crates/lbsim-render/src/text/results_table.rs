@@ -3,7 +3,7 @@
 use std::iter::once;
 
 use lbsim_analysis::comparison::{
-    Capacity, CapacityAxis, Dimension, Slice, best_first, error_rate, meets_slo,
+    Capacity, CapacityAxis, Dimension, Leader, Slice, best_first, error_rate, meets_slo,
 };
 use lbsim_runner::results::Point;
 use lbsim_study::Expectation;
@@ -404,9 +404,13 @@ fn describe_errors(row: &[Option<&Point>]) -> String {
     }
 }
 
-/// Relates each value to that of the first point, which has the best. Returns `None` if that is 0.
+/// Relates each value to that of the first point, which has the best. Returns `None` if that is 0, or if
+/// it may be the best only because requests fail.
 fn difference_column(points: &[&Point], metric: &Metric) -> Option<Column> {
     metric.better?;
+    if Leader::find(points, metric).is_some_and(|it| it.may_owe_latency_to_errors(metric)) {
+        return None;
+    }
     let exact = |point: &Point| {
         let estimate = point.estimate(metric)?;
         (!estimate.is_lower_bound && (point.is_steady() || !metric.id.needs_steady_state()))
@@ -420,7 +424,7 @@ fn difference_column(points: &[&Point], metric: &Metric) -> Option<Column> {
     };
     Some(
         Column::numbers(
-            "VS FIRST",
+            "VS ROW 1",
             once(String::new()).chain(points[1..].iter().map(cell)),
         )
         .optional(),

@@ -367,12 +367,19 @@ pub(super) fn check_temporary_overload(run: &Observations<'_>) -> Option<Diagnos
         && run.mean(MetricId::OverloadedS) > MIN_OVERLOAD_COVERAGE * failing_s
         // Near saturation, chance alone overloads many samples.
         && run.mean(MetricId::OfferedLoad) <= MIN_CRITICAL_UTILIZATION;
+    // Without errors, the slow period includes the time in which the queues drain.
+    let period_ns = run.period_ns();
+    let builds_queues = run.failure().is_none()
+        && run.mean(MetricId::OfferedLoad) <= MIN_CRITICAL_UTILIZATION
+        && run.mean(MetricId::OverloadedS)
+            > SIGNIFICANT_SHARE * seconds(period_ns.end - period_ns.start);
     // The queues that a burst builds up last for much longer than the burst.
     let follows_burst = matches!(run.scenario.workload.arrivals, Arrivals::Burst { .. })
         && run.worst_period.is_some()
         && run.faults.is_empty();
     if !is_steady_overload
         && !is_long_enough
+        && !builds_queues
         && !follows_burst
         && load_and_amplification(run).0 < 1.0
     {

@@ -295,6 +295,15 @@ fn cache_misses_must_be_frequent_and_costly() {
 }
 
 /// The pause ends at 11 s, and its aftermath a tenth of the window later.
+#[test]
+fn an_overload_without_errors_explains_latency_if_it_lasts_a_quarter_of_the_time() {
+    for (overloaded_s, expected) in [(25.0, None), (25.1, Some(Cause::TemporaryOverload))] {
+        let point = point(THREE_CRASH, &[(OverloadedS, overloaded_s)]);
+        let cause = Diagnosis::for_violation(&point).map(|it| it.cause());
+        assert_eq!(cause, expected);
+    }
+}
+
 /// A server completes 800 req/s, so the wait in its queue exceeds the timeout from 801 requests on.
 #[test]
 fn timeouts_long_after_a_fault_are_blamed_on_the_queue_that_it_left() {
