@@ -258,10 +258,15 @@ impl TestResult {
     /// recommendation.
     pub fn is_overloaded_rollout(&self) -> bool {
         let result = self.recommended();
+        let scenario = &result.point.scenario;
+        let bins = result.point.details().flat_map(|run| &run.series);
+        let Some(fewest @ 1..) = bins.map(|bin| bin.servers).min() else {
+            return false;
+        };
+        let remaining = fewest as f64 / f64::from(scenario.configured_count());
         self.test.id == ROLLOUT_TEST_ID
             && result.is_problem_in(&self.test)
-            && Diagnosis::for_violation(&result.point)
-                .is_some_and(|it| matches!(it.cause(), Cause::Overload | Cause::TemporaryOverload))
+            && scenario.offered_per_s() >= Some(remaining * scenario.capacity_per_s())
     }
 
     /// Iterates over the result with the current configuration and then over `with_change`.
