@@ -194,6 +194,31 @@ impl ServerShares {
     }
 }
 
+/// Returns the load as a share of the capacity that remains when the most workers are down, if that is
+/// an overload and the whole fleet has none. A total outage does not count, and nor do fleets in which
+/// backups or an autoscaler replace servers.
+pub fn overload_after_loss(point: &Point) -> Option<f64> {
+    let scenario = &point.scenario;
+    let has_constant_rate = matches!(
+        scenario.workload.arrivals,
+        Arrivals::Poisson { .. } | Arrivals::Constant { .. }
+    );
+    // Under another policy, servers might not crash from their load.
+    let crashes_from_load = point.mean(MetricId::OverloadCrashesTotal) > Some(0.0);
+    if !has_constant_rate
+        || crashes_from_load
+        || scenario.is_autoscaled()
+        || scenario.has_priorities()
+    {
+        return None;
+    }
+    let load = scenario.offered_per_s()? / scenario.capacity_per_s();
+    let bins = point.details().flat_map(|run| &run.series);
+    let fewest = bins.map(|bin| bin.slots).filter(|slots| *slots > 0).min()?;
+    let peak = load * scenario.slots() as f64 / fewest as f64;
+    (load < 1.0 && peak >= 1.0).then_some(peak)
+}
+
 /// Returns the mean number of ejections per run if all of them hit healthy servers, because no
 /// fault makes one server worse than the others. Returns `None` otherwise, or without ejections.
 pub fn healthy_ejections(point: &Point) -> Option<f64> {

@@ -165,6 +165,17 @@ fn a_rollout_that_overloads_the_remaining_pods_is_explained() {
 }
 
 #[test]
+fn errors_without_a_fault_go_on_and_have_a_cause() {
+    let text = "backend app\n  mode http\n  timeout connect 5s\n  timeout server 30s\n  \
+                server-template s 5 192.0.2.1:80 check maxconn 2\n";
+    let sandbox = Sandbox::with_files(&[("lb.cfg", text)]);
+    let load = "--rate 300/s --utilization 50% --service-time 50ms";
+    let screen = sandbox.stdout(&format!("drill lb.cfg {load} --test baseline"));
+    let screen = screen.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_contains(&screen, &["keep failing", "limit for each server"]);
+}
+
+#[test]
 fn a_hazard_in_a_second_location_is_found_and_only_that_location_is_edited() {
     let text = "upstream app {\nserver 192.0.2.1;\nserver 192.0.2.2;\n}\n\
                 server {\nproxy_connect_timeout 3s;\n\

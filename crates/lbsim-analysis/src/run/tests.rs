@@ -203,3 +203,26 @@ fn a_policy_is_slow_at_twice_the_best_or_three_times_the_bound() {
         [false, true]
     );
 }
+
+/// The 32 workers can serve 3,200 req/s, so 1,600 req/s saturate half of them.
+#[test]
+fn a_loss_of_servers_is_an_overload_if_the_rest_cannot_serve_the_load() {
+    use sim_core::model::result::{RunResult, SeriesBin};
+    for (rate, fewest, expected) in [
+        (1_600, 17, None),
+        (1_600, 16, Some(1.0)),
+        (1_600, 0, None),
+        (3_200, 16, None),
+    ] {
+        let mut point = point(&format!("workload.arrivals.poisson.rate = '{rate}/s'"), &[]);
+        let series = [32, fewest].map(|slots| SeriesBin {
+            slots,
+            ..SeriesBin::default()
+        });
+        point.runs[0].details = Some(std::sync::Arc::new(RunResult {
+            series: series.into(),
+            ..RunResult::default()
+        }));
+        assert_eq!(overload_after_loss(&point), expected, "{rate} {fewest}");
+    }
+}

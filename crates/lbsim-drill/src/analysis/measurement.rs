@@ -2,6 +2,7 @@
 //! results.
 
 use lbsim_analysis::diagnosis::{Cause, Diagnosis};
+use lbsim_analysis::run::overload_after_loss;
 use lbsim_import::proxy::ROLLOUT_TEST_ID;
 use lbsim_runner::results::Point;
 use lbsim_study::{FailureTest, Verdict};
@@ -258,15 +259,9 @@ impl TestResult {
     /// recommendation.
     pub fn is_overloaded_rollout(&self) -> bool {
         let result = self.recommended();
-        let scenario = &result.point.scenario;
-        let bins = result.point.details().flat_map(|run| &run.series);
-        let Some(fewest @ 1..) = bins.map(|bin| bin.servers).min() else {
-            return false;
-        };
-        let remaining = fewest as f64 / f64::from(scenario.configured_count());
         self.test.id == ROLLOUT_TEST_ID
             && result.is_problem_in(&self.test)
-            && scenario.offered_per_s() >= Some(remaining * scenario.capacity_per_s())
+            && overload_after_loss(&result.point).is_some()
     }
 
     /// Iterates over the result with the current configuration and then over `with_change`.

@@ -13,7 +13,7 @@ use super::amplification::attempts_per_request;
 use super::measurement::Measurement;
 use super::outcome::{Outcome, P99_TAIL, Symptom, Violation};
 use super::stuck_calls::has_stuck_calls;
-use super::timeline::{ongoing_fault_end_ns, pause_ms, unavoidable_error_rate};
+use super::timeline::{is_undisturbed, ongoing_fault_end_ns, pause_ms, unavoidable_error_rate};
 
 /// A test is an outage if its unavoidable error rate is higher than this.
 const OUTAGE_ERROR_RATE: f64 = 0.1;
@@ -135,6 +135,10 @@ impl Slo {
             };
             let outcome = match extended.outcome(point) {
                 Outcome::KeepsFailing if ongoing_fault_end_ns(&point.scenario).is_some() => {
+                    Outcome::KeepsFailing
+                }
+                // Without a fault, errors seem to end only because the run stops sending requests.
+                _ if measurement.violates_slo && is_undisturbed(&point.scenario) => {
                     Outcome::KeepsFailing
                 }
                 // Errors do not end while queues that grow even without a fault keep growing.

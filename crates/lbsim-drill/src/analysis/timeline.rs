@@ -48,6 +48,11 @@ fn disturbances(front: &Model) -> Vec<Disturbance> {
     disturbances
 }
 
+/// Returns whether a scenario has neither a fault nor a traffic burst.
+pub fn is_undisturbed(scenario: &Model) -> bool {
+    disturbances(scenario).is_empty()
+}
+
 /// Returns the time from the start of the first fault or traffic burst to the end of the last. It
 /// is the whole run if there is none.
 pub fn disturbed_span(scenario: &Model) -> Range<Nanos> {

@@ -131,7 +131,6 @@ pub fn limits(report: &DrillReport) -> Vec<String> {
     let relevant = report.limits.iter().filter(is_relevant);
     let mut lines = Vec::new();
     if !report.limits.contains(&Limit::Recreate)
-        && report.baseline().is_healthy()
         && report.tests.iter().any(TestResult::is_overloaded_rollout)
     {
         let text = "A rollout stops so many pods that the others are overloaded. Lower \

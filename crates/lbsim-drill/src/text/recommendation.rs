@@ -56,17 +56,21 @@ impl RecommendationText {
         }
         let unsolved = describe_unsolved(report, &rows, detail);
         let facts = match &report.recommendation {
-            Some(_) => describe_consequences(report, &rows, detail).rows("Not solved", unsolved),
+            Some(_) => describe_consequences(report, &rows, detail)
+                .rows("Not solved", unsolved)
+                .rows("Limit", findings::limits(report)),
+            // The risks come first, so that a lack of findings is not taken for a lack of problems.
             None => Facts::new()
-                .row("Findings", describe_open_findings(report))
+                .rows("Risks", unsolved)
+                .rows("Limit", findings::limits(report))
                 .rows("Recovery", describe_recoveries(report))
-                .rows("Risks", unsolved),
+                .row("Findings", describe_open_findings(report)),
         };
         Self {
             findings,
             steps: edit,
             table: (!rows.is_empty()).then(|| OutcomeTable::new(report, &rows)),
-            facts: facts.rows("Limit", findings::limits(report)).rows(
+            facts: facts.rows(
                 "SLO",
                 (!rows.is_empty() || detail == Detail::Verbose)
                     .then(|| slo_with_source(&report.slo)),
@@ -168,7 +172,7 @@ fn describe_open_findings(report: &DrillReport) -> String {
     }
     if report.findings.is_empty() {
         return format!(
-            "None: no rule suggests an edit. lbsim ran {}.",
+            "None that lbsim can patch. It ran {}.",
             pluralize(report.tests.count() as u64, "test")
         );
     }

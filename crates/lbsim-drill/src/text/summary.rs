@@ -9,6 +9,7 @@ use sim_core::config::FRONT;
 use super::evidence;
 use super::forecast;
 use super::format::{capitalize, errors_and_p99};
+use super::sections;
 use crate::analysis::{
     Curve, DrillReport, Headroom, MAX_UTILIZATION, MinServers, SLO_MARGIN, Sizing,
     SizingUnavailable, Stress, TRAFFIC_MARGIN,
@@ -63,9 +64,13 @@ pub fn baseline_problem(report: &DrillReport) -> Option<String> {
     } else {
         diagnosis::status(&baseline.point)
     };
-    Some(format!(
-        "The fleet is unhealthy even without a fault ({symptom})."
-    ))
+    let mut text = format!("The fleet is unhealthy even without a fault ({symptom}).");
+    if baseline.point.is_steady()
+        && let Some(cause) = sections::cause(&report.tests.baseline)
+    {
+        text = format!("{text} {cause}");
+    }
+    Some(text)
 }
 
 /// States what the log confirms, how much traffic the fleet can take by estimate, how many servers

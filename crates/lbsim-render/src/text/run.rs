@@ -124,7 +124,16 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
     let mut hits = limits_hit(results);
     hits.retain(|hit| is_verbose || !hit.settings.is_empty());
     let health = per_policy(describe_false_failures).chain(per_policy(describe_healthy_ejections));
-    describe_problems(points, is_verbose)
+    let overload = run::overload_after_loss(&points[0]).map(|load| {
+        format!(
+            "While servers are down, the load reaches about {} of the capacity of the others. No \
+             policy can serve all of it.",
+            percentage(load)
+        )
+    });
+    Facts::new()
+        .rows("Overload", overload)
+        .append(describe_problems(points, is_verbose))
         .rows("Shares", per_policy(describe_shares))
         .rows("Health", health)
         .rows("Members", per_policy(describe_false_suspicions))
