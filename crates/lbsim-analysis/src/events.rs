@@ -5,6 +5,9 @@ use sim_core::config::Model;
 use sim_core::config::events::Event;
 use sim_core::model::events::EventResult;
 
+/// The start and the end of a single fault say no more than the error rate of the run does.
+const MIN_COMPARED_EVENTS: usize = 3;
+
 /// One event, and what it did under each policy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EventReport {
@@ -57,6 +60,21 @@ pub fn report(points: &[Point]) -> Vec<EventReport> {
     reports
 }
 
+/// Returns the position of the policy that alone has the fewest failed requests in more than half of
+/// `reports`, and the number of those events. There is none among fewer than three events.
+pub fn find_most_reliable(reports: &[EventReport]) -> Option<(usize, usize)> {
+    let policy_count = reports.get(MIN_COMPARED_EVENTS - 1)?.effects.len();
+    let wins = |policy: usize| {
+        let is_fewest = |report: &&EventReport| {
+            let mut others = report.effects.iter().enumerate();
+            others.all(|(other, it)| other == policy || report.effects[policy].failed < it.failed)
+        };
+        (policy, reports.iter().filter(is_fewest).count())
+    };
+    let mut all = (0..policy_count).map(wins);
+    all.find(|(_, count)| policy_count > 1 && 2 * count > reports.len())
+}
+
 impl Effect {
     fn new(event: &Event, runs: &[EventResult], is_simultaneous: bool) -> Self {
         let mean = |value: fn(&EventResult) -> Option<f64>| {
@@ -76,5 +94,33 @@ impl Effect {
             effect.failed = mean(|run| Some(run.failed as f64));
         }
         effect
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_points::scenario;
+
+    #[test]
+    fn a_policy_is_the_most_reliable_if_it_wins_more_than_half_of_several_events() {
+        let scenario = scenario("faults = [{ at = '1s', crash.servers = '0..1' }]");
+        let report = |failed: &[f64; 2]| EventReport {
+            service: 0,
+            event: scenario.events()[0].clone(),
+            effects: Vec::from(failed.map(|failed| Effect {
+                failed: Some(failed),
+                ..Effect::default()
+            })),
+        };
+        let [win, tie] = [[2.0, 1.0], [1.0, 1.0]];
+        for (events, expected) in [
+            (&[win, win][..], None),
+            (&[win, win, tie], Some((1, 2))),
+            (&[win, win, tie, tie], None),
+        ] {
+            let reports: Vec<_> = events.iter().map(report).collect();
+            assert_eq!(find_most_reliable(&reports), expected);
+        }
     }
 }

@@ -175,6 +175,30 @@ fn errors_without_a_fault_go_on_and_have_a_cause() {
     assert_contains(&screen, &["keep failing", "limit for each server"]);
 }
 
+/// Fewer than 1% of the requests are slow and fewer than 1% fail, but together they raise the p99.
+#[test]
+fn a_hung_server_that_stays_in_rotation_is_no_recovery() {
+    let servers = "server 192.0.2.1 max_fails=0;\n".repeat(4);
+    let text = format!(
+        "upstream app {{\nleast_conn;\n{servers}}}\nserver {{\nlocation / {{\nproxy_pass http://app;\n\
+         proxy_connect_timeout 1s;\nproxy_read_timeout 5s;\n}}\n}}\n"
+    );
+    let sandbox = Sandbox::with_files(&[("site.conf", &text)]);
+    let load = "--rate 200/s --utilization 50% --service-time 50ms";
+    let screen = sandbox.stdout(&format!("drill site.conf {load} --test server-hang"));
+    assert_contains(&screen, &["stays slow"]);
+}
+
+#[test]
+fn a_required_test_that_passes_on_average_shows_its_violation() {
+    let text = "backend app\n  mode http\n  timeout connect 5s\n  retries 0\n  \
+                server-template s 5 192.0.2.1:80 check inter 3s\n";
+    let sandbox = Sandbox::with_files(&[("lb.cfg", text)]);
+    let test = "--test server-crash --set drill.required=['server-crash']";
+    let screen = sandbox.stdout(&format!("drill lb.cfg {LOAD} {test}"));
+    assert_contains(&screen, &["within the SLO on average ("]);
+}
+
 #[test]
 fn a_hazard_in_a_second_location_is_found_and_only_that_location_is_edited() {
     let text = "upstream app {\nserver 192.0.2.1;\nserver 192.0.2.2;\n}\n\

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::outcome::{Outcome, Symptom};
-use super::timeline::disturbed_span;
+use super::timeline::{disturbed_span, ongoing_fault_end_ns};
 
 /// A fault whose impact ends within this time is no problem. No safe setting reacts much sooner.
 pub(super) const MAX_BRIEF_NS: Nanos = 5 * SECOND;
@@ -130,6 +130,14 @@ impl Measurement {
             Verdict::Outcome => self.outcome > Outcome::EndsAfter(MAX_BRIEF_NS),
             Verdict::None => false,
         }
+    }
+
+    /// Returns whether an ongoing fault violates the SLO more than briefly, although the test as a
+    /// whole meets it.
+    pub fn hides_lasting_violation(&self) -> bool {
+        !self.violates_slo
+            && self.outcome > Outcome::EndsAfter(MAX_BRIEF_NS)
+            && ongoing_fault_end_ns(&self.point.scenario).is_some()
     }
 
     /// Returns for how long the recovery was observed, if only the time after the faults is measured.

@@ -162,8 +162,8 @@ impl DrillReport {
         self.findings.iter().filter(|it| it.is_recommended)
     }
 
-    /// Returns the problems that still fail with the recommendation: first those of normal operation,
-    /// such as a rollout, and then the worst. Of several with the same cause and a similar result, it
+    /// Returns the problems that still fail with the recommendation: first the worst of normal
+    /// operation, such as a rollout, and then the worst. Of several with the same cause and a similar result, it
     /// has only the one that is defined first.
     pub fn unsolved(&self) -> Vec<TestId> {
         let mut unsolved: Vec<(TestId, Option<ProblemKind>, &Measurement)> = Vec::new();
@@ -187,7 +187,11 @@ impl DrillReport {
             }
         }
         unsolved.sort_by(|(.., a), (.., b)| b.severity().total_cmp(&a.severity()));
-        unsolved.sort_by_key(|(id, ..)| !is_routine(&self.tests[*id].test));
+        if let Some(index) =
+            (unsolved.iter()).position(|(id, ..)| is_routine(&self.tests[*id].test))
+        {
+            unsolved[..=index].rotate_right(1);
+        }
         unsolved.into_iter().map(|(id, ..)| id).collect()
     }
 
@@ -345,10 +349,10 @@ mod tests {
     }
 
     #[test]
-    fn an_unsolved_test_of_normal_operation_comes_before_a_worse_one() {
-        let mut report = report([0.05, 0.9].map(|rate| test_result(with_errors(rate))));
+    fn the_worst_unsolved_test_of_normal_operation_comes_first() {
+        let mut report = report([0.05, 0.9, 0.2].map(|rate| test_result(with_errors(rate))));
         report.tests.failure_tests[1].test.traffic = 2.0;
-        assert_eq!(positions(&report, report.unsolved()), [1, 2]);
+        assert_eq!(positions(&report, report.unsolved()), [3, 2, 1]);
     }
 
     #[test]

@@ -147,9 +147,9 @@ impl Slo {
             };
             symptoms.push((Symptom::Errors(rate), outcome));
         }
-        // Timeouts raise the p99 too, but they are errors.
+        // Timeouts raise the p99 too, but they are errors. If both together raise it, the larger counts.
         if let Some(other) = other
-            && (measurement.slow_rate > P99_TAIL || symptoms.is_empty())
+            && (measurement.slow_rate > P99_TAIL.min(measurement.error_rate) || symptoms.is_empty())
         {
             let max_p99_ms = self.max_interval_p99_ms + measurement.pause_ms;
             match Violation::of_latency(point, max_p99_ms * MILLISECOND as f64) {

@@ -7,7 +7,7 @@ use sim_core::util::format::{join_truncated, unique};
 
 use super::Detail;
 use super::findings::{self, describe_difference, describe_effects, label};
-use super::format::{slo_with_source, whole_seconds};
+use super::format::slo_with_source;
 use super::steps::{Step, manual_steps, steps};
 use super::table::{Cell, OutcomeTable, describe_test};
 use crate::analysis::{Difference, DrillReport, Effect, Finding, Outcome, TestId};
@@ -183,20 +183,18 @@ fn describe_open_findings(report: &DrillReport) -> String {
     )
 }
 
-/// States how soon the faults end that violate the SLO only for a time, if there are any.
+/// Counts the faults that violate the SLO only for a time, and describes the worst.
 fn describe_recoveries(report: &DrillReport) -> Option<String> {
-    let mut durations_ns = Vec::new();
-    for result in report.tests.iter() {
-        if result.test.verdict == Verdict::Outcome
-            && let Outcome::EndsAfter(ns) = result.current.outcome
-        {
-            durations_ns.push(ns);
-        }
-    }
-    let longest = whole_seconds(*durations_ns.iter().max()?);
-    let faults = pluralize(durations_ns.len() as u64, "fault");
+    let mut ending = report.worst_first().filter(|(_, result)| {
+        result.test.verdict == Verdict::Outcome
+            && matches!(result.current.outcome, Outcome::EndsAfter(_))
+    });
+    let (id, worst) = ending.next()?;
+    let faults = pluralize(1 + ending.count() as u64, "fault");
     Some(format!(
-        "The fleet recovers from {faults} by itself, within {longest}."
+        "The fleet recovers from {faults} by itself. The worst:\n{}: {}",
+        describe_test(report, id),
+        Cell::new(worst.test.verdict, &worst.current, &report.slo).text
     ))
 }
 

@@ -1,6 +1,6 @@
 //! Formats the table of events: when the load balancers noticed each, and what it cost.
 
-use lbsim_analysis::events::{Effect, EventReport, report};
+use lbsim_analysis::events::{Effect, EventReport, find_most_reliable, report};
 use lbsim_runner::results::Point;
 use sim_core::config::Model;
 
@@ -36,6 +36,18 @@ pub fn render(points: &[Point]) -> Option<String> {
     Some(format!(
         "{table}{}",
         format::footnotes(&notes(points, &reports)).trim_start()
+    ))
+}
+
+/// Names the policy with the fewest failed requests in most events, if there is one. The totals of a
+/// run can be dominated by one event in which no policy helps.
+pub fn conclude(points: &[Point]) -> Option<String> {
+    let reports = report(points);
+    let (policy, count) = find_most_reliable(&reports)?;
+    Some(format!(
+        "{} has the fewest failed requests in {count} of the {} events.",
+        points[policy].policy,
+        reports.len()
     ))
 }
 

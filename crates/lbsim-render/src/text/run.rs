@@ -99,6 +99,7 @@ impl RunScreen<'_> {
         }
         let expectations = self.assertions.iter().map(assertions::describe);
         let tail = Facts::new()
+            .rows("Events", events::conclude(points))
             .rows("Result", conclude(slice, self.ranked_on))
             .append(self.notes)
             .rows("Expected", expectations)

@@ -49,7 +49,7 @@ pub const RULE: Rule = Rule {
              otherwise the defaults of Kubernetes",
         ),
     ],
-    question: "Which URL of a server returns 200 even if a dependency is down?",
+    question: "What is your health URL? It must not fail if a dependency is down.",
     known_problems: &[
         "A wrong path or a wrong `Host` header marks every server down.",
         "If a shared dependency fails the check, all servers are marked down. Only Envoy and an ALB \
