@@ -184,7 +184,7 @@ fn a_hung_server_that_stays_in_rotation_is_no_recovery() {
          proxy_connect_timeout 1s;\nproxy_read_timeout 5s;\n}}\n}}\n"
     );
     let sandbox = Sandbox::with_files(&[("site.conf", &text)]);
-    let load = "--rate 200/s --utilization 50% --service-time 50ms";
+    let load = "--rate 200/s --utilization 50% --service-time 50ms --balancers 4";
     let screen = sandbox.stdout(&format!("drill site.conf {load} --test server-hang"));
     assert_contains(&screen, &["stays slow"]);
 }
@@ -194,9 +194,9 @@ fn a_required_test_that_passes_on_average_shows_its_violation() {
     let text = "backend app\n  mode http\n  timeout connect 5s\n  retries 0\n  \
                 server-template s 5 192.0.2.1:80 check inter 3s\n";
     let sandbox = Sandbox::with_files(&[("lb.cfg", text)]);
-    let test = "--test server-crash --set drill.required=['server-crash']";
+    let test = r#"--test server-crash --set 'drill.required=["server-crash"]'"#;
     let screen = sandbox.stdout(&format!("drill lb.cfg {LOAD} {test}"));
-    assert_contains(&screen, &["within the SLO on average ("]);
+    assert_contains(&screen, &["passes ("]);
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl Cell {
         }
         let text = match outcome {
             Outcome::WithinSlo if measurement.hides_lasting_violation() => {
-                format!("within the SLO on average ({})", parts.join(", "))
+                format!("passes ({})", parts.join(", "))
             }
             Outcome::WithinSlo => "within the SLO".to_owned(),
             _ if parts.is_empty() => describe(
