@@ -30,7 +30,7 @@ use replay::Replay;
 /// than a second.
 const MAX_RATE_SAMPLE: u64 = 1_000_000;
 
-/// The header of the CSV files that [`Requests::write`] writes.
+/// The header of a trace in CSV format.
 pub const REQUESTS_HEADER: &str = "t_us,service_us,key";
 
 /// Opens a file by its path.
