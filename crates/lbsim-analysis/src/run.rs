@@ -6,7 +6,7 @@ use std::ops::{Range, RangeInclusive};
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::sweep::replications::Replications;
 use serde::Serialize;
-use sim_core::config::{Arrivals, Fault, FaultKind, Model};
+use sim_core::config::{Arrivals, Fault, FaultKind, Model, ServerGroup};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
 use sim_core::metrics::worst_period::find_worst_period;
@@ -196,7 +196,8 @@ impl ServerShares {
 
 /// Returns the load as a share of the capacity that remains when the most workers are down, if that is
 /// an overload and the whole fleet has none. A total outage does not count, and nor do fleets in which
-/// backups or an autoscaler replace servers.
+/// backups or an autoscaler replace servers. Nor do those whose workers differ in speed, because the
+/// time series does not say which of them are down.
 pub fn overload_after_loss(point: &Point) -> Option<f64> {
     let scenario = &point.scenario;
     let has_constant_rate = matches!(
@@ -205,7 +206,13 @@ pub fn overload_after_loss(point: &Point) -> Option<f64> {
     );
     // Under another policy, servers might not crash from their load.
     let crashes_from_load = point.mean(MetricId::OverloadCrashesTotal) > Some(0.0);
+    let speed = |(_, group): (_, &ServerGroup)| {
+        scenario.server_capacity(group).per_s() / f64::from(group.concurrency)
+    };
+    let speeds: Vec<f64> = scenario.groups_by_id().map(speed).collect();
+    let have_equal_speed = (speeds.iter()).all(|it| (it / speeds[0] - 1.0).abs() < 1e-9);
     if !has_constant_rate
+        || !have_equal_speed
         || crashes_from_load
         || scenario.is_autoscaled()
         || scenario.has_priorities()

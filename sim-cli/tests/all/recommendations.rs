@@ -165,6 +165,15 @@ fn a_rollout_that_overloads_the_remaining_pods_is_explained() {
 }
 
 #[test]
+fn an_import_names_its_share_of_idempotent_requests_as_assumed() {
+    let text = "upstream app {\nserver 192.0.2.1;\nserver 192.0.2.2;\n}\n\
+                server {\nlocation / {\nproxy_pass http://app;\n}\n}\n";
+    let sandbox = Sandbox::with_files(&[("site.conf", text)]);
+    let screen = sandbox.stdout(&format!("drill site.conf {LOAD} --test baseline"));
+    assert_contains(&screen, &["80% of the requests are idempotent"]);
+}
+
+#[test]
 fn errors_without_a_fault_go_on_and_have_a_cause() {
     let text = "backend app\n  mode http\n  timeout connect 5s\n  timeout server 30s\n  \
                 server-template s 5 192.0.2.1:80 check maxconn 2\n";

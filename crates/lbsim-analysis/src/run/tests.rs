@@ -208,13 +208,18 @@ fn a_policy_is_slow_at_twice_the_best_or_three_times_the_bound() {
 #[test]
 fn a_loss_of_servers_is_an_overload_if_the_rest_cannot_serve_the_load() {
     use sim_core::model::result::{RunResult, SeriesBin};
-    for (rate, fewest, expected) in [
-        (1_600, 17, None),
-        (1_600, 16, Some(1.0)),
-        (1_600, 0, None),
-        (3_200, 16, None),
+    let unequal = "servers = [{ count = 2, concurrency = 8, service_time.constant.mean = '10ms' }, \
+                   { count = 2, concurrency = 8, service_time.constant.mean = '100ms' }]";
+    for (servers, rate, fewest, expected) in [
+        ("", 1_600, 17, None),
+        ("", 1_600, 16, Some(1.0)),
+        ("", 1_600, 0, None),
+        ("", 3_200, 16, None),
+        // The fast half alone can serve this.
+        (unequal, 1_000, 16, None),
     ] {
-        let mut point = point(&format!("workload.arrivals.poisson.rate = '{rate}/s'"), &[]);
+        let changes = format!("{servers}\nworkload.arrivals.poisson.rate = '{rate}/s'");
+        let mut point = point(&changes, &[]);
         let series = [32, fewest].map(|slots| SeriesBin {
             slots,
             ..SeriesBin::default()

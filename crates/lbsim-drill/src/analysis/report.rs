@@ -163,8 +163,8 @@ impl DrillReport {
     }
 
     /// Returns the problems that still fail with the recommendation: first the worst of normal
-    /// operation, such as a rollout, and then the worst. Of several with the same cause and a similar result, it
-    /// has only the one that is defined first.
+    /// operation, such as a rollout, and then the worst. Of several with the same cause and a similar
+    /// result, it has only the one that is defined first.
     pub fn unsolved(&self) -> Vec<TestId> {
         let mut unsolved: Vec<(TestId, Option<ProblemKind>, &Measurement)> = Vec::new();
         for (id, result) in self.tests.entries() {

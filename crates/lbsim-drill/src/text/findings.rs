@@ -133,8 +133,8 @@ pub fn limits(report: &DrillReport) -> Vec<String> {
     if !report.limits.contains(&Limit::Recreate)
         && report.tests.iter().any(TestResult::is_overloaded_rollout)
     {
-        let text = "A rollout stops so many pods that the others are overloaded. Lower \
-                    `maxUnavailable`, and raise `maxSurge`.";
+        let text = "A rollout stops so many pods that the others are overloaded. Add pods. In a \
+                    Deployment, you can instead lower `maxUnavailable` and raise `maxSurge`.";
         lines.push(text.to_owned());
     }
     lines.extend(relevant.map(ToString::to_string));

@@ -299,7 +299,7 @@ pub(super) fn check_expired_queue(run: &Observations<'_>) -> Option<Diagnosis> {
     let period_ns = &run.worst_period.as_ref()?.time_ns;
     let mut end_ns = None;
     for ActiveFault { fault, .. } in &run.faults {
-        end_ns = end_ns.max(Some(fault.at_ns + fault.for_ns?));
+        end_ns = end_ns.max(Some(fault.at_ns.saturating_add(fault.for_ns?)));
     }
     let aftermath_ns = end_ns?..period_ns.end;
     if aftermath_ns.start > period_ns.start.midpoint(period_ns.end)

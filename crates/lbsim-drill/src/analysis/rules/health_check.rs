@@ -139,7 +139,7 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
             "Does `{path}` return 200 on every healthy server, even if a dependency is down?"
         ));
     }
-    proposal.caution("With a wrong URL or in a stall, the check marks all servers down.");
+    proposal.caution("A check that fails on all servers (wrong URL, stall) is an outage.");
     Some(proposal)
 }
 
