@@ -13,7 +13,6 @@ mod commands;
 mod folders;
 mod includes;
 mod input;
-mod kubernetes;
 mod server;
 mod simulate;
 mod terminal;

@@ -89,8 +89,8 @@ pub struct Inputs {
     logs: Vec<Input>,
     /// The short files among `logs`. One that a configuration includes is not a log.
     fragments: Vec<SourceFile>,
-    /// The warnings about input that could not be fetched.
-    missing: Vec<Diagnostic>,
+    /// The warnings about included files that are encrypted.
+    encrypted: Vec<Diagnostic>,
 }
 
 /// A finished import. It can import other versions of the configuration for the same traffic and
@@ -146,12 +146,6 @@ fn report_encryption(name: &str, bytes: &[u8]) -> Option<Diagnostic> {
 }
 
 impl Inputs {
-    /// Adds a warning about input that could not be fetched. It precedes those of the import.
-    pub fn warn_of_missing_input(&mut self, message: &str) {
-        let warning = Diagnostic::new(DiagnosticKind::Limitation, message);
-        self.missing.push(warning);
-    }
-
     /// Detects the kind of a file and adds it. A log is only read later, by [`Self::import`].
     ///
     /// # Errors
@@ -254,7 +248,7 @@ impl Inputs {
                     }
                     if let Some(mut bytes) = loader.read(&path, MAX_CONFIGURATION_BYTES) {
                         if let Some(warning) = report_encryption(&path, &bytes) {
-                            self.missing.push(warning);
+                            self.encrypted.push(warning);
                             bytes.clear();
                         }
                         let file = SourceFile::new(&path, &decode(&bytes));
@@ -387,7 +381,7 @@ impl Inputs {
         }
         let mut scenario = load.import(&config)?;
         let start = scenario.differences().count();
-        scenario.warnings.splice(start..start, self.missing);
+        scenario.warnings.splice(start..start, self.encrypted);
         load.fitted = scenario.fitted;
         if let Some(samples) = samples {
             samples.add_evidence(&mut scenario, load.import_back_tier(&config)?.settings);

@@ -36,10 +36,7 @@ pub use from_logs::Requests;
 pub use inputs::{BackendVersions, ConfigComparison, Import, ImportOptions, Input, Inputs};
 pub use lbsim_trace::log::NamedField;
 pub use load_fit::{Rate, StatedServiceTime};
-pub use metrics::exporter_names;
-pub use queries::{
-    KubernetesResources, PrometheusQuery, kubernetes_resources, queries, queries_by_exporter,
-};
+pub use queries::queries;
 pub use server_model::{ServerModel, StatedLimits};
 pub use sim_core::util::error::Location;
 pub use source::{SourceFile, Splice};

@@ -68,7 +68,6 @@ pub(crate) struct Exporter {
     pub requests: String,
     pub labels: String,
     pub latency: String,
-    pub namespace_label: Option<String>,
 }
 
 /// The JSON report of a load testing tool: an entry of `reports.toml`, which describes the fields.
@@ -78,14 +77,6 @@ struct ReportFormat {
     rate: String,
     mean: String,
     percentiles: BTreeMap<String, String>,
-}
-
-/// Returns the names of the programs whose Prometheus metrics lbsim can query.
-pub fn exporter_names() -> Vec<&'static str> {
-    EXPORTERS
-        .iter()
-        .map(|program| program.name.as_str())
-        .collect()
 }
 
 /// Returns the time unit of a metric, which its name implies.

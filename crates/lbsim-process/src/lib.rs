@@ -8,10 +8,9 @@
 mod guard;
 
 use std::fs::File;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Seek};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
@@ -67,32 +66,22 @@ impl Drop for Process {
     }
 }
 
-/// Runs `command` to its end with `input` on standard input, and returns its output. `input` must
-/// fit into a pipe, which holds at least 4 KiB.
+/// Runs `command` to its end without input, and returns its output.
 ///
 /// # Errors
 ///
-/// The kind is `TimedOut` after `timeout`, and `Interrupted` once `stop` is set. The process is
-/// killed in both cases. Any other error means that it could not be started or its output not read.
+/// After `timeout`, the process is killed and the kind is `TimedOut`. Any other error means that it
+/// could not be started or its output not read.
 #[expect(clippy::disallowed_types, reason = "a timeout needs the wall clock")]
-pub fn run(
-    command: &mut Command,
-    input: &str,
-    timeout: Duration,
-    stop: &AtomicBool,
-) -> io::Result<Output> {
+pub fn run(command: &mut Command, timeout: Duration) -> io::Result<Output> {
     // These files have no name. Unlike pipes, they never block the process or its reader.
     let unnamed_file = || tempfile::tempfile().map_err(io::Error::other);
     let (stdout, stderr) = (unnamed_file()?, unnamed_file()?);
     command
-        .stdin(Stdio::piped())
+        .stdin(Stdio::null())
         .stdout(stdout.try_clone()?)
         .stderr(stderr.try_clone()?);
     let (mut process, start) = (Process::spawn(command)?, std::time::Instant::now());
-    if let Some(mut pipe) = process.child.stdin.take() {
-        // The process may exit without reading it.
-        let _ = pipe.write_all(input.as_bytes());
-    }
     loop {
         if let Some(status) = process.try_wait()? {
             return Ok(Output {
@@ -100,9 +89,6 @@ pub fn run(
                 stdout: read_from_start(stdout)?,
                 stderr: read_from_start(stderr)?,
             });
-        }
-        if stop.load(Relaxed) {
-            return Err(io::ErrorKind::Interrupted.into());
         }
         if start.elapsed() >= timeout {
             return Err(io::ErrorKind::TimedOut.into());

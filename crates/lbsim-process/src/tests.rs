@@ -8,14 +8,8 @@ use super::*;
 /// A timeout that only a defect reaches.
 const LONG: Duration = Duration::from_mins(1);
 
-fn run_script(script: &str, timeout: Duration, is_stopped: bool) -> io::Result<Output> {
-    let stop = AtomicBool::new(is_stopped);
-    run(
-        Command::new("sh").args(["-c", script]),
-        "in",
-        timeout,
-        &stop,
-    )
+fn run_script(script: &str, timeout: Duration) -> io::Result<Output> {
+    run(Command::new("sh").args(["-c", script]), timeout)
 }
 
 /// Returns whether the process with this ID ends within ten seconds. A zombie has ended.
@@ -27,26 +21,19 @@ fn ends(id: &str) -> bool {
 }
 
 #[test]
-fn a_process_gets_its_input_and_returns_its_output() {
-    let output = run_script("cat; printf error >&2; exit 3", LONG, false).expect("an output");
+fn a_process_returns_its_output() {
+    let output = run_script("cat; printf out; printf error >&2; exit 3", LONG).expect("an output");
     assert_eq!(
         (&*output.stdout, &*output.stderr),
-        (&b"in"[..], &b"error"[..])
+        (&b"out"[..], &b"error"[..])
     );
     assert_eq!(output.status.code(), Some(3));
 }
 
 #[test]
-fn a_timeout_or_the_stop_flag_ends_a_process() {
-    let kind = |timeout, is_stopped| {
-        let result = run_script("sleep 600", timeout, is_stopped);
-        result.expect_err("no output").kind()
-    };
-    assert_eq!(
-        kind(Duration::from_millis(20), false),
-        io::ErrorKind::TimedOut
-    );
-    assert_eq!(kind(LONG, true), io::ErrorKind::Interrupted);
+fn a_timeout_ends_a_process() {
+    let error = run_script("sleep 600", Duration::from_millis(20)).expect_err("no output");
+    assert_eq!(error.kind(), io::ErrorKind::TimedOut);
 }
 
 #[test]
@@ -54,7 +41,7 @@ fn descendants_end_if_they_keep_either_the_group_or_the_environment() {
     for wrapper in ["env -i", "setsid"] {
         // `head` returns once the descendant has started.
         let script = format!("{{ {wrapper} /bin/sh -c 'echo $$; exec sleep 600' & }} | head -n 1");
-        let output = run_script(&script, LONG, false).expect("an output");
+        let output = run_script(&script, LONG).expect("an output");
         let id = String::from_utf8(output.stdout).expect("a number");
         assert!(
             id.trim().parse::<u32>().is_ok() && ends(id.trim()),
@@ -95,7 +82,7 @@ fn descendants_without_the_group_and_the_environment_end_too() {
 #[test]
 fn the_end_of_one_process_does_not_affect_another() {
     let mut other = Process::spawn(Command::new("sleep").arg("600")).expect("a process");
-    run_script("true", LONG, false).expect("an output");
+    run_script("true", LONG).expect("an output");
     assert_eq!(other.try_wait().expect("a status"), None);
 }
 

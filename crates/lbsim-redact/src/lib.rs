@@ -34,9 +34,8 @@ impl UserText {
         AllowList::default().redact(self)
     }
 
-    /// Formats the error message of another program, such as a proxy or `kubectl`. It can repeat
-    /// any part of that program's configuration, so only keywords, common words and IP addresses
-    /// are shown.
+    /// Formats the error message of a proxy. It can repeat any part of the configuration, so only
+    /// keywords, common words and IP addresses are shown.
     pub fn program_message(&self) -> Redacted {
         let mut allowed = AllowList::default();
         for word in keywords::message_words() {

@@ -135,11 +135,6 @@ fn the_message_of_a_program_keeps_its_wording() {
             "Unable to connect to the server: Get \"https://bob:pw@k8s\": i/o timeout",
             "Unable to connect to the server: Get \"https:***\": i/o timeout",
         ),
-        ("current-context is not set", "current-context is not set"),
-        (
-            "exec: executable gke-gcloud-auth-plugin not found",
-            "exec: executable gke-gcloud-auth-plugin not found",
-        ),
     ] {
         let redacted = UserText::from(message).program_message();
         assert_eq!(redacted.to_string(), expected);

@@ -204,7 +204,7 @@ fn command(line: &str, system: &ProxyKind, program: Option<&Path>) -> Command {
 /// Fails if the proxy cannot be started, or does not exit.
 pub fn version(system: &ProxyKind, program: Option<&Path>) -> Result<String, UserError> {
     let mut command = command(system.version, system, program);
-    let output = lbsim_process::run(&mut command, "", STARTUP_TIMEOUT, &AtomicBool::new(false));
+    let output = lbsim_process::run(&mut command, STARTUP_TIMEOUT);
     let output = output.map_err(|error| describe_spawn_error(system, program, &error))?;
     let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     let is_version =

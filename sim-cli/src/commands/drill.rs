@@ -20,10 +20,9 @@ use std::time::Instant;
 use lbsim_analysis::scenario::{self, Overrides};
 use lbsim_drill::analysis::{self, DrillTarget, Simulate, UserConfig};
 use lbsim_drill::html::DrillPage;
-use lbsim_drill::json::{DrillJson, NamespaceJson};
-use lbsim_drill::text::cli::{DeploymentReport, NamespaceText, SkippedDeployment};
+use lbsim_drill::json::DrillJson;
 use lbsim_drill::text::{self, Detail, DrillText};
-use lbsim_import::{ImportOptions, ImportedScenario};
+use lbsim_import::ImportedScenario;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY, test_exit_code};
 use lbsim_render::format::{number, set_terminal_width};
 use lbsim_render::html;
@@ -36,15 +35,11 @@ use lbsim_runner::sweep::plan::Plan;
 use lbsim_study::{Document, Study};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
-use sim_core::settings::units::parse_duration;
-use sim_core::util::format::unique;
-use sim_core::util::time::Nanos;
 
 pub use self::selection::SelectionArgs;
 use super::fleet::{Fleet, FleetArgs, IMPORTED_NAME, Import, LoggedRequests, is_scenario};
 use super::scenario_config::ScenarioConfig;
 use crate::input::ScenarioInput;
-use crate::kubernetes::{Cluster, Failure};
 use crate::simulate::simulate;
 use crate::terminal::{self, print_status};
 
@@ -54,8 +49,6 @@ const MIN_ANNOUNCED_S: f64 = 60.0;
 const REMAINING_TIME_FACTOR: f64 = 2.0;
 /// The most columns of the brief output, which is often pasted into a ticket or a chat.
 const BRIEF_WIDTH: usize = 80;
-/// The heading of the Kubernetes options in `--help`.
-const KUBERNETES_HEADING: &str = "Options for Kubernetes";
 
 /// The arguments of `lbsim drill`.
 #[derive(clap::Args)]
@@ -86,7 +79,7 @@ pub struct DrillArgs {
     /// Write the fixes and the selected decisions as a patch, which is empty if there are
     /// none. It quotes lines of your configuration, including any secrets in
     /// them. It needs all tests, so it cannot be combined with --test
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["against", "tests", "deployment"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["against", "tests"])]
     patch: Option<PathBuf>,
     /// Also write a self-contained HTML report
     #[arg(long, value_name = "FILE", conflicts_with = "against")]
@@ -102,29 +95,6 @@ pub struct DrillArgs {
     threads: Option<usize>,
     #[command(flatten)]
     fleet: FleetArgs,
-    /// Read this Deployment with kubectl, and its load from Prometheus. Without a name, drill every
-    /// Deployment in the namespace
-    #[arg(long, value_name = "NAME", requires = "prometheus")]
-    #[arg(conflicts_with_all = ["files", "backend"], help_heading = KUBERNETES_HEADING)]
-    #[arg(num_args = 0..=1, default_missing_value = "")]
-    deployment: Option<String>,
-    /// The URL of Prometheus, such as http://localhost:9090
-    #[arg(long, value_name = "URL", requires = "deployment")]
-    #[arg(help_heading = KUBERNETES_HEADING)]
-    prometheus: Option<String>,
-    /// The Kubernetes namespace [default: that of kubectl's current context]
-    #[arg(long, short, value_name = "NAME", requires = "deployment")]
-    #[arg(help_heading = KUBERNETES_HEADING)]
-    namespace: Option<String>,
-    /// How long to wait for each call of kubectl and each Prometheus query
-    #[arg(
-        long = "request-timeout",
-        value_name = "DURATION",
-        default_value = "30s",
-        requires = "deployment"
-    )]
-    #[arg(value_parser = parse_timeout, help_heading = KUBERNETES_HEADING)]
-    request_timeout_ns: Nanos,
 }
 
 impl DrillArgs {
@@ -141,43 +111,20 @@ impl DrillArgs {
         !self.tests.is_empty()
     }
 
-    /// Reads the objects of the namespace.
-    fn read_cluster<'a>(&self, prometheus: &'a str) -> Result<Cluster<'a>, CliError> {
-        if !self.json {
-            print_status(text::cli::READING_CLUSTER);
-        }
-        Cluster::new(
-            self.namespace.as_deref(),
-            prometheus,
-            self.request_timeout_ns,
-        )
-    }
-
-    /// Checks that each `--test` is one of the `known` test IDs.
-    fn validate_tests(&self, known: &[&str]) -> Result<(), UserError> {
+    /// Checks that each `--test` is a test of `target`.
+    fn validate_tests(&self, target: &DrillTarget<'_>) -> Result<(), UserError> {
+        let known: Vec<&str> = target.tests().map(|test| test.id.as_str()).collect();
         let Some(unknown) = self.tests.iter().find(|id| !known.contains(&id.as_str())) else {
             return Ok(());
         };
-        Err(text::cli::unknown_test(unknown, known))
+        Err(text::cli::unknown_test(unknown, &known))
     }
-}
-
-fn test_ids<'a>(target: &'a DrillTarget<'_>) -> impl Iterator<Item = &'a str> {
-    target.tests().map(|test| test.id.as_str())
 }
 
 /// What the command prints, and whether it then exits with a failure.
 struct Outcome {
     output: String,
     has_failed: bool,
-}
-
-/// Parses the value of a timeout option, such as `30s`.
-fn parse_timeout(text: &str) -> Result<Nanos, String> {
-    match parse_duration(text)? {
-        0 => Err("a timeout must be longer than 0".to_owned()),
-        timeout_ns => Ok(timeout_ns),
-    }
 }
 
 /// Runs `lbsim drill`. Exits with 1 if a required test fails, or if `--against` finds a regression.
@@ -197,41 +144,26 @@ fn run(args: &DrillArgs) -> Result<Outcome, CliError> {
             .into());
     }
     args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
-    match args.deployment.as_deref().zip(args.prometheus.as_deref()) {
-        Some(("", prometheus)) => drill_namespace(args, prometheus),
-        Some((name, prometheus)) => {
-            let cluster = args.read_cluster(prometheus)?;
-            let fleet = import_deployment(args, &cluster, name)?.map_err(|failure| {
-                failure.to_error(&format!("cannot drill the Deployment `{name}`"))
-            })?;
-            drill_or_compare(args, &fleet)
-        }
-        None => match args.against.as_deref() {
-            Some(old_config) if !is_scenario(old_config) => {
-                against::compare_configs(args, old_config)
-            }
-            _ => drill_or_compare(args, &load_files(args)?),
-        },
+    match &args.against {
+        Some(old) if is_scenario(old) => compare_with_scenario(args, old),
+        Some(old) => against::compare_configs(args, old),
+        None => drill_fleet(args, &load_files(args)?),
     }
 }
 
-/// Compares `fleet` with the scenario that `--against` names, or drills it if there is none.
-fn drill_or_compare(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliError> {
-    match &args.against {
-        Some(_) if (fleet.config.as_ref()).is_some_and(ScenarioConfig::is_from_user) => {
-            Err(UserError::new(
-                "--against would compare only the two scenarios, and ignore the configuration",
-            )
-            .with_help("pass two scenarios, or two configurations")
-            .into())
-        }
-        Some(path) => {
-            let old = ScenarioInput::find(path, &[SCENARIOS], &args.custom_policies)?;
-            let old = LoadedFleet::new(args, args.fleet.apply_to_scenario(old)?);
-            against::compare_fleets(args, &old, fleet)
-        }
-        None => drill_fleet(args, fleet),
+/// Compares the fleet on the command line with the scenario at `path`.
+fn compare_with_scenario(args: &DrillArgs, path: &Path) -> Result<Outcome, CliError> {
+    let fleet = load_files(args)?;
+    if (fleet.config.as_ref()).is_some_and(ScenarioConfig::is_from_user) {
+        return Err(UserError::new(
+            "--against would compare only the two scenarios, and ignore the configuration",
+        )
+        .with_help("pass two scenarios, or two configurations")
+        .into());
     }
+    let old = ScenarioInput::find(path, &[SCENARIOS], &args.custom_policies)?;
+    let old = LoadedFleet::new(args, args.fleet.apply_to_scenario(old)?);
+    against::compare_fleets(args, &old, &fleet)
 }
 
 /// Drills one fleet.
@@ -242,7 +174,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
     let context = &fleet.context;
     context.with_timed_target(&fleet.overrides, |target| {
         context.validate_test_lists(target)?;
-        args.validate_tests(&test_ids(target).collect::<Vec<_>>())?;
+        args.validate_tests(target)?;
         let mut target = target.with_only(&args.tests);
         target.config = fleet.user_config(args);
         target.with = args.selection.rules();
@@ -281,7 +213,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
         }
         let output = if args.json {
             let runs = context.earlier.lock().expect("no thread has panicked");
-            versioned_line(&DrillJson::new(&results).with_runs(runs.values()))
+            versioned_line(&DrillJson::new(&results, runs.values()))
         } else if args.markdown {
             text::markdown::drill(&results)
         } else {
@@ -309,88 +241,6 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
             has_failed: !results.failing_required.is_empty(),
         })
     })
-}
-
-/// Finds the worst test and its fix for each Deployment of the namespace, and lists the worst
-/// first.
-fn drill_namespace(args: &DrillArgs, prometheus: &str) -> Result<Outcome, CliError> {
-    if args.html.is_some() || args.against.is_some() || !args.selection.rules().is_empty() {
-        let error =
-            UserError::new("--html, --against, --with and --health-check need a single Deployment");
-        return Err(error.with_help("use --deployment NAME").into());
-    }
-    let cluster = args.read_cluster(prometheus)?;
-    let (mut drilled, mut skipped) = (Vec::new(), Vec::new());
-    let (mut known_tests, mut temporary_failure) = (Vec::new(), None);
-    for name in &cluster.deployments {
-        match import_deployment(args, &cluster, name)? {
-            Ok(fleet) => {
-                let report = fleet
-                    .context
-                    .with_timed_target(&fleet.overrides, |target| {
-                        known_tests.extend(test_ids(target).map(str::to_owned));
-                        let mut target = target.with_only(&args.tests);
-                        target.config = fleet.user_config(args);
-                        Ok(analysis::recommend(&target)?)
-                    })?;
-                let import = fleet.import.map(|import| import.imported.scenario);
-                drilled.push(DeploymentReport {
-                    name,
-                    report,
-                    import,
-                });
-            }
-            Err(failure) => {
-                let reason = failure.reason.to_string();
-                skipped.push(SkippedDeployment { name, reason });
-                temporary_failure = temporary_failure.or(failure.is_temporary.then_some(failure));
-            }
-        }
-    }
-    if let Some(failure) = temporary_failure.filter(|_| drilled.is_empty()) {
-        return Err(failure.to_error("cannot drill any Deployment"));
-    }
-    if !drilled.is_empty() {
-        args.validate_tests(&unique(known_tests.iter().map(String::as_str)))?;
-    }
-    drilled.sort_by(|a, b| a.report.by_severity(&b.report));
-    let results = NamespaceText {
-        drilled: &drilled,
-        skipped: &skipped,
-        is_partial: args.is_partial(),
-        detail: args.detail(),
-    };
-    let output = if args.json {
-        versioned_line(&NamespaceJson::new(&results))
-    } else if args.markdown {
-        let texts = drilled.iter().map(|it| results.for_deployment(it));
-        texts.map(|it| text::markdown::drill(&it)).collect()
-    } else {
-        results.to_string()
-    };
-    Ok(Outcome {
-        output,
-        has_failed: false,
-    })
-}
-
-/// Imports one Deployment. The outer error affects the whole cluster, such as an unreachable
-/// Prometheus. The inner error only affects this Deployment.
-fn import_deployment(
-    args: &DrillArgs,
-    cluster: &Cluster<'_>,
-    name: &str,
-) -> Result<Result<LoadedFleet, Failure>, CliError> {
-    let known = ImportOptions {
-        backend: Some(name.to_owned()),
-        ..args.fleet.flags.import_options()?
-    };
-    let files = cluster.files(name)?;
-    Ok(files.and_then(|files| {
-        let import = Import::new(files, &known, LoggedRequests::Replay)?;
-        let fleet = args.fleet.apply_to_import(import, &args.custom_policies)?;
-        Ok(LoadedFleet::new(args, fleet))
-    }))
 }
 
 /// Loads the files on the command line: a scenario with any configuration files, or logs and
@@ -457,10 +307,8 @@ impl LoadedFleet {
             Some(import) => import.user_config()?,
             None => self.config.as_ref()?.config.clone(),
         };
-        config.has_diff =
-            args.deployment.is_none() && !args.files.iter().any(|file| file == Path::new("-"));
-        // The other Deployments of a namespace get their own drills.
-        config.includes_others = args.deployment.is_none();
+        config.has_diff = !args.files.iter().any(|file| file == Path::new("-"));
+        config.includes_others = true;
         Some(config)
     }
 

@@ -36,6 +36,11 @@ const EXTERNAL: &[&str] = &[
     "validation.csv",
     "DIR/validation.csv",
     "access-1f8fc21a.requests.csv",
+    // Files that the script of `lbsim import --queries` writes.
+    "busy.json",
+    "fleet.yaml",
+    "rate.json",
+    "times.json",
     // Examples of a user's files.
     "access.csv",
     "app.jsonl",

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sim_core::util::rng::mix;
 
 use crate::recommendations::apply_diff;
-use crate::sandbox::{Sandbox, assert_contains, run};
+use crate::sandbox::{Sandbox, assert_contains};
 
 const SHOP: &str = r#"
 name = "shop"
@@ -349,57 +349,6 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
     )
     .mean_ms;
     assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
-}
-
-/// A fake `kubectl` with three Deployments. Only the pods of `cart` wait for the load balancers to
-/// remove them before they exit.
-const KUBECTL: &str = r#"#!/bin/sh
-[ "$6" = sales ] || exit 9
-case $2 in deployments*) ;; *) echo "error: the server doesn't have a resource type" >&2; exit 1;; esac
-printf 'apiVersion: v1\nitems:\n'
-for deployment in 'batch 0' 'cart 15' 'shop 0'; do set -- $deployment; cat <<END
-- kind: Deployment
-  metadata: {name: $1, namespace: sales}
-  spec: {replicas: 4, template: {spec: {containers: [{lifecycle: {preStop: {sleep: {seconds: $2}}}}]}}}
-END
-done
-"#;
-/// A fake `curl` that responds like Prometheus. It has requests for `cart` and `shop`, but not for
-/// `batch`.
-const CURL: &str = r#"#!/bin/sh
-series() { echo "{\"data\":{\"resultType\":\"vector\",\"result\":[{\"metric\":{\"lbsim\":\"$1\"},\"value\":[1,\"$2\"]}]}}"; }
-case "$* $(cat)" in
-  *grafana*) echo '<html>';;
-  *container_cpu*'namespace="sales"'*) series busy 0.2;;
-  *'job="batch"'*) echo '{"data":{"result":[]}}';;
-  *http_request_duration_seconds_bucket*) series s_mean 0.1;;
-  *http_request_duration_seconds_count*'namespace="sales"'*) series rate 50;;
-  *) echo '{"data":{"result":[]}}';;
-esac
-"#;
-
-#[test]
-#[cfg_attr(not(unix), ignore = "needs a Unix shell")]
-fn a_namespace_is_drilled_with_kubectl_and_prometheus() {
-    let sandbox = Sandbox::with_files(&[]);
-    sandbox.install("kubectl", KUBECTL);
-    sandbox.install("curl", CURL);
-    let drill =
-        |options: &str| run(&mut sandbox.isolated_command(&format!("drill -n sales {options}")));
-    let (code, text, errors) =
-        drill("--deployment --prometheus http://prometheus --test host-down --test rollout");
-    assert_eq!(code, 0, "{errors}");
-    assert_snapshot!("namespace", text);
-    let errors = ["shoe", "batch"]
-        .map(|name| format!("--deployment {name} --prometheus http://prometheus"))
-        .into_iter()
-        .chain(["--deployment shop --prometheus http://grafana".to_owned()])
-        .map(|options| {
-            let (code, _, errors) = drill(&options);
-            assert_eq!(code, 2, "{errors}");
-            format!("$ lbsim drill {options}\n{errors}\n")
-        });
-    assert_snapshot!("deployment_errors", errors.collect::<String>());
 }
 
 #[test]

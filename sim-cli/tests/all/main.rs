@@ -8,7 +8,6 @@ mod applications;
 mod browser;
 mod causes;
 mod check;
-mod cluster_failures;
 mod commands;
 mod config_files;
 mod docs_paths;

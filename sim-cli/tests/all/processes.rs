@@ -44,16 +44,16 @@ pub fn send_signal(signal: &str, id: &str) {
     assert_eq!(run(Command::new("sh").args(["-c", &script])).0, 0);
 }
 
-fn sandbox(program: &str, script: &str) -> Sandbox {
+fn sandbox(script: &str) -> Sandbox {
     let config = "backend app\n  mode http\n  server a 192.0.2.1:80\n";
     let sandbox = Sandbox::with_files(&[("app.toml", SCENARIO), ("haproxy.cfg", config)]);
-    sandbox.install(program, script);
+    sandbox.install("haproxy", script);
     sandbox
 }
 
-/// Starts lbsim in its own process group, and waits until it has started [`WRAPPER`].
-fn start(sandbox: &Sandbox, arguments: &str) -> Child {
-    let mut command = sandbox.isolated_command(arguments);
+/// Starts `lbsim verify` in its own process group, and waits until it has started [`WRAPPER`].
+fn start(sandbox: &Sandbox) -> Child {
+    let mut command = sandbox.isolated_command(VERIFY);
     command.env("IDS", sandbox.path("ids")).process_group(0);
     let lbsim = command.stderr(Stdio::null()).spawn().expect("started");
     wait_until("the wrapper runs", || sandbox.path("ids").exists());
@@ -71,13 +71,10 @@ fn assert_nothing_is_left(sandbox: &Sandbox) {
 }
 
 #[test]
-fn every_signal_ends_kubectl_and_its_descendants() {
+fn every_signal_ends_a_proxy_and_its_descendants() {
     for (signal, sign) in [("HUP", "-"), ("TERM", ""), ("KILL", ""), ("KILL", "-")] {
-        let sandbox = sandbox("kubectl", WRAPPER);
-        let mut lbsim = start(
-            &sandbox,
-            "drill --deployment --prometheus http://prometheus",
-        );
+        let sandbox = sandbox(WRAPPER);
+        let mut lbsim = start(&sandbox);
         send_signal(signal, &format!("{sign}{}", lbsim.id()));
         // A test that runs under `nohup` ignores SIGHUP, and so does lbsim.
         if signal == "HUP" {
@@ -90,8 +87,8 @@ fn every_signal_ends_kubectl_and_its_descendants() {
 
 #[test]
 fn the_files_of_verify_are_private_and_do_not_survive_sigkill() {
-    let sandbox = sandbox("haproxy", WRAPPER);
-    let mut lbsim = start(&sandbox, VERIFY);
+    let sandbox = sandbox(WRAPPER);
+    let mut lbsim = start(&sandbox);
     let (mut path, mut modes) = (sandbox.path("tmp"), Vec::new());
     while let Some(first) = files(&path).into_iter().next() {
         modes.push(
@@ -111,7 +108,7 @@ fn the_files_of_verify_are_private_and_do_not_survive_sigkill() {
 
 #[test]
 fn a_killed_proxy_gives_no_result() {
-    let sandbox = sandbox("haproxy", "#!/bin/sh\n[ \"$1\" = -v ] || kill -s KILL $$\n");
+    let sandbox = sandbox("#!/bin/sh\n[ \"$1\" = -v ] || kill -s KILL $$\n");
     let (code, output, errors) = run(&mut sandbox.isolated_command(VERIFY));
     assert_eq!((code, &*output), (75, ""), "{errors}");
     assert_contains(&errors, &["the measurement is void", "HAProxy exited"]);

@@ -218,18 +218,6 @@ impl DrillReport {
         Some(helpful.max_by(|(_, a), (_, b)| a.total_cmp(b))?.0)
     }
 
-    /// Returns the worst test, if it is a problem.
-    pub fn worst_problem(&self) -> Option<&TestResult> {
-        let (_, worst) = self.worst_first().next()?;
-        worst.is_problem().then_some(worst)
-    }
-
-    /// Orders reports by their worst problem, most severe first. Reports without one come last.
-    pub fn by_severity(&self, other: &Self) -> std::cmp::Ordering {
-        let severity = |it: &Self| it.worst_problem().map_or(-1.0, |it| it.current.severity());
-        severity(other).total_cmp(&severity(self))
-    }
-
     /// Iterates over the assumptions, without the results of checking them.
     pub fn assumed(&self) -> impl Iterator<Item = &Assumption> {
         let sensitivities = self.assumptions.iter();
@@ -365,13 +353,5 @@ mod tests {
         report.tests.baseline.current = with_errors(0.011);
         let order = report.worst_first().map(|(id, _)| id);
         assert_eq!(positions(&report, order), [0, 2, 1, 3]);
-    }
-
-    #[test]
-    fn reports_are_ordered_by_their_worst_failing_test() {
-        let [passing, mild, severe] =
-            [0.009, 0.02, 0.5].map(|rate| report([test_result(with_errors(rate))]));
-        assert!(severe.by_severity(&mild).is_lt());
-        assert!(mild.by_severity(&passing).is_lt());
     }
 }

@@ -10,7 +10,7 @@ pub struct UserConfig {
     pub files: ConfigFiles,
     /// The upstream, and the route to it.
     pub(super) id: BackendId,
-    /// Whether the user can apply a diff to the files. The output of `kubectl` is not such a file.
+    /// Whether the user can apply a diff to the files. Standard input is not such a file.
     pub has_diff: bool,
     /// Whether a drill also applies the rules to the other backends and routes in the files.
     pub includes_others: bool,

@@ -24,7 +24,6 @@ use crate::analysis::{
     MinServers, OtherBackend, Outcome, Recommendation, Regression, Sensitivity, SizedFleet, Slo,
     Symptom, TestComparison, TestResult, Trend,
 };
-use crate::text::cli::NamespaceText;
 use crate::text::format::{slo_warning, test_ids};
 use crate::text::regression::{
     BackendText, RegressionText, describe_config_regression, describe_regression,
@@ -69,9 +68,8 @@ pub struct DrillJson<'a> {
     assumptions: Vec<AssumptionJson<'a>>,
     /// What was read from logs and configuration files. `null` if the input was a scenario.
     import: Option<ImportNotesJson>,
-    /// How much the drill simulated, which determines its CPU time. `null` in the drill of a
-    /// namespace.
-    simulated: Option<SimulatedJson>,
+    /// How much the drill simulated, which determines its CPU time.
+    simulated: SimulatedJson,
 }
 
 /// The simulations of a drill.
@@ -84,8 +82,9 @@ struct SimulatedJson {
 }
 
 impl<'a> DrillJson<'a> {
-    /// Converts the results of a drill.
-    pub fn new(text: &DrillText<'a>) -> Self {
+    /// Converts the results of a drill. `runs` are all its simulations.
+    pub fn new<'r>(text: &DrillText<'a>, runs: impl ExactSizeIterator<Item = &'r Run>) -> Self {
+        let requests = |run: &Run| run.outcome.as_ref().ok()?.value(MetricId::Arrived);
         let report = text.report;
         let sizing = report.min_servers.as_ref();
         let min_servers = sizing.and_then(|sizing| sizing.as_ref().ok());
@@ -119,19 +118,11 @@ impl<'a> DrillJson<'a> {
                 .map(|sensitivity| AssumptionJson::checked(report, sensitivity))
                 .collect(),
             import: text.import.map(ImportNotesJson::new),
-            simulated: None,
+            simulated: SimulatedJson {
+                runs: runs.len(),
+                requests: runs.filter_map(requests).sum::<f64>() as u64,
+            },
         }
-    }
-
-    /// Adds the totals of `runs`, which are all the runs of the drill.
-    #[must_use]
-    pub fn with_runs<'r>(self, runs: impl ExactSizeIterator<Item = &'r Run>) -> Self {
-        let requests = |run: &Run| run.outcome.as_ref().ok()?.value(MetricId::Arrived);
-        let simulated = Some(SimulatedJson {
-            runs: runs.len(),
-            requests: runs.filter_map(requests).sum::<f64>() as u64,
-        });
-        Self { simulated, ..self }
     }
 }
 
@@ -248,51 +239,6 @@ impl<'a> BackendJson<'a> {
             import: backend.import.map(ImportNotesJson::new),
         }
     }
-}
-
-/// The output of `lbsim drill --deployment --json` for a whole namespace.
-#[derive(JsonSchema, Serialize)]
-pub struct NamespaceJson<'a> {
-    /// The Deployments that were drilled, worst first.
-    deployments: Vec<DeploymentJson<'a>>,
-    /// The Deployments that could not be drilled.
-    skipped: Vec<SkippedJson<'a>>,
-}
-
-impl<'a> NamespaceJson<'a> {
-    /// Converts the drills of a namespace, keeping their order.
-    pub fn new(text: &NamespaceText<'a>) -> Self {
-        let deployments = text.drilled.iter().map(|deployment| DeploymentJson {
-            name: deployment.name,
-            drill: DrillJson::new(&text.for_deployment(deployment)),
-        });
-        let skipped = text.skipped.iter().map(|deployment| SkippedJson {
-            name: deployment.name,
-            reason: &deployment.reason,
-        });
-        Self {
-            deployments: deployments.collect(),
-            skipped: skipped.collect(),
-        }
-    }
-}
-
-/// A Deployment that was drilled.
-#[derive(JsonSchema, Serialize)]
-struct DeploymentJson<'a> {
-    /// The name of the Deployment.
-    name: &'a str,
-    /// Its results, without headroom searches and minimum server count.
-    drill: DrillJson<'a>,
-}
-
-/// A Deployment that could not be drilled.
-#[derive(JsonSchema, Serialize)]
-struct SkippedJson<'a> {
-    /// The name of the Deployment.
-    name: &'a str,
-    /// Why it could not be imported.
-    reason: &'a str,
 }
 
 /// One test in the old and the new version.

@@ -1,14 +1,9 @@
-//! The parts of a drill's output that only the command line has: progress messages, closing hints,
-//! and the overview of a Kubernetes namespace.
+//! The parts of a drill's output that only the command line has: errors in options, and closing
+//! hints.
 
-use std::fmt::{self, Display};
 use std::path::Path;
 
-use lbsim_import::ImportedScenario;
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::pluralize;
-use lbsim_render::format::table::Table;
-use lbsim_render::format::{shell_quote, style, wrap_after};
+use lbsim_render::format::{shell_quote, wrap_after};
 use sim_core::UserError;
 use sim_core::settings::nearest;
 use sim_core::util::error::Remark;
@@ -16,12 +11,7 @@ use sim_core::util::format::unique;
 
 use super::format::list_ids;
 use super::steps::reload_instructions;
-use super::table::Cell;
-use super::{Detail, DrillText};
 use crate::analysis::{Change, DrillReport, Finding};
-
-/// The status message while the drill waits for a cluster.
-pub const READING_CLUSTER: &str = "Reading from Kubernetes and Prometheus...";
 
 /// Formats the error for a `--test` that is none of the `known` test IDs.
 pub fn unknown_test(id: &str, known: &[&str]) -> UserError {
@@ -105,86 +95,3 @@ pub fn next_steps(report: &DrillReport, written: Option<WrittenPatch<'_>>) -> Ve
 
 /// The last hint of the brief output.
 pub const MORE_OUTPUT: &str = "--verbose shows all tests and findings; --html FILE draws them.";
-
-/// The drill of one Deployment in a namespace.
-pub struct DeploymentReport<'a> {
-    /// The name of the Deployment.
-    pub name: &'a str,
-    /// The results.
-    pub report: DrillReport,
-    /// The import that produced its scenario.
-    pub import: Option<ImportedScenario>,
-}
-
-/// A Deployment that could not be drilled.
-pub struct SkippedDeployment<'a> {
-    /// The name of the Deployment.
-    pub name: &'a str,
-    /// The error that prevented its import.
-    pub reason: String,
-}
-
-/// The drills of all Deployments in a namespace.
-pub struct NamespaceText<'a> {
-    /// The Deployments that were drilled, worst first.
-    pub drilled: &'a [DeploymentReport<'a>],
-    /// The other Deployments.
-    pub skipped: &'a [SkippedDeployment<'a>],
-    /// Whether the user selected only some of the tests.
-    pub is_partial: bool,
-    /// How much to show.
-    pub detail: Detail,
-}
-
-impl<'a> NamespaceText<'a> {
-    /// Returns the output for one of the drilled Deployments.
-    pub const fn for_deployment(&self, deployment: &'a DeploymentReport<'a>) -> DrillText<'a> {
-        DrillText {
-            report: &deployment.report,
-            import: deployment.import.as_ref(),
-            failing_required: &[],
-            next: &[],
-            is_partial: self.is_partial,
-            detail: self.detail,
-        }
-    }
-
-    /// Returns the table with the worst test of each Deployment.
-    fn table(&self) -> Table {
-        let mut table = Table::new(["DEPLOYMENT", "WORST TEST", "RESULT"]);
-        for DeploymentReport { name, report, .. } in self.drilled {
-            let worst = report.worst_problem().into_iter().flat_map(|worst| {
-                let cell = Cell::new(worst.test.verdict, &worst.current, &report.slo);
-                [worst.test.id.clone(), cell.tone.paint(&cell.text)]
-            });
-            table.push([(*name).to_owned()].into_iter().chain(worst));
-        }
-        table
-    }
-}
-
-impl Display for NamespaceText<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = pluralize(self.drilled.len() as u64, "Deployment");
-        writeln!(
-            f,
-            "Simulated failure tests on {count}. No real traffic was sent."
-        )?;
-        if !self.drilled.is_empty() {
-            write!(f, "\n{}", self.table())?;
-        }
-        if !self.skipped.is_empty() {
-            let mut reasons = Facts::new().indent(2);
-            for SkippedDeployment { name, reason } in self.skipped {
-                reasons.push(name, reason);
-            }
-            write!(f, "\n{}\n{reasons}", style::heading("Skipped"))?;
-        }
-        for deployment in self.drilled {
-            let text = self.for_deployment(deployment);
-            let title = style::heading(format!("== Deployment {} ==", deployment.name));
-            write!(f, "\n{title}\n{text}")?;
-        }
-        f.write_str("\nRerun with --deployment NAME for the capacity of one Deployment.\n")
-    }
-}

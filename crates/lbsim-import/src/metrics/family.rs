@@ -17,7 +17,7 @@ use crate::methods::MethodCounts;
 pub const RATE: &str = "rate";
 /// The name of the family of buckets and quantiles whose metric name the query has dropped.
 pub const UNNAMED: &str = "";
-/// The names that the queries of `queries.toml` give to response times: their unit.
+/// The names that the queries of `queries.sh` give to response times: their unit.
 pub const QUERIED_TIMES: [&str; 2] = ["s", "ms"];
 /// The labels that hold the HTTP method.
 const METHOD_LABELS: [&str; 5] = [

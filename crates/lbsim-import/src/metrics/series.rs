@@ -75,7 +75,7 @@ pub fn parse_api_result(result: &Value) -> Vec<Series> {
     let mut labels: Labels = labels
         .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
         .collect();
-    // The queries of `queries.toml` name their results with the label `lbsim`.
+    // The queries of `queries.sh` name their results with the label `lbsim`.
     let [stated, original] = ["lbsim", "__name__"].map(|label| labels.remove(label));
     let name = stated.or(original).unwrap_or_default();
     let number = |value: &Value| {

@@ -116,7 +116,7 @@ pub struct Upstream {
     /// The name of the upstream in the configuration.
     pub name: String,
     /// Further names that select it, such as those of the Services of a Kubernetes workload.
-    pub(crate) aliases: Vec<String>,
+    aliases: Vec<String>,
     /// Where its definition starts.
     pub location: Location,
     /// Whether it receives the requests that no specific rule matches: those for `/`, or those that
@@ -184,7 +184,7 @@ impl Upstream {
     }
 
     /// Returns whether `name` selects this upstream.
-    pub fn is_called(&self, name: &str) -> bool {
+    pub(crate) fn is_called(&self, name: &str) -> bool {
         self.name == name || self.aliases.iter().any(|alias| alias == name)
     }
 

@@ -122,7 +122,7 @@ fn prepare_contenders(profile: &str) -> Result<Vec<Contender>, Box<dyn Error>> {
     build
         .arg(&target)
         .current_dir(root.join("crates/example-proxy"));
-    let output = lbsim_process::run(&mut build, "", BUILD_TIMEOUT, &AtomicBool::new(false))?;
+    let output = lbsim_process::run(&mut build, BUILD_TIMEOUT)?;
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into());
     }

@@ -1,7 +1,7 @@
 //! The generated part of each reference page.
 
 use lbsim_drill::analysis::Rule;
-use lbsim_drill::json::{DrillJson, NamespaceJson, RegressionJson};
+use lbsim_drill::json::{DrillJson, RegressionJson};
 use lbsim_drill::verification::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
 use lbsim_runner::tables::SERVER_NAME_KEYS;
@@ -83,7 +83,6 @@ pub fn json() -> String {
     [
         fields.section::<DrillJson>("lbsim drill"),
         fields.section::<RegressionJson>("lbsim drill --against"),
-        fields.section::<NamespaceJson>("lbsim drill --deployment"),
         fields.section::<Verification>("lbsim verify"),
     ]
     .concat()
