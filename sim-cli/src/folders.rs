@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use lbsim_import::SourceFile;
-use lbsim_import::proxy::{Format, is_loaded_by_terraform};
+use lbsim_import::proxy::Format;
 use sim_core::UserError;
 
 /// The files that make a folder a Helm chart or a Kustomization. Importing one gives the command
@@ -18,8 +18,8 @@ const PACKAGE_FILES: [&str; 4] = [
 
 /// Returns the files that `path` stands for, which is `path` itself unless it is a folder.
 ///
-/// A folder stands for the files that Terraform or `kubectl apply -f` would read from it. Like
-/// them, this skips subfolders.
+/// A folder stands for the files that `kubectl apply -f` would read from it. Like kubectl, this
+/// skips subfolders.
 pub fn expand(path: &Path) -> Result<Vec<PathBuf>, UserError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -30,27 +30,21 @@ pub fn expand(path: &Path) -> Result<Vec<PathBuf>, UserError> {
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|file| file.is_file());
     files.sort();
-    let kinds: [fn(&Path) -> bool; 3] = [is_package_file, is_terraform, is_manifest];
-    let select = |is_kind: fn(&Path) -> bool| {
-        let selected: Vec<PathBuf> = files.iter().filter(|it| is_kind(it)).cloned().collect();
-        Some(selected).filter(|selected| !selected.is_empty())
-    };
-    kinds.into_iter().find_map(select).ok_or_else(|| {
-        UserError::new(format!(
-            "the folder {name} has no Kubernetes manifests or Terraform files"
-        ))
-        .with_file(name)
-        .with_help("pass the configuration files and logs by name; subfolders are not searched")
-    })
+    if files.iter().any(|file| is_package_file(file)) {
+        files.retain(|file| is_package_file(file));
+    } else {
+        files.retain(|file| is_manifest(file));
+    }
+    if files.is_empty() {
+        let help = "pass the configuration files and logs by name; subfolders are not searched";
+        let error = UserError::new(format!("the folder {name} has no Kubernetes manifests"));
+        return Err(error.with_file(name).with_help(help));
+    }
+    Ok(files)
 }
 
 fn is_package_file(file: &Path) -> bool {
     PACKAGE_FILES.iter().any(|name| file.ends_with(name))
-}
-
-/// Terraform reads other `.tfvars` files only if the user names them.
-fn is_terraform(file: &Path) -> bool {
-    is_loaded_by_terraform(&file.to_string_lossy())
 }
 
 /// A file that cannot be read counts as a manifest, so that the import reports it.
@@ -79,25 +73,13 @@ mod tests {
             let names = files.filter_map(|file| Some(file.file_name()?.to_str()?.to_owned()));
             names.collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(
-            add(&["ci.yaml", "prod.tfvars", "prod.tfvars.json"], "steps: []"),
-            ""
-        );
+        assert_eq!(add(&["ci.yaml", "ci.json"], "steps: []"), "");
         assert!(expand(folder.path()).is_err());
         let manifest = "apiVersion: v1\nkind: Service\n";
         assert_eq!(
             add(&["b.yml", "a.yaml", "README.md"], manifest),
             "a.yaml b.yml"
         );
-        let terraform = [
-            "a.auto.tfvars",
-            "b.auto.tfvars.json",
-            "main.tf",
-            "more.tf.json",
-            "terraform.tfvars",
-            "terraform.tfvars.json",
-        ];
-        assert_eq!(add(&terraform, ""), terraform.join(" "));
         assert_eq!(add(&["Chart.yaml"], ""), "Chart.yaml");
     }
 }

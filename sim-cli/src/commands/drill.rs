@@ -111,14 +111,17 @@ impl DrillArgs {
         !self.tests.is_empty()
     }
 
-    /// Checks that each `--test` is a test of `target`.
-    fn validate_tests(&self, target: &DrillTarget<'_>) -> Result<(), UserError> {
-        let known: Vec<&str> = target.tests().map(|test| test.id.as_str()).collect();
+    /// Checks that each `--test` is one of the `known` test IDs.
+    fn validate_tests(&self, known: &[&str]) -> Result<(), UserError> {
         let Some(unknown) = self.tests.iter().find(|id| !known.contains(&id.as_str())) else {
             return Ok(());
         };
-        Err(text::cli::unknown_test(unknown, &known))
+        Err(text::cli::unknown_test(unknown, known))
     }
+}
+
+fn test_ids<'a>(target: &'a DrillTarget<'_>) -> impl Iterator<Item = &'a str> {
+    target.tests().map(|test| test.id.as_str())
 }
 
 /// What the command prints, and whether it then exits with a failure.
@@ -174,7 +177,7 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
     let context = &fleet.context;
     context.with_timed_target(&fleet.overrides, |target| {
         context.validate_test_lists(target)?;
-        args.validate_tests(target)?;
+        args.validate_tests(&test_ids(target).collect::<Vec<_>>())?;
         let mut target = target.with_only(&args.tests);
         target.config = fleet.user_config(args);
         target.with = args.selection.rules();

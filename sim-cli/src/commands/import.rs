@@ -28,9 +28,9 @@ use crate::terminal::{print, print_status};
 #[derive(clap::Args)]
 pub struct ImportArgs {
     /// Proxy configurations, access logs or metrics. lbsim reads HAProxy, NGINX, Envoy, Traefik,
-    /// Caddy, Kubernetes, Docker Compose and Terraform files, traces, Prometheus metrics and load
-    /// test reports. Formats are detected, including .gz and .zst. A folder stands for its manifests
-    /// or Terraform files. Use - for standard input
+    /// Caddy, Kubernetes and Docker Compose files, traces, Prometheus metrics and load test reports.
+    /// Formats are detected, including .gz and .zst. A folder stands for its manifests. Use - for
+    /// standard input
     #[arg(value_name = "FILE", required_unless_present = "queries")]
     files: Vec<PathBuf>,
     /// Print a shell script that fetches the input files from Prometheus and kubectl. SOURCE is

@@ -14,7 +14,6 @@ const PRE_STOP: &str = include_str!("../gate/pre-stop.yaml");
 const RAILS: &str = include_str!("../gate/rails.cfg");
 const THREE: &str = include_str!("../gate/three.cfg");
 const TWO_BACKENDS: &str = include_str!("../gate/two-backends.cfg");
-const TERRAFORM: &str = include_str!("../gate/alb.tf");
 /// Two servers with a slow HTTP check, to which no fix applies.
 const PAIR: &str = "listen app\n  mode http\n  bind :8080\n  timeout connect 2s\n  timeout server 30s\n  \
                     option redispatch\n  option httpchk\n  default-server check inter 10s\n  \
@@ -299,18 +298,21 @@ fn a_fix_that_applies_because_of_a_second_server_passes() {
 #[test]
 fn a_slower_health_check_blocks() {
     let with_interval = |seconds: u32| {
-        let timing = format!("\"/ready\"\n    unhealthy_threshold = 3\n    interval = {seconds}");
-        edit(TERRAFORM, "\"/ready\"", &timing)
+        let timing = format!(
+            "target-type: ip\n    alb.ingress.kubernetes.io/unhealthy-threshold-count: '3'\n    \
+             alb.ingress.kubernetes.io/healthcheck-interval-seconds: '{seconds}'"
+        );
+        edit(ALB, "target-type: ip", &timing)
     };
     let sandbox = Sandbox::with_files(&[
-        ("old.tf", &with_interval(10)),
-        ("new.tf", &with_interval(60)),
+        ("old.yaml", &with_interval(10)),
+        ("new.yaml", &with_interval(60)),
     ]);
     for seed in 1..=3 {
         let options = format!("--test server-crash --set seed={seed}");
         let document = run(
             &sandbox,
-            &format!("new.tf --against old.tf {LOAD} {options}"),
+            &format!("new.yaml --against old.yaml {LOAD} {options}"),
         );
         assert_eq!(blocking(&document), ["app server-crash worse_failure"]);
     }

@@ -16,13 +16,12 @@ const LOAD: &str = "--rate 10/s --concurrency 2";
 const SLOW_SERVERS: &str = "--set servers.0.service_time.exponential.mean=200ms";
 
 /// The files in `tests/secrets`, each with a test whose fix changes a line with a secret.
-const CONFIGURATIONS: [(&str, &str); 8] = [
+const CONFIGURATIONS: [(&str, &str); 7] = [
     ("Caddyfile", "server-hang"),
     ("compose.yaml", "server-hang"),
     ("envoy.json", "server-hang"),
     ("haproxy.cfg", "server-5xx"),
     ("kubernetes.yaml", "rollout"),
-    ("main.tf", "server-hang"),
     ("nginx.conf", "server-5xx"),
     ("traefik.toml", "server-hang"),
 ];
@@ -56,7 +55,10 @@ const WRONG_FILES: [(&str, &str); 19] = [
         "apiVersion: apps/v1\nkind: Deployment\nspec: {replicas: CANARYtype}\n",
     ),
     ("traefik.toml", "[http.services.a]\nkey = CANARYbare\n"),
-    ("main.tf", "a = { CANARYkey = 1, CANARYkey = 2 } CANARY\n"),
+    (
+        "main.tf",
+        "provider \"aws\" {\n  secret_key = \"CANARYprovider\"\n  pin = 31415926\n}\n",
+    ),
     ("a.cfg.j2", "backend a\n{% set key = 'CANARYjinja' %}\n"),
     (
         "error.json",

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use lbsim_import::proxy::{ROLLOUT_TEST_ID, Rollout};
-use lbsim_study::KeptSetting;
 use serde::Serialize;
 use sim_core::config::SystemId;
 
@@ -36,8 +35,6 @@ pub enum Limit {
     NoActiveChecks,
     /// So many load balancers run health checks that more checks would load the servers.
     ManyBalancers,
-    /// AWS replaces a server that fails the health check.
-    ReplacedTargets,
     /// An ALB has no retries.
     NoRetries,
     /// A rollout stops all pods before it starts new ones.
@@ -55,7 +52,7 @@ impl Limit {
     pub(super) fn find(tier: &Tier<'_>) -> Vec<Self> {
         let system = tier.scenario.policies[0].system();
         let is_service = system_of(tier.scenario) == Some(SystemId::Kubernetes);
-        let is_alb = matches!(tier.proxy, Proxy::Alb | Proxy::IngressAlb);
+        let is_alb = system_of(tier.scenario) == Some(SystemId::AwsAlb);
         let pods = tier.facts.pods.as_ref();
         let mut limits = Vec::new();
         if pods.is_some_and(|pods| pods.rollout == Rollout::Recreate) {
@@ -80,10 +77,6 @@ impl Limit {
                 tier.has_many_checkers() && tier.proxy != Proxy::Generic,
                 Self::ManyBalancers,
             ),
-            (
-                is_alb && tier.settings.keep.contains(&KeptSetting::HealthChecks),
-                Self::ReplacedTargets,
-            ),
             (is_alb, Self::NoRetries),
             (is_service, Self::PerConnection),
             (!tier.is_http() && !tier.has_pods, Self::NotHttp),
@@ -105,7 +98,7 @@ impl Limit {
             Self::NoActiveChecks | Self::NotHttp => {
                 &["server-5xx", "server-5xx-gray", "server-hang"]
             }
-            Self::ManyBalancers | Self::ReplacedTargets | Self::PerConnection => &ONE_SERVER_TESTS,
+            Self::ManyBalancers | Self::PerConnection => &ONE_SERVER_TESTS,
             Self::NoRetries => &LOST_SERVER_TESTS,
             Self::Recreate => &[ROLLOUT_TEST_ID],
         }
@@ -131,10 +124,6 @@ impl fmt::Display for Limit {
                     "More than {MAX_CHECKING_BALANCERS} load balancers would each run a health \
                      check, so lbsim recommends no new or faster one."
                 );
-            }
-            Self::ReplacedTargets => {
-                "AWS replaces a server that fails the health check, so lbsim recommends no faster \
-                 one."
             }
             Self::NoRetries => "An ALB does not retry a request on another server.",
             Self::Recreate => "`Recreate` stops all pods before it starts new ones.",

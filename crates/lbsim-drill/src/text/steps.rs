@@ -141,6 +141,5 @@ pub fn reload_instructions(report: &DrillReport) -> Option<String> {
                 "Check the file with `docker compose -f {file} config --quiet`, then deploy as usual."
             )
         }
-        Format::Terraform => "`terraform plan`, and then `terraform apply`".to_owned(),
     })
 }

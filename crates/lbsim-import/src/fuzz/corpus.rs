@@ -11,13 +11,12 @@ use crate::proxy::Format;
 pub type Files = Vec<(String, String)>;
 
 /// TOML files with arrays of test cases.
-const CASE_FILES: [&str; 12] = [
+const CASE_FILES: [&str; 11] = [
     include_str!("../proxy/tests/caddy.toml"),
     include_str!("../proxy/tests/envoy.toml"),
     include_str!("../proxy/tests/haproxy.toml"),
     include_str!("../proxy/tests/kubernetes.toml"),
     include_str!("../proxy/tests/nginx.toml"),
-    include_str!("../proxy/tests/terraform.toml"),
     include_str!("../proxy/tests/traefik.toml"),
     include_str!("../proxy/tests/yaml_edits.toml"),
     include_str!("../templates/tests.toml"),

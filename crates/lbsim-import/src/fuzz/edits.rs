@@ -52,11 +52,6 @@ const fn edits(format: Format) -> &'static [(Place, &'static str)] {
             (Routes, "retry: {attempts: 3}"),
             (Transport, "forwardingTimeouts: {dialTimeout: 1s}"),
         ],
-        Format::Terraform => &[
-            (Backend, "slow_start = 30"),
-            (Backend, "health_check {\n  interval = 10\n  timeout = 5\n}"),
-            (Backend, "-slow_start"),
-        ],
         Format::Kubernetes => &[
             (
                 Container,

@@ -6,7 +6,6 @@
 use std::ops::Range;
 use std::slice;
 
-use hcl_edit::Span;
 use proptest::prelude::*;
 
 use super::mutation::{arbitrary_text, damaged};
@@ -14,7 +13,7 @@ use super::{config, corpus};
 use crate::SourceFile;
 use crate::syntax::statement::Statement;
 use crate::syntax::yaml::Node;
-use crate::syntax::{caddy, haproxy, hcl, nginx, yaml};
+use crate::syntax::{caddy, haproxy, nginx, yaml};
 
 /// Prints a tree whose tokens have these `spans`, and compares the result with the file. Returns
 /// the texts between the tokens.
@@ -96,10 +95,6 @@ fn check_all_syntaxes(text: &str) {
         if !text.lines().any(is_partial) {
             assert_no_word_is_lost(&gaps[1..], "");
         }
-    }
-    if let Ok(body) = hcl::parse(file) {
-        let spans: Option<Vec<_>> = body.iter().map(Span::span).collect();
-        print(file, &spans.expect("every structure has a span"));
     }
     let _ = yaml::read(file, |documents| {
         let spans: Vec<_> = documents.iter().copied().flat_map(scalar_spans).collect();

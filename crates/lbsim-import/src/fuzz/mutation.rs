@@ -21,7 +21,7 @@ const FRAGMENTS: [&str; 64] = [
     "\"\"", "@",
 ];
 /// The starts of files that the parser of each format accepts as its own.
-const OPENINGS: [&str; 13] = [
+const OPENINGS: [&str; 12] = [
     "",
     "backend a\n server b c ",
     "upstream a { server b; }\n",
@@ -31,7 +31,6 @@ const OPENINGS: [&str; 13] = [
     "[http.services.a.loadBalancer]\n",
     "http:\n services:\n  a:\n   loadBalancer: ",
     "services:\n a:\n  image: b\n  labels: ",
-    "resource \"aws_lb_target_group\" \"a\" {\n port = ",
     "# TYPE a counter\na{",
     "time,latency\n1700000000,",
     "{\"resultType\": \"vector\", \"data\": {\"result\": ",

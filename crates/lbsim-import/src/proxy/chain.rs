@@ -28,10 +28,9 @@ pub struct Configuration {
 
 /// How long each proxy keeps an idle connection to a server: the system, the directive, and its
 /// default in seconds. NGINX keeps connections only if `keepalive` is set.
-const UPSTREAM_IDLE_TIMEOUTS: [(SystemId, &str, u64); 6] = [
+const UPSTREAM_IDLE_TIMEOUTS: [(SystemId, &str, u64); 5] = [
     (SystemId::Nginx, "upstream_keepalive_timeout", 60),
     (SystemId::AwsAlb, "idle_timeout.timeout_seconds", 60),
-    (SystemId::AwsAlb, "idle_timeout", 60),
     (
         SystemId::Envoy,
         "cluster.common_http_protocol_options.idle_timeout",

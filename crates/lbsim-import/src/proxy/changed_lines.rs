@@ -509,7 +509,7 @@ fn lines(file: Option<&SourceFile>) -> Vec<&str> {
 }
 
 /// Returns each line of `file` with its depth in place of its indentation. A line that moves into or
-/// out of a block, or a block comment, then counts as changed even if the order of the lines stays.
+/// out of a block then counts as changed even if the order of the lines stays.
 fn lines_with_depth(config: &ConfigFiles, file: Option<&SourceFile>) -> Vec<String> {
     let is_indented = matches!(
         file.and_then(|file| config.format_of_file(file.name())),
@@ -524,8 +524,8 @@ fn lines_with_depth(config: &ConfigFiles, file: Option<&SourceFile>) -> Vec<Stri
         }
         keys.push(format!("{depth} {text}"));
         let code = text.split('#').next().unwrap_or_default();
-        depth += code.matches('{').count() + usize::from(code.starts_with("/*"));
-        depth = depth.saturating_sub(code.matches('}').count() + usize::from(code.ends_with("*/")));
+        depth += code.matches('{').count();
+        depth = depth.saturating_sub(code.matches('}').count());
     }
     keys
 }
@@ -533,7 +533,7 @@ fn lines_with_depth(config: &ConfigFiles, file: Option<&SourceFile>) -> Vec<Stri
 /// Returns whether a line has more than a comment and punctuation.
 fn is_code(line: &str) -> bool {
     let line = line.trim_start();
-    !line.starts_with('#') && !line.starts_with("//") && line.contains(char::is_alphanumeric)
+    !line.starts_with('#') && line.contains(char::is_alphanumeric)
 }
 
 /// Counts the first of `lines` together with those that belong to it: the lines that are nested in
@@ -726,11 +726,6 @@ mod tests {
         let of_pod = of_container.replace("  securityContext", "securityContext");
         let changed = places(Format::Kubernetes, &of_container, &of_pod);
         assert_eq!(changed, "new:9 old:9");
-
-        let group = "resource \"aws_lb_target_group\" \"app\" {\n  port = 80\n}\n";
-        let rule = "resource \"aws_security_group_rule\" \"all\" {\n}\n";
-        let [active, commented] = [format!("{group}{rule}"), format!("{group}/*\n{rule}*/\n")];
-        assert_ne!(places(Format::Terraform, &active, &commented), "");
     }
 
     #[test]

@@ -21,7 +21,6 @@ const TABLES: &[(&str, &str)] = &[
     ("haproxy", include_str!("directives/haproxy.txt")),
     ("nginx", include_str!("directives/nginx.txt")),
     ("envoy", include_str!("directives/envoy.txt")),
-    ("aws_alb", include_str!("directives/aws_alb.txt")),
     ("kubernetes", include_str!("directives/kubernetes.txt")),
     ("kube_proxy", include_str!("directives/kube_proxy.txt")),
     ("istio", include_str!("directives/istio.txt")),

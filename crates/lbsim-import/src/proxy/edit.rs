@@ -30,7 +30,7 @@ pub enum Action {
 #[serde(rename_all = "snake_case")]
 pub enum Place {
     /// HAProxy's `backend` or `listen`, NGINX's `upstream`, Caddy's `reverse_proxy`, Envoy's
-    /// cluster, the `loadBalancer` of a Traefik service, or an ALB's target group.
+    /// cluster, or the `loadBalancer` of a Traefik service.
     Backend,
     /// The options of every server, in HAProxy and NGINX.
     Servers,

@@ -67,8 +67,6 @@ pub struct UpstreamFacts {
     pub host_header: Option<String>,
     /// Whether Envoy reaches the servers through a network filter other than `tcp_proxy`.
     pub is_behind_other_filter: bool,
-    /// Whether the files show what registers the targets of an ALB.
-    pub are_targets_known: bool,
     /// Whether Istio has a DestinationRule for the pods.
     pub has_destination_rule: bool,
     /// Whether that rule or the mesh has a `localityLbSetting`.

@@ -5,15 +5,12 @@ use sim_core::UserError;
 use super::chain::Configuration;
 use super::edit::{Edit, EditError};
 use super::include::Include;
-use super::{Upstream, caddy, envoy, haproxy, kubernetes, nginx, terraform, traefik};
+use super::{Upstream, caddy, envoy, haproxy, kubernetes, nginx, traefik};
 use crate::SourceFile;
 
 /// A kind of configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Terraform files that declare an AWS Application Load Balancer.
-    Terraform,
-
     /// An HAProxy configuration.
     Haproxy,
 
@@ -51,10 +48,9 @@ pub(super) struct Handler {
 type Editor = fn(&[SourceFile], &Upstream, &Edit) -> Result<Vec<SourceFile>, EditError>;
 
 impl Format {
-    /// The formats in the order in which they are tried. Terraform, Compose and Kubernetes come
-    /// early because their files can embed the configuration of a proxy.
+    /// The formats in the order in which they are tried. Compose and Kubernetes come early because
+    /// their files can embed the configuration of a proxy.
     pub(crate) const ALL: &[Self] = &[
-        Self::Terraform,
         Self::Compose,
         Self::Haproxy,
         Self::Kubernetes,
@@ -107,13 +103,11 @@ impl Format {
             Self::Envoy => "envoy.yaml",
             Self::Traefik => "dynamic.yaml",
             Self::Compose => "compose.yaml",
-            Self::Terraform => "main.tf",
         }
     }
 
     pub(super) const fn handler(self) -> Handler {
         match self {
-            Self::Terraform => terraform::HANDLER,
             Self::Haproxy => haproxy::HANDLER,
             Self::Kubernetes => kubernetes::HANDLER,
             Self::Caddy => caddy::HANDLER,

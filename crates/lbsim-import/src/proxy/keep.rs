@@ -53,7 +53,6 @@ pub fn reliances(upstream: &Upstream) -> Vec<Reliance> {
         selection_order,
         client_affinity,
         dormant_checks,
-        replacing_checks,
         non_idempotent_retries,
         conditional_retries,
     ];
@@ -144,21 +143,6 @@ fn dormant_checks(upstream: &Upstream) -> Option<Reliance> {
         location,
         settings: &[KeptSetting::HealthChecks],
         reason,
-    })
-}
-
-/// An Auto Scaling group or an ECS service terminates a server that fails the health check of its
-/// ALB. With a stricter check, a short stall of a database could terminate all of them.
-fn replacing_checks(upstream: &Upstream) -> Option<Reliance> {
-    // The types are a list, such as `EBS,ELB`. They are empty if they cannot be evaluated.
-    let group = last(&upstream.directives, "health_check_type");
-    let group = group.filter(|(_, types)| types.is_empty() || types.contains("ELB"));
-    let (location, _) = group.or_else(|| last(&upstream.directives, "aws_ecs_service"))?;
-    Some(Reliance {
-        location,
-        settings: &[KeptSetting::HealthChecks],
-        reason: "AWS terminates a server that fails the health check. That is not simulated, so no \
-                 other health check is recommended",
     })
 }
 

@@ -30,7 +30,6 @@ mod report;
 mod role_check;
 mod routes;
 mod status;
-mod terraform;
 mod to_scenario;
 pub mod traefik;
 mod versions;
@@ -46,7 +45,6 @@ pub use include::{GLOB_OPTIONS, Include, IncludeLoader};
 pub use kubernetes::{DataPlane, ROLLOUT_TEST_ID};
 pub use nginx::NginxStatements;
 pub use routes::BackendId;
-pub use terraform::is_loaded_by_terraform;
 pub(crate) use to_scenario::{BACKEND_KEY, default_scenario, import_front_tier};
 pub use to_scenario::{import_upstream, select_upstream};
 pub use versions::Difference;
@@ -134,8 +132,6 @@ pub struct Upstream {
     check_status_warning: Option<Diagnostic>,
     /// A health check for one role that the parser has found, because no directive has its text.
     parsed_role_check: Option<role_check::RoleCheck>,
-    /// The simulated settings whose values cannot be evaluated.
-    unknown_keys: Vec<String>,
     /// The names of the other upstreams whose servers are among [`Self::servers`], such as a canary
     /// or a fallback.
     pub merged: Vec<String>,

@@ -7,7 +7,7 @@ use super::{Directive, Upstream};
 use crate::{Diagnostic, DiagnosticKind, Location};
 
 /// The directives whose arguments are the path of a health check, or the text that it expects.
-const CHECK_DIRECTIVES: [&str; 17] = [
+const CHECK_DIRECTIVES: [&str; 16] = [
     "health_check uri",
     "cluster.health_checks.http_health_check.path",
     "cluster.health_checks.http_health_check.receive.text",
@@ -17,7 +17,6 @@ const CHECK_DIRECTIVES: [&str; 17] = [
     "health_path",
     "health_body",
     "service.load_balancer.health_check.path",
-    "health_check.path",
     "healthcheck-path",
     "check-http",
     "containers.readiness_probe.http_get.path",

@@ -20,14 +20,13 @@ use crate::tests::{assert_import, transcript};
 use crate::{Input, Inputs};
 
 /// The tables of test cases of all formats.
-const CASE_FILES: [&str; 7] = [
+const CASE_FILES: [&str; 6] = [
     include_str!("tests/haproxy.toml"),
     include_str!("tests/nginx.toml"),
     include_str!("tests/envoy.toml"),
     include_str!("tests/caddy.toml"),
     include_str!("tests/traefik.toml"),
     include_str!("tests/kubernetes.toml"),
-    include_str!("tests/terraform.toml"),
 ];
 
 /// The text of each configuration in `cases` and of its expected scenario, by file name. The
@@ -177,13 +176,6 @@ fn haproxy_files_are_imported_as_in_their_cases() {
     let cases = include_str!("tests/haproxy.toml");
     insta::assert_snapshot!("haproxy", check_cases(cases));
     assert_every_row_has_a_case(&["haproxy"], &[cases]);
-}
-
-#[test]
-fn terraform_files_are_imported_as_in_their_cases() {
-    let cases = include_str!("tests/terraform.toml");
-    insta::assert_snapshot!("terraform", check_cases(cases));
-    assert_every_row_has_a_case(&["aws_alb"], &[cases]);
 }
 
 #[test]

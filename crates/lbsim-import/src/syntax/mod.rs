@@ -12,8 +12,6 @@ pub mod nginx;
 pub mod caddy;
 pub mod haproxy;
 
-pub mod hcl;
-
 pub mod statement;
 
 pub mod yaml;

@@ -183,9 +183,6 @@ impl Renderer {
 ///
 /// The error has the command that renders the file.
 pub fn check_is_rendered(file: &SourceFile, format: Option<Format>) -> Result<(), UserError> {
-    if format == Some(Format::Terraform) {
-        return Ok(());
-    }
     let is_log = || {
         let text = Box::new(Cursor::new(file.text().to_owned()));
         Reader::new(text, "", 1.0, |head| LogFormat::recognize(head, &[])).is_ok()
@@ -214,7 +211,7 @@ pub fn explain<'f>(error: UserError, files: impl Iterator<Item = &'f SourceFile>
     let mut files =
         files.filter(|file| error.line().is_none() || error.file() == Some(file.name()));
     let template = files.find_map(|file| {
-        let format = Format::detect(file).filter(|format| *format != Format::Terraform)?;
+        let format = Format::detect(file)?;
         let markers = markers::find(file, Some(format));
         let is_at_error = |marker: &&Marker| Some(marker.line) == error.line();
         let marker = *markers.iter().find(is_at_error).or(markers.first())?;

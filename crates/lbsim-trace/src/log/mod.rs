@@ -273,7 +273,9 @@ impl LogFormat {
             )
         } else if requests.is_empty() {
             return Err(UserError::new("unknown file format").with_help(
-                "pass a proxy configuration, Kubernetes manifests, an access log or metrics",
+                "pass a configuration of HAProxy, NGINX, Envoy, Traefik or Caddy, a Docker Compose \
+                 file, Kubernetes manifests, an access log, spans, Prometheus metrics or a load \
+                 test report",
             ));
         } else {
             (builtin_formats::columns(requests), Syntax::Text)

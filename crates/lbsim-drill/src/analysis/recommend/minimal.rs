@@ -16,7 +16,6 @@ pub fn build(tier: &Tier<'_>) -> Option<ConfigFiles> {
         Proxy::Envoy => ("envoy.yaml", include_str!("minimal/envoy.yaml")),
         Proxy::Traefik => ("dynamic.yaml", include_str!("minimal/traefik.yaml")),
         Proxy::Caddy => ("Caddyfile", include_str!("minimal/Caddyfile")),
-        Proxy::Alb => ("main.tf", include_str!("minimal/alb.tf")),
         Proxy::Istio => ("app.yaml", include_str!("minimal/istio.yaml")),
         Proxy::IngressNginx => ("app.yaml", include_str!("minimal/ingress-nginx.yaml")),
         Proxy::IngressAlb => ("app.yaml", include_str!("minimal/ingress-alb.yaml")),

@@ -2,8 +2,6 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
-use lbsim_study::KeptSetting;
-use sim_core::config::HealthChecks;
 use sim_core::settings::units::format_duration;
 use sim_core::util::time::{Nanos, SECOND};
 
@@ -20,12 +18,11 @@ const SLOW_DETECTION_NS: Nanos = 60 * SECOND;
 pub const RULE: Rule = Rule {
     id: "detection-time",
     summary: "Run health checks every 10 s",
-    kind: "A fix for an ALB whose targets are known not to be replaced when they fail the check. It \
-           does not apply if ECS or Auto Scaling replaces them. Otherwise it is a decision.",
+    kind: "A fix for an Ingress with an ALB. Otherwise it is a decision.",
     cases: &[SLOW],
     edits: &[
         (
-            "ALB",
+            "Ingress with an ALB",
             "An interval of 10 s, or of 1 s more than the timeout, because AWS requires that",
         ),
         (
@@ -78,7 +75,18 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
     let has_proxy_checks = pods.is_some_and(|pods| pods.has_proxy_checks);
     let interval = format!("{INTERVAL_S}s");
     match tier.proxy {
-        Proxy::Alb | Proxy::IngressAlb => edit_alb(tier, &checks, &mut proposal)?,
+        Proxy::IngressAlb => {
+            // AWS rejects an interval that is not above the timeout.
+            let interval_s = INTERVAL_S.max(checks.timeout_ns / SECOND + 1);
+            if interval_s * SECOND >= checks.interval_ns {
+                return None;
+            }
+            proposal.set(
+                Place::IngressAnnotations,
+                format!("alb.ingress.kubernetes.io/healthcheck-interval-seconds: \"{interval_s}\""),
+            );
+            proposal.is_fix = true;
+        }
         Proxy::EnvoyGateway if has_proxy_checks => proposal.set(
             Place::TrafficPolicy,
             format!("healthCheck: {{active: {{interval: {interval}}}}}"),
@@ -112,30 +120,4 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         _ => return None,
     }
     Some(proposal)
-}
-
-/// Returns `None` if the interval must stay.
-fn edit_alb(tier: &Tier<'_>, checks: &HealthChecks, proposal: &mut Proposal) -> Option<()> {
-    let interval_s = INTERVAL_S.max(checks.timeout_ns / SECOND + 1);
-    if tier.settings.keep.contains(&KeptSetting::HealthChecks)
-        || interval_s * SECOND >= checks.interval_ns
-    {
-        return None;
-    }
-    if tier.proxy == Proxy::Alb {
-        let block = format!("health_check {{\n  interval = {interval_s}\n}}");
-        proposal.set(Place::Backend, block);
-    } else {
-        proposal.set(
-            Place::IngressAnnotations,
-            format!("alb.ingress.kubernetes.io/healthcheck-interval-seconds: \"{interval_s}\""),
-        );
-    }
-    proposal.is_fix = tier.has_pods || tier.facts.are_targets_known;
-    if !proposal.is_fix {
-        let question =
-            "Is it certain that neither ECS nor Auto Scaling replaces an unhealthy target?";
-        proposal.question = Some(question.to_owned());
-    }
-    Some(())
 }

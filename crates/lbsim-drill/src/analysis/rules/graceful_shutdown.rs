@@ -4,7 +4,6 @@ use lbsim_import::Mechanism;
 use lbsim_import::proxy::{Place, ROLLOUT_TEST_ID, Rollout};
 use sim_core::config::SystemId;
 
-use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};
 use super::tier::Tier;
 use crate::analysis::scenario_builder::system_of;
@@ -15,24 +14,19 @@ const SLEEP_S: u64 = 10;
 const ALB_SLEEP_S: u64 = 25;
 /// The least time that a process gets to shut down after the sleep. It is the default grace period.
 const MIN_SHUTDOWN_S: u64 = 30;
-/// The default idle timeout of an ALB, which ends any request that waits longer for its response.
-const DEREGISTRATION_DELAY_S: u64 = 60;
 
 pub const RULE: Rule = Rule {
     id: "graceful-shutdown",
     summary: "Keep a server running until it gets no more requests",
     kind: "A fix for a Deployment with rolling updates in which no container has a hook. It is a \
-           decision if some containers have one, for other workloads, and for an ALB.",
-    cases: &[NO_HOOK, NO_DRAINING],
-    edits: &[
-        ("ALB", "`deregistration_delay = 60`"),
-        (
-            "Pods",
-            "A `preStop` hook that sleeps for 10 s, or for 25 s behind an ALB, in each container that \
+           decision if some containers have one, and for other workloads.",
+    cases: &[NO_HOOK],
+    edits: &[(
+        "Pods",
+        "A `preStop` hook that sleeps for 10 s, or for 25 s behind an ALB, in each container that \
          has none. `terminationGracePeriodSeconds` becomes that time plus its old value, or plus 30 s \
          if that is more.",
-        ),
-    ],
+    )],
     question: "Can every container of a pod keep running for that long after its deletion?",
     known_problems: &[
         "The `sleep` action needs Kubernetes 1.30. It needs no `sleep` program in the image.",
@@ -53,17 +47,7 @@ const NO_HOOK: Case = Case {
     price: &[],
 };
 
-const NO_DRAINING: Case = Case {
-    condition: "The `deregistration_delay` of an ALB's target group is 0.",
-    remedy: "Lets a deregistered target finish its requests before it is stopped.",
-    evidence: &["restart-drained"],
-    price: &[],
-};
-
 fn check(tier: &Tier<'_>) -> Option<Proposal> {
-    if tier.proxy == Proxy::Alb {
-        return check_target_group(tier);
-    }
     let sleep_s = match system_of(tier.scenario) {
         Some(SystemId::AwsAlb) => ALB_SLEEP_S,
         _ => SLEEP_S,
@@ -104,19 +88,5 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
         Place::Pod,
         format!("terminationGracePeriodSeconds: {grace_s}"),
     );
-    Some(proposal)
-}
-
-fn check_target_group(tier: &Tier<'_>) -> Option<Proposal> {
-    if tier.scenario.balancer(0).health.discovery.grace_ns != Some(0) {
-        return None;
-    }
-    let cause = "A target is stopped as soon as it is deregistered, while it still has requests.";
-    let mut proposal = Proposal::new(&NO_DRAINING, cause);
-    let delay = format!("deregistration_delay = {DEREGISTRATION_DELAY_S}");
-    proposal.set(Place::Backend, delay);
-    proposal.question = Some(format!(
-        "Can each step of a deployment take {DEREGISTRATION_DELAY_S} s longer?"
-    ));
     Some(proposal)
 }

@@ -11,8 +11,6 @@ pub enum Proxy {
     Envoy,
     Traefik,
     Caddy,
-    /// An AWS Application Load Balancer in Terraform.
-    Alb,
     Istio,
     IngressNginx,
     /// An ALB that the AWS Load Balancer Controller creates for an Ingress.
@@ -51,7 +49,6 @@ impl Proxy {
             (_, Some(SystemId::Envoy)) => Self::Envoy,
             (_, Some(SystemId::Traefik)) => Self::Traefik,
             (_, Some(SystemId::Caddy)) => Self::Caddy,
-            (_, Some(SystemId::AwsAlb)) => Self::Alb,
             _ => Self::Other,
         }
     }
@@ -76,7 +73,6 @@ impl Proxy {
             (Self::Traefik, _) => "in `loadBalancer` of the service",
             (Self::Caddy, Place::Transport) => "in `transport http` of the `reverse_proxy` block",
             (Self::Caddy, _) => "in the `reverse_proxy` block",
-            (Self::Alb, _) => "in the `aws_lb_target_group`",
             (Self::Istio, Place::Routes) => "in each `http` route of the VirtualService",
             (Self::Istio, _) => "in `trafficPolicy` of the DestinationRule",
             (Self::EnvoyGateway, _) => "in `spec` of the BackendTrafficPolicy",

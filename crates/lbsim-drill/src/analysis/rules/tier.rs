@@ -3,10 +3,13 @@
 use lbsim_analysis::dependencies::is_proxy;
 use lbsim_import::proxy::UpstreamFacts;
 use lbsim_study::{KeptSetting, Protocol, ServiceSettings, Study};
-use sim_core::config::{Avoid, HealthChecks, Model, NextCheck, Retries, ServerGroup, is_older};
+use sim_core::config::{
+    Avoid, HealthChecks, Model, NextCheck, Retries, ServerGroup, SystemId, is_older,
+};
 use sim_core::model::failure::FailureKind;
 
 use super::proxy::Proxy;
+use crate::analysis::scenario_builder::system_of;
 
 /// With more load balancers than this, more frequent health checks are a noticeable load on each
 /// server.
@@ -133,10 +136,10 @@ impl<'a> Tier<'a> {
 
     /// Returns whether so many load balancers each run the health checks that more checks would
     /// load the servers. The kubelet probes a pod only once, and AWS operates the nodes of an ALB.
-    pub const fn has_many_checkers(&self) -> bool {
+    pub fn has_many_checkers(&self) -> bool {
         self.scenario.nodes.count > MAX_CHECKING_BALANCERS
             && !self.has_pods
-            && !matches!(self.proxy, Proxy::Alb)
+            && system_of(self.scenario) != Some(SystemId::AwsAlb)
     }
 
     /// Returns the utilization of the servers from 0 to 1, or `None` if it rests on an assumption.

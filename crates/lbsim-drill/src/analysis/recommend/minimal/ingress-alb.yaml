@@ -5,7 +5,7 @@ metadata:
   annotations:
     alb.ingress.kubernetes.io/target-type: ip
     alb.ingress.kubernetes.io/healthcheck-interval-seconds: "293"
-    alb.ingress.kubernetes.io/healthcheck-timeout-seconds: "113"
+    alb.ingress.kubernetes.io/healthcheck-timeout-seconds: "3"
     alb.ingress.kubernetes.io/healthy-threshold-count: "7"
     alb.ingress.kubernetes.io/unhealthy-threshold-count: "7"
 spec:

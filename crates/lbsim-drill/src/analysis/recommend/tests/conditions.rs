@@ -31,8 +31,7 @@ fn each_threshold_holds_at_its_boundary() {
         ("25-hair-trigger.yaml", "Threshold: 1", MassEjection, [("Threshold: 2", Some(Decision)), ("Threshold: 3", None)]),
         ("short-read-timeout.conf", "timeout 5s", MassEjection, [("timeout 29s", Some(Decision)), ("timeout 30s", None)]),
         ("short-read-timeout.conf", ":8080;", MassEjection, [(":8080 max_fails=3;", Some(Decision)), (":8080 max_fails=0;", None)]),
-        ("alb-no-draining.tf", "delay = 0", GracefulShutdown, [("delay = \"0\"", Some(Decision)), ("delay = 1", None)]),
-        ("31-alb-timeout.tf", "timeout = 10", DetectionTime, [("timeout = 28", Some(Fix)), ("timeout = 29", None)]),
+        ("31-alb-timeout.yaml", "'10'", DetectionTime, [("'28'", Some(Fix)), ("'29'", None)]),
     ] {
         assert_eq!(kind(&case(name).replace(old, below), rule), expected_below, "{below}");
         assert_eq!(kind(&case(name).replace(old, above), rule), expected_above, "{above}");
@@ -72,12 +71,9 @@ fn a_fix_becomes_a_decision_if_anything_speaks_against_it() {
         ("14-plain.conf", ConnectTimeout, "http://app", "$scheme://app"),
         ("14-plain.conf", ConnectTimeout, "listen 127", "proxy_next_upstream_timeout 5s; listen 127"),
         ("04-cookie.cfg", RetryConnect, "2:8080 check", "2:8080"),
-        ("31-alb-timeout.tf", DetectionTime, "resource \"aws_lb_target_group\"", "module \"tasks\" {\nsource = \"./ecs\"\narn = aws_lb_target_group.app.arn\n}\nresource \"aws_lb_target_group\""),
         ("20-short-grace.yaml", GracefulShutdown, "kind: Deployment", "kind: StatefulSet"),
         ("29-envoy-twelve.yaml", EjectOutliers, "type: STATIC", "lb_subset_config: {}"),
         ("30-envoy-tcp.yaml", RetryConnect, "stat_prefix: in", "max_connect_attempts: 1"),
-        ("31-alb-timeout.tf", DetectionTime, "timeout = 10", "timeout = var.timeout"),
-        ("31-alb-timeout.tf", DetectionTime, "aws_lb_target_group.app.arn", "\"other\""),
         ("33-plain.Caddyfile", RetryConnect, "2:8080", "2:8080 {\nlb_retries 0\n}"),
         ("33-plain.Caddyfile", RetryConnect, "2:8080", "2:8080 {\nlb_policy least_conn\n}"),
         ("33-plain.Caddyfile", RetryConnect, "2:8080", "2:8080 {\nfail_duration 9s\n}"),
@@ -250,7 +246,6 @@ fn limits_are_named() {
         ("cases/14-plain.conf", Limit::NoActiveChecks),
         ("cases/17-one-server.conf", Limit::OneServer),
         ("cases/26-one-replica.yaml", Limit::Recreate),
-        ("cases/32-alb-ecs.tf", Limit::ReplacedTargets),
         ("fleets/linkerd.yaml", Limit::NoRules("Linkerd")),
     ] {
         assert_eq!(Sample::read(path).advice().limits[0], limit, "{path}");

@@ -43,13 +43,6 @@ fn a_rollout_without_a_readiness_probe_fails_requests_even_with_a_hook() {
 }
 
 #[test]
-fn a_target_group_without_draining_fails_requests_in_a_restart() {
-    let alb = Sample::read("cases/alb-no-draining.tf").with_arguments("--with graceful-shutdown");
-    let [current, patched] = error_rates(&alb, "restart-drained");
-    assert!(current > 0.01 && patched < 1e-9, "{current} {patched}");
-}
-
-#[test]
 fn envoy_masks_a_crash_with_more_than_three_concurrent_retries() {
     let envoy = Sample::read("cases/envoy-retry-limit.yaml");
     let [current, patched] = error_rates(&envoy, "server-crash");

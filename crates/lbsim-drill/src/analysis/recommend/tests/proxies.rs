@@ -88,7 +88,7 @@ const fn validator(format: Format) -> Option<&'static str> {
             "traefik --api.insecure --entryPoints.web.address=127.0.0.1:0 --log.noColor \
              --global.checkNewVersion=false --providers.file.filename=dynamic.yaml"
         }
-        Format::Kubernetes | Format::Compose | Format::Terraform => return None,
+        Format::Kubernetes | Format::Compose => return None,
     })
 }
 
