@@ -21,8 +21,7 @@ const engine = (() => {
   };
 
   /**
-   * Runs one request in a new Web Worker, until `signal` aborts it. Returns a reader of its output,
-   * whose `send` method appends to its input.
+   * Runs one request in a new Web Worker, until `signal` aborts it. Returns a reader of its output.
    */
   async function runWorker(path, body, signal) {
     const module = await compiled.catch(throwLoadError);
@@ -45,9 +44,7 @@ const engine = (() => {
       cancel: () => thread.terminate(),
     });
     thread.postMessage({ module, input: `${path}\n${body}\n` });
-    return Object.assign(new StreamReader(output), {
-      send: input => thread.postMessage({ input }),
-    });
+    return new StreamReader(output);
   }
 
   /**
@@ -73,27 +70,6 @@ const engine = (() => {
     );
   }
 
-  /**
-   * The number of workers for a drill. Workers can cooperate only if WebAssembly can wait for
-   * input. With more than two cores, one is left for the page.
-   */
-  const cores = navigator.hardwareConcurrency ?? 1;
-  const WORKERS = WebAssembly.Suspending ? Math.min(cores > 2 ? cores - 1 : cores, 8) : 1;
-
-  /**
-   * Yields the progress lines of a drill, which are the same from all workers. In between, each
-   * worker writes a JSON array of its runs, which is relayed to the other workers.
-   */
-  async function* relayDrill(readers) {
-    for (;;) {
-      const lines = await Promise.all(readers.map(reader => reader.line())),
-        progress = lines.find(line => !line.startsWith('['));
-      if (progress === '') return;
-      if (progress) yield progress;
-      else readers.forEach((reader, index) => reader.send(lines.toSpliced(index, 1).join('')));
-    }
-  }
-
   function toStream(chunks) {
     const text = new TextEncoder();
     return new ReadableStream({
@@ -107,23 +83,24 @@ const engine = (() => {
 
   /** Handles a request of the page, and returns a `Response`. */
   return async function handleRequest(path, body = '', signal) {
-    const request = JSON.parse(body || '{}'),
-      makeBodies = (count, fieldsFor) =>
-        Array.from({ length: count }, (_, index) =>
-          JSON.stringify({ ...request, ...fieldsFor(index) }),
-        );
-    const [bodies, merge] = {
-      // There are two sides by default. A multi-tier system is a single run, so the API rejects the
-      // other requests.
-      '/animation': [makeBodies(request.sides?.length || 2, run => ({ run })), mergeAnimations],
-      '/drill': [makeBodies(WORKERS, index => ({ worker: [index, WORKERS] })), relayDrill],
-    }[path] ?? [[body]];
-    const readers = await Promise.all(bodies.map(body => runWorker(path, body, signal)));
+    if (path !== '/animation') {
+      const reader = await runWorker(path, body, signal),
+        status = Number(await reader.line());
+      return new Response(await reader.line(), { status });
+    }
+    // There are two sides by default. A multi-tier system is a single run, so the API rejects the
+    // other requests.
+    const request = JSON.parse(body);
+    const readers = await Promise.all(
+      Array.from({ length: request.sides?.length || 2 }, (_, run) =>
+        runWorker(path, JSON.stringify({ ...request, run }), signal),
+      ),
+    );
     const statuses = await Promise.all(readers.map(reader => reader.line())),
-      [status] = statuses;
-    const succeeded = readers.filter((_, index) => merge && statuses[index] === '200\n');
-    return new Response(succeeded.length ? toStream(merge(succeeded)) : await readers[0].line(), {
-      status: Number(status),
-    });
+      succeeded = readers.filter((_, index) => statuses[index] === '200\n');
+    return new Response(
+      succeeded.length ? toStream(mergeAnimations(succeeded)) : await readers[0].line(),
+      { status: Number(statuses[0]) },
+    );
   };
 })();

@@ -1,4 +1,4 @@
-// A Web Worker that runs the WebAssembly binary of lbsim for one request. The `input` of each
+// A Web Worker that runs the WebAssembly binary of lbsim for one request. The `input` of its
 // message goes to its standard input, and its standard output is posted back.
 //
 // This file implements the few WASI preview 1 functions that lbsim needs. There are no files and no
@@ -9,20 +9,14 @@
 const ENOSYS = 52,
   EBADF = 8;
 
-/** The input that has not been read yet. `wake` resumes a read that is waiting for more. */
-const unread = [];
-let wake;
-onmessage = ({ data: { module, input } }) => {
-  unread.push(new TextEncoder().encode(input));
-  if (module)
-    start(module).then(
-      () => postMessage(null),
-      error => postMessage(typeof error === 'number' ? null : `${error.message}`),
-    );
-  else wake?.();
-};
+onmessage = ({ data: { module, input } }) =>
+  start(module, new TextEncoder().encode(input)).then(
+    () => postMessage(null),
+    error => postMessage(typeof error === 'number' ? null : `${error.message}`),
+  );
 
-async function start(module) {
+/** Runs the program. `unread` has the bytes of its standard input. */
+async function start(module, unread) {
   let memory;
   const writeU32 = (address, value) => {
     new DataView(memory.buffer).setUint32(address, value, true);
@@ -37,9 +31,8 @@ async function start(module) {
   const wasi = {
     fd_read(fd, iovecs, count, result) {
       const [buffer] = buffers(iovecs, count),
-        input = unread.shift() ?? new Uint8Array(0),
-        next = input.subarray(0, buffer.length);
-      if (next.length < input.length) unread.unshift(input.subarray(next.length));
+        next = unread.subarray(0, buffer.length);
+      unread = unread.subarray(next.length);
       buffer.set(next);
       return writeU32(result, next.length);
     },
@@ -70,23 +63,10 @@ async function start(module) {
       throw code;
     },
   };
-  // JavaScript Promise Integration lets a read wait for input. The alternative, shared memory,
-  // needs HTTP headers that a static site cannot set.
-  const { Suspending, promising = start => start } = WebAssembly,
-    read = wasi.fd_read;
-  if (Suspending) {
-    wasi.fd_read = new Suspending(async (...args) => {
-      if (!unread.length)
-        await new Promise(resolve => {
-          wake = resolve;
-        });
-      return read(...args);
-    });
-  }
   const stubs = WebAssembly.Module.imports(module).map(({ name }) => [name, () => ENOSYS]);
   const instance = await WebAssembly.instantiate(module, {
     wasi_snapshot_preview1: { ...Object.fromEntries(stubs), ...wasi },
   });
   memory = instance.exports.memory;
-  await promising(instance.exports._start)();
+  instance.exports._start();
 }

@@ -11,15 +11,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sim_core::UserError;
 
-/// Maximum number of rows in memory, which take some tens of megabytes. A browser has no temporary
-/// files. Tests use a low limit so that small inputs fill several files.
-const MAX_ROWS: usize = if cfg!(target_family = "wasm") {
-    usize::MAX
-} else if cfg!(test) {
-    1 << 12
-} else {
-    1 << 19
-};
+/// Maximum number of rows in memory, which take some tens of megabytes. Tests use a low limit so
+/// that small inputs fill several files.
+const MAX_ROWS: usize = if cfg!(test) { 1 << 12 } else { 1 << 19 };
 /// Size of the read buffer of each run.
 const BUFFER_BYTES: usize = 1 << 16;
 

@@ -1,7 +1,6 @@
 //! Builds lbsim scenarios from access logs, metrics and load balancer configurations.
 //!
-//! Start with [`Inputs`]. All inputs are passed as readers, so the crate also works in a browser,
-//! which has no file system.
+//! Start with [`Inputs`]. All inputs are passed as readers.
 //!
 //! A *slot* is one unit of a server's concurrency: a server with 8 slots processes 8 requests at
 //! the same time and queues the rest.

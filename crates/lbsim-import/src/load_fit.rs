@@ -240,9 +240,4 @@ impl ImportedScenario {
         let rate = get(&self.settings, RATE_KEY)?.as_str()?.parse().ok();
         rate.filter(|_| self.is_assumed(SERVICE_KEY) && !self.is_assumed(RATE_KEY))
     }
-
-    /// Returns whether the request rate and the concurrency, in this order, are only assumed.
-    pub fn is_rate_and_concurrency_assumed(&self) -> [bool; 2] {
-        [RATE_KEY, CAPACITY_KEY].map(|key| self.is_assumed(key))
-    }
 }

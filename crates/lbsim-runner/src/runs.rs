@@ -24,7 +24,7 @@ use crate::sweep::plan::{Plan, RunSpec};
 const PILOT: &str = "pilot";
 
 /// Identifies a run within its plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RunId {
     /// The index of the run spec.
     pub spec: u32,
@@ -143,24 +143,6 @@ impl Runs {
         }
         runs.reused = runs.finished.len() as u64;
         Ok(runs)
-    }
-
-    /// Serializes runs as one line, for [`Self::merge_line`] in another process with the same plan.
-    pub(crate) fn to_line(&self, is_wanted: impl Fn(RunId) -> bool) -> String {
-        let entries = self
-            .finished
-            .iter()
-            .filter(|(id, _)| is_wanted(**id))
-            .map(|(id, run)| (id, StoredRun::new(run, Effort::default())));
-        serde_json::to_string(&entries.collect::<Vec<_>>()).expect("runs are serializable")
-    }
-
-    /// Adds the runs of a line from [`Self::to_line`]. A damaged line adds nothing.
-    pub(crate) fn merge_line(&mut self, line: &str) {
-        for (id, entry) in serde_json::from_str::<Vec<(RunId, StoredRun)>>(line).unwrap_or_default()
-        {
-            self.add(id, entry);
-        }
     }
 
     /// Adds a run unless it has already succeeded. Returns false if the two results differ.

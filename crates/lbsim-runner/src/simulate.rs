@@ -3,7 +3,6 @@
 #![expect(clippy::disallowed_types, reason = "manifests say how long runs took")]
 
 use std::collections::BTreeMap;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -70,32 +69,6 @@ impl<'a> Task<'a> {
     pub fn run_to_results(&self) -> Result<Option<Results>, StoreError> {
         let runs = self.run()?;
         Ok((!runs.is_stopped).then(|| runs.results(self.plan)))
-    }
-
-    /// Executes this shard and merges its runs with those of the other shards.
-    ///
-    /// Each shard runs in its own process or web worker, with the same plan and the same cache
-    /// content. `exchange` sends one line with the runs of this shard to the others and returns
-    /// their lines. Returns `None` if the task was stopped or runs are still missing.
-    pub fn run_and_exchange(
-        &self,
-        exchange: &dyn Fn(&str) -> io::Result<Vec<String>>,
-    ) -> Result<Option<Results>, StoreError> {
-        let mut runs = self.run()?;
-        // If the cache had every run, so did the caches of the other shards, and none of them
-        // exchanges.
-        let has_all =
-            runs.reused == runs.finished.len() as u64 && runs.missing(self.plan).is_empty();
-        if self.shard != Shard::ALL && !has_all {
-            let lines = exchange(&runs.to_line(|id| self.is_in_shard(id)));
-            let lines = lines.map_err(|error| StoreError::Refused(error.to_string().into()))?;
-            for line in &lines {
-                runs.merge_line(line);
-            }
-            self.store_in_cache(&runs);
-        }
-        let is_complete = !runs.is_stopped && runs.missing(self.plan).is_empty();
-        Ok(is_complete.then(|| runs.results(self.plan)))
     }
 
     fn is_in_shard(
@@ -193,7 +166,7 @@ impl<'a> Task<'a> {
         Err(StoreError::Refused(UserError::new(problem).with_help(help)))
     }
 
-    /// Adds the runs of the plan that the cache has, including those of other shards.
+    /// Adds the runs of the plan that the cache has.
     fn load_from_cache(&self, runs: &mut Runs) {
         let plan = self.plan;
         let Some(cache) = self.lock_cache() else {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// The largest size of the request line and the headers together, in bytes.
 const MAX_HEAD_BYTES: usize = 8 << 10;
 const MAX_HEADERS: usize = 64;
-/// The largest request body, in bytes. The page sends up to 20 MB of access logs in Base64.
+/// The largest request body, in bytes. It limits memory use, and no scenario comes close to it.
 const MAX_BODY_BYTES: usize = 32 << 20;
 /// How long to wait for a TCP reset from a client that has disconnected. On loopback it arrives
 /// within this time.

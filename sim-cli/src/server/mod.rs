@@ -17,7 +17,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use lbsim_runner::execute::Executor;
-use lbsim_web::api::{ANIMATION_PATH, ApiError, CHOICES_PATH, DRILL_PATH, Response, Session};
+use lbsim_web::api::{ANIMATION_PATH, ApiError, CHOICES_PATH, Response, Session};
 use lbsim_web::assets;
 use serde_json::Value;
 
@@ -181,11 +181,7 @@ impl Server {
             ("GET", CHOICES_PATH) => Ok(send_json(stream, 200, &self.session.choices())),
             ("POST", path) => {
                 let (executor, watcher) = self.start_work(path, stream);
-                let no_peers = || Err(io::Error::other("there are no other workers"));
-                let response = match self
-                    .session
-                    .handle(path, &request.body, &executor, &no_peers)
-                {
+                let response = match self.session.handle(path, &request.body, &executor) {
                     Ok(Response::Stream(write)) => {
                         let head = http::write_head(stream, 200, "application/octet-stream", "");
                         return Ok(head.and_then(|()| write(&executor, &mut &**stream)));
@@ -204,7 +200,7 @@ impl Server {
     }
 
     /// Creates the executor for a request, and stops the previous request to the same path.
-    /// Requests to other paths continue, so a drill can run while animations are played.
+    /// Requests to other paths continue.
     ///
     /// Also spawns a watcher thread that stops the executor when the client disconnects.
     fn start_work(&self, path: &str, stream: &Arc<TcpStream>) -> (Executor, JoinHandle<()>) {
@@ -218,7 +214,7 @@ impl Server {
         previous
             .and_then(|stop| stop.upgrade())
             .inspect(|stop| stop.store(true, Relaxed));
-        let (is_animation, is_drill) = (path == ANIMATION_PATH, path == DRILL_PATH);
+        let is_animation = path == ANIMATION_PATH;
         let (stop, stream) = (Arc::clone(&executor.stop), Arc::clone(stream));
         let watcher = thread::spawn(move || {
             let _ = stream.set_read_timeout(Some(WORK_TIMEOUT));
@@ -230,11 +226,9 @@ impl Server {
                 }
             };
             // A client that has closed its sending side may still wait for the response. An
-            // animation notices a disconnect at its next write. A drill cannot probe the client in
-            // the middle of its stream, so it stops.
-            let is_waiting = || {
-                is_animation || stop.load(Relaxed) || !is_drill && http::is_client_waiting(&stream)
-            };
+            // animation notices a disconnect at its next write.
+            let is_waiting =
+                || is_animation || stop.load(Relaxed) || http::is_client_waiting(&stream);
             if end.is_err() || !is_waiting() {
                 stop.store(true, Relaxed);
             }

@@ -7,8 +7,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use lbsim_render::format::number;
 use serde_json::{Value, json};
 
@@ -408,125 +406,13 @@ fn an_animation_ends_with_the_metrics_of_lbsim_run() {
     }
 }
 
-/// The page gets the results of the failure tests before the recommendation. It can animate a test
-/// in the meantime, even if the scenario has assertions about other policies.
+/// The page can show other policies than those that the assertions of the scenario name.
 #[test]
-fn a_drill_streams_its_progress_while_animations_are_played() {
-    let policies = "[policy.lowest_latency]\n[policy.random]";
-    let scenario = SMALL
-        .replace(policies, "[policy.haproxy_leastconn]")
-        .replace("60%", "100/s");
-    let scenario = scenario + "\"haproxy_leastconn.success_rate\" = \">= 0.5\"\n";
+fn assertions_about_other_policies_do_not_prevent_an_animation() {
+    let scenario = format!("{SMALL}\"lowest_latency.success_rate\" = \">= 0.5\"\n");
     let ui = Ui::new(&scenario);
-    let lines = BufReader::new(ui.request("POST /drill", &scenario_body(&scenario)))
-        .lines()
-        .map_while(Result::ok);
-    let mut lines = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
-    let played = |progress: &Value| {
-        let animation = &progress["tests"][0]["animations"][0];
-        let (header, _, last) = ui.animation(
-            &json!({ "toml": scenario, "edits": animation["edits"], "sides": animation["sides"] }),
-        );
-        let success_rate =
-            |side: usize| last["sides"][side]["metrics"]["success_rate"]["mean"].as_f64();
-        assert_eq!(header["events"][0]["from_s"], progress["begin_s"]);
-        [0, 1].map(success_rate)
-    };
-    let first = lines
-        .find(|line| line["has_all_tests"] == true)
-        .expect("a line");
-    assert_eq!(first["tests"][0]["results"][0]["status"], "fail", "{first}");
-    assert!(matches!(played(&first), [Some(..0.99), None]) && first["recommendation"].is_null());
-    let advice = lines.next().expect("a line");
-    let [current, changed] =
-        played(&advice).map(|success_rate| 1.0 - success_rate.expect("a side"));
-    assert!(
-        changed < current / 2.0,
-        "{changed} fail instead of {current}"
-    );
-    let (worst, recommendation) = (&advice["tests"][0], &advice["recommendation"]);
-    assert_eq!(worst["is_worst"], true);
-    assert_eq!(worst["results"].as_array().map(Vec::len), Some(2));
-    // Without a configuration file, there are directives but no patch.
-    assert!(
-        recommendation["directives"][0]["lines"][0].is_string()
-            && recommendation["patch"].is_null(),
-        "{recommendation}"
-    );
-    let (_, errors_body) = ui.ask("POST /drill", &scenario_body(""));
-    assert!(errors_body["errors"].is_array(), "{errors_body}");
-}
-
-#[test]
-fn a_scenario_is_created_from_a_form_or_imported() {
-    let ui = Ui::new(SMALL);
-    let mut form = json!({
-        "policy": "nginx", "balancers": 3, "servers": 9, "rate": 100, "concurrency": 12,
-        "service_time_ms": 60, "service_time_p99_ms": 300,
-        "dependency_cores": 4, "dependency_connections": 9, "dependency_time_ms": 5,
-    });
-    let (status, new) = ui.ask("POST /new", &form.to_string());
-    assert_eq!(status, 200, "{new}");
-    let (header, ..) = ui.animation(&json!({ "toml": new["toml"] }));
-    let database = &header["sides"][1]["fleet"];
-    assert_eq!(
-        [
-            &header["nodes"],
-            &header["servers"],
-            &header["groups"][0]["concurrency"],
-            &database["groups"][0]["concurrency"]
-        ],
-        [3, 9, 12, 4]
-    );
-    form["servers"] = 0.into();
-    let (status, invalid) = ui.ask("POST /new", &form.to_string());
-    assert_eq!(
-        (status, &invalid["errors"][0]["field"]),
-        (422, &json!("servers")),
-        "{invalid}"
-    );
-
-    let proxy = "backend app\n  balance leastconn\n  server a 10.0.0.1:80 check\n  server b 10.0.0.2:80 check\n";
-    let import = |request: Value| ui.ask("POST /import", &request.to_string());
-    let missing = |is_missing: bool| json!({ "rate": is_missing, "utilization": is_missing });
-    assert_eq!(import(json!({ "text": proxy })).1["missing"], missing(true));
-    let (_, imported) = import(json!({ "text": proxy, "rate": "90/s", "utilization": "45%" }));
-    assert_eq!(imported["missing"], missing(false));
-    let (header, ..) = ui.animation(&json!({ "toml": imported["toml"] }));
-    assert!(header["assumptions"][0]["key"].is_string(), "{header}");
-    assert_eq!([&header["servers"], &header["requests_per_s"]], [2.0, 90.0]);
-    assert!(
-        header["load"]
-            .as_f64()
-            .is_some_and(|load| (load - 0.45).abs() < 1e-3),
-        "{header}"
-    );
-    assert_eq!(
-        import(json!({ "text": SMALL })),
-        (200, json!({ "toml": SMALL }))
-    );
-    assert_eq!(
-        import(json!({ "text": "neither a log nor a configuration" })).0,
-        422
-    );
-
-    // Ten requests per second for 30 s, each 50 ms long.
-    let line = |number: u32| {
-        format!(
-            "{{\"time\": {}, \"duration_ms\": 50}}\n",
-            1.8e9 + f64::from(number) / 10.0
-        )
-    };
-    let base64 = STANDARD.encode((0..=300).map(line).collect::<Vec<_>>().concat());
-    let logs = json!([{ "name": "access.log", "base64": base64 }]);
-    let (_, imported) = import(json!({ "text": proxy, "logs": logs, "utilization": "25%" }));
-    assert_eq!(imported["missing"], missing(false), "{imported}");
-    let (header, ..) = ui.animation(&json!({ "toml": imported["toml"] }));
-    assert!(
-        header["requests_per_s"]
-            .as_f64()
-            .is_some_and(|rate| (rate - 10.0).abs() < 0.1)
-    );
+    let (_, _, last) = ui.animation(&json!({ "toml": scenario, "sides": ["round_robin"] }));
+    assert!(last["sides"].is_array(), "{last}");
 }
 
 #[test]
@@ -538,7 +424,7 @@ fn the_trace_of_the_opened_file_can_be_played() {
     let ui = Ui::new(&scenario);
     let (header, _, last) = ui.animation(&json!({ "toml": scenario }));
     assert!(
-        header["requests_per_s"].as_f64() > Some(0.0) && last["sides"].is_array(),
+        header["load"].as_f64() > Some(0.0) && last["sides"].is_array(),
         "{last}"
     );
     let (status, _) = ui.ask(
@@ -597,8 +483,7 @@ fn a_new_animation_stops_the_previous_one() {
     assert!(last["sides"].is_array(), "{last}");
 }
 
-/// Ctrl-Z and `fg` must end neither running work nor a request that has arrived in part. A drill is
-/// watched in the same way as this animation, but takes longer.
+/// Ctrl-Z and `fg` must end neither running work nor a request that has arrived in part.
 #[cfg(unix)]
 #[test]
 fn suspending_the_server_cancels_nothing() {

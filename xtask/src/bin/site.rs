@@ -321,9 +321,8 @@ impl Pages<'_> {
                 page_path(&path).display()
             )));
         }
-        // Figures, the JSON Schema and example configurations are published as they are.
-        let is_published = path.starts_with(DOCS) || path.starts_with("data/configs");
-        if is_published && self.root.join(&path).is_file() {
+        // Figures and the JSON Schema are published as they are.
+        if path.starts_with(DOCS) && self.root.join(&path).is_file() {
             self.publish(&path)?;
             return Ok(Some(format!("{up}{}", path.display())));
         }

@@ -13,8 +13,8 @@
 //!
 //! In a scenario with dependencies, the [`FaultMatrix`] arranges the results of step 1 by tier.
 //!
-//! [`preview`] is a quick version of step 1, [`recommend`] runs steps 1 and 2, and [`complete`] adds
-//! step 3. [`check_regressions`] runs step 1 on two fleets and compares them.
+//! [`recommend`] runs steps 1 and 2, and [`complete`] adds step 3. [`check_regressions`] runs step 1
+//! on two fleets and compares them.
 //!
 //! A change is simulated with the same seed as the current configuration, so both receive the same
 //! requests.
@@ -93,16 +93,6 @@ use headroom::CurveSearch;
 use recommend::simulate_advice;
 use runner::{AdaptiveSearch, Runner};
 use sensitivity::SensitivityCheck;
-
-/// Simulates the first `test_count` tests once each with the current configuration. The count
-/// includes the baseline.
-pub fn preview(target: &DrillTarget<'_>, test_count: usize) -> Result<DrillReport, DrillError> {
-    let tests = target.tests().take(test_count).collect();
-    let (runner, results) = Runner::evaluate_once(target, &tests)?;
-    let assumptions = assumptions(&target.builder);
-    let forecast = Forecast::new(&target.builder);
-    Ok(DrillReport::new(runner.slo, results, assumptions, forecast))
-}
 
 /// Evaluates the current configuration, applies the rules, and simulates their findings.
 ///

@@ -127,11 +127,6 @@ impl DrillReport {
         self.min_servers.is_some()
     }
 
-    /// Returns whether any test needs attention with the current configuration.
-    pub fn has_problems(&self) -> bool {
-        self.tests.iter().any(TestResult::is_problem)
-    }
-
     /// Returns the tests that `target` requires to pass, and that fail with the current
     /// configuration.
     pub fn failing_required_tests(&self, target: &DrillTarget<'_>) -> Vec<&TestResult> {
@@ -222,13 +217,6 @@ impl DrillReport {
     pub fn assumed(&self) -> impl Iterator<Item = &Assumption> {
         let sensitivities = self.assumptions.iter();
         sensitivities.map(|sensitivity| &sensitivity.assumption)
-    }
-
-    /// Returns whether the utilization rests on an assumption, so that neither the headroom nor the
-    /// minimum server count can be determined.
-    pub fn is_load_assumed(&self) -> bool {
-        self.assumed()
-            .any(|assumption| matches!(assumption, Assumption::Load { .. }))
     }
 
     /// Returns the headroom for additional traffic, if it was determined.

@@ -54,39 +54,14 @@ impl<'a> Runner<'a> {
         tests: &Suite<&FailureTest>,
         slo: Option<&Slo>,
     ) -> Result<(Self, Suite<TestResult>), DrillError> {
-        let (runner, mut results) = Self::start(target, tests, slo, &|test| {
-            initial_replications(target, test)
-        })?;
-        let mut cases: Vec<_> = results
-            .iter_mut()
-            .map(|it| (&it.test, &mut it.current))
-            .collect();
-        runner.refine(&mut cases, &target.builder.current)?;
-        Ok((runner, results))
-    }
-
-    /// Runs each test once with the current configuration and the SLO of the scenario.
-    pub fn evaluate_once(
-        target: &'a DrillTarget<'a>,
-        tests: &Suite<&FailureTest>,
-    ) -> Result<(Self, Suite<TestResult>), DrillError> {
-        Self::start(target, tests, None, &|_| SINGLE_RUN)
-    }
-
-    /// Runs the tests and only then creates the runner, because the default SLO depends on the
-    /// result of the baseline.
-    fn start(
-        target: &'a DrillTarget<'a>,
-        tests: &Suite<&FailureTest>,
-        slo: Option<&Slo>,
-        replications: &dyn Fn(&FailureTest) -> u32,
-    ) -> Result<(Self, Suite<TestResult>), DrillError> {
         let cases = tests.iter().map(|test| (*test, &target.builder.current));
+        let replications = &|test: &FailureTest| initial_replications(target, test);
         let points: Suite<Point> = simulate(target, cases, replications)?.into_iter().collect();
+        // The default SLO depends on the result of the baseline.
         let slo = slo
             .cloned()
             .unwrap_or_else(|| Slo::new(&target.builder.base.slo, &points.baseline));
-        let results = tests
+        let mut results: Suite<TestResult> = tests
             .iter()
             .zip(points.iter())
             .map(|(test, point)| TestResult {
@@ -95,7 +70,13 @@ impl<'a> Runner<'a> {
                 with_change: None,
             })
             .collect();
-        Ok((Self { target, slo }, results))
+        let runner = Self { target, slo };
+        let mut cases: Vec<_> = results
+            .iter_mut()
+            .map(|it| (&it.test, &mut it.current))
+            .collect();
+        runner.refine(&mut cases, &target.builder.current)?;
+        Ok((runner, results))
     }
 
     /// Returns the number of replications that the baseline starts with.

@@ -2,7 +2,6 @@
 
 use lbsim_render::figure::{Chart, Line, Sample, Scale, Stroke};
 use lbsim_render::html::escape;
-use serde::Serialize;
 use sim_core::util::time::seconds;
 
 use crate::analysis::{DrillReport, Measurement, TestId, error_rate_over_time};
@@ -14,15 +13,14 @@ const MAX_STEPS: usize = 40;
 const COLORS: [&str; 2] = ["#D55E00", "#0072B2"];
 
 /// The error rate of one configuration over time.
-#[derive(Serialize)]
-pub struct ErrorCurve {
+struct ErrorCurve {
     /// The end of each step in seconds from the start of the measurement, and its error rate.
     steps: Vec<(f64, f64)>,
 }
 
 impl ErrorCurve {
     /// Reads the curve from the time series of `measurement`.
-    pub fn new(measurement: &Measurement) -> Self {
+    fn new(measurement: &Measurement) -> Self {
         let start_s = seconds(measurement.point.scenario.warmup_ns);
         let steps = error_rate_over_time(&measurement.point, MAX_STEPS).into_iter();
         let round = |(end_s, rate): (f64, f64)| {

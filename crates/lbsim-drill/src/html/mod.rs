@@ -5,8 +5,6 @@ mod backtest;
 mod error_chart;
 mod heat_map;
 
-pub use error_chart::ErrorCurve;
-
 use std::fmt::Write;
 use std::path::Path;
 
@@ -23,7 +21,6 @@ use sim_core::util::time::seconds;
 
 use crate::analysis::{Change, DrillReport, DrillTarget, ScenarioBuilder, TestId};
 use crate::text::diff::DiffLine;
-use crate::text::page::ANIMATION_NOTE;
 use crate::text::recommendation::RecommendationText;
 use crate::text::sections::{self, Section};
 use crate::text::steps::Step;
@@ -32,6 +29,9 @@ use crate::text::{CAPACITY_TITLE, Detail, DrillText};
 
 /// The most tests that get an animation.
 const MAX_ANIMATIONS: usize = 4;
+/// Explains how an animation relates to the results.
+const ANIMATION_NOTE: &str = "An animation shows one run, and shortens a long fault. \
+    Errors include stuck requests, which get no response before the test ends.";
 /// How long after the start of the measurement an animation begins to play, in seconds. By then the
 /// two configurations visibly differ.
 const ANIMATION_OFFSET_S: f64 = 1.0;
@@ -107,9 +107,8 @@ impl DrillPage<'_> {
         mut spare_bytes: usize,
     ) -> String {
         let report = self.text.report;
-        // The report has room for one animation per test.
         let builder = &self.target.builder;
-        let sides = animation_sides(report, builder).remove(0);
+        let sides = animation_sides(report, builder);
         let mut html = String::new();
         // In a test that the recommendation does not improve, both sides would look the same.
         let tests = match &report.recommendation {
@@ -152,21 +151,16 @@ impl DrillPage<'_> {
     }
 }
 
-/// Returns the animations that show a test, each as the configurations that it plays side by side.
-///
-/// The current configuration and the recommendation share one animation if they can be simulated in
-/// one scenario. Otherwise each has its own, and the current configuration comes first.
-pub fn animation_sides(report: &DrillReport, builder: &ScenarioBuilder<'_>) -> Vec<Vec<Change>> {
-    let current = builder.current.clone();
-    let Some(recommendation) = &report.recommendation else {
-        return vec![vec![current]];
-    };
-    let changed = recommendation.change.clone();
-    if builder.can_run_beside_current(&changed) {
-        vec![vec![current, changed]]
-    } else {
-        vec![vec![current], vec![changed]]
+/// Returns the configurations that an animation plays side by side: the current one, and the
+/// recommendation if both can be simulated in one scenario.
+fn animation_sides(report: &DrillReport, builder: &ScenarioBuilder<'_>) -> Vec<Change> {
+    let mut sides = vec![builder.current.clone()];
+    if let Some(recommendation) = &report.recommendation
+        && builder.can_run_beside_current(&recommendation.change)
+    {
+        sides.push(recommendation.change.clone());
     }
+    sides
 }
 
 /// States the current result of the `leading` test.

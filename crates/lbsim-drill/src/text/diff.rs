@@ -22,12 +22,6 @@ pub enum DiffLine {
 }
 
 impl DiffLine {
-    /// Returns the line without its `+` or `-`.
-    pub fn text(&self) -> &str {
-        let (Self::Header(text) | Self::Removed(text) | Self::Added(text)) = self;
-        text
-    }
-
     /// Formats the line in the color of its kind.
     pub(super) fn styled(&self) -> String {
         match self {

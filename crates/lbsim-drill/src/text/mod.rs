@@ -1,7 +1,7 @@
 //! Describes the results of a drill in English.
 //!
-//! [`DrillText`] is the terminal output of `lbsim drill`. The HTML report, the JSON output and the
-//! web page are assembled from the same parts. Functions that return a sentence return plain text.
+//! [`DrillText`] is the terminal output of `lbsim drill`. The HTML report and the JSON output
+//! are assembled from the same parts. Functions that return a sentence return plain text.
 
 pub mod assumptions;
 pub mod backends;
@@ -15,7 +15,6 @@ pub mod format;
 pub mod import;
 pub mod markdown;
 pub mod matrix;
-pub mod page;
 pub mod recommendation;
 pub mod regression;
 pub mod rules;

@@ -39,12 +39,8 @@ pub fn steps(change: &Change, backend: Option<&str>) -> Vec<Step> {
         },
         lines: diff.compact_lines,
     });
-    diff.into_iter().chain(steps_outside_diff(change)).collect()
-}
-
-/// Returns the steps for the parts of `change` that its diff does not cover.
-pub fn steps_outside_diff(change: &Change) -> Vec<Step> {
-    manual_steps(change.parts.iter().filter(|part| !part.is_in_files))
+    let outside_diff = manual_steps(change.parts.iter().filter(|part| !part.is_in_files));
+    diff.into_iter().chain(outside_diff).collect()
 }
 
 /// Returns one step for each place in which `parts` set or remove directives.

@@ -124,8 +124,8 @@ fn omits_errors(measurement: &Measurement, slo: &Slo) -> bool {
     measurement.unavoidable_error_rate > 0.0 && measurement.error_rate > slo.max_error_rate()
 }
 
-/// Tests with their results now and, if there is one, with the recommendation. The terminal, Markdown,
-/// the HTML report and the web page all show this table.
+/// Tests with their results now and, if there is one, with the recommendation. The terminal, Markdown
+/// and the HTML report all show this table.
 pub struct OutcomeTable {
     /// The header of the names, and one for each cell of a row.
     pub headers: Vec<&'static str>,

@@ -44,15 +44,6 @@ pub(super) struct Header<'a> {
     /// The scenario key that sets the arrival rate, if a single key does.
     load_key: Option<String>,
     warnings: Vec<String>,
-    assumptions: Vec<AssumedValue<'a>>,
-}
-
-/// A scenario key whose value is assumed rather than measured.
-#[derive(Serialize)]
-struct AssumedValue<'a> {
-    key: &'a str,
-    /// The value as TOML text.
-    value: String,
 }
 
 /// The servers and faults of one tier, which do not depend on the policy.
@@ -65,7 +56,6 @@ struct Tier {
     view_stride: u32,
     groups: Vec<Group>,
     zones: Vec<Zone>,
-    requests_per_s: Option<f64>,
     events: Vec<Event>,
 }
 
@@ -142,7 +132,7 @@ struct Event {
 
 impl<'a> Header<'a> {
     /// Describes the animation of a scenario, whose file has the text `toml`.
-    pub fn new(scenario: &'a Study, toml: &'a str, timeline: Timeline) -> Self {
+    pub fn new(scenario: &Study, toml: &'a str, timeline: Timeline) -> Self {
         let file: toml::Table = toml.parse().unwrap_or_default();
         let sides = if scenario.dependencies.is_empty() {
             (0..scenario.policies.len())
@@ -180,12 +170,6 @@ impl<'a> Header<'a> {
             load,
             load_key: load_key(&scenario.workload.arrivals),
             warnings,
-            assumptions: (scenario.assumptions.iter())
-                .map(|assumption| AssumedValue {
-                    key: &assumption.key,
-                    value: format!("{:#}", assumption.value),
-                })
-                .collect(),
         }
     }
 }
@@ -213,7 +197,6 @@ impl Tier {
             view_stride: view_stride(scenario.server_count()),
             groups: groups.collect(),
             zones,
-            requests_per_s: scenario.offered_per_s(),
             events: events
                 .map(|(index, fault)| Event::new(scenario, index, fault))
                 .collect(),

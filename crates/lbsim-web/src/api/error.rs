@@ -54,13 +54,6 @@ impl ApiError {
     pub(super) fn unprocessable(error: impl Into<UserError>) -> Self {
         Self::new(UNPROCESSABLE, error)
     }
-
-    /// Creates the response to a form whose `field` has an invalid value.
-    pub(super) fn invalid_field(field: &str, error: UserError) -> Self {
-        let mut response = Self::unprocessable(error);
-        response.body["errors"][0]["field"] = field.into();
-        response
-    }
 }
 
 impl Session {

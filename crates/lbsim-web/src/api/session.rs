@@ -33,7 +33,7 @@ pub struct Session {
     toml: String,
     /// The files that the opened scenario names.
     allowed_files: Vec<String>,
-    pub(super) traces: Traces,
+    traces: Traces,
     /// The policies that a scenario may name besides the built-in ones.
     pub(super) custom_policies: Vec<CustomPolicy>,
 }
@@ -140,7 +140,7 @@ impl Session {
 
     /// Resolves a document. Checks that it names only allowed files, and that it is small enough to
     /// animate.
-    pub(super) fn resolve(&self, document: &Document) -> Result<Study, InvalidScenario> {
+    fn resolve(&self, document: &Document) -> Result<Study, InvalidScenario> {
         let read_file = |name: &str| {
             let text = files::read(&self.resolve_path(name)?);
             text.map_err(|error| format!("cannot read {name}: {error}"))
@@ -187,20 +187,11 @@ impl Session {
     /// Plans the runs of a scenario that was parsed from `toml`.
     pub(super) fn plan(&self, scenario: Study, toml: &str) -> ConfigResult<Plan> {
         let base_file = self.base_file(&scenario);
-        Plan::for_scenario(scenario, inputs(toml), &base_file)
-    }
-
-    /// Plans the runs of failure tests: named variants of the scenario `toml`.
-    pub(super) fn plan_failure_tests(
-        &self,
-        scenarios: Vec<(String, Study)>,
-        toml: &str,
-    ) -> ConfigResult<Plan> {
-        let base_file = match scenarios.first() {
-            Some((_, scenario)) => self.base_file(scenario),
-            None => self.file.clone(),
+        let inputs = Inputs {
+            scenario: toml.to_owned(),
+            ..Inputs::default()
         };
-        Plan::for_scenarios("test", scenarios, inputs(toml), &base_file)
+        Plan::for_scenario(scenario, inputs, &base_file)
     }
 
     /// Opens a request trace, if it is an allowed file.
@@ -220,13 +211,6 @@ impl Session {
             )
         })?;
         Ok(referrer.with_file_name(name))
-    }
-}
-
-fn inputs(toml: &str) -> Inputs {
-    Inputs {
-        scenario: toml.to_owned(),
-        ..Inputs::default()
     }
 }
 

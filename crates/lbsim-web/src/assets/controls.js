@@ -156,7 +156,6 @@ function showControls() {
     },
   );
   showSharing();
-  showDrill();
   showAbout();
   document.title = `lbsim: ${animation.name}`;
   $('#undo').disabled = !undoStack.length;

@@ -81,9 +81,6 @@ function quickFixButton({ replace, add_line }, { column, end_column }, line) {
 function initEditor() {
   const toml = $('#toml');
   toml.oninput = () => {
-    // The drill must not replace the text while the user types.
-    followsWorst = false;
-    current.test &&= { ...current.test, isChanged: true };
     clearTimeout(typingTimer);
     typingTimer = setTimeout(submitEditorText, 300);
   };

@@ -18,13 +18,11 @@ const PAGE: &str = include_str!("page.html");
 const PAGE_ASSETS: &[Asset] = &assets![
     "page.css",
     "state.js",
-    "drill.js",
-    "share.js",
+    "run.js",
     "controls.js",
     "picker.js",
     "editor.js",
     "story.js",
-    "create.js",
     "page.js",
 ];
 

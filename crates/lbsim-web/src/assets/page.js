@@ -1,10 +1,20 @@
 // Starts the page, sets up its toolbar, and routes by the URL fragment. This script is loaded last.
 'use strict';
 
+/** Copies a link to the scenario at the current time of the animation. */
+async function copyLink() {
+  const state = await encodeState({ ...current, t: player.t });
+  copyToClipboard(
+    `${location.href.split('#')[0]}#${isSite ? '' : `${token}.`}${state}`,
+    isSite
+      ? 'Link copied. The scenario is stored in the link itself, not on a server.'
+      : 'Link copied. It works on this machine until `lbsim ui` stops.',
+  );
+}
+
 function initToolbar() {
   $('#samples').onclick = chooseSample;
   document.body.classList.toggle('site', isSite);
-  $('#open-create').onclick = () => $('#create').showModal();
   $('#undo').onclick = undo;
   document.addEventListener('keydown', event => {
     if (event.key !== 'z' || !(event.ctrlKey || event.metaKey) || isStory()) return;
@@ -15,8 +25,7 @@ function initToolbar() {
   });
   $('#save').onclick = () => saveScenario(current.toml);
   $('#copy').onclick = () => copyToClipboard(current.toml, 'Copied.');
-  $('#link').onclick = async () => copyLink(await createLink(player.t));
-  $('#share-it').onclick = () => share().catch(error => notify(`Cannot create the image: ${error.message}`));
+  $('#link').onclick = copyLink;
   $('#notice').onclick = () => notify('');
   for (const button of document.querySelectorAll('.more')) {
     button.onclick = () => {
@@ -53,22 +62,20 @@ function showRoute() {
   const stepIndex = Number(/^tour-(\d+)$/.exec(name)?.[1]) - 1;
   if (tour[stepIndex]) return showStep(stepIndex);
   const toml = samples.find(({ name }) => name === sample)?.toml;
-  const state = saved.toml ? saved : { toml, sides: [], test: null };
+  const state = saved.toml ? saved : { toml, sides: [] };
   if (!state.toml) return showStep(0);
   showView('fleet');
-  [undoStack, isUserFleet, followsWorst, player.t] = [
-    [],
-    Boolean(state.isUserFleet),
-    Boolean(state.followsWorst),
-    t,
-  ];
-  $('#list').replaceChildren();
-  for (const part of document.querySelectorAll('#controls details'))
-    part.open = isUserFleet === (part.id === 'tests');
+  [undoStack, player.t] = [[], t];
   player.play(player.allowsMotion);
-  // The animation still shows the previous fleet.
-  lastChangeKey = null;
   requestChange('open', () => state);
+}
+
+/** Shows a fleet with all controls. */
+function openFleet({ toml, sides = [] }) {
+  const state = { token, toml, sides };
+  if (animation) history.pushState(state, '', '#fleet');
+  else history.replaceState(state, '');
+  showRoute();
 }
 
 async function start() {
@@ -86,9 +93,6 @@ async function start() {
   initSharing();
   initFaultButtons();
   initEditor();
-  initCreateDialog();
-  initHealthPathForm();
-  $('#tests').ontoggle = () => animation && lastChangeKey && ensureDrill();
   addEventListener('popstate', () => {
     const hash = location.hash.slice(1);
     // The fragment is an encoded state, which is only read at startup.
@@ -98,16 +102,12 @@ async function start() {
     $('#title').focus({ preventScroll: true });
   });
   if (packed) {
-    const state = await decodeState(packed).catch(() => {
+    const { toml, sides, t } = await decodeState(packed).catch(() => {
       throw new Error('This link is incomplete or damaged. Make sure that you copied all of it.');
     });
-    const { toml, sides, t, fleet = { toml, edits: [] }, test } = state;
-    history.replaceState(
-      { token, toml, sides, t, fleet, test: test ? { ...test, isLinked: true } : null },
-      '',
-    );
+    history.replaceState({ token, toml, sides, t }, '');
   }
   if (!choices.opened || history.state.toml || route) return showRoute();
-  openFleet(choices.opened, true);
+  openFleet(choices.opened);
 }
 start().catch(error => notify(error.message));

@@ -15,12 +15,6 @@ const withCodeSpans = text =>
 /** Returns one `<p>` for each paragraph of a text. */
 const paragraphs = text =>
   text.split('\n\n').map(paragraph => createElement('p', {}, ...withCodeSpans(paragraph)));
-/** Returns the children of a `<dl>` for pairs of a label and a text. */
-const factRows = facts =>
-  facts.flatMap(([label, text]) => [
-    createElement('dt', {}, label),
-    createElement('dd', {}, ...withCodeSpans(text)),
-  ]);
 /** Returns a table row with a heading and cells. */
 const tableRow = (heading, ...cells) =>
   createElement(
@@ -29,15 +23,6 @@ const tableRow = (heading, ...cells) =>
     createElement('th', {}, ...withBreakPoints(heading)),
     ...cells.map(cell => createElement('td', {}, cell)),
   );
-/**
- * Fills an element with `render()`, unless it already shows `data`. Rebuilding it would clear the
- * user's text selection and collapse opened sections.
- */
-function renderIfChanged(element, data, render) {
-  const json = JSON.stringify(data);
-  if (element.shown !== json) element.replaceChildren(...render());
-  element.shown = json;
-}
 const pluralize = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 const quote = text => `"${text}"`;
 const tomlDuration = time_s => quote(`${Math.round(time_s * 1000)}ms`);
@@ -48,11 +33,8 @@ let token, animation;
  * The inputs of the latest animation:
  * - `toml`: the scenario
  * - `sides`: the policies shown, or an empty array for the first two of the scenario
- * - `test`: the failure test that is shown, or `null`
- * - `fleet`: what the drill tests, namely a `toml` and the `edits` to it. After an import, it also
- *   has the configuration `file`, and the notes and warnings as `imported`
  */
-let current = { toml: '', sides: [], test: null, fleet: null };
+let current = { toml: '', sides: [] };
 let undoStack = [];
 
 // ---- API ----------------------------------------------------------------------------------------
@@ -106,15 +88,13 @@ let isRequesting = false,
 /**
  * Requests a new animation.
  *
- * `buildChange()` returns any of `toml`, `sides`, `edits`, `test` and `fleet`, or nothing to
- * cancel. It can also return `onResults`, which is called with the complete animation.
+ * `buildChange()` returns any of `toml`, `sides` and `edits`. It can also return `onResults`, which
+ * is called with the complete animation.
  *
  * Changes wait while a request is running, and a newer one replaces a waiting one with the same
- * `key`. The keys `drill` and `open` mark changes that the user did not make.
+ * `key`. The key `open` replaces the scenario, and is not a step that the user can undo.
  */
 async function requestChange(key, buildChange) {
-  if (key === 'drill' && scenarioErrors.length) return;
-  if (!['drill', 'open'].includes(key)) followsWorst = false;
   if (scenarioErrors.length && !['text', 'undo', 'open'].includes(key))
     return notify('The scenario file has errors. Fix them first, or click Undo.');
   pendingChanges.set(key, buildChange);
@@ -123,8 +103,7 @@ async function requestChange(key, buildChange) {
   for (const [key, buildChange] of pendingChanges) {
     pendingChanges.delete(key);
     try {
-      const next = buildChange();
-      if (next) await loadAnimation(key, next);
+      await loadAnimation(key, buildChange());
     } catch (error) {
       if (error.name === 'AbortError') continue;
       notify(
@@ -138,22 +117,7 @@ async function requestChange(key, buildChange) {
   isRequesting = false;
 }
 
-/**
- * Returns whether an edit changes the fleet. Faults and added policies affect only one animation.
- */
-const isFleetEdit = ({ set, remove }) => !(set ?? remove ?? 'faults').startsWith('faults');
-
-async function loadAnimation(
-  key,
-  { toml, sides = current.sides, edits = [], test, fleet, onResults },
-) {
-  const isChanged = key === 'text' || !edits.every(isFleetEdit);
-  if (test === undefined)
-    test = current.test && isChanged ? { ...current.test, isChanged } : current.test;
-  fleet ??=
-    toml === undefined || test
-      ? { ...current.fleet, edits: [...current.fleet.edits, ...edits.filter(isFleetEdit)] }
-      : { ...(key === 'text' && current.fleet), toml, edits };
+async function loadAnimation(key, { toml, sides = current.sides, edits = [], onResults }) {
   animationAbort?.abort();
   stopRun();
   animationAbort = new AbortController();
@@ -164,12 +128,9 @@ async function loadAnimation(
   );
   if (response.status === 422) return showRejection(await response.json(), toml, key);
   const next = await player.show(response.body);
-  // When the drill adds its recommendation to a failure test, that is not a separate undo step.
-  const undoKey = key !== 'drill' ? key : current.test ? lastChangeKey : 'test';
-  if (animation && !['undo', 'open', lastChangeKey].includes(undoKey)) undoStack.push(current);
-  [animation, lastChangeKey] = [next, undoKey];
-  current = { toml: animation.scenario, sides, test, fleet };
-  ensureDrill(key === 'open' ? 0 : 700);
+  if (animation && !['undo', 'open', lastChangeKey].includes(key)) undoStack.push(current);
+  [animation, lastChangeKey] = [next, key];
+  current = { toml: animation.scenario, sides };
   if (key !== 'text') setEditorText(current.toml);
   showErrors([]);
   showControls();
@@ -188,8 +149,7 @@ async function loadAnimation(
   );
   // Wait until the animation is shown, but let the next change proceed after half a second.
   const timeout = new Promise(resolve => setTimeout(resolve, 500, 'late'));
-  if ((await Promise.race([next.shown, timeout])) === 'late' && key !== 'drill')
-    notify('Simulating…');
+  if ((await Promise.race([next.shown, timeout])) === 'late') notify('Simulating…');
 }
 
 /**
@@ -199,9 +159,8 @@ async function loadAnimation(
 function showRejection({ errors, toml: edited, too_large }, toml, key) {
   const isTyped = key === 'text',
     isOpening = key === 'open';
-  // The animation still shows the previous fleet.
-  if (isOpening) followsWorst = false;
-  else if (animation) scheduleRun();
+  // After a failed opening, the animation still shows the previous fleet.
+  if (animation && !isOpening) scheduleRun();
   const sizeError = too_large && errors[0];
   if (sizeError && !isTyped) {
     if (animation) showControls();
@@ -241,19 +200,16 @@ function offerLocalRun({ text, allowed }, toml) {
 }
 
 const fileName = toml => `${/^name *= *"([\w.-]+)"/m.exec(toml)?.[1] ?? 'fleet'}.toml`;
-const saveScenario = toml => download(new File([toml], fileName(toml)));
-function download(file) {
-  const href = URL.createObjectURL(file);
-  createElement('a', { href, download: file.name }).click();
+function saveScenario(toml) {
+  const download = fileName(toml),
+    href = URL.createObjectURL(new File([toml], download));
+  createElement('a', { href, download }).click();
   URL.revokeObjectURL(href);
 }
-/** Copies a text or an image, and then shows `message`. */
-async function copyToClipboard(content, message) {
+/** Copies a text, and then shows `message`. */
+async function copyToClipboard(text, message) {
   try {
-    const { clipboard } = navigator;
-    await (content instanceof Blob
-      ? clipboard.write([new ClipboardItem({ [content.type]: content })])
-      : clipboard.writeText(content));
+    await navigator.clipboard.writeText(text);
     notify(message);
     setTimeout(() => $('#notice').textContent === message && notify(''), 4000);
   } catch {

@@ -9,35 +9,10 @@ const isStory = () => document.body.dataset.view === 'story';
 /** Returns the first paragraph of the comment at the top of a scenario file. */
 const leadingComment = toml => /^(?:#.*\S.*\n)*/.exec(toml)[0].replace(/^# ?/gm, '');
 
-/** Shows the scenario's name, description and assumptions, and the notes of its import. */
+/** Shows the scenario's name and description. */
 function showAbout() {
-  const { name, assumptions } = animation;
-  const {
-    summary = leadingComment(current.toml),
-    notes = [],
-    warnings = [],
-  } = current.fleet.imported ?? {};
-  const collapsible = (title, items) =>
-    createElement(
-      'details',
-      { hidden: !items.length },
-      createElement('summary', {}, `${title} (${items.length})`),
-      createElement(
-        'ul',
-        {},
-        ...items.map(item => createElement('li', {}, ...withCodeSpans(item))),
-      ),
-    );
-  renderIfChanged($('#about'), [name, summary, notes, warnings, assumptions], () => [
-    createElement('h3', {}, name),
-    createElement('p', {}, ...withCodeSpans(summary)),
-    collapsible(
-      'Assumed values',
-      assumptions.map(({ key, value }) => `\`${key} = ${value}\``),
-    ),
-    collapsible('Import warnings', warnings),
-    collapsible('Imported settings', notes),
-  ]);
+  $('#about h3').textContent = animation.name;
+  $('#about p').replaceChildren(...withCodeSpans(leadingComment(current.toml)));
 }
 
 /**
@@ -54,8 +29,6 @@ function showView(view) {
   );
   Object.assign(player, { selection: [0, -1], selectedNode: null });
   player.setSpeed(1);
-  stopDrill();
-  isUserFleet = followsWorst = false;
   if (!isFleet) stopRun();
   notify('');
 }
@@ -79,12 +52,8 @@ function showStep(stepIndex) {
   const next =
     stepIndex + 1 < tour.length
       ? createElement('a', { className: 'main', href: `#tour-${stepIndex + 2}` }, 'Next step')
-      : createElement(
-          'button',
-          { className: 'main', onclick: () => $('#create').showModal() },
-          'Test your setup',
-        );
-  const openStepFleet = () => openFleet({ toml: current.toml, sides: current.sides });
+      : createElement('button', { className: 'main', onclick: chooseSample }, 'Open an example');
+  const openStepFleet = () => openFleet(current);
   // A reader who only presses Next must not skip the point of the step.
   const revealButton = createElement(
     'button',
@@ -168,7 +137,8 @@ function showStory(step) {
     [...$('#try .choice').children].forEach((button, index) => {
       button.ariaPressed = choices[index] === choice;
     });
-    playFrom(0);
+    player.t = 0;
+    player.play(player.allowsMotion);
     // The scenario gets exactly the policies on the screen, in case the reader edits it.
     const shown = choice?.sides ?? sides;
     const edits = [
@@ -180,7 +150,7 @@ function showStory(step) {
       showTried(step, tried.set(choice, results));
       if (choice !== first) showConclusion(step);
     };
-    requestChange('open', () => ({ toml, sides: shown, edits, test: null, onResults }));
+    requestChange('open', () => ({ toml, sides: shown, edits, onResults }));
   };
   const choose = choice => {
     play(choice);

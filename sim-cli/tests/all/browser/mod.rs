@@ -44,6 +44,9 @@ for = "2s"
 crash = { servers = "3..4", mode = "hang" }
 "#;
 
+/// A fault for [`SCENARIO`] that restarts its servers in pairs.
+const RESTART: &str = "{ at = '1s', restart = { servers = '100%', batch = 2, every = '2s', down = '1s', grace = '0s' } }";
+
 const SWEEP: &str = r#"
 name = "sweep"
 base = "twelve.toml"
@@ -263,145 +266,64 @@ fn serve(page: &mut Browser, arguments: &[&Path]) -> Process {
 
 #[test]
 #[ignore = "needs chromium"]
-fn an_opened_fleet_starts_with_its_worst_failure_test() {
+fn an_opened_file_can_be_changed_restored_and_linked() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("opened.toml");
-    let policies = "[policy.round_robin]\n[policy.two_choices]";
-    let scenario = SCENARIO.replace(policies, "[policy.haproxy_leastconn]");
-    std::fs::write(&file, &scenario).expect("written");
+    std::fs::write(&file, SCENARIO).expect("written");
     let (_server, mut page) = open(folder.path(), &[&file]);
-    let pressed = "document.querySelector('#list [aria-pressed=true]')?.value";
-    page.wait("typeof drill === 'object' && drill.progress?.has_all_tests && !isRequesting");
-    let worst = page.wait(pressed);
-    has(&worst, "server-5xx");
-    assert_eq!(page.run("player.isPlaying && player.t >= 2"), true);
+    page.wait("typeof animation === 'object' && animation.results && !isRequesting");
+    assert_eq!(page.run("$('#about h3').textContent"), "twelve");
 
-    // Injecting a fault neither waits for the drill nor restarts it.
-    page.run("window.first = drill; $('#servers').value = 5; $('#servers-faults button').click()");
-    page.wait("animation.events?.length === 2");
-    assert_eq!(
-        page.run("[drill === first, drill.progress.has_findings]"),
-        json!([true, false])
-    );
-
-    page.run("$('#list [value=\"restart-undrained\"]').click()");
-    page.wait("player.animation.results && player.animation.events[0].kind === 'restart'");
-    page.run("player.play(false); player.seek(20)");
+    // The sentence names the servers that a rolling restart has stopped.
+    page.run(&format!(
+        "requestChange('restart', () => ({{ edits: [{{ add: 'faults', to: {} }}] }}))",
+        json!(RESTART)
+    ));
+    page.wait("player.animation.results && player.animation.events[0]?.kind === 'restart'");
+    page.run("player.play(false); player.seek(5.5)");
     wait_for_sentence(&mut page, &["4", "5", "12"]);
 
-    // A policy that is typed into the editor is shown immediately, in the same failure test.
+    // A policy that is typed into the editor is shown immediately, with the same fault.
     page.run(
         r#"setEditorText(editorText() + '\n[policy.mine]\nlowest = "active"'); submitEditorText()"#,
     );
     page.wait("animation.sides[1]?.name === 'mine' && animation.events[0]?.kind === 'restart'");
-    page.run("undo()");
-    page.wait("animation.sides[1]?.name !== 'mine'");
-
-    // A new server count restarts the drill, and still applies in the next failure test.
-    page.run("requestChange('Servers', () => ({ edits: setEdit('servers.0.count', 13) }))");
-    page.wait(&format!("drill !== first && Boolean(findTest({worst}))"));
-    page.run(&format!("playTest({worst})"));
-    page.wait(&format!("{pressed} === {worst}"));
-    assert_eq!(page.run("animation.servers"), 13);
+    let link = copy_the_link(&mut page);
 
     // Undoing everything restores the opened file.
-    page.run("undo(); undo(); undo(); undo(); undo()");
-    page.wait("!current.test");
-    assert_eq!(page.run("current.toml"), scenario);
+    page.run("undo()");
+    page.wait("animation.sides?.[1].name === 'two_choices' && !isRequesting");
+    page.run("undo()");
+    page.wait("animation.events?.length === 0");
+    assert_eq!(page.run("current.toml"), SCENARIO);
+
+    // The link has the changes, and its page fits on a phone.
+    page.resize(PHONE);
+    page.call("Page.navigate", json!({ "url": "about:blank" }));
+    page.call("Page.navigate", json!({ "url": link }));
+    page.wait("typeof animation === 'object' && animation.results");
+    let shown = "[animation.sides[1].name, animation.events[0].kind]";
+    assert_eq!(page.run(shown), json!(["mine", "restart"]));
+    let overflows = "document.documentElement.scrollWidth > document.documentElement.clientWidth";
+    assert_eq!(page.run(overflows), false);
 
     // Links with too many sides are rejected, because each side costs a simulation.
     let sides = "Promise.all([['random'], Array(900).fill('random'), { length: 3e7 }].map(sides =>
         encodeState({ toml: '', sides }).then(decodeState).then(() => 'opened', () => 'refused')))";
     assert_eq!(page.run(sides), json!(["opened", "refused", "refused"]));
-    import_a_configuration_and_share_the_recommendation(&mut page);
     assert_eq!(page.console, [""; 0]);
 }
 
-/// Imports a pasted configuration, copies the recommended change, and opens the shared link.
-fn import_a_configuration_and_share_the_recommendation(page: &mut Browser) {
-    let servers = (1..=4).map(|number| format!(" server s{number} 10.0.0.{number}:80 check\n"));
-    let text =
-        "# secret\nbackend app\n mode http\n balance leastconn # secret\n default-server inter 3s # secret\n"
-            .to_owned() + &servers.collect::<String>();
-    page.run(&format!(
-        "$('#open-create').click(); $('[value=import]').click(); $('textarea').value = {}; $('#import .main').click()",
-        json!(text)
-    ));
-    page.wait("!$('#import fieldset').hidden");
-    assert_eq!(
-        page.run("$('#create').open && animation.name === 'twelve'"),
-        true,
-        "the dialog asks for the missing values instead of assuming them"
-    );
-    page.run("$('#import fieldset').elements[0].value = 60; $('#import fieldset').elements[1].value = 30; $('#import .main').click()");
-    page.wait(
-        "current.test?.recommendation?.patch && animation.sides?.length === 2 && animation.results",
-    );
-    assert_eq!(
-        page.run("[animation.requests_per_s, Math.round(100 * animation.load)]"),
-        json!([60, 30])
-    );
-    assert_eq!(
-        page.run("$('#about p').textContent"),
-        page.run("current.fleet.imported.summary")
-    );
-    let added = "[...document.querySelectorAll('#recommendation .added')].map(line => line.textContent).join()";
-    has(&page.run(added), "option redispatch");
-    assert_eq!(
-        page.run("$('#error-chart').querySelectorAll('[class^=line]').length"),
-        2
-    );
-    has(
-        &page.run("$('#recommendation table').innerText"),
-        "keep failing",
-    );
-    has(&page.run("$('#recommendation').innerText"), "Price");
-    assert_eq!(
-        page.run("$('#list button .status').className"),
-        "status fail"
-    );
-
-    answer_the_health_check_question(page);
-
-    // A notification does not shift the layout.
+/// Returns the link that the toolbar copies. The notification must not shift the layout.
+fn copy_the_link(page: &mut Browser) -> Value {
+    page.wait("animation.results && !isRequesting");
     page.run("navigator.clipboard.writeText = async text => { window.copied = text; }");
     let top = "$('#animation').offsetTop";
     let before = page.run(top);
-    page.run("[...$('#recommendation').querySelectorAll('button')].at(-1).click()");
-    page.wait("$('#notice').textContent");
-    let patch = page.run("copied");
-    has(&patch, "--- haproxy.cfg\n");
-    has(&patch, "\n+ option httpchk\n");
+    page.run("$('#link').click()");
+    page.wait("$('#notice').textContent.startsWith('Link copied')");
     assert_eq!(page.run(top), before);
-
-    let test = page.run("current.test.id");
-    page.run("$('#share-it').click()");
-    page.wait("$('#share').open && $('#share img').naturalWidth === 2400");
-    let link = page.run("$('#share .main').click(); copied");
-    assert_eq!(
-        page.run(
-            "decodeState(copied.split('.').at(-1)).then(state => /secret/.test(JSON.stringify(state)))"
-        ),
-        false
-    );
-    page.resize(PHONE);
-    page.call("Page.navigate", json!({ "url": "about:blank" }));
-    page.call("Page.navigate", json!({ "url": link }));
-    page.wait(
-        "typeof animation === 'object' && animation.events?.length && animation.sides?.length === 2",
-    );
-    assert_eq!(page.run("[current.test.id, drill]"), json!([test, {}]));
-    has(&page.run(added), "uri /ready");
-    let overflows = "[document.documentElement, $('#recommendation pre')].some(box => box.scrollWidth > box.clientWidth)";
-    assert_eq!(page.run(overflows), false);
-}
-
-/// Gives the path of the health check, after which the health check is the recommended change.
-fn answer_the_health_check_question(page: &mut Browser) {
-    page.wait("!$('#health-path').hidden");
-    page.run("$('#health-path input').value = '/ready'; $('#health-path [name=host]').value = 'shop'; $('#health-path button').click()");
-    page.wait("$('main').textContent.includes('uri /ready')");
-    page.wait("!isRequesting && animation.results && $('#health-path').hidden");
+    page.run("copied")
 }
 
 /// In the first step of the tour, a click on a load balancer shows its view and the conclusion.
@@ -499,10 +421,10 @@ fn press_only_next(page: &mut Browser) {
     page.wait("story.title === tour.at(-1).title");
 }
 
-/// A new user can click through the tour to a drill of their own fleet.
+/// A new user can click through the tour to the examples.
 #[test]
 #[ignore = "needs chromium"]
-fn the_tour_leads_to_a_drill_of_a_new_fleet() {
+fn the_tour_leads_to_the_examples() {
     let folder = tempfile::tempdir().expect("a folder");
     let (_server, mut page) = open(folder.path(), &[]);
     page.wait("typeof player === 'object' && player.animation");
@@ -512,6 +434,9 @@ fn the_tour_leads_to_a_drill_of_a_new_fleet() {
     page.run("history.back()");
     page.wait("$('#title').textContent === tour[0].title");
     press_only_next(&mut page);
+    page.run("$('#next .main').click()");
+    assert_eq!(page.run("$('#choose[open]').ariaLabel"), "examples");
+    page.run("$('#choose').close()");
     page.run("$('#steps').children[4].click()");
     watch_gossip_and_change_the_cluster(&mut page);
 
@@ -529,24 +454,7 @@ fn the_tour_leads_to_a_drill_of_a_new_fleet() {
     // The slow servers of the database, and their slowdown.
     wait_for_sentence(&mut page, &["0", "3", "100"]);
 
-    // An error is shown at the field that causes it. Here the traffic is too low for the
-    // utilization.
-    page.run(
-        "$('#open-create').click();
-        window.submitFleet = values => {
-            for (const [name, value] of Object.entries(values)) $('#new').elements[name].value = value;
-            $('#new').onchange();
-            $('#new .main').click();
-        };
-        submitFleet({ policy: 'haproxy_leastconn', servers: 9, rate: 9, size: 'utilization' })",
-    );
-    page.wait("$('#create [role=alert]').textContent");
-    assert_eq!(
-        page.run("$('#new [aria-invalid=true]').name"),
-        "utilization_percent"
-    );
-    page.run("submitFleet({ rate: 90, size: 'concurrency' })");
-    page.wait("current.test && animation.servers === 9");
+    // The search for a policy lists an exact match first.
     page.run("choosePolicy(0); $('#choose input').value = 'haproxy'; $('#choose input').oninput()");
     assert_eq!(page.run("$('#choose .list b').textContent"), "haproxy");
     assert_eq!(page.console, [""; 0]);

@@ -22,17 +22,13 @@ const DIGESTS: &str = "(async () => {
     return digests;
 })()";
 
-/// JavaScript that returns the first progress line of a small drill. On the website, several
-/// workers share its runs.
-const FIRST_DRILL_LINE: &str = "(async () => {
-    const stops = new AbortController(), edits = [{ set: 'workload.arrivals.poisson.rate', to: '50/s' }];
-    const lines = new StreamReader((await callApi('/drill', JSON.stringify({ toml: TOML, edits }), stops.signal)).body);
-    return lines.line().finally(() => stops.abort());
-})()";
+/// JavaScript that returns the comparison of the policies of a scenario.
+const COMPARISON: &str =
+    "callApi('/run', JSON.stringify({ toml: TOML })).then(response => response.json())";
 
 #[test]
 #[ignore = "needs chromium, python3 and the output of `cargo xtask site`"]
-fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
+fn the_website_gives_the_same_animations_and_results_as_lbsim_ui() {
     let folder = tempfile::tempdir().expect("a folder");
     let site = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/site");
     assert!(site.exists(), "`cargo xtask site` makes it");
@@ -59,8 +55,6 @@ fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
     let address = line.split(['(', ')']).nth(1).expect("an address");
 
     let mut page = Browser::start(&folder.path().join("site"));
-    let cores = json!({ "hardwareConcurrency": 4 });
-    page.call("Emulation.setHardwareConcurrencyOverride", cores);
     page.call(
         "Page.navigate",
         json!({ "url": format!("{address}below/") }),
@@ -69,7 +63,7 @@ fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
     let responses = |page: &mut Browser| {
         page.wait("typeof player === 'object' && player.animation?.framesLoaded");
         page.run("animationAbort.abort(); player.play(false)");
-        [DIGESTS, FIRST_DRILL_LINE].map(|script| page.run(&script.replace("TOML", &scenario)))
+        [DIGESTS, COMPARISON].map(|script| page.run(&script.replace("TOML", &scenario)))
     };
     let on_site = responses(&mut page);
     let is_success = |digest: &Value| {
@@ -86,7 +80,7 @@ fn the_website_gives_the_same_animations_and_drills_as_lbsim_ui() {
         "{}",
         on_site[0]
     );
-    has(&on_site[1], "\"has_problem\":true");
+    has(&on_site[1]["rows"][0]["p99"], "ms");
     let _lbsim_ui = serve(&mut page, &[]);
     assert_eq!(on_site, responses(&mut page));
 

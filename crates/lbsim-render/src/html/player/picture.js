@@ -124,8 +124,7 @@ const isOutcome = ({ frames, results }, i) => i === frames - 1 && Boolean(result
 
 /**
  * Returns the `values` of the metrics below a side, the `labels` of the first two, and the
- * `errorRate`. At the end of the run, these are its results, which count as `lbsim run` and
- * `lbsim drill` do.
+ * `errorRate`. At the end of the run, these are its results, which count as `lbsim run` does.
  */
 function describeMetrics(animation, index, i) {
   const side = animation.sides[index];
@@ -297,38 +296,15 @@ function roundUpNice(value) {
 
 /** Clears a canvas and draws on it. Lengths are in CSS pixels, and colors are names in `theme`. */
 class Pen {
-  constructor(
-    canvas,
-    theme,
-    {
-      width = canvas.clientWidth,
-      height = canvas.clientHeight,
-      ratio = devicePixelRatio || 1,
-    } = {},
-  ) {
+  constructor(canvas, theme) {
+    const { clientWidth: width, clientHeight: height } = canvas,
+      ratio = devicePixelRatio || 1;
     const [pixelWidth, pixelHeight] = [width, height].map(length => Math.round(length * ratio));
     if (canvas.width !== pixelWidth || canvas.height !== pixelHeight)
       Object.assign(canvas, { width: pixelWidth, height: pixelHeight });
     Object.assign(this, { width, height, theme, context: canvas.getContext('2d') });
     this.context.setTransform(ratio, 0, 0, ratio, 0, 0);
     this.context.clearRect(0, 0, width, height);
-  }
-
-  setFont({ size = 0.86, weight = 400, font = this.theme.font }) {
-    this.context.font = `${weight} ${size * this.theme.rem}px ${font}`;
-  }
-
-  /** Breaks a text into lines that are at most `width` wide. */
-  wrap(text, width, style) {
-    this.setFont(style);
-    return text.split('\n').flatMap(line =>
-      line.split(/(?<=\S) (?=\S)/).reduce((lines, word) => {
-        const longer = `${lines.at(-1)} ${word}`;
-        return lines.length && this.context.measureText(longer).width <= width
-          ? lines.with(-1, longer)
-          : [...lines, word];
-      }, []),
-    );
   }
 
   /** Moves the origin to the right, which leaves a margin at negative x coordinates. */
@@ -338,8 +314,8 @@ class Pen {
   }
 
   /** Writes a text, at most `fit` wide. Of several, it takes the first that fits, or the last. */
-  write(texts, x, y, { align = 'left', color = 'soft', halo = 0, fit, ...style } = {}) {
-    this.setFont(style);
+  write(texts, x, y, { align = 'left', color = 'soft', halo = 0, fit, size = 0.86, weight = 400 } = {}) {
+    this.context.font = `${weight} ${size * this.theme.rem}px ${this.theme.font}`;
     const fits = text => this.context.measureText(text).width <= fit,
       text = Array.isArray(texts) ? (texts.find(fits) ?? texts.at(-1)) : texts;
     this.context.textAlign = align;

@@ -1,0 +1,42 @@
+// Shows the results of `lbsim run` for the fleet. It runs in the background, and never blocks the
+// controls.
+'use strict';
+
+let idleTimer, runAbort;
+function stopRun() {
+  clearTimeout(idleTimer);
+  runAbort?.abort();
+  $('#compared').hidden = true;
+}
+
+/** Simulates all replications after two seconds without a change, as `lbsim run` does. */
+function scheduleRun() {
+  stopRun();
+  if (isStory()) return;
+  idleTimer = setTimeout(async () => {
+    // The pending animation will schedule the run again.
+    if (isRequesting) return;
+    history.replaceState({ token, ...current, t: player.t }, '');
+    runAbort = new AbortController();
+    showRun({ text: 'Simulating…' });
+    try {
+      showRun(
+        await (
+          await callApi('/run', JSON.stringify({ toml: current.toml }), runAbort.signal)
+        ).json(),
+      );
+    } catch (error) {
+      if (error.name !== 'AbortError') showRun({ text: error.message });
+    }
+  }, 2000);
+}
+
+function showRun({ errors, text = errors[0].text, replications, rows = [] }) {
+  $('#compared').hidden = false;
+  $('#runs').textContent = replications ? pluralize(replications, 'replication') : '';
+  $('#ranking').replaceChildren(...withCodeSpans(text));
+  const table = rows.map(({ policy, error_rate, p99 }) => tableRow(policy, error_rate, p99));
+  $('#results').replaceChildren(
+    ...(rows.length ? [tableRow('Policy', 'Errors', 'p99'), ...table] : []),
+  );
+}
