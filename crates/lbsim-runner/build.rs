@@ -10,7 +10,7 @@ use std::{fs, io};
 /// The source code that determines the result of a run, relative to this package.
 const ENGINE_SOURCES: [&str; 2] = ["../../sim-core/src", "../lbsim-adaptive/src/selector"];
 /// Files in `data/` that are embedded.
-const FILES: [&str; 2] = ["samples.toml", "tour.toml"];
+const FILES: [&str; 3] = ["fleet.toml", "samples.toml", "tour.toml"];
 /// Directories in `data/` whose files are embedded. To keep the download small, the WebAssembly
 /// build embeds only the scenarios and the files that they name, so `scenarios` must come first.
 const DIRECTORIES: [&str; 5] = ["scenarios", "configs", "traces", "oracles", "sweeps"];

@@ -1,6 +1,7 @@
 //! Reads the scenario file that a command is given, and the files and traces that it refers to.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use flate2::Compression;
@@ -8,21 +9,26 @@ use flate2::write::GzEncoder;
 use lbsim_analysis::scenario::{
     Overrides, display_name, find, is_sweep, read, resolve, with_trace_statistics,
 };
-use lbsim_import::proxy::Format;
-use lbsim_import::{SourceFile, check_is_rendered};
 use lbsim_render::error::CliError;
+use lbsim_render::format::shell_quote;
 use lbsim_runner::animation::{self, Animation};
 use lbsim_runner::error::ConfigResult;
 use lbsim_runner::execute::Executor;
-use lbsim_runner::files::ReferencedFiles;
+use lbsim_runner::files::{self, ReferencedFiles, SCENARIOS, SWEEPS};
 use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
 use lbsim_runner::sweep::plan::{Plan, base_settings};
-use lbsim_study::{Document, Study};
+use lbsim_study::{Document, KEYS, Study};
 use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{ConfigError, CustomPolicy, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
+use sim_core::settings::Value;
+
+/// The embedded scenario that the options change if there is no file.
+const BUILT_IN_FILE: &str = "fleet.toml";
+/// A file of this size or more is taken for a log, and is not read to look for a scenario.
+const MAX_SCENARIO_BYTES: u64 = 1 << 20;
 
 /// The unparsed text of a scenario or sweep file, and access to its traces.
 pub struct ScenarioInput {
@@ -57,7 +63,95 @@ pub fn reject_results_file(path: &Path) -> Result<(), UserError> {
     )
 }
 
+/// Returns whether `text` states a top-level key of a scenario or a sweep. It need not be valid TOML.
+fn has_scenario_key(text: &str) -> bool {
+    text.lines().any(|line| {
+        let line = line.trim_start_matches([' ', '\t', '[']);
+        let Some((name, _)) = line.split_once(['=', '.', ']']) else {
+            return false;
+        };
+        let name = name.trim_end();
+        name == "base"
+            || KEYS
+                .iter()
+                .any(|key| key.path.split('.').next() == Some(name))
+    })
+}
+
+/// Returns whether `path` is a folder, or a file that cannot hold a scenario because it is large or
+/// is not text. A `.toml` file is always read, so that its errors are reported.
+fn is_other_input(path: &Path) -> bool {
+    if path.is_dir() {
+        return find(path.to_owned(), &[SCENARIOS, SWEEPS]).is_err();
+    }
+    let Ok(metadata) = path.metadata() else {
+        return false;
+    };
+    let is_binary = || files::read(path).is_err_and(|it| it.kind() == ErrorKind::InvalidData);
+    metadata.is_file()
+        && path.extension().is_none_or(|suffix| suffix != "toml")
+        && (metadata.len() >= MAX_SCENARIO_BYTES || is_binary())
+}
+
+/// Creates the error for `path`, which is one of the `paths` of a command line.
+fn not_a_scenario(path: &Path, paths: &[PathBuf]) -> UserError {
+    let quote = |path: &PathBuf| shell_quote(&path.to_string_lossy());
+    let arguments: Vec<String> = paths.iter().map(quote).collect();
+    let (name, arguments) = if path == Path::new("-") {
+        ("standard input".to_owned(), "FILE".to_owned())
+    } else {
+        (path.display().to_string(), arguments.join(" "))
+    };
+    UserError::new(format!("{name} is not a scenario"))
+        .with_file(&name)
+        .with_help(format!(
+            "to simulate a proxy configuration or a log, convert it:\n    \
+             lbsim-drill import {arguments} | lbsim run -"
+        ))
+}
+
 impl ScenarioInput {
+    /// Returns the scenario that the options change if there is no file.
+    pub(crate) fn built_in(custom: &[CustomPolicy]) -> Self {
+        Self {
+            file: BUILT_IN_FILE.into(),
+            shown_path: "built-in scenario".into(),
+            text: files::embedded_text(BUILT_IN_FILE).to_owned(),
+            traces: lbsim_analysis::traces(),
+            custom_policies: custom.to_vec(),
+        }
+    }
+
+    /// Reads the scenario or sweep that the `paths` of a command line name. Without any, returns the
+    /// built-in scenario.
+    ///
+    /// # Errors
+    /// A path is not a scenario, or there are several.
+    pub(crate) fn open(paths: &[PathBuf], custom: &[CustomPolicy]) -> Result<Self, UserError> {
+        let mut inputs = Vec::new();
+        for path in paths {
+            reject_results_file(path)?;
+            if is_other_input(path) {
+                return Err(not_a_scenario(path, paths));
+            }
+            let input = Self::find(path, &[SCENARIOS, SWEEPS], custom)?;
+            if input.is_other_text() {
+                return Err(not_a_scenario(path, paths));
+            }
+            inputs.push(input);
+        }
+        if inputs.len() > 1 {
+            return Err(UserError::new("several scenarios are given")
+                .with_help("pass one; to compare settings, give an option several values"));
+        }
+        Ok(inputs.pop().unwrap_or_else(|| Self::built_in(custom)))
+    }
+
+    /// Returns whether the text is something other than a scenario or a sweep, valid or not.
+    fn is_other_text(&self) -> bool {
+        !self.text.trim().is_empty() && !has_scenario_key(&self.text)
+    }
+
     /// Reads a file or, if there is none at `path`, the sample of that name in
     /// `sample_directories`.
     pub fn find(
@@ -83,26 +177,18 @@ impl ScenarioInput {
 
     /// Returns the keys of the scenario, or those that all points of a sweep start from. Returns `None`
     /// for an invalid file, whose errors the command reports later.
-    pub fn settings(&self) -> Option<toml::Table> {
+    pub fn settings(&self) -> Option<Value> {
         let settings = if is_sweep(&self.text) {
             base_settings(&self.text, self.file.parent()?)?
         } else {
-            self.text.parse().ok()?
+            Document::parse(&self.text, &[]).ok()?.root().clone()
         };
-        settings.contains_key("servers").then_some(settings)
+        settings.has("servers").then_some(settings)
     }
 
     /// Parses the text of the scenario, and applies the overrides to it.
     pub fn document(&self, overrides: &Overrides) -> ConfigResult<Document> {
-        Document::parse(&self.text, overrides).map_err(|errors| {
-            if !self.is_proxy_config() {
-                return errors;
-            }
-            let problem = "this is a proxy configuration, not a scenario";
-            let fix = "convert the file to a scenario with `lbsim import FILE`, or run failure \
-                       tests on it with `lbsim drill FILE`";
-            vec![ConfigError::new("", problem).fix(fix)]
-        })
+        Document::parse(&self.text, overrides)
     }
 
     /// Parses and resolves the scenario with overrides applied. See [`Self::resolve`].
@@ -127,8 +213,7 @@ impl ScenarioInput {
 
     /// Parses the scenario with overrides applied, without reading its trace.
     pub fn parse_settings(&self, overrides: &Overrides) -> ConfigResult<Study> {
-        let document = Document::parse(&self.text, overrides)?;
-        self.resolve_with(&document, &self.referenced_files())
+        self.resolve_with(&self.document(overrides)?, &self.referenced_files())
     }
 
     fn referenced_files(&self) -> ReferencedFiles {
@@ -141,15 +226,6 @@ impl ScenarioInput {
     fn resolve_with(&self, document: &Document, files: &ReferencedFiles) -> ConfigResult<Study> {
         let (read, custom) = (|name: &str| files.read(name), &self.custom_policies);
         resolve(document, &read, &|_| None, custom)
-    }
-
-    /// Returns whether the file is a proxy configuration instead of TOML. A `.toml` file never is,
-    /// so that its syntax errors are reported.
-    pub fn is_proxy_config(&self) -> bool {
-        let file = SourceFile::new("", &self.text);
-        self.file.extension().is_none_or(|suffix| suffix != "toml")
-            && self.text.parse::<toml::Table>().is_err()
-            && (Format::detect(&file).is_some() || check_is_rendered(&file, None).is_err())
     }
 
     /// Parses the scenario with overrides applied, and plans its runs.
@@ -193,5 +269,31 @@ impl ScenarioInput {
     pub fn open_trace(&self, config: &TraceConfig) -> Result<Box<dyn TraceSource>, UserError> {
         self.traces
             .open(&self.file.with_file_name(&config.file), config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scenario_is_recognized_despite_syntax_errors() {
+        for text in [
+            "name = 'x",
+            "[[servers]",
+            "  nodes.count 3",
+            "base=",
+            "x\n[workload]",
+        ] {
+            assert!(has_scenario_key(text), "{text}");
+        }
+        for text in [
+            "backend app\n  server a 10.0.0.1",
+            "name: a.b",
+            "servers {",
+            "[http.routers]",
+        ] {
+            assert!(!has_scenario_key(text), "{text}");
+        }
     }
 }

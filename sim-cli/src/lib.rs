@@ -13,6 +13,7 @@ mod commands;
 mod folders;
 mod includes;
 mod input;
+mod options;
 mod server;
 mod simulate;
 mod terminal;

@@ -50,15 +50,6 @@ use toml::{Table, Value};
 
 use crate::settings::{get, merge_into, remove, set};
 
-/// Parses the value of `--concurrency`, such as `12`.
-///
-/// # Errors
-///
-/// Fails unless `text` is a whole number that a scenario allows.
-pub fn parse_concurrency(text: &str) -> Result<u32, UserError> {
-    check_concurrency(text.trim().parse().unwrap_or(0))
-}
-
 /// Returns `workers`, or fails if a scenario does not allow that concurrency.
 pub fn check_concurrency(workers: u32) -> Result<u32, UserError> {
     match workers {

@@ -50,24 +50,10 @@ pub struct StatedServiceTime {
 }
 
 impl StatedServiceTime {
-    /// Returns the value of `servers.N.service_time`.
-    pub fn to_value(&self) -> sim_core::settings::Value {
-        (&self.distribution).into()
-    }
-}
-
-impl FromStr for StatedServiceTime {
-    type Err = UserError;
-
-    /// Parses a mean such as `60ms`, or two statistics such as `mean=60ms,p99=300ms`.
-    fn from_str(text: &str) -> Result<Self, UserError> {
-        let entry = |(name, time): (&str, &str)| (name.trim().to_owned(), time.trim().into());
-        let statistics = text.split(',').map(|it| it.split_once('=').map(entry));
-        let (kind, parameters) = match statistics.collect::<Option<Table>>() {
-            Some(statistics) => ("quantiles", statistics),
-            None => ("exponential", Table::from_iter([entry(("mean", text))])),
-        };
-        let distribution = Table::from_iter([(kind.to_owned(), parameters.into())]);
+    /// Checks a value of `servers.N.service_time`, and computes its mean.
+    pub fn new(distribution: &sim_core::settings::Value) -> Result<Self, UserError> {
+        let distribution = Value::from(distribution).as_table().cloned();
+        let distribution = distribution.unwrap_or_default();
         let mut settings = default_scenario().settings;
         for group in server_groups(&mut settings) {
             group.insert(SERVICE_TIME.to_owned(), distribution.clone().into());

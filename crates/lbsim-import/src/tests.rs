@@ -224,7 +224,7 @@ fn file_sets_are_imported_as_in_the_table() {
             let rate = take(&mut expected, "rate");
             let rate = rate.map(|rate| rate.as_str().expect("a text").parse().expect("a rate"));
             let service_time = take(&mut expected, "service_time")
-                .map(|time| time.as_str().expect("a text").parse().expect("a time"));
+                .map(|time| StatedServiceTime::new(&(&time).into()).expect("a distribution"));
             let known = ImportOptions {
                 service_time,
                 concurrency,

@@ -5,14 +5,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_analysis::dependencies::{CallWarning, CapacityLimit};
-use lbsim_analysis::scenario::{is_sweep, parse_override};
+use lbsim_analysis::scenario::is_sweep;
 use lbsim_render::error::CliError;
 use lbsim_render::format::style;
 use lbsim_render::{json, text};
 use lbsim_runner::execute::Job;
-use lbsim_runner::files::{SCENARIOS, SWEEPS};
 use lbsim_runner::runs::Runs;
-use lbsim_runner::simulate::RunCache;
 use lbsim_runner::sweep::plan::Plan;
 use lbsim_study::Study;
 use serde::Serialize;
@@ -20,22 +18,22 @@ use sim_core::config::{CustomPolicy, PolicyConfig};
 use sim_core::metrics::memory;
 use sim_core::util::time::seconds;
 
-use super::drill::DrillContext;
 use crate::input::ScenarioInput;
+use crate::options::Options;
 use crate::simulate::plan_sweep;
 use crate::terminal::print;
 
 #[derive(clap::Args)]
 pub struct CheckArgs {
-    /// The scenario or sweep: a file, a name from `lbsim list examples`, or - for standard input
-    #[arg(value_name = "SCENARIO")]
-    file: PathBuf,
-    /// Override a scenario key, such as nodes.count=16. See `lbsim list keys`
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
-    set: Vec<(String, String)>,
+    /// The scenario or sweep: a file, a name from `lbsim list examples`, or - for standard input.
+    /// Without one, the options change a built-in scenario
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
     /// Print the summary or the errors as one JSON object
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    options: Options,
 }
 
 /// The output of `lbsim check --json` for a valid sweep file.
@@ -88,8 +86,9 @@ struct ScenarioSummary<'a> {
 
 /// Runs `lbsim check`.
 pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    let input = ScenarioInput::find(&args.file, &[SCENARIOS, SWEEPS], custom)?;
-    let overrides = &args.set;
+    args.options.reject_lists()?;
+    let input = ScenarioInput::open(args.file.as_slice(), custom)?;
+    let overrides = &args.options.overrides(&input)?;
     let is_valid = style::pass("The file is valid. Nothing was simulated.");
     if is_sweep(&input.text) {
         let plan = plan_sweep(&input, overrides, &[])?;
@@ -104,15 +103,6 @@ pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     let (scenario, _) = input
         .parse(overrides)
         .map_err(|errors| input.error(&errors))?;
-    if !scenario.drill.tests.is_empty() || !scenario.drill.required.is_empty() {
-        let context = DrillContext {
-            given: input,
-            threads: None,
-            is_quiet: true,
-            earlier: RunCache::default(),
-        };
-        context.validate(overrides)?;
-    }
     if args.json {
         return print(&scenario_json(&scenario));
     }

@@ -37,7 +37,8 @@ use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
 
 pub use self::selection::SelectionArgs;
-use super::fleet::{Fleet, FleetArgs, IMPORTED_NAME, Import, LoggedRequests, is_scenario};
+use super::flags::{FleetFlags, shared_argument};
+use super::fleet::{Fleet, IMPORTED_NAME, Import, LoggedRequests, is_scenario};
 use super::scenario_config::ScenarioConfig;
 use crate::input::ScenarioInput;
 use crate::simulate::simulate;
@@ -52,6 +53,7 @@ const BRIEF_WIDTH: usize = 80;
 
 /// The arguments of `lbsim drill`.
 #[derive(clap::Args)]
+#[command(arg(shared_argument("--set")))]
 pub struct DrillArgs {
     /// The policies that a scenario may name besides the built-in ones.
     #[arg(skip)]
@@ -94,7 +96,7 @@ pub struct DrillArgs {
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
     #[command(flatten)]
-    fleet: FleetArgs,
+    fleet: FleetFlags,
 }
 
 impl DrillArgs {
@@ -139,8 +141,8 @@ pub fn drill(args: &DrillArgs) -> Result<ExitCode, CliError> {
 
 /// Runs the kind of drill that the arguments ask for.
 fn run(args: &DrillArgs) -> Result<Outcome, CliError> {
-    args.fleet.flags.reject_lists()?;
-    if args.fleet.flags.policies().len() > 1 {
+    args.fleet.options.reject_lists()?;
+    if args.fleet.options.policies().len() > 1 {
         let error = UserError::new("a drill tests one policy, and --policy names several");
         return Err(error
             .with_help("use `lbsim run`, or run one drill for each")
@@ -252,7 +254,7 @@ fn load_files(args: &DrillArgs) -> Result<LoadedFleet, UserError> {
     let (requests, custom) = (LoggedRequests::Replay, &args.custom_policies);
     let (mut fleet, paths) = args.fleet.load_with_config(&args.files, requests, custom)?;
     if let Some(import) = &mut fleet.import
-        && args.fleet.flags.policies().is_empty()
+        && args.fleet.options.policies().is_empty()
         && args.against.is_none()
     {
         import.imported.scenario.remove_skipped_backends();
@@ -303,7 +305,7 @@ impl LoadedFleet {
     /// Returns the files that a recommendation edits.
     fn user_config(&self, args: &DrillArgs) -> Option<UserConfig> {
         // The files describe another policy, so an edit of them is not what would be simulated.
-        if !args.fleet.flags.policies().is_empty() {
+        if !args.fleet.options.policies().is_empty() {
             return None;
         }
         let mut config = match &self.import {
@@ -403,11 +405,6 @@ impl DrillContext {
             ..Task::new(&plan, &executor, &open_trace)
         };
         Ok(simulate(&task, self.is_quiet)?.results(&plan))
-    }
-
-    /// Checks the custom, required and accepted tests as a drill does, without simulating anything.
-    pub fn validate(&self, overrides: &Overrides) -> Result<(), CliError> {
-        self.with_target(overrides, |target| self.validate_test_lists(target))
     }
 
     fn validate_test_lists(&self, target: &DrillTarget<'_>) -> Result<(), CliError> {

@@ -1,46 +1,28 @@
 //! Loads the fleet that a command line names: a scenario, or configurations and logs to import.
-//!
-//! `run`, `sweep`, `drill` and `ui` all detect their files here.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use lbsim_analysis::scenario::{self, has_any_key, is_sweep, parse_override};
+use lbsim_analysis::scenario::{self, has_any_key, is_sweep};
 use lbsim_drill::analysis::UserConfig;
-use lbsim_drill::text;
-use lbsim_import::{ImportOptions, ImportedScenario, Inputs};
+use lbsim_import::proxy::Format;
+use lbsim_import::{ImportOptions, ImportedScenario, Inputs, SourceFile, check_is_rendered};
 use lbsim_process::TempDir;
-use lbsim_render::format::errors::option_error;
 use lbsim_runner::files::{SCENARIOS, SWEEPS, sample_path};
 use sim_core::UserError;
-use sim_core::config::{CustomPolicy, Origin};
-use sim_core::settings::reader::path_covers;
+use sim_core::config::CustomPolicy;
 
-use super::flags::{FLEET_HEADING, FlagOverride, FleetFlags};
+use super::flags::FleetFlags;
 use super::import;
 use crate::input::{ScenarioInput, reject_results_file};
-use crate::terminal::print_status;
 
 /// A file of this size or more is taken for a log, and is not read to look for a scenario.
 const MAX_SCENARIO_BYTES: u64 = 1 << 20;
 /// The name of an imported scenario in messages.
 pub const IMPORTED_NAME: &str = "imported scenario";
-/// The name of a scenario that only options describe.
-const GENERATED_NAME: &str = "fleet";
 /// The name of the temporary file with the requests of imported logs.
 const TRACE_FILE: &str = "requests.csv";
-
-/// The options of every command that simulates a fleet.
-#[derive(Clone, clap::Args)]
-pub struct FleetArgs {
-    #[command(flatten)]
-    pub flags: FleetFlags,
-    /// Override any scenario key, such as heartbeat.interval=1s. See `lbsim list keys`
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_override)]
-    #[arg(help_heading = FLEET_HEADING)]
-    pub set: Vec<(String, String)>,
-}
 
 /// What becomes of the requests in an imported log.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,16 +43,7 @@ pub struct Fleet {
     pub import: Option<Import>,
 }
 
-impl Fleet {
-    /// Prints what the import assumed, if there was one.
-    pub fn report_import(&self) {
-        if let Some(import) = &self.import {
-            print_status(text::import::report(&import.imported.scenario, false));
-        }
-    }
-}
-
-impl FleetArgs {
+impl FleetFlags {
     /// Loads a scenario, or imports configurations and logs. Also returns the files that accompany
     /// a scenario.
     pub fn load_with_config(
@@ -96,7 +69,7 @@ impl FleetArgs {
                 .with_help("to compare them, use `lbsim drill NEW --against OLD`"));
             }
             let given = ScenarioInput::find(file, &[SCENARIOS, SWEEPS], custom)?;
-            if !given.is_proxy_config() {
+            if !is_proxy_config(&given) {
                 return Ok((self.apply_to_scenario(given)?, others));
             }
             // It came through a pipe, which cannot be read again.
@@ -104,53 +77,20 @@ impl FleetArgs {
         } else {
             import::open_inputs(&others)?
         };
-        let import = Import::new(inputs, &self.flags.import_options()?, requests)?;
+        let import = Import::new(inputs, &self.import_options()?, requests)?;
         Ok((self.apply_to_import(import, custom)?, Vec::new()))
     }
 
-    /// Loads a scenario, or imports configurations and logs.
-    pub fn load(
-        &self,
-        files: &[PathBuf],
-        requests: LoggedRequests,
-        custom: &[CustomPolicy],
-    ) -> Result<Fleet, UserError> {
-        let (fleet, others) = self.load_with_config(files, requests, custom)?;
-        if let Some(other) = others.first() {
-            return Err(UserError::new(format!(
-                "{} cannot be combined with a scenario",
-                other.display()
-            ))
-            .with_help("pass either the scenario, or configurations and logs"));
-        }
-        Ok(fleet)
-    }
-
-    /// Applies the options to a scenario or sweep file.
+    /// Applies the options to a scenario file.
     pub fn apply_to_scenario(&self, given: ScenarioInput) -> Result<Fleet, UserError> {
-        let flags = match given.settings() {
-            Some(settings) => self.flags.overrides_for(&settings)?,
-            None => Vec::new(),
-        };
+        if let Some(flag) = self.import.given().next() {
+            return Err(UserError::new(format!(
+                "{flag} applies to configurations and logs, not to a scenario"
+            ))
+            .with_help("change the load of a scenario with --rate, --service-time or --servers"));
+        }
         Ok(Fleet {
-            overrides: combine(&flags, &self.set, &given)?,
-            given,
-            import: None,
-        })
-    }
-
-    /// Builds the scenario that `lbsim new` would write for these options.
-    pub fn generate(&self, custom: &[CustomPolicy]) -> Result<Fleet, UserError> {
-        let given = ScenarioInput {
-            file: format!("{GENERATED_NAME}.toml").into(),
-            shown_path: "scenario from the options".into(),
-            text: super::new::scenario_text(GENERATED_NAME, &self.flags.wizard_inputs()?)?,
-            traces: lbsim_analysis::traces(),
-            custom_policies: custom.to_vec(),
-        };
-        let flags = self.flags.overrides_besides_load(&toml::Table::new());
-        Ok(Fleet {
-            overrides: combine(&flags, &self.set, &given)?,
+            overrides: self.options.overrides(&given)?,
             given,
             import: None,
         })
@@ -162,17 +102,26 @@ impl FleetArgs {
         import: Import,
         custom: &[CustomPolicy],
     ) -> Result<Fleet, UserError> {
-        let given = imported_input(&import.imported.scenario, import.trace_dir.path(), custom);
-        let settings = &import.imported.scenario.settings;
-        let flags = self.flags.overrides_besides_load(settings);
-        let overrides = combine(&flags, &self.set, &given)?;
-        self.flags.warn_about_other_systems(settings);
+        let scenario = &import.imported.scenario;
+        let given = imported_input(scenario, import.trace_dir.path(), custom);
+        let (_, options) = self.split_for_import()?;
+        let overrides = options.overrides(&given)?;
+        self.warn_about_other_systems(&(&scenario.settings).into());
         Ok(Fleet {
             overrides,
             given,
             import: Some(import),
         })
     }
+}
+
+/// Returns whether `input` is a proxy configuration instead of TOML. A `.toml` file never is, so that
+/// its syntax errors are reported.
+fn is_proxy_config(input: &ScenarioInput) -> bool {
+    let file = SourceFile::new("", &input.text);
+    input.file.extension().is_none_or(|suffix| suffix != "toml")
+        && input.text.parse::<toml::Table>().is_err()
+        && (Format::detect(&file).is_some() || check_is_rendered(&file, None).is_err())
 }
 
 /// Presents an imported scenario as a file in `directory`, without writing it.
@@ -188,40 +137,6 @@ pub fn imported_input(
         traces: lbsim_analysis::traces(),
         custom_policies: custom.to_vec(),
     }
-}
-
-/// Returns the overrides of `flags`, followed by those of `--set`. Fails if `--set` would undo an
-/// option, or if the scenario does not allow the value of an option.
-pub fn combine(
-    flags: &[FlagOverride],
-    set: &[(String, String)],
-    given: &ScenarioInput,
-) -> Result<Vec<(String, String)>, UserError> {
-    for FlagOverride { flag, key, .. } in flags {
-        if let Some((other, _)) = set.iter().find(|(other, _)| path_covers(other, key)) {
-            return Err(
-                UserError::new(format!("{flag} and --set {other} both set `{key}`"))
-                    .with_help("omit one of them"),
-            );
-        }
-    }
-    let pairs = flags
-        .iter()
-        .map(|it| (it.key.clone(), it.value.to_string()));
-    let overrides: Vec<_> = pairs.chain(set.iter().cloned()).collect();
-    if flags.is_empty() || is_sweep(&given.text) {
-        return Ok(overrides);
-    }
-    // The command would report these errors as those of a `--set` that the user never typed.
-    for error in given.parse_settings(&overrides).err().unwrap_or_default() {
-        let is_cause = |it: &&FlagOverride| {
-            error.origin == Origin::Override(format!("{}={}", it.key, it.value))
-        };
-        if let Some(FlagOverride { flag, .. }) = flags.iter().find(is_cause) {
-            return Err(option_error(flag, &error, &given.custom_policies));
-        }
-    }
-    Ok(overrides)
 }
 
 /// Returns the first of `paths` that is a regular file with a scenario, or the name of an example.

@@ -18,10 +18,11 @@ use lbsim_trace::Source;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
-use super::flags::{FlagOverride, FleetFlags};
+use super::flags::FleetFlags;
 use super::fleet;
 use crate::folders;
 use crate::includes::Disk;
+use crate::options::OptionOverride;
 use crate::terminal::{print, print_status};
 
 /// The arguments of `lbsim import`.
@@ -53,32 +54,30 @@ pub struct ImportArgs {
 
 /// Runs the command. The scenario goes to standard output and the report to standard error.
 pub fn import(args: &ImportArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    args.flags.reject_lists()?;
+    args.flags.options.reject_lists()?;
     if let Some(queries) = &args.queries {
-        if let Some(flag) = args.flags.given().next() {
+        let mut given = args.flags.options.given().chain(args.flags.import.given());
+        if let Some(flag) = given.next() {
             return Err(format!("{flag} does not apply to --queries").into());
         }
         return print(queries);
     }
+    let (known, options) = args.flags.split_for_import()?;
     let files = open_inputs(&args.files)?;
     args.requests
         .as_deref()
         .map_or(Ok(()), check_requests_file)?;
     let mut imported = files
         .import(
-            &args.flags.import_options()?,
+            &known,
             Some(&mut |requests| save(requests, args.requests.clone())),
         )?
         .scenario;
-    let overrides = args.flags.overrides_besides_load(&imported.settings);
     // This rejects an unknown policy, which would make the written scenario invalid.
-    fleet::combine(
-        &overrides,
-        &[],
-        &fleet::imported_input(&imported, Path::new(""), custom),
-    )?;
-    args.flags.warn_about_other_systems(&imported.settings);
-    for FlagOverride { key, value, .. } in &overrides {
+    options.overrides(&fleet::imported_input(&imported, Path::new(""), custom))?;
+    let settings = (&imported.settings).into();
+    args.flags.warn_about_other_systems(&settings);
+    for OptionOverride { key, value, .. } in &options.expand(&settings)? {
         // A table would be merged with the old one, and keep the file's policy.
         lbsim_import::settings::remove(&mut imported.settings, key);
         imported.set(key, value.into());

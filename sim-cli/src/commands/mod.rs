@@ -9,7 +9,6 @@ mod fleet;
 mod import;
 mod list;
 mod new;
-mod policy_option;
 mod run;
 mod scenario_config;
 mod sweep;
@@ -46,7 +45,7 @@ enum Command {
     Drill(drill::DrillArgs),
     /// Repeat a failure test on a local copy of your proxy, with emulated servers
     Verify(verify::VerifyArgs),
-    /// Create a scenario file from a few questions
+    /// Create a scenario file from options or from an example
     New(new::NewArgs),
     /// Create a scenario file from proxy configurations, access logs or metrics
     Import(import::ImportArgs),
@@ -76,7 +75,7 @@ fn dispatch(custom: &[CustomPolicy]) -> ExitCode {
         Err(usage) => return print_usage(&with_option_tip(usage)),
     };
     let result = match args {
-        Command::New(args) => new::new(&args),
+        Command::New(args) => new::new(&args, custom),
         Command::Import(args) => import::import(&args, custom),
         Command::Run(args) => run::run(&args, custom),
         Command::Drill(mut args) => {

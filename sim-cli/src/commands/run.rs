@@ -34,7 +34,7 @@ pub struct RunArgs {
     #[command(flatten)]
     shared: ExperimentArgs,
     /// Write an access log of the first run of the first policy, with the believed and the true load
-    /// of each chosen server. `lbsim import` can read it
+    /// of each chosen server
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
     /// Also show a table of all metrics
@@ -62,8 +62,8 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         ..
     } = shared;
     let experiment = load_one_scenario(shared, custom)?;
-    let input = &experiment.fleet.given;
-    let plan = input.plan(&experiment.fleet.overrides)?;
+    let input = &experiment.input;
+    let plan = input.plan(&experiment.overrides)?;
     let requested_metrics = shared.metrics(&plan.specs[0].scenario)?;
     html.as_deref().map_or(Ok(()), html::prepare_output)?;
     args.log.as_ref().map_or(Ok(()), |file| {
@@ -147,7 +147,7 @@ fn load_one_scenario(
     } else {
         let experiment = args.load(custom)?;
         match experiment.axes.first() {
-            _ if is_sweep(&experiment.fleet.given.text) => "this is a sweep file".to_owned(),
+            _ if is_sweep(&experiment.input.text) => "this is a sweep file".to_owned(),
             Some(axis) => format!("`{}` is an axis", axis.key),
             None if args.column_key().is_some() => "--by names an axis".to_owned(),
             None => return Ok(experiment),

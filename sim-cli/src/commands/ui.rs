@@ -4,30 +4,33 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
 use lbsim_analysis::scenario::{display_name, is_sweep};
-use lbsim_process::TempDir;
 use lbsim_render::error::{CliError, EXIT_TEMPORARY};
 use lbsim_web::api::Session;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
+use tempfile::TempDir;
 
-use super::fleet::{FleetArgs, LoggedRequests};
 use crate::input::ScenarioInput;
+use crate::options::Options;
 use crate::server::Server;
-use crate::terminal::{self, print_status};
+use crate::terminal::{self, print_status, signals};
 
-/// How long the redirect file is kept, which gives the browser time to start and read it.
-const REDIRECT_FILE_LIFETIME: Duration = Duration::from_secs(30);
+/// How often the command checks whether a signal has arrived.
+const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The arguments of `lbsim ui`.
 #[derive(clap::Args)]
 pub struct UiArgs {
-    /// A scenario, or proxy configurations and logs [default: a guided tour]. No file is modified
+    /// A scenario, which is not modified. Without one, the options change a built-in scenario. With
+    /// neither, the page is a guided tour
     #[arg(value_name = "FILE")]
-    files: Vec<PathBuf>,
+    file: Option<PathBuf>,
     /// Print the URL without opening a browser
     #[arg(long)]
     no_open: bool,
@@ -35,23 +38,16 @@ pub struct UiArgs {
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     port: u16,
     #[command(flatten)]
-    fleet: FleetArgs,
+    options: Options,
 }
 
-/// Opens the files with the options applied, or else the tour.
+/// Opens the scenario with the options applied, or else the tour.
 fn open_session(args: &UiArgs, custom: &[CustomPolicy]) -> Result<Session, UserError> {
-    if args.files.is_empty() {
-        let set = (!args.fleet.set.is_empty()).then_some("--set");
-        return match args.fleet.flags.given().chain(set).next() {
-            Some(flag) => Err(UserError::new(format!("{flag} needs a fleet to apply to"))
-                .with_help("pass a file or an example, such as `lbsim ui herd`")),
-            None => Ok(Session::new(custom)),
-        };
+    if args.file.is_none() && args.options.given().next().is_none() {
+        return Ok(Session::new(custom));
     }
-    // The user can save and share the scenario, so it must not name a temporary file.
-    let fleet = (args.fleet).load(&args.files, LoggedRequests::MeanRate, custom)?;
-    fleet.report_import();
-    let ScenarioInput { file, text, .. } = &fleet.given;
+    let input = ScenarioInput::open(args.file.as_slice(), custom)?;
+    let ScenarioInput { file, text, .. } = &input;
     if is_sweep(text) {
         let name = display_name(file);
         return Err(
@@ -60,38 +56,44 @@ fn open_session(args: &UiArgs, custom: &[CustomPolicy]) -> Result<Session, UserE
             )),
         );
     }
-    if fleet.import.is_some() {
-        // The page shows the first paragraph of the comments, which should be only the summary.
-        let text = text.replacen('\n', "\n\n", 1);
-        return Session::open(file, &text, &fleet.overrides, custom);
-    }
-    Session::open(file, text, &fleet.overrides, custom)
+    Session::open(file, text, &args.options.overrides(&input)?, custom)
 }
 
 /// Runs `lbsim ui` until the process is interrupted.
 pub fn ui(args: &UiArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    args.fleet.flags.reject_lists()?;
+    args.options.reject_lists()?;
     let server = Server::new(open_session(args, custom)?, args.port)?;
+    let stop = Arc::new(AtomicBool::new(false));
+    let interruption = signals::install_handlers(&stop)?;
     let address = server.address();
     let text = format!("{address}\n\nOnly this machine can open the page. Press Ctrl-C to stop.\n");
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
-    if !args.no_open
-        && let Err(error) = open_page(&address)
-    {
-        let warning = UserError::new(format!("cannot start a browser: {error}"))
-            .with_help("open the URL above yourself");
-        print_status(format_args!("warning: {warning}"));
+    let mut redirect = None;
+    if !args.no_open {
+        match open_page(&address) {
+            Ok(directory) => redirect = Some(directory),
+            Err(error) => {
+                let warning = UserError::new(format!("cannot start a browser: {error}"))
+                    .with_help("open the URL above yourself");
+                print_status(format_args!("warning: {warning}"));
+            }
+        }
     }
-    server.run();
-    Ok(ExitCode::SUCCESS)
+    // The server never returns, so this thread waits for the signal and removes the file.
+    thread::spawn(move || server.run());
+    while !stop.load(Relaxed) {
+        thread::sleep(SIGNAL_POLL_INTERVAL);
+    }
+    drop(redirect);
+    Err(interruption())
 }
 
 /// Opens the address in a browser, by way of a temporary redirect file that only this user can
-/// read.
+/// read. Returns the directory of that file.
 ///
 /// The address grants access to the page, and other users could see it in the browser's
 /// command-line arguments.
-fn open_page(address: &str) -> io::Result<()> {
+fn open_page(address: &str) -> io::Result<TempDir> {
     let directory = TempDir::new()?;
     let path = directory.path().join("lbsim.html");
     let mut options = OpenOptions::new();
@@ -104,9 +106,5 @@ fn open_page(address: &str) -> io::Result<()> {
     )?;
     // The browser belongs to the user, so it outlives lbsim.
     open::that_detached(path)?;
-    thread::spawn(move || {
-        thread::sleep(REDIRECT_FILE_LIFETIME);
-        drop(directory);
-    });
-    Ok(())
+    Ok(directory)
 }

@@ -40,7 +40,8 @@ use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
 use super::drill::{DrillContext, SelectionArgs};
-use super::fleet::{FleetArgs, LoggedRequests};
+use super::flags::{FleetFlags, shared_argument};
+use super::fleet::LoggedRequests;
 use super::scenario_config::ScenarioConfig;
 use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{self, signals};
@@ -67,6 +68,7 @@ const PROGRESS_STEPS: u64 = 1_000_000;
 
 /// The arguments of `lbsim verify`.
 #[derive(clap::Args)]
+#[command(arg(shared_argument("--set")))]
 pub struct VerifyArgs {
     /// A configuration of HAProxy, NGINX, Envoy, Traefik or Caddy, with logs or a scenario as for
     /// `lbsim drill`. lbsim starts the proxy with a copy that points to emulated servers on localhost,
@@ -89,7 +91,7 @@ pub struct VerifyArgs {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    fleet: FleetArgs,
+    fleet: FleetFlags,
 }
 
 /// The user's proxy configuration file, and the fleet in it that the scenario describes.
@@ -127,7 +129,7 @@ struct Baseline {
 
 /// Runs `lbsim verify`.
 pub fn verify(args: &VerifyArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    args.fleet.flags.reject_lists()?;
+    args.fleet.options.reject_lists()?;
     let (fleet, paths) =
         args.fleet
             .load_with_config(&args.files, LoggedRequests::MeanRate, custom)?;

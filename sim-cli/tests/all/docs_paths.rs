@@ -46,7 +46,6 @@ const EXTERNAL: &[&str] = &[
     "app.jsonl",
     "cache.toml",
     "classes.toml",
-    "fleet.toml",
     "manifests.yaml",
     "my-fleet.toml",
     "my-sweep.toml",

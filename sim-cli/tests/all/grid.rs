@@ -34,6 +34,27 @@ fn options_without_a_file_build_the_scenario_of_new() {
 }
 
 #[test]
+fn without_a_file_heartbeats_matter_and_the_screen_names_what_was_assumed() {
+    let sandbox = sandbox();
+    let arguments = format!("--servers 20 --balancers 8 {SHORT} --set heartbeat.interval=10ms,1s");
+    let policies = column(&sandbox, &arguments, "policy");
+    let p99 = column(&sandbox, &arguments, "latency_ms_p99");
+    assert_eq!(
+        policies[..4],
+        [
+            "lowest_latency",
+            "adaptive",
+            "least_connections",
+            "round_robin"
+        ]
+    );
+    assert_ne!(p99[0], p99[4]);
+    let text = sandbox.stdout(&format!("sweep {arguments} --out grid"));
+    assert_contains(&text, &["--rate 70%", "--policy lowest_latency,adaptive,"]);
+    assert!(!text.contains("--servers"), "{text}");
+}
+
+#[test]
 fn one_command_gives_a_table_a_figure_and_a_report() {
     let sandbox = sandbox();
     let policies = "--policy adaptive,least_connections,lowest_latency";
@@ -77,10 +98,6 @@ fn each_value_of_an_option_gives_the_result_of_a_run_with_it() {
         (
             "small.toml --set workload.hedge=",
             "off,{after=\"5ms\",max=1}",
-        ),
-        (
-            "--servers 4 --rate 200 --duration 3s --utilization ",
-            "30%,80%",
         ),
     ] {
         let arguments = format!("--policy random --replications 1 {option}");
@@ -283,6 +300,8 @@ fn each_mistake_gets_a_way_forward() {
             "cannot be combined with other inputs",
         ),
         ("sweep empty", "contains no results"),
+        ("run empty", "lbsim-drill import empty | lbsim run -"),
+        ("run small.toml base.toml", "several scenarios"),
         ("sweep none", "no such file or example"),
     ] {
         sandbox.assert_rejects(arguments, message);

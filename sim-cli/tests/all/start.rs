@@ -141,7 +141,7 @@ fn new_writes_a_valid_file_and_does_not_overwrite() {
     for (arguments, code) in [
         (new.to_owned(), 2),
         (format!("{new} --force"), 0),
-        ("new x.toml".to_owned(), 2),
+        ("new x.toml --servers 1,2".to_owned(), 2),
     ] {
         assert_eq!(sandbox.lbsim(&arguments).0, code, "{arguments}");
     }

@@ -18,7 +18,7 @@ use sim_core::config::{
 };
 use sim_core::metrics::columns::policy_labels;
 use sim_core::metrics::results::MetricIndex;
-use sim_core::settings::Overlay;
+use sim_core::settings::{Overlay, Value};
 
 use super::file::{Axis, POLICY, SweepFile, TRAFFIC, VARIANT, sweep_error};
 use super::fleets::{self, Candidate, Entry, FLEET};
@@ -250,7 +250,7 @@ fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Stud
 
 /// Returns the keys that all points of a sweep start from: its base scenario with `[set]` applied.
 /// Returns `None` if a file is unreadable, which [`Plan::for_sweep`] reports.
-pub fn base_settings(sweep: &str, directory: &Path) -> Option<toml::Table> {
+pub fn base_settings(sweep: &str, directory: &Path) -> Option<Value> {
     let (file, _) = SweepFile::parse(sweep).ok()?;
     let text = match file.base?.0.as_str() {
         fleets::BASE => lbsim_fleets::generate(0).text,
@@ -262,7 +262,7 @@ pub fn base_settings(sweep: &str, directory: &Path) -> Option<toml::Table> {
             .into_iter()
             .map(|it| (it.key, it.values[0].value.clone())),
     );
-    toml::Value::from(document.root()).as_table().cloned()
+    Some(document.root().clone())
 }
 
 /// Returns the path of the `base` of a sweep in `directory`: a file, or else an example.

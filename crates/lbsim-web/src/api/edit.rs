@@ -73,9 +73,19 @@ fn settle_design(document: &mut DocumentMut, changed: &str) {
     }
 }
 
+/// Writes keys and values as `--set` takes them into the text of a scenario, and returns the new
+/// text. The error is a message for the user.
+pub fn apply_overrides(toml: &str, overrides: &[(String, String)]) -> Result<String, String> {
+    let mut toml = toml.to_owned();
+    for (key, value) in overrides {
+        toml = apply_override(&toml, key, value)?;
+    }
+    Ok(toml)
+}
+
 /// Sets `key` as `--set` does, and returns the new text. Policies that `value` selects by name keep
 /// their parameters. The error is a message for the user.
-pub fn apply_override(toml: &str, key: &str, value: &str) -> Result<String, String> {
+fn apply_override(toml: &str, key: &str, value: &str) -> Result<String, String> {
     let mut to = value.to_owned();
     let settings: toml::Table = toml.parse().unwrap_or_default();
     if key == "policy"

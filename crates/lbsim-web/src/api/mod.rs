@@ -24,6 +24,7 @@ use sim_core::config::TraceConfig;
 
 use self::choices::Choices;
 use self::edit::Edit;
+pub use self::edit::apply_overrides;
 pub use self::error::ApiError;
 use self::run::PolicyComparison;
 pub use self::session::Session;

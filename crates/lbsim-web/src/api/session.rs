@@ -78,10 +78,7 @@ impl Session {
         overrides: &Overrides,
         custom: &[CustomPolicy],
     ) -> Result<Self, UserError> {
-        let mut toml = toml.to_owned();
-        for (key, value) in overrides {
-            toml = edit::apply_override(&toml, key, value)?;
-        }
+        let toml = edit::apply_overrides(toml, overrides)?;
         Ok(Self::from_text(file, toml, custom))
     }
 

@@ -72,7 +72,7 @@ pub(super) fn compare_fleets(
 /// and compares each backend that differs.
 pub(super) fn compare_configs(args: &DrillArgs, old_path: &Path) -> Result<Outcome, CliError> {
     let (old_import, new_config, new_path) = import_versions(args, old_path)?;
-    let is_single = args.fleet.flags.backend.is_some();
+    let is_single = args.fleet.import.backend.is_some();
     let ConfigComparison {
         backends,
         removed,
@@ -158,7 +158,7 @@ fn import_versions<'a>(
     let mut old_paths = args.files.clone();
     let replaced = std::mem::replace(&mut old_paths[position], old_path.to_owned());
     let old_inputs = import::open_inputs_without(&old_paths, &[replaced])?;
-    let known = args.fleet.flags.import_options()?;
+    let known = args.fleet.import_options()?;
     let old_import = Import::new(old_inputs, &known, LoggedRequests::Replay)?;
     Ok((old_import, new_config, &args.files[position]))
 }

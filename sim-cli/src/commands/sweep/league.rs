@@ -18,7 +18,7 @@ pub fn check_options(args: &ExperimentArgs) -> Result<(), UserError> {
     let options = [
         args.html.is_some().then_some("--html"),
         (!args.metric.is_empty()).then_some("--metric"),
-        args.fleet.flags.slo.is_some().then_some("--slo"),
+        args.options.slo.is_some().then_some("--slo"),
         args.column_key().map(|_| "--by without values"),
     ];
     match options.into_iter().flatten().next() {

@@ -8,11 +8,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use lbsim_analysis::comparison::{CapacityAxis, Grid};
+use lbsim_analysis::scenario;
 use lbsim_render::error::{CliError, EXIT_INTERNAL};
 use lbsim_render::format::facts::Facts;
 use lbsim_render::{figure, html, text};
 use lbsim_runner::error::StoreError;
-use lbsim_runner::files::write_atomically;
+use lbsim_runner::files::{SCENARIOS, SWEEPS, write_atomically};
 use lbsim_runner::results::Results;
 use lbsim_runner::results_dir;
 use lbsim_runner::simulate::Task;
@@ -24,7 +25,6 @@ use sim_core::config::{CustomPolicy, TraceConfig};
 use sim_core::metrics::{Metric, MetricId};
 
 use super::experiment::{Experiment, ExperimentArgs};
-use crate::folders;
 use crate::simulate::{plan_sweep, simulate, store_error};
 use crate::terminal::{self, print_status};
 
@@ -36,8 +36,8 @@ const REPORT_FILE: &str = "report.html";
 #[derive(clap::Args)]
 #[command(
     mut_arg("files", |files| files.help(
-        "Any input of `lbsim run`, a sweep file, or results to show again. Without a file, the \
-         options describe the fleet. An option with a list or a range of values is an axis")),
+        "A scenario, a sweep file, or results to show again. Without one, the options change a \
+         built-in scenario. An option with a list or a range of values is an axis")),
     mut_arg("out", |out| out.help(
         "Directory for the results [default: out/NAME]. The same command resumes after an interruption")),
 )]
@@ -63,8 +63,8 @@ pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
         return present(shared, &read_results(args, custom)?, &shared.files[0], None);
     }
     let experiment = shared.load(custom)?;
-    let input = &experiment.fleet.given;
-    let mut plan = plan_sweep(input, &experiment.fleet.overrides, &experiment.axes)?;
+    let input = &experiment.input;
+    let mut plan = plan_sweep(input, &experiment.overrides, &experiment.axes)?;
     if args.details {
         plan = plan.with_details();
     }
@@ -181,10 +181,9 @@ fn write_text(path: &Path, text: &str) -> Result<(), StoreError> {
     write_atomically(path, |file| file.write_all(text.as_bytes()))
 }
 
-/// Returns whether `path` is a directory of results, as opposed to a file, a folder of manifests or
-/// the name of an example.
+/// Returns whether `path` is a directory of results, as opposed to a file or the name of an example.
 pub fn is_results_directory(path: &Path) -> bool {
-    path.is_dir() && folders::expand(path).is_err() && !super::fleet::is_scenario(path)
+    path.is_dir() && scenario::find(path.to_owned(), &[SCENARIOS, SWEEPS]).is_err()
 }
 
 /// Reads the results in the directories that the arguments name.
@@ -217,7 +216,7 @@ fn read_results(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<Results, Cl
     let mut results = results_dir::read(&directories, custom).map_err(store_error)?;
     results.extra_metrics = shared.metrics(&results.points[0].scenario)?;
     check_column_key(shared, results.axes.iter())?;
-    if let Some(slo) = &shared.fleet.flags.slo {
+    if let Some(slo) = &shared.options.slo {
         for point in &mut results.points {
             slo.extend(&mut Arc::make_mut(&mut point.scenario).slo);
         }

@@ -14,7 +14,7 @@ use sim_core::util::time::{Nanos, SECOND};
 use sim_core::{Options, simulate};
 
 use super::{CASE_FILES, case_files};
-use crate::{ImportOptions, Input, Inputs};
+use crate::{ImportOptions, Input, Inputs, StatedServiceTime};
 
 /// The folders with whole configurations, relative to this crate.
 const FOLDERS: [&str; 3] = [
@@ -70,7 +70,11 @@ fn error_rates_are_those_of_the_real_proxies() {
     for case in built_in::<Case>(include_str!("simulated.toml"), "case") {
         let options = ImportOptions {
             rate: Some(case.rate.parse().expect("a rate")),
-            service_time: Some("100ms".parse().expect("a time")),
+            service_time: StatedServiceTime::new(&sim_core::settings::Value::nested(
+                "exponential.mean",
+                "100ms",
+            ))
+            .ok(),
             concurrency: Some(8),
             ..ImportOptions::default()
         };

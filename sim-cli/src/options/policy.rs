@@ -1,6 +1,7 @@
 //! The option `--policy`: names of policies, each with optional settings in parentheses.
 
 use lbsim_runner::sweep::values::{parse_value, split_list};
+use sim_core::config::System;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, split_key};
 
@@ -23,6 +24,11 @@ impl NamedPolicy {
         let table = format!("policy.{}", format_key(&self.name));
         let settings = self.settings.iter();
         settings.map(move |(key, value)| (format!("{table}.{key}"), value.clone()))
+    }
+
+    /// Returns whether it is one of the algorithms of the real proxy `system`.
+    pub fn is_of(&self, system: &System) -> bool {
+        System::for_policy(&self.name).is_some_and(|it| it.name == system.name)
     }
 
     fn parse(text: &str) -> Result<Self, String> {

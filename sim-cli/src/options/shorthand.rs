@@ -1,0 +1,285 @@
+//! The options that stand for scenario keys. Each is declared once, in [`SHORTHANDS`].
+
+use lbsim_runner::sweep::values::parse_list;
+use sim_core::UserError;
+use sim_core::settings::units::parse_duration;
+use sim_core::settings::{RawRate, TomlNode, Value, parse_rate};
+
+/// An option that sets scenario keys. With several values, it is an axis.
+pub struct Shorthand {
+    /// The option, such as `--rate`.
+    pub flag: &'static str,
+    /// The placeholder of its value in the help.
+    pub value_name: &'static str,
+    /// Its help. `-h` shows the first sentence.
+    pub help: &'static str,
+    /// Parses its argument into one or more values.
+    pub parse: fn(&str) -> Result<Vec<Choice>, String>,
+    /// Returns the keys that it sets in a scenario.
+    keys: fn(&Value) -> Result<Vec<String>, Ambiguity>,
+}
+
+/// One value of an option.
+#[derive(Clone, Debug)]
+pub struct Choice {
+    /// The value in tables and figures.
+    pub label: String,
+    /// The value of the keys.
+    pub value: Value,
+}
+
+/// Why an option cannot stand for the keys of a scenario.
+struct Ambiguity {
+    /// What the scenario has, such as `several groups of servers`.
+    feature: String,
+    /// What to use in place of the option.
+    help: String,
+}
+
+impl Ambiguity {
+    /// `key` is the one to look up for `--set`.
+    fn new(feature: impl Into<String>, key: &str) -> Self {
+        Self {
+            feature: feature.into(),
+            help: format!("override one key with --set; see `lbsim list keys {key}`"),
+        }
+    }
+}
+
+impl Shorthand {
+    /// Returns the one or more keys that the option sets. `scenario` has the keys of the file.
+    pub fn keys_in(&self, scenario: &Value) -> Result<Vec<String>, UserError> {
+        (self.keys)(scenario).map_err(|Ambiguity { feature, help }| {
+            let flag = self.flag;
+            UserError::new(format!(
+                "{flag} does not apply, because the scenario has {feature}"
+            ))
+            .with_help(help)
+        })
+    }
+}
+
+/// All options that stand for keys, in the order of the help and of the axes.
+pub static SHORTHANDS: [Shorthand; 9] = [
+    Shorthand {
+        flag: "--rate",
+        value_name: "RATE",
+        help: "Total request rate, such as 1200/s, or 70% of the capacity",
+        parse: parse_rates,
+        keys: rate_keys,
+    },
+    Shorthand {
+        flag: "--service-time",
+        value_name: "TIME",
+        help: "Processing time per request, such as 60ms. It excludes queueing, and applies to all \
+               servers. Give the mean, or two statistics: mean=60ms,p99=300ms",
+        parse: |text| parse_choices(text, parse_service_time),
+        keys: service_time_keys,
+    },
+    Shorthand {
+        flag: "--servers",
+        value_name: "N",
+        help: "Number of servers",
+        parse: |text| parse_choices(text, parse_count),
+        keys: server_count_keys,
+    },
+    Shorthand {
+        flag: "--concurrency",
+        value_name: "N",
+        help: "Requests that one server processes concurrently. These are its workers or threads",
+        parse: |text| parse_choices(text, parse_count),
+        keys: |scenario| keys_in_all_groups(scenario, "concurrency"),
+    },
+    Shorthand {
+        flag: "--balancers",
+        value_name: "N",
+        help: "Number of load balancers",
+        parse: |text| parse_choices(text, parse_count),
+        keys: |scenario| count_keys(scenario, "nodes.count", "load balancers"),
+    },
+    Shorthand {
+        flag: "--seed",
+        value_name: "N",
+        help: "Seed of the random numbers",
+        parse: |text| parse_choices(text, parse_seed),
+        keys: |_| Ok(vec!["seed".to_owned()]),
+    },
+    Shorthand {
+        flag: "--duration",
+        value_name: "TIME",
+        help: "Simulated time of each run, such as 60s. It includes the warm-up",
+        parse: |text| parse_choices(text, parse_time),
+        keys: |_| Ok(vec!["duration".to_owned()]),
+    },
+    Shorthand {
+        flag: "--warmup",
+        value_name: "TIME",
+        help: "Time at the start of each run that is not measured, or auto",
+        parse: |text| parse_choices(text, parse_warmup),
+        keys: |_| Ok(vec!["warmup".to_owned()]),
+    },
+    Shorthand {
+        flag: "--replications",
+        value_name: "N",
+        help: "Number of runs of each policy and setting",
+        parse: |text| parse_choices(text, parse_count),
+        keys: |_| Ok(vec!["replications".to_owned()]),
+    },
+];
+
+const THOUSANDS_HELP: &str =
+    "a comma separates values; write thousands without one, and a unit after each value";
+
+/// Parses one value, a list or a range with `parse`.
+fn parse_choices(
+    text: &str,
+    parse: fn(&str) -> Result<Value, String>,
+) -> Result<Vec<Choice>, String> {
+    // One value can have commas too: `mean=60ms,p99=300ms`.
+    let texts = if text.contains('=') {
+        vec![text.to_owned()]
+    } else {
+        parse_list(text)?
+    };
+    if texts.iter().skip(1).any(|part| part.starts_with("00")) {
+        return Err(THOUSANDS_HELP.to_owned());
+    }
+    let mut choices = Vec::new();
+    for text in texts {
+        let value = parse(&text)?;
+        let label = value.as_str().map_or(text, str::to_owned);
+        choices.push(Choice { label, value });
+    }
+    Ok(choices)
+}
+
+/// Parses the values of `--rate`.
+fn parse_rates(text: &str) -> Result<Vec<Choice>, String> {
+    // lbsim itself prints rates such as 4,200 req/s.
+    if let Some((thousands, rest)) = text.split_once(',')
+        && thousands.parse::<u16>().is_ok_and(|number| number < 1_000)
+        && rest.find('/') == Some(3)
+    {
+        return Err(THOUSANDS_HELP.to_owned());
+    }
+    let rates = parse_choices(text, parse_one_rate)?;
+    let is_percent = |rate: &Choice| rate.label.ends_with('%');
+    if rates.iter().any(is_percent) && !rates.iter().all(is_percent) {
+        return Err("write % after each value or after none".to_owned());
+    }
+    Ok(rates)
+}
+
+/// Parses a rate. A number without a unit is per second.
+fn parse_one_rate(text: &str) -> Result<Value, String> {
+    match parse_rate(text).or_else(|_| parse_rate(&format!("{text}/s"))) {
+        Ok(RawRate::PerSecond(rate)) => Ok(format!("{rate}/s").into()),
+        Ok(RawRate::Percent(percent)) => Ok(format!("{percent}%").into()),
+        Err(_) => Err("expected a rate such as 1200/s or 50000/min".to_owned()),
+    }
+}
+
+/// Parses a mean, which gives an exponential distribution, or statistics such as
+/// `mean=60ms,p99=300ms`. The scenario checks their names.
+fn parse_service_time(text: &str) -> Result<Value, String> {
+    const EXPECTED: &str =
+        "expected a mean such as 60ms, or two statistics such as mean=60ms,p99=300ms";
+    if !text.contains('=') {
+        let mean = parse_time(text).map_err(|_| EXPECTED)?;
+        return Ok(Value::nested("exponential.mean", mean));
+    }
+    let mut statistics = Vec::new();
+    for part in text.split(',') {
+        let (name, time) = part.split_once('=').ok_or(EXPECTED)?;
+        statistics.push((name.trim(), parse_time(time.trim()).map_err(|_| EXPECTED)?));
+    }
+    Ok(Value::nested("quantiles", Value::table(statistics)))
+}
+
+fn parse_count(text: &str) -> Result<Value, String> {
+    match text.parse::<u32>() {
+        Ok(count @ 1..) => Ok(count.into()),
+        _ => Err("expected a whole number above 0".to_owned()),
+    }
+}
+
+fn parse_seed(text: &str) -> Result<Value, String> {
+    match text.parse::<u64>() {
+        Ok(seed) => Ok(seed.into()),
+        Err(_) => Err("expected a whole number from 0 to 2^64 - 1".to_owned()),
+    }
+}
+
+fn parse_time(text: &str) -> Result<Value, String> {
+    match parse_duration(text) {
+        Ok(_) => Ok(text.into()),
+        Err(problem) => Err(format!("{problem}; write a time such as 60s")),
+    }
+}
+
+fn parse_warmup(text: &str) -> Result<Value, String> {
+    if text == "auto" {
+        Ok(text.into())
+    } else {
+        parse_time(text)
+    }
+}
+
+/// Returns the key of the request rate, if the scenario has exactly one.
+fn rate_keys(scenario: &Value) -> Result<Vec<String>, Ambiguity> {
+    let keys = ["poisson", "constant"].map(|kind| format!("workload.arrivals.{kind}.rate"));
+    match keys.into_iter().find(|key| scenario.has(key)) {
+        Some(key) => Ok(vec![key]),
+        None => Err(Ambiguity {
+            feature: "no constant request rate".to_owned(),
+            help: "to scale any traffic, use `lbsim sweep --traffic 2x`".to_owned(),
+        }),
+    }
+}
+
+/// Fails if some requests do not take their service time from the servers.
+fn service_time_keys(scenario: &Value) -> Result<Vec<String>, Ambiguity> {
+    let mut kinds = elements(scenario, "requests").iter();
+    if scenario.has("workload.arrivals.trace") {
+        Err(Ambiguity::new("a trace", "scale_service_time"))
+    } else if scenario.has("dependency") {
+        Err(Ambiguity::new("several tiers", "service_time"))
+    } else if kinds.any(|kind| kind.has("service_time")) {
+        Err(Ambiguity::new("several kinds of requests", "requests"))
+    } else {
+        keys_in_all_groups(scenario, "service_time")
+    }
+}
+
+fn server_count_keys(scenario: &Value) -> Result<Vec<String>, Ambiguity> {
+    let key = "servers.0.count";
+    if elements(scenario, "servers").len() > 1 {
+        return Err(Ambiguity::new("several groups of servers", key));
+    }
+    count_keys(scenario, key, "servers")
+}
+
+/// Fails if the scenario has one count of `counted` for each zone.
+fn count_keys(scenario: &Value, key: &str, counted: &str) -> Result<Vec<String>, Ambiguity> {
+    match scenario.at(key).map(|count| &count.value) {
+        Some(Value::Table(_)) => Err(Ambiguity::new(format!("{counted} in several zones"), key)),
+        _ => Ok(vec![key.to_owned()]),
+    }
+}
+
+/// Returns `key` in every server group. Fails if setting it would erase a difference between them.
+fn keys_in_all_groups(scenario: &Value, key: &str) -> Result<Vec<String>, Ambiguity> {
+    let groups = elements(scenario, "servers");
+    let value_in = |index: usize| groups[index].get(key).map(|node| &node.value);
+    if (1..groups.len()).any(|index| value_in(index) != value_in(0)) {
+        let feature = format!("groups of servers that differ in `{key}`");
+        return Err(Ambiguity::new(feature, &format!("servers.0.{key}")));
+    }
+    let indices = 0..groups.len().max(1);
+    Ok(indices.map(|it| format!("servers.{it}.{key}")).collect())
+}
+
+/// Returns the tables of the list at `key`, or none if there is no list.
+fn elements<'a>(scenario: &'a Value, key: &str) -> &'a [TomlNode] {
+    scenario.get(key).map_or(&[], |node| node.items())
+}
