@@ -56,7 +56,7 @@ const DRILL_LAYERS: (&str, &[&[&str]]) = (
         ],
         &["timeline"],
         &["amplification", "outcome", "scenario_builder"],
-        &["forecast", "measurement", "rules"],
+        &["capacity", "measurement", "rules"],
         &[
             "affinity",
             "effects",
@@ -70,7 +70,6 @@ const DRILL_LAYERS: (&str, &[&[&str]]) = (
         &["target"],
         &["runner"],
         &["headroom", "sensitivity"],
-        &["min_servers"],
         &["recommendation"],
         &["report"],
         &["matrix", "recommend"],

@@ -143,11 +143,6 @@ impl Requests {
         (mean_ns >= MICROSECOND as f64).then(|| (mean_ns, histogram.stdev() / mean_ns))
     }
 
-    /// Returns whether `span` is among the requests, and not a stray from a wrong clock.
-    pub(crate) fn includes(&self, span: &Span) -> bool {
-        (self.first_ns..=self.last_ns).contains(&span.arrived_ns)
-    }
-
     fn span_ns(&self) -> Nanos {
         self.last_ns.abs_diff(self.first_ns)
     }
@@ -344,16 +339,10 @@ impl LogSummary {
                 assumptions.push(Assumption::new(CAPACITY_KEY, CONCURRENCY_HINT));
             }
         }
-        if requests.service_mean_and_cv().is_some() && !is_known {
-            let alternative = if logs.resolution_ns >= SECOND {
-                "; timestamps in milliseconds, such as $msec in NGINX, may also reveal it"
-            } else {
-                ""
-            };
-            assumptions.push(Assumption::new(
-                CAPACITY_KEY,
-                UTILIZATION_HINT.to_owned() + alternative,
-            ));
+        // A limit that only the log suggests is simulated, but no capacity may rest on it.
+        let is_stated = stated.workers.is_some() || stated.cpu_interval_ns.is_some();
+        if requests.service_mean_and_cv().is_some() && !(is_known && is_stated) {
+            assumptions.push(Assumption::new(CAPACITY_KEY, UTILIZATION_HINT));
         }
         notes.extend(fit.consistency_note());
         warnings.extend(fit.warning(stated));
@@ -378,7 +367,6 @@ impl LogSummary {
             notes,
             warnings,
             assumptions,
-            evidence: None,
             fitted: None,
         };
         imported.explain_cores(fit.model, stated);

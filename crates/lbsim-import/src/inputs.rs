@@ -15,7 +15,6 @@ use sim_core::UserError;
 use sim_core::settings::error::ConfigError;
 use sim_core::util::format::join_truncated;
 
-use crate::evidence::LogSamples;
 use crate::load_fit::FittedServer;
 use crate::logs::{KnownServers, Logs};
 use crate::metrics::{self, Metrics};
@@ -370,10 +369,8 @@ impl Inputs {
                 (known.limits, known.utilization) = (stated, None);
             }
         }
-        let mut samples = None;
         if let Some(logs) = logs {
             let mut summary = logs.summarize(known)?;
-            samples = LogSamples::read(&mut summary)?;
             let trace = save_trace
                 .map(|save| save(&mut summary.requests))
                 .transpose()?;
@@ -383,9 +380,6 @@ impl Inputs {
         let start = scenario.differences().count();
         scenario.warnings.splice(start..start, self.encrypted);
         load.fitted = scenario.fitted;
-        if let Some(samples) = samples {
-            samples.add_evidence(&mut scenario, load.import_back_tier(&config)?.settings);
-        }
         Ok(Import {
             scenario,
             config,

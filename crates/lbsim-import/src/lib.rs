@@ -6,7 +6,6 @@
 //! the same time and queues the rest.
 
 mod diagnostic;
-mod evidence;
 mod external_sort;
 mod from_logs;
 #[cfg(test)]
@@ -30,7 +29,6 @@ mod templates;
 mod time_range;
 
 pub use diagnostic::{Diagnostic, DiagnosticKind, Mechanism, Translation};
-pub use evidence::{LATENCY_TOLERANCE, fleet_digest};
 pub use from_logs::Requests;
 pub use inputs::{BackendVersions, ConfigComparison, Import, ImportOptions, Input, Inputs};
 pub use lbsim_trace::log::NamedField;
@@ -41,7 +39,6 @@ pub use sim_core::util::error::Location;
 pub use source::{SourceFile, Splice};
 pub use templates::check_is_rendered;
 
-use lbsim_study::Evidence;
 use serde::Serialize;
 use sim_core::UserError;
 use sim_core::settings::units::{RawRate, parse_rate};
@@ -197,9 +194,6 @@ pub struct ImportedScenario {
     pub warnings: Vec<Diagnostic>,
     /// The values that had to be assumed.
     pub assumptions: Vec<Assumption>,
-    /// What the logs show about the capacity. `None` without a log, and for another version of the
-    /// configuration than the imported one.
-    pub evidence: Option<Evidence>,
     fitted: Option<load_fit::FittedServer>,
 }
 
@@ -466,7 +460,7 @@ impl ImportedScenario {
     }
 
     /// Formats the scenario as a TOML file. The notes and warnings are comments at the top, and the
-    /// `[[assumptions]]` and the `[evidence]` come last.
+    /// `[[assumptions]]` come last.
     pub fn to_toml(&self) -> String {
         let mut settings = self.explicit_settings();
         let row = |AssumedValue {
@@ -485,9 +479,8 @@ impl ImportedScenario {
             .iter()
             .map(|warning| format!("# warning: {warning}\n"));
         let comments: String = notes.chain(warnings).collect();
-        let evidence = self.evidence.as_ref().map(scenario_file::format_evidence);
         let settings = scenario_file::format(&settings);
-        format!("{comments}\n{settings}{}", evidence.unwrap_or_default())
+        format!("{comments}\n{settings}")
     }
 }
 

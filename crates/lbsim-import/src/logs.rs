@@ -21,7 +21,6 @@ use super::server_fit::{ServerFit, fit_servers, fit_without_order};
 use super::server_model::{Cpu, IMPLAUSIBLE_CPU, StatedLimits};
 use super::service_time::{ServiceTimeSolver, Span};
 use super::{Diagnostic, DiagnosticKind, ImportOptions, Input, sanitize_name};
-use crate::evidence::route_of;
 use crate::methods::MethodCounts;
 use crate::proxy;
 use crate::server_count::ServerCounter;
@@ -81,7 +80,7 @@ pub struct Logs {
     /// The load balancer that wrote the logs, or `None` for another program.
     pub system: Option<SystemId>,
     /// The coarsest timestamp resolution of all logs.
-    pub resolution_ns: Nanos,
+    resolution_ns: Nanos,
     /// The first and the last arrival of each file, in nanoseconds since the Unix epoch.
     periods: Vec<(i64, i64)>,
     /// Whether every log names the server of each request.
@@ -115,7 +114,6 @@ fn span_at_server(entry: &Entry<'_>, server: u32) -> Span {
         arrived_ns,
         took_ns: entry.took_ns,
         key,
-        route: route_of(entry.text(Part::Method), entry.text(Part::Key)),
         is_success: entry.is_success() && entry.status != TOO_MANY_REQUESTS,
     }
 }
@@ -326,7 +324,7 @@ impl Logs {
 
     /// Calls `each` with the requests of the selected backend, in the order in which they reached a
     /// server.
-    pub(crate) fn try_for_each(
+    fn try_for_each(
         &mut self,
         mut each: impl FnMut(Span) -> Result<(), UserError>,
     ) -> Result<(), UserError> {

@@ -2,10 +2,7 @@
 
 use std::fmt::Write as _;
 
-use lbsim_study::Evidence;
-use sim_core::settings::schema::to_value;
 use sim_core::settings::toml_tree::format_key;
-use sim_core::settings::{self, Entry};
 use toml::{Table, Value};
 
 /// The keys that come before all others in their table, in this order.
@@ -57,25 +54,6 @@ const COMMENTS: [(&str, &str, &str); 9] = [
 pub fn format(settings: &Table) -> String {
     let mut text = String::new();
     write_section(&mut text, &[], None, settings);
-    text
-}
-
-/// Formats the `[evidence]` section, with one line for each period of the logs.
-pub fn format_evidence(evidence: &Evidence) -> String {
-    let mut text =
-        "\n# What the logs show about the capacity of this fleet. `lbsim drill` reports it.\n\
-                    [evidence]\n"
-            .to_owned();
-    for Entry { key, node, .. } in to_value(evidence).entries() {
-        let _ = match &node.value {
-            settings::Value::List(periods) => {
-                let lines = periods.iter().map(|it| format!("    {},\n", it.value));
-                writeln!(text, "{key} = [\n{}]", lines.collect::<String>())
-            }
-            settings::Value::Bool(false) => continue,
-            value => writeln!(text, "{key} = {value}"),
-        };
-    }
     text
 }
 

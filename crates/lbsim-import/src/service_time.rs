@@ -34,8 +34,6 @@ pub struct Span {
     pub took_ns: Option<Nanos>,
     /// The hash of the request key.
     pub key: i64,
-    /// The number of the request's route.
-    pub route: u8,
     /// Whether the request succeeded.
     pub is_success: bool,
 }

@@ -81,7 +81,7 @@ pub(crate) fn unknown_key_errors(root: &TomlNode) -> Vec<ConfigError> {
 
 impl Study {
     /// Returns the assumptions that affect server utilization, without consecutive duplicates of a
-    /// hint. Headroom and minimum size cannot be determined while there are any.
+    /// hint. The capacity cannot be determined while there are any.
     pub fn load_assumptions(&self) -> Vec<&Assumption> {
         let affects_load = |assumption: &&Assumption| {
             let key = &assumption.key;

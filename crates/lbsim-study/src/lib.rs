@@ -8,7 +8,7 @@
 //! | `name`, `replications`, `target` | [`Study`] |
 //! | `expect`, `slo` | [`Expectation`] |
 //! | `drill`, `protocol`, `keep` | [`DrillConfig`], [`FailureTest`], [`ServiceSettings`] |
-//! | `evidence`, `assumptions` | [`Evidence`], [`Assumption`] |
+//! | `assumptions` | [`Assumption`] |
 //!
 //! A [`Document`] holds the keys that a file states. To derive a scenario from another, change its
 //! document and resolve that again, so that derived values and validation follow the change.
@@ -17,7 +17,6 @@ mod assertions;
 mod assumptions;
 mod document;
 mod drill;
-mod evidence;
 mod keys;
 mod study;
 
@@ -25,6 +24,5 @@ pub use assertions::Expectation;
 pub use assumptions::Assumption;
 pub use document::{Assignment, Document, assign};
 pub use drill::*;
-pub use evidence::*;
 pub use keys::{KEYS, is_declared};
 pub use study::{ExtraCheck, ServiceSettings, Study};

@@ -14,7 +14,6 @@ use crate::assertions::{Bounds, Expectation, HalfWidths};
 use crate::assumptions::{Assumption, remove_overridden_assumptions, unknown_key_errors};
 use crate::document::Document;
 use crate::drill::{DrillConfig, KeptSetting, Protocol};
-use crate::evidence::Evidence;
 use crate::keys::KEYS;
 
 settings! {
@@ -38,9 +37,6 @@ settings! {
         dependency_settings: Vec<ServiceSettings> = Vec::new(), no_keys;
         /// Custom and required failure tests.
         "drill" => drill: DrillConfig = DrillConfig::default(), Table;
-        /// What the imported access logs show about the capacity. `lbsim import` writes it. Does
-        /// not affect results.
-        "evidence" => evidence: Option<Evidence> = None, optional(Table);
         /// Values in this scenario that are assumed rather than known.
         "assumptions" => assumptions: Vec<Assumption> = Vec::new(), Tables;
         /// Target half-width of the 95% confidence interval of the metric. Replications are

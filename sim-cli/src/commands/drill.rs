@@ -185,10 +185,9 @@ fn drill_fleet(args: &DrillArgs, fleet: &LoadedFleet) -> Result<Outcome, CliErro
         target.with = args.selection.rules();
         let target = &target;
         let mut report = analysis::recommend(target)?;
-        let has_log = report.forecast.evidence.is_some();
-        let shows_capacity =
-            args.json || args.html.is_some() || !args.markdown && (args.verbose || has_log);
-        // The minimum server count is only valid for all tests together.
+        let shows_capacity = args.json
+            || args.html.is_some()
+            || !args.markdown && (args.verbose || report.has_log());
         if shows_capacity && !args.is_partial() {
             report = analysis::complete(target, report)?;
         }

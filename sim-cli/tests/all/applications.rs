@@ -13,7 +13,7 @@ use crate::accuracy_page::{PAGE, assert_quoted, check_table, is_complete};
 use crate::sandbox::{ROOT, Sandbox};
 
 /// The directory with the logs, the configurations and the measurements.
-pub const RECORDINGS: &str = "data/calibration/applications";
+const RECORDINGS: &str = "data/calibration/applications";
 /// How far the estimated saturation may be from the measured one, unless the fleet shares a lock.
 const SATURATION_TOLERANCE: f64 = 0.15;
 /// The phases whose mean and p99 latency are compared, each with its traffic and its tolerance.
@@ -85,6 +85,7 @@ const FLEETS: [Fleet; 14] = [
 struct Measurement {
     fleet: String,
     phase: String,
+    backends: f64,
     per_s: f64,
     failed: f64,
     mean_ms: f64,
@@ -109,6 +110,14 @@ impl Fleet {
             return doubled.per_s / doubled.cpu.expect("measured");
         }
         closed_loop.per_s
+    }
+
+    /// Returns `min(1 / CPU utilization, workers / requests in progress)` at the normal traffic.
+    fn formula(&self) -> f64 {
+        let normal = self.measurement("x1").expect("measured");
+        let workers = normal.backends * self.workers.map_or(f64::INFINITY, f64::from);
+        let in_progress = normal.per_s * normal.mean_ms / 1e3;
+        (1.0 / normal.cpu.expect("measured")).min(workers / in_progress)
     }
 
     /// Imports the normal traffic with `flags` into `fleet.toml`. Returns the exit code and the
@@ -201,23 +210,7 @@ impl Comparisons {
         let saturation = [fleet.saturation_per_s(), scenario(sandbox).capacity_per_s()];
         let saturation = saturation.map(|per_s| per_s / normal_per_s);
         let tolerance = SATURATION_TOLERANCE * saturation[0];
-        let evidence = scenario(sandbox).evidence.expect("a log");
-        // The drill limits the confirmed traffic to the estimate, but it must hold without that.
-        let confirmed = evidence.confirmed_per_s / normal_per_s;
-        assert!(
-            (1.1..saturation[0]).contains(&confirmed),
-            "{}: {confirmed}",
-            fleet.name
-        );
-        assert!(
-            evidence.replay.is_some_and(|it| it.matches),
-            "{}",
-            fleet.name
-        );
-        let mut cells = vec![
-            format!("{:.2}x", confirmed.min(saturation[1])),
-            self.cell(fleet, saturation, tolerance, |it| format!("{it:.2}x")),
-        ];
+        let mut cells = vec![self.cell(fleet, saturation, tolerance, |it| format!("{it:.2}x"))];
         for (phase, traffic, tolerance) in PHASES {
             let Some(measured) = fleet.measurement(phase) else {
                 cells.extend(["n/a".to_owned(), "n/a".to_owned()]);
@@ -258,10 +251,9 @@ impl Comparisons {
 
 #[test]
 fn accuracy_page_has_the_forecasts_for_real_application_servers() {
-    let mut capacity =
-        "| Fleet | Confirmed | Saturation | Mean | p99 | Mean at 1.6x | p99 at 1.6x |\n\
-                        |---|--:|--:|--:|--:|--:|--:|\n"
-            .to_owned();
+    let mut capacity = "| Fleet | Saturation | Mean | p99 | Mean at 1.6x | p99 at 1.6x |\n\
+                        |---|--:|--:|--:|--:|--:|\n"
+        .to_owned();
     let mut failures = "| Fleet | Failed after SIGKILL | Failed during 15 s of SIGSTOP |\n\
                         |---|--:|--:|\n"
         .to_owned();
@@ -295,6 +287,37 @@ fn accuracy_page_has_the_forecasts_for_real_application_servers() {
         "{:?}",
         comparisons.misses
     );
+}
+
+#[test]
+fn the_formula_misses_only_the_fleets_with_a_shared_lock() {
+    for fleet in &FLEETS {
+        let normal_per_s = fleet.measurement("x1").expect("measured").per_s;
+        let error = fleet.formula() * normal_per_s / fleet.saturation_per_s() - 1.0;
+        let is_missed = error.abs() > SATURATION_TOLERANCE;
+        assert_eq!(is_missed, fleet.has_shared_lock, "{}: {error}", fleet.name);
+    }
+}
+
+#[test]
+fn the_drill_estimates_with_the_formula_only_if_a_limit_is_stated() {
+    let headroom = |sandbox: &Sandbox| {
+        let json = sandbox.stdout("drill fleet.toml --test baseline --json");
+        serde_json::from_str::<Value>(&json).expect("JSON")["headroom"].take()
+    };
+    // The workers limit the first fleet, and the CPU the second.
+    for fleet in FLEETS.iter().filter(|it| QUICK_FLEETS.contains(&it.name)) {
+        let sandbox = fleet.import();
+        let stated = headroom(&sandbox);
+        let estimate = stated["estimate"].as_f64().expect("an estimate");
+        // The measured latency includes queueing, and the drill's requests in progress do not.
+        assert!((estimate / fleet.formula() - 1.0).abs() < 0.05, "{stated}");
+        assert!(stated["assumption"].is_string(), "{stated}");
+
+        assert_eq!(fleet.import_with(&sandbox, "").0, 0);
+        let unstated = headroom(&sandbox);
+        assert!(unstated["estimate"].is_null(), "{unstated}");
+    }
 }
 
 #[test]

@@ -149,7 +149,7 @@ fn only_the_selected_tests_the_required_tests_and_the_baseline_run() {
     let mut ids = test_ids(&drill, |_| true);
     ids.sort_unstable();
     assert_eq!(ids, ["baseline", "server-5xx", "server-hang"]);
-    assert_eq!(drill["min_servers"], Value::Null);
+    assert_eq!(drill["headroom"]["searches"], json!([]));
     assert_snapshot!("selected", screen(&drill));
 
     // The required test runs although it was not selected.
@@ -228,12 +228,10 @@ fn shop() -> Sandbox {
 struct RunMetrics {
     error_rate: f64,
     p99_ms: f64,
-    mean_ms: f64,
 }
 
-/// Drills a log and a configuration, and verifies the worst test, the headroom and the minimum
-/// server count with `lbsim run`. It uses other seeds, and applies the recommended edits to the
-/// file.
+/// Drills a log and a configuration, and verifies the worst test and the headroom with `lbsim run`.
+/// It uses other seeds, and applies the recommended edits to the file.
 #[test]
 fn the_claims_of_the_summary_hold_in_independent_runs() {
     let sandbox = shop();
@@ -245,7 +243,7 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
             .as_f64()
             .unwrap_or_else(|| panic!("{value} is no number"))
     };
-    // One slow server violates the default SLO, and then no smaller fleet is tried.
+    // One slow server violates the default SLO.
     let slo = r#"--set slo={error_rate="<=0.01",latency_ms_p99="<=4500"}"#;
     let drill = json(&format!(
         "drill access.log haproxy.cfg --concurrency 4 --with two-choices {slo}"
@@ -281,7 +279,6 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         RunMetrics {
             error_rate: 1.0 - mean("success_rate"),
             p99_ms: mean("latency_ms_p99"),
-            mean_ms: mean("latency_ms_mean"),
         }
     };
     let meets_slo =
@@ -316,39 +313,6 @@ fn the_claims_of_the_summary_hold_in_independent_runs() {
         !meets_slo(run("old.toml", 1.15 * factor, "--set duration=200s")),
         "{text}"
     );
-
-    // Only a fleet that masks a failing server can be smaller.
-    let retries = "  option redispatch\n  retry-on conn-failure 500 502 503 504\n  \
-                   http-request disable-l7-retry unless METH_GET\n";
-    let config = sandbox.read("haproxy.cfg").replace("random", "leastconn");
-    sandbox.write("haproxy.cfg", &(config + retries));
-    import("new.toml");
-    let drill = json(&format!(
-        "drill access.log haproxy.cfg --concurrency 4 {slo}"
-    ));
-    let min_servers = &drill["min_servers"];
-    let required = number(&min_servers["required"]);
-    assert!(required < number(&min_servers["current"]), "{text}");
-    let with_servers =
-        |count: f64, options: &str| format!("--set servers.0.count={count} {options}");
-    let dies = r#"--set duration=28s --set faults=[{at="3s",for="20s",crash.servers="0..1"}]"#;
-    assert!(
-        meets_slo(run("new.toml", 1.2, &with_servers(required, dies))),
-        "{text}"
-    );
-    assert_eq!(min_servers["insufficient"]["test"], "all-pause");
-    let pause = r#"--set duration=28s --set warmup=8s --set faults=[{at="3s",for="5s",pause.servers="100%"}]"#;
-    assert!(
-        !meets_slo(run("new.toml", 1.2, &with_servers(required - 1.0, pause))),
-        "{text}"
-    );
-    let mean_ms = run(
-        "new.toml",
-        1.0,
-        &with_servers(required, "--set duration=28s"),
-    )
-    .mean_ms;
-    assert_near(mean_ms, number(&min_servers["latency_ms_mean"]), 0.02);
 }
 
 #[test]

@@ -37,6 +37,9 @@ fn an_imported_log_reproduces_the_run_that_wrote_it() {
             discipline != "fifo",
             "{scenario}"
         );
+        // No capacity may rest on a limit that only the log suggests.
+        let is_assumed = stderr.contains("assumed a concurrency");
+        assert_eq!(is_assumed, slots.is_empty(), "{stderr}");
         sandbox.write("again.toml", &scenario);
         let servers = &settings(&scenario)["servers"][0];
         let size = ["count", "concurrency"].map(|key| servers[key].as_integer());

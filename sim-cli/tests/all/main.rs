@@ -17,7 +17,6 @@ mod errors;
 mod estimates;
 mod events;
 mod fleets;
-mod forecast;
 mod gate;
 mod grid;
 mod html_report;

@@ -10,7 +10,7 @@ use sim_core::metrics::results::RunMetrics;
 use sim_core::model::result::{Outcome, RunResult, SeriesBin};
 use sim_core::util::time::{MILLISECOND, SECOND};
 
-use super::forecast::Forecast;
+use super::capacity::estimate;
 use super::measurement::{Measurement, TestResult};
 use super::report::DrillReport;
 use super::scenario_builder::ScenarioBuilder;
@@ -121,8 +121,8 @@ pub fn invented_report(target: &DrillTarget<'_>, error_rates: &[(&str, f64)]) ->
             ..test_result(current)
         }
     };
-    let (tests, forecast) = (target.tests().map(result), Forecast::new(&target.builder));
-    DrillReport::new(default_slo().clone(), tests.collect(), Vec::new(), forecast)
+    let (tests, capacity) = (target.tests().map(result), estimate(&target.builder.base));
+    DrillReport::new(default_slo().clone(), tests.collect(), Vec::new(), capacity)
 }
 
 /// The results of one invented run.

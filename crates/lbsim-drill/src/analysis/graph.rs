@@ -10,8 +10,8 @@ use lbsim_study::FailureTest;
 use sim_core::config::{Model, ServerGroup};
 use sim_core::util::time::Nanos;
 
-/// A scenario with more tiers gets fewer tests per tier, and no minimum server count. The cost of a
-/// drill grows with the square of the tiers, because each adds tests and makes every run slower.
+/// A scenario with more tiers gets fewer tests per tier. The cost of a drill grows with the square
+/// of the tiers, because each adds tests and makes every run slower.
 pub const MAX_SMALL_GRAPH_TIERS: usize = 5;
 
 /// The number of moments during a fault over which its error rate is averaged.

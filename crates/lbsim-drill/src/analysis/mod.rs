@@ -8,8 +8,7 @@
 //! 2. It applies each [`Rule`] to the configuration, and simulates the gain and the price of every
 //!    [`Finding`]. The fixes and the selected decisions form the patch. The [`Recommendation`] adds the
 //!    decision to make first, and is simulated in all tests.
-//! 3. It searches for the [`Headroom`], checks whether the results depend on an [`Assumption`], and
-//!    searches for the [`MinServers`]. The [`Forecast`] says how far a log supports these results.
+//! 3. It searches for the [`Headroom`], and checks whether the results depend on an [`Assumption`].
 //!
 //! In a scenario with dependencies, the [`FaultMatrix`] arranges the results of step 1 by tier.
 //!
@@ -22,20 +21,19 @@
 mod affinity;
 mod amplification;
 mod backends;
+mod capacity;
 mod change;
 mod error;
 mod failure_tests;
 mod finding;
 #[cfg(test)]
 mod fixtures;
-mod forecast;
 mod gate;
 mod graph;
 mod headroom;
 mod limit;
 mod matrix;
 mod measurement;
-mod min_servers;
 mod outcome;
 mod recommend;
 mod recommendation;
@@ -55,23 +53,16 @@ mod user_config;
 mod weakness;
 
 pub use affinity::{AffinityLoss, baseline_cache_hit_ratio};
+pub use capacity::{AssumedLimit, Estimate, NoEstimate};
 pub use change::{Change, ChangePart, Directive, EditedFiles, MinVersion};
 pub use error::DrillError;
 pub use failure_tests::MatrixFault;
 pub use finding::{Effect, Finding, FindingKind};
-pub use forecast::{
-    AssumedLimit, Confirmed, Doubt, Estimate, Forecast, NoEstimate, TrafficMultiple, Unconfirmed,
-    is_underestimated,
-};
 pub use gate::{RegressionReport, TestComparison, Trend, check_regressions, check_rules};
 pub use headroom::{Curve, Headroom, MAX_UTILIZATION, Probe, Stress, StressAxis};
 pub use limit::Limit;
 pub use matrix::{FaultMatrix, MatrixRow};
 pub use measurement::{Difference, Measurement, TestResult};
-pub use min_servers::{
-    InsufficientFleet, MinServers, SLO_MARGIN, SizedFleet, Sizing, SizingUnavailable,
-    TRAFFIC_MARGIN, min_servers_in_group,
-};
 pub use outcome::{Outcome, Symptom, error_rate_over_time};
 pub use recommend::{Advice, applicable_rules};
 pub use recommendation::Recommendation;
@@ -96,8 +87,7 @@ use sensitivity::SensitivityCheck;
 
 /// Evaluates the current configuration, applies the rules, and simulates their findings.
 ///
-/// The report lists the assumptions without checking them. It has no headroom and no minimum server
-/// count.
+/// The report lists the assumptions without checking them. It has no headroom.
 pub fn recommend(target: &DrillTarget<'_>) -> Result<DrillReport, DrillError> {
     let Some(config) = target.config.as_ref().filter(|it| it.includes_others) else {
         return simulate_advice(target, applicable_rules(target)?);
@@ -111,8 +101,8 @@ pub fn recommend(target: &DrillTarget<'_>) -> Result<DrillReport, DrillError> {
     Ok(report)
 }
 
-/// Adds the headroom, the checks of the assumptions and the minimum server count to a report that
-/// [`recommend`] has returned for `target`.
+/// Adds the headroom and the checks of the assumptions to a report that [`recommend`] has returned
+/// for `target`.
 pub fn complete(
     target: &DrillTarget<'_>,
     mut report: DrillReport,
@@ -124,7 +114,7 @@ pub fn complete(
     let builder = &target.builder;
     let best_change = report.patch.as_ref();
 
-    if !report.tests.baseline.fails() && !report.forecast.has_replay_mismatch() {
+    if !report.tests.baseline.fails() {
         let unexplored = |axis| Headroom {
             axis,
             current: Curve::default(),
@@ -148,11 +138,6 @@ pub fn complete(
         searches.push(Box::new(check));
     }
     runner.run_batched(searches)?;
-
-    report.min_servers = Some(min_servers::search(
-        &runner,
-        best_change.unwrap_or(&builder.current),
-        min_servers::largest_primary_group(&builder.base),
-    )?);
+    report.is_complete = true;
     Ok(report)
 }

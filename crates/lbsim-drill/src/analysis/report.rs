@@ -6,14 +6,13 @@ use lbsim_study::{FailureTest, Verdict};
 use serde::Serialize;
 use sim_core::util::format::unique;
 
+use super::capacity::{Estimate, NoEstimate};
 use super::change::Change;
 use super::finding::{Effect, Finding};
-use super::forecast::Forecast;
 use super::graph::{application_tier, tested_tier};
 use super::headroom::{Headroom, Stress};
 use super::limit::Limit;
 use super::measurement::{Measurement, TestResult};
-use super::min_servers::Sizing;
 use super::outcome::Outcome;
 use super::recommendation::Recommendation;
 use super::regression::is_routine;
@@ -42,14 +41,13 @@ pub struct DrillReport {
     pub backends: Option<Backends>,
     /// The limits of the load balancer that no rule can remove.
     pub limits: Vec<Limit>,
-    /// The traffic that a log confirms, and the estimated traffic at which the fleet saturates.
+    /// The estimated traffic at which the fleet saturates.
     #[serde(skip)]
-    pub forecast: Forecast,
+    pub capacity: Result<Estimate, NoEstimate>,
     /// How much stress the simulated fleet tolerates. Empty if that was not determined.
     pub headroom: Vec<Headroom>,
-    /// The minimum server count, with the patch if there is one. `None` if the search
-    /// was not run.
-    pub min_servers: Option<Sizing>,
+    /// Whether the drill went on to search for the headroom and to check its assumptions.
+    pub is_complete: bool,
     /// What the drill assumed, and which results depend on it.
     pub assumptions: Vec<Sensitivity>,
 }
@@ -61,7 +59,7 @@ impl DrillReport {
         slo: Slo,
         tests: Suite<TestResult>,
         assumptions: Vec<Assumption>,
-        forecast: Forecast,
+        capacity: Result<Estimate, NoEstimate>,
     ) -> Self {
         Self {
             slo,
@@ -71,9 +69,9 @@ impl DrillReport {
             findings: Vec::new(),
             backends: None,
             limits: Vec::new(),
-            forecast,
+            capacity,
             headroom: Vec::new(),
-            min_servers: None,
+            is_complete: false,
             assumptions: assumptions
                 .into_iter()
                 .map(Sensitivity::unchecked)
@@ -107,6 +105,12 @@ impl DrillReport {
         &self.tests.baseline.current
     }
 
+    /// Returns whether the traffic comes from an access log or another trace.
+    pub fn has_log(&self) -> bool {
+        self.assumed()
+            .any(|it| matches!(it, Assumption::TraceAveraged { .. }))
+    }
+
     /// Returns the name of the application tier, or `None` if the scenario has only one tier.
     pub fn application_tier(&self) -> Option<&str> {
         let front = &self.baseline().point.scenario;
@@ -119,12 +123,6 @@ impl DrillReport {
         let front = &self.baseline().point.scenario;
         let tier = tested_tier(front, test).filter(|_| !front.dependencies.is_empty())?;
         Some(front.service_name(tier))
-    }
-
-    /// Returns whether the drill went on to search for the headroom and the minimum server count,
-    /// and to check its assumptions.
-    pub const fn is_complete(&self) -> bool {
-        self.min_servers.is_some()
     }
 
     /// Returns the tests that `target` requires to pass, and that fail with the current
@@ -291,15 +289,17 @@ impl Backends {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::analysis::fixtures::{
-        default_slo, test_result, with_builder, with_errors, with_p99,
-    };
+    use crate::analysis::fixtures::{default_slo, test_result, with_errors, with_p99};
 
     fn report(results: impl IntoIterator<Item = TestResult>) -> DrillReport {
         let baseline = test_result(with_p99(100.0));
         let tests = std::iter::once(baseline).chain(results).collect();
-        let forecast = with_builder(&[], Forecast::new);
-        DrillReport::new(default_slo().clone(), tests, Vec::new(), forecast)
+        DrillReport::new(
+            default_slo().clone(),
+            tests,
+            Vec::new(),
+            Err(NoEstimate::LoadAssumed),
+        )
     }
 
     fn positions(report: &DrillReport, ids: impl IntoIterator<Item = TestId>) -> Vec<usize> {

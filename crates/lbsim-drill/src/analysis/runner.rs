@@ -11,7 +11,7 @@ use super::suite::Suite;
 use super::target::DrillTarget;
 
 /// The replication count for searches, which need many results and rely on no single one.
-pub const SINGLE_RUN: u32 = 1;
+const SINGLE_RUN: u32 = 1;
 /// A test with at least this many requests starts with a single run.
 const MIN_REQUESTS_FOR_SINGLE_RUN: f64 = 50_000.0;
 /// The replications that a test with fewer requests starts with.
@@ -77,11 +77,6 @@ impl<'a> Runner<'a> {
             .collect();
         runner.refine(&mut cases, &target.builder.current)?;
         Ok((runner, results))
-    }
-
-    /// Returns the number of replications that the baseline starts with.
-    pub fn replications(&self) -> u32 {
-        initial_replications(self.target, self.target.baseline())
     }
 
     /// Runs each test with `change`, in the same way as [`Self::evaluate_current`] would for a fleet

@@ -242,7 +242,7 @@ fn is_outage(unavoidable_error_rate: f64) -> bool {
 }
 
 /// Returns the error rate that `bound` allows, if it applies to the error rate or the success rate.
-pub fn error_budget(bound: &Expectation) -> Option<f64> {
+fn error_budget(bound: &Expectation) -> Option<f64> {
     if applies_to(bound, MetricId::ErrorRate) {
         Some(bound.bound)
     } else {
@@ -256,11 +256,7 @@ fn applies_to(bound: &Expectation, metric: MetricId) -> bool {
 
 /// Returns the mean of the metric that `bound` applies to. Unavoidable errors count as successes,
 /// and the length of a pause is subtracted from latencies.
-pub fn adjusted_mean(
-    bound: &Expectation,
-    point: &Point,
-    unavoidable_error_rate: f64,
-) -> Option<f64> {
+fn adjusted_mean(bound: &Expectation, point: &Point, unavoidable_error_rate: f64) -> Option<f64> {
     let mean = assertions::mean(bound, point)?;
     Some(if applies_to(bound, MetricId::ErrorRate) {
         mean - unavoidable_error_rate

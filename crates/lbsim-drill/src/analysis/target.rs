@@ -93,7 +93,7 @@ impl<'a> DrillTarget<'a> {
     }
 
     /// Returns a target whose built-in faults last seconds instead of minutes, for uses that run
-    /// them in real time or many times. It lacks the tests without a verdict.
+    /// them in real time. It lacks the tests without a verdict.
     #[must_use]
     pub fn with_short_faults(&self) -> Self {
         let mut target = self.with_only(&[]);

@@ -1,7 +1,6 @@
 //! The HTML report of `lbsim drill`: the recommendation as on the screen, with a chart and animations.
 //! Everything else is folded.
 
-mod backtest;
 mod error_chart;
 mod heat_map;
 
@@ -25,7 +24,7 @@ use crate::text::recommendation::RecommendationText;
 use crate::text::sections::{self, Section};
 use crate::text::steps::Step;
 use crate::text::table::{CHANGED_HEADING, Cell, OutcomeTable, describe_test};
-use crate::text::{CAPACITY_TITLE, Detail, DrillText};
+use crate::text::{Detail, DrillText};
 
 /// The most tests that get an animation.
 const MAX_ANIMATIONS: usize = 4;
@@ -79,11 +78,7 @@ impl DrillPage<'_> {
             details += &fold(&escape(&finding.title), &content);
         }
         for Section { title, facts } in text.sections() {
-            let mut content = definition_list(&facts);
-            if title == CAPACITY_TITLE {
-                content.extend(report.forecast.evidence.as_ref().map(backtest::figure));
-            }
-            details += &fold(title, &content);
+            details += &fold(title, &definition_list(&facts));
         }
         let scenario = format!(
             "<pre tabindex=\"0\">{}</pre>",

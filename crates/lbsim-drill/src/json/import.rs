@@ -3,8 +3,6 @@
 use lbsim_import::{AssumedValue, Diagnostic, DiagnosticKind, ImportedScenario};
 use serde::Serialize;
 
-use super::headroom::{BacktestJson, PeriodJson};
-
 /// An imported scenario, and what the user should know about it.
 #[derive(Serialize)]
 pub struct ImportJson<'a> {
@@ -18,10 +16,6 @@ pub struct ImportJson<'a> {
     warnings: Vec<WarningJson<'a>>,
     /// The values that no file provided.
     assumptions: Vec<AssumedValue>,
-    /// The logged requests, simulated with the imported fleet.
-    replay: Option<PeriodJson>,
-    /// Predictions for periods of the log with another load.
-    backtest: Option<BacktestJson>,
 }
 
 /// A directive and the setting that it became.
@@ -81,8 +75,6 @@ impl<'a> ImportJson<'a> {
             directives: directives.collect(),
             warnings: imported.warnings.iter().map(warning).collect(),
             assumptions: imported.assumed_values(),
-            replay: PeriodJson::replay(imported.evidence.as_ref()),
-            backtest: BacktestJson::new(imported.evidence.as_ref()),
         }
     }
 }

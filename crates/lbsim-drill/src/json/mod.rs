@@ -17,12 +17,12 @@ use serde::Serialize;
 use sim_core::metrics::MetricId;
 use sim_core::util::time::seconds;
 
-use self::headroom::{BacktestJson, HeadroomJson, PeriodJson};
+use self::headroom::HeadroomJson;
 use self::matrix::MatrixRowJson;
 use crate::analysis::{
     Assumption, ChangePart, DrillReport, Effect, Examination, Finding, FindingKind, Measurement,
-    MinServers, OtherBackend, Outcome, Recommendation, Regression, Sensitivity, SizedFleet, Slo,
-    Symptom, TestComparison, TestResult, Trend,
+    OtherBackend, Outcome, Recommendation, Regression, Sensitivity, Slo, Symptom, TestComparison,
+    TestResult, Trend,
 };
 use crate::text::format::{slo_warning, test_ids};
 use crate::text::regression::{
@@ -57,13 +57,6 @@ pub struct DrillJson<'a> {
     limits: Vec<String>,
     /// How much traffic the fleet can take, and how many servers it can lose.
     headroom: HeadroomJson,
-    /// The logged requests, simulated with the imported fleet. `null` without a log.
-    replay: Option<PeriodJson>,
-    /// Predictions for periods of the log with another load. `null` if the log has none.
-    backtest: Option<BacktestJson>,
-    /// The minimum server count, with the patch if there is one. `null` if it was not
-    /// determined.
-    min_servers: Option<MinServersJson<'a>>,
     /// What the drill assumed because the input does not say it.
     assumptions: Vec<AssumptionJson<'a>>,
     /// What was read from logs and configuration files. `null` if the input was a scenario.
@@ -86,8 +79,6 @@ impl<'a> DrillJson<'a> {
     pub fn new<'r>(text: &DrillText<'a>, runs: impl ExactSizeIterator<Item = &'r Run>) -> Self {
         let requests = |run: &Run| run.outcome.as_ref().ok()?.value(MetricId::Arrived);
         let report = text.report;
-        let sizing = report.min_servers.as_ref();
-        let min_servers = sizing.and_then(|sizing| sizing.as_ref().ok());
         let required = text.failing_required.iter();
         let others = report.backends.iter().flat_map(|it| &it.others);
         Self {
@@ -109,9 +100,6 @@ impl<'a> DrillJson<'a> {
             findings: FindingJson::list(report),
             other_backends: others.map(OtherBackendJson::new).collect(),
             headroom: HeadroomJson::new(report),
-            replay: PeriodJson::replay(report.forecast.evidence.as_ref()),
-            backtest: BacktestJson::new(report.forecast.evidence.as_ref()),
-            min_servers: min_servers.map(MinServersJson::new),
             assumptions: report
                 .assumptions
                 .iter()
@@ -740,57 +728,6 @@ impl<'a> FindingJson<'a> {
     }
 }
 
-/// The smallest fleet that passes the same tests as the current one, with 20% more traffic.
-#[derive(JsonSchema, Serialize)]
-struct MinServersJson<'a> {
-    /// The current number of servers.
-    current: u32,
-    /// The number of servers that is needed. `null` if adding servers is not enough.
-    required: Option<u32>,
-    /// A number below `required` that is enough with some random seeds. `null` if the seeds agree.
-    lowest: Option<u32>,
-    /// The ID of a test in which one faulty server violates the SLO, or `null`. No smaller fleet is
-    /// tried if there is one.
-    single_server_failure: Option<&'a str>,
-    /// The utilization of the required number of servers, without faults at the current traffic.
-    utilization: Option<f64>,
-    /// The mean latency of the required number of servers, without faults at the current traffic.
-    latency_ms_mean: Option<f64>,
-    /// The next smaller fleet. `null` if it was not tried.
-    insufficient: Option<InsufficientJson<'a>>,
-}
-
-impl<'a> MinServersJson<'a> {
-    fn new(min_servers: &'a MinServers) -> Self {
-        let required = min_servers.required.as_ref();
-        let insufficient = min_servers.insufficient.as_ref();
-        Self {
-            current: min_servers.current_count,
-            required: required.map(|fleet| fleet.count),
-            lowest: min_servers.lowest_count,
-            single_server_failure: min_servers.single_server_failure.as_deref(),
-            utilization: required.and_then(SizedFleet::utilization),
-            latency_ms_mean: required.and_then(|fleet| fleet.measurement.mean_ms),
-            insufficient: insufficient.map(|insufficient| InsufficientJson {
-                servers: insufficient.fleet.count,
-                test: &insufficient.test,
-                result: MeasurementJson::new(&insufficient.fleet.measurement, Verdict::PassFail),
-            }),
-        }
-    }
-}
-
-/// A fleet that is too small.
-#[derive(JsonSchema, Serialize)]
-struct InsufficientJson<'a> {
-    /// The number of servers.
-    servers: u32,
-    /// The ID of the test that rules this number out.
-    test: &'a str,
-    /// The result of that test. It may meet the SLO, but by too small a margin.
-    result: MeasurementJson,
-}
-
 /// Something that the drill assumed.
 #[derive(JsonSchema, Serialize)]
 struct AssumptionJson<'a> {
@@ -826,7 +763,7 @@ impl<'a> AssumptionJson<'a> {
     fn checked(report: &'a DrillReport, sensitivity: &'a Sensitivity) -> Self {
         let alternative = assumptions::describe(&sensitivity.assumption).alternative;
         Self {
-            alternative: alternative.filter(|_| report.is_complete()),
+            alternative: alternative.filter(|_| report.is_complete),
             affected_tests: test_ids(report, &sensitivity.flipped),
             ..Self::new(&sensitivity.assumption)
         }

@@ -172,7 +172,7 @@ pub(super) fn list(report: &DrillReport) -> Facts {
         let mut follow_up = Vec::new();
         // The alternative is only simulated with the current configuration, which may not retry.
         if let Some(value) = &text.alternative
-            && report.is_complete()
+            && report.is_complete
             && !(is_idempotency && flipped.is_empty())
         {
             follow_up.push(describe_flips(report, value, flipped));

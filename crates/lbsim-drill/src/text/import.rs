@@ -7,8 +7,6 @@ use lbsim_render::format::{style, wrap, wrap_after};
 use sim_core::settings::units::{RawRate, parse_duration, parse_rate};
 use sim_core::util::format::pluralize;
 
-use super::evidence;
-
 /// A longer directive gets a line of its own, so that the table stays narrow.
 const MAX_DIRECTIVE_WIDTH: usize = 36;
 
@@ -24,18 +22,10 @@ pub fn report(imported: &ImportedScenario, is_verbose: bool) -> String {
     let assumed = imported.assumed_values();
     // Later server groups repeat the assumptions of the first.
     let assumed = assumed.chunk_by(|a, b| a.quantity == b.quantity);
-    let checks = imported.evidence.as_ref();
-    let replay = checks.and_then(|checks| checks.replay);
-    let mismatch = replay.filter(|replay| !replay.matches).map(|_| {
-        let [problem, help] = evidence::replay_mismatch();
-        warning(&problem, Some(&help))
-    });
-    let sections: [String; 4] = [
+    let sections: [String; 3] = [
         notes.map(|note| wrap(&note.to_string())).collect(),
-        checks.map_or_else(String::new, |checks| evidence::facts(checks).to_string()),
         translations(&imported.notes),
         warnings
-            .chain(mismatch)
             .chain(assumed.map(|groups| assumption(&groups[0])))
             .collect(),
     ];

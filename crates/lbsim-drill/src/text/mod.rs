@@ -5,12 +5,11 @@
 
 pub mod assumptions;
 pub mod backends;
+pub(crate) mod capacity;
 pub mod cli;
 pub mod diff;
 pub mod error;
-pub(crate) mod evidence;
 pub mod findings;
-pub mod forecast;
 pub mod format;
 pub mod import;
 pub mod markdown;
@@ -37,9 +36,6 @@ use self::recommendation::RecommendationText;
 use self::sections::Section;
 use self::table::OutcomeTable;
 use crate::analysis::{DrillReport, FaultMatrix, TestResult};
-
-/// The title of the section with the headroom and the minimum server count.
-pub const CAPACITY_TITLE: &str = "Capacity";
 
 /// How much a report shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,16 +119,16 @@ impl DrillText<'_> {
             .rows("Next", self.next)
     }
 
-    /// Returns the sections that follow the results. The brief output has the capacity if a log
-    /// supports it.
+    /// Returns the sections that follow the results. The brief output has the capacity if the traffic
+    /// comes from a log.
     pub fn sections(&self) -> Vec<Section> {
         let report = self.report;
         let mut sections = Vec::new();
         if self.detail == Detail::Verbose {
             sections.push(sections::causes(report));
         }
-        if self.detail == Detail::Verbose || report.forecast.evidence.is_some() {
-            sections.push(Section::new(CAPACITY_TITLE, summary::capacity(report)));
+        if self.detail == Detail::Verbose || report.has_log() {
+            sections.push(Section::new("Capacity", summary::capacity(report)));
         }
         if self.detail == Detail::Verbose {
             sections.extend([

@@ -5,7 +5,7 @@ use std::fmt::{self, Display};
 
 use lbsim_import::{DiagnosticKind, ImportedScenario};
 use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{percentage, pluralize, rate};
+use lbsim_render::format::number::{percentage, pluralize};
 use lbsim_render::format::style;
 use lbsim_render::text::run::describe_session_moves;
 use lbsim_render::text::tiers;
@@ -14,8 +14,7 @@ use super::Detail;
 use super::format::{capitalize, errors_and_p99};
 use super::summary::{stress_level, utilization_cap};
 use crate::analysis::{
-    AffinityLoss, DrillReport, MAX_UTILIZATION, Measurement, MinServers, SLO_MARGIN, Stress,
-    TRAFFIC_MARGIN, TestResult, baseline_cache_hit_ratio,
+    AffinityLoss, DrillReport, Measurement, Stress, TestResult, baseline_cache_hit_ratio,
 };
 
 /// Labeled rows below a title.
@@ -93,7 +92,7 @@ pub(super) fn affinity_losses(report: &DrillReport) -> Option<Section> {
     Section::new("Lost sessions and cached data", facts)
 }
 
-/// Lists the runs from which the headroom and the minimum server count follow.
+/// Lists the runs from which the headroom follows.
 pub(super) fn capacity_runs(report: &DrillReport) -> Option<Section> {
     let describe = |measurement: &Measurement| {
         let status = if measurement.violates_slo {
@@ -116,39 +115,7 @@ pub(super) fn capacity_runs(report: &DrillReport) -> Option<Section> {
         });
         facts = facts.rows(label, probes.chain(utilization_cap(headroom)));
     }
-    if let Some(Ok(min_servers)) = &report.min_servers {
-        facts.push("Fleet size", why_not_fewer(min_servers));
-    }
     Section::new("How the capacity was determined", facts)
-}
-
-/// States the rule for the minimum server count, and why a lower count does not meet it.
-fn why_not_fewer(min_servers: &MinServers) -> String {
-    let rule = format!(
-        "Each size is tested with {} more traffic, except in tests that raise the traffic \
-         themselves. Passing tests must stay {} below the SLO \
-         limits, and failing tests must not get much worse.",
-        percentage(TRAFFIC_MARGIN - 1.0),
-        percentage(SLO_MARGIN),
-    );
-    let Some(insufficient) = &min_servers.insufficient else {
-        if let Some(test) = &min_servers.single_server_failure {
-            return format!("{rule}\nNo smaller fleet is tried while {test} fails.");
-        }
-        return format!(
-            "{rule}\nThe search stops at {} utilization, or at half of the fleet.",
-            percentage(MAX_UTILIZATION)
-        );
-    };
-    let goodput = insufficient.closed_loop_goodput_per_s();
-    let goodput = goodput.map(|per_s| format!(", {}", rate(per_s)));
-    format!(
-        "{rule}\nWith {}, {} breaks this rule: {}{}.",
-        pluralize(insufficient.fleet.count.into(), "server"),
-        insufficient.test,
-        errors_and_p99(&insufficient.fleet.measurement),
-        goodput.unwrap_or_default(),
-    )
 }
 
 /// Lists in what the real system differs from the simulated one. These rows precede any result.

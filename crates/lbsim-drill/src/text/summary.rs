@@ -1,19 +1,15 @@
 //! Says what a drill has simulated, and how much the fleet can take.
 
 use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{millis, multiple, percentage, pluralize, rate};
+use lbsim_render::format::number::{multiple, percentage, pluralize, rate};
 use lbsim_render::text::diagnosis;
 use lbsim_runner::results::Point;
 use sim_core::config::FRONT;
 
-use super::evidence;
-use super::forecast;
-use super::format::{capitalize, errors_and_p99};
+use super::capacity;
+use super::format::errors_and_p99;
 use super::sections;
-use crate::analysis::{
-    Curve, DrillReport, Headroom, MAX_UTILIZATION, MinServers, SLO_MARGIN, Sizing,
-    SizingUnavailable, Stress, TRAFFIC_MARGIN,
-};
+use crate::analysis::{Curve, DrillReport, Headroom, MAX_UTILIZATION, Stress};
 
 /// Describes the simulated fleet: `shop: 3 load balancers (HAProxy, leastconn), 40 servers, 4,200
 /// req/s`.
@@ -73,20 +69,11 @@ pub fn baseline_problem(report: &DrillReport) -> Option<String> {
     Some(text)
 }
 
-/// States what the log confirms, how much traffic the fleet can take by estimate, how many servers
-/// it can lose, and how many it needs. It is empty if the drill has not searched for these.
+/// States how much traffic the fleet can take by estimate, and how many servers it can lose. It is
+/// empty if the drill has not searched for these, or if the baseline is unhealthy.
 pub fn capacity(report: &DrillReport) -> Facts {
-    if !report.is_complete() {
+    if !report.is_complete || !report.baseline().is_healthy() {
         return Facts::new();
-    }
-    let (forecast, baseline) = (&report.forecast, report.baseline());
-    // The checks describe the imported fleet. After a change they only explain a warning.
-    let has_warning = forecast.has_replay_mismatch() || forecast.doubt().is_some();
-    let checks = forecast.evidence.as_ref();
-    let checks = checks.filter(|_| forecast.confirmed.is_ok() || has_warning);
-    let checks = checks.map_or_else(Facts::new, evidence::facts);
-    if !baseline.is_healthy() {
-        return checks;
     }
     let mut headroom = report.headroom.iter();
     let server_loss = headroom.find(|headroom| headroom.axis.stress == Stress::ServerLoss);
@@ -94,7 +81,7 @@ pub fn capacity(report: &DrillReport) -> Facts {
         Some(tier) => format!("Tier `{tier}`: {text}"),
         None => text,
     };
-    forecast::facts(forecast, &baseline.point.scenario)
+    capacity::facts(report)
         .rows("Traffic", report.traffic_headroom().map(describe_headroom))
         .rows(
             "Server loss",
@@ -106,8 +93,6 @@ pub fn capacity(report: &DrillReport) -> Facts {
                 .patch_reduces_headroom()
                 .then_some("The patch leaves less spare capacity."),
         )
-        .rows("Fleet size", min_servers(report).map(name_tier))
-        .append(checks)
 }
 
 /// Formats a level of `stress` with its unit: `2 servers`, `50%`.
@@ -167,100 +152,4 @@ pub(super) fn utilization_cap(headroom: &Headroom) -> Option<String> {
             percentage(MAX_UTILIZATION)
         )
     })
-}
-
-/// States the minimum server count, which includes the patch if there is one. Returns
-/// `None` if there is nothing to say or if the baseline is unhealthy.
-fn min_servers(report: &DrillReport) -> Option<String> {
-    let sizing = report.min_servers.as_ref()?;
-    let clause = sizing_clause(sizing).filter(|_| report.baseline().is_healthy())?;
-    let suggests_resizing = sizing.as_ref().is_ok_and(|min_servers| {
-        let required = min_servers.required.as_ref();
-        required.is_none_or(|fleet| fleet.count != min_servers.current_count)
-    });
-    Some(if report.patch.is_some() && suggests_resizing {
-        format!("With the patch, {clause}.")
-    } else {
-        format!("{}.", capitalize(&clause))
-    })
-}
-
-/// Describes a sizing result without a capital letter or a final period: `you need 10 servers
-/// (you have 8)`, followed by the margins. Returns `None` for the reasons that need no
-/// sentence.
-pub fn sizing_clause(sizing: &Sizing) -> Option<String> {
-    match sizing {
-        Ok(min_servers) => Some(min_servers_clause(min_servers)),
-        Err(
-            SizingUnavailable::UtilizationAssumed
-            | SizingUnavailable::BaselineUnhealthy
-            | SizingUnavailable::ProxyTier,
-        ) => None,
-        Err(SizingUnavailable::ReplayMismatch) => {
-            Some("no minimum was estimated, because the replay differs from the log".to_owned())
-        }
-        Err(SizingUnavailable::HiddenLimit) => Some(
-            "no minimum was estimated, because the estimated capacity may be too high".to_owned(),
-        ),
-        Err(SizingUnavailable::TooManyTiers) => {
-            Some("no minimum was estimated, because the scenario has too many tiers".to_owned())
-        }
-        Err(SizingUnavailable::Autoscaled) => {
-            Some("the autoscaler sets the number of servers".to_owned())
-        }
-        Err(SizingUnavailable::UtilizationTooLow {
-            utilization,
-            concurrency,
-        }) => Some(format!(
-            "no minimum was estimated, because a server utilization of {} is suspiciously low. \
-             Check that this is your peak traffic, and that each server can process {}",
-            percentage(*utilization),
-            pluralize((*concurrency).into(), "concurrent request"),
-        )),
-    }
-}
-
-fn min_servers_clause(min_servers: &MinServers) -> String {
-    let current = min_servers.current_count;
-    let growth = percentage(TRAFFIC_MARGIN - 1.0);
-    let Some(required) = &min_servers.required else {
-        return format!("{growth} more traffic would fail more tests, even with more servers");
-    };
-    let count = required.count;
-    let margins = format!(
-        "room for {growth} more traffic, and a margin of {} to the SLO limits",
-        percentage(SLO_MARGIN)
-    );
-    let range = min_servers.lowest_count.map_or_else(String::new, |lowest| {
-        format!(".\nRepeated simulations gave {lowest} to {count} servers")
-    });
-    if count > current {
-        return format!("you need {count} servers (you have {current}) to leave {margins}{range}");
-    }
-    if count == current {
-        return match &min_servers.single_server_failure {
-            Some(test) => format!(
-                "keep all {current} servers. One faulty server already violates the SLO ({test})"
-            ),
-            None => format!("keep all {current} servers. A smaller fleet would not have {margins}"),
-        };
-    }
-    let busy = required.utilization().map_or_else(String::new, |share| {
-        format!(" They would be {} busy.", percentage(share))
-    });
-    let stop = match min_servers
-        .current_mean_ms
-        .zip(required.measurement.mean_ms)
-    {
-        Some((before, after)) if min_servers.raises_mean_latency() => {
-            format!("exceeds {} (now {})", millis(after), millis(before))
-        }
-        Some((_, after)) => format!("rises above {}", millis(after)),
-        None => "rises".to_owned(),
-    };
-    format!(
-        "{count} servers would be enough (you have {current}).{busy}\nThat leaves \
-         {margins}{range}.\nIf the simulated traffic is your peak, remove servers in steps, and \
-         stop if the mean latency {stop}"
-    )
 }

@@ -302,7 +302,6 @@ impl ImportedScenario {
             notes,
             warnings,
             assumptions,
-            evidence: None,
             fitted: self.fitted,
         }
     }

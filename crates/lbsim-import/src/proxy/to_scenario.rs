@@ -19,7 +19,7 @@ use super::directives::{DirectiveTable, Effect, Scope, apply};
 use super::keep::{Reliance, reliances};
 use super::report::DirectiveReport;
 use super::{ASSUMED_SERVERS, DataPlane, ServerEntry, Upstream};
-use crate::settings::{get, merge_into, remove, set};
+use crate::settings::{get, merge_into, remove, set, take};
 use crate::{
     Assumption, CAPACITY_KEY, COUNT_KEY, Diagnostic, DiagnosticKind, ImportedScenario, Location,
     Mechanism, NODES_KEY, POLICY_HINT, POLICY_KEY, RATE_KEY, SERVICE_KEY, UTILIZATION_HINT,
@@ -380,7 +380,7 @@ impl Upstream {
         }
         raise_maximums(&mut balancer);
         for key in SHARED_KEYS.iter() {
-            if let Some(value) = remove(&mut balancer, key) {
+            if let Some(value) = take(&mut balancer, key) {
                 set(&mut settings, key, value);
             }
         }

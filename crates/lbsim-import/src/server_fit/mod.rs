@@ -33,8 +33,6 @@ const SHARE_STEPS: u32 = 7;
 pub struct ServerFit {
     /// The model. It has no limit if none was stated and the spans show none.
     pub model: ServerModel,
-    /// The mean service time under the model, or 0 without spans.
-    pub mean_service_ns: f64,
     /// The highest number of requests at one server.
     pub peak: u32,
     /// The limit that the spans show, whether or not the model has it.
@@ -116,7 +114,6 @@ pub fn fit_servers(
     }
     Ok(ServerFit {
         model,
-        mean_service_ns: mean_service_ns(&times),
         peak: overtaking.peak,
         observed,
         queued: (model.workers).and_then(|workers| Comparison::of_service(&times, workers)),
@@ -137,11 +134,10 @@ pub fn fit_without_order(
 ) -> Result<ServerFit, ImpossibleConcurrency> {
     let spans = sort_accepted(spans);
     let times = service_times(&spans, ServerModel::default());
-    let (model, mean_service_ns) = MeanLoad::of_spans(&spans, servers).fit(stated)?;
+    let (model, _) = MeanLoad::of_spans(&spans, servers).fit(stated)?;
     let present = times.iter().map(|time| time.present).max();
     Ok(ServerFit {
         model,
-        mean_service_ns,
         peak: (present.unwrap_or(0) + 1).min(observed::MAX_SLOTS as u32),
         observed: None,
         queued: None,

@@ -68,7 +68,8 @@ impl Log {
 
     #[track_caller]
     fn assert_service_time(&self, fit: &ServerFit, tolerance: f64) {
-        let ratio = fit.mean_service_ns / self.mean_service_ns;
+        let times = service_times(&sort_accepted(&self.spans), fit.model);
+        let ratio = mean_service_ns(&times) / self.mean_service_ns;
         assert!((ratio - 1.0).abs() < tolerance, "{ratio}: {fit:?}");
     }
 }

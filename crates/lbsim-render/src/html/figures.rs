@@ -21,7 +21,7 @@ const MAX_TILES: usize = 60;
 
 /// Renders a section that holds `data`. `class` tells the script which chart to draw. The section
 /// is hidden until then, so that it leaves no gap in a browser without scripts.
-pub fn section(class: &str, data: &impl Serialize) -> String {
+fn section(class: &str, data: &impl Serialize) -> String {
     let json = serde_json::to_string(data).expect("chart data has only string keys");
     // Without `<`, no text from a scenario can close the element.
     let json = json.replace('<', "\\u003c");

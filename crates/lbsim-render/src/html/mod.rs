@@ -6,7 +6,7 @@
 pub mod bundle;
 mod context;
 mod events;
-pub mod figures;
+mod figures;
 mod ranking_table;
 mod service_tables;
 mod sweep;

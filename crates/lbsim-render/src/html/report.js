@@ -29,8 +29,8 @@
   }
   const pen = document.createElement('canvas').getContext('2d');
   /** Returns the width of the widest text, in the font of the charts. */
-  function textWidth(texts, weight = 400) {
-    pen.font = `${weight} 13px ${getComputedStyle(document.body).fontFamily}`;
+  function textWidth(texts) {
+    pen.font = `13px ${getComputedStyle(document.body).fontFamily}`;
     return Math.max(0, ...texts.map(text => pen.measureText(text).width));
   }
 
@@ -216,71 +216,11 @@
     };
   }
 
-  // ---- Backtest of a log --------------------------------------------------------------------------
-
-  const HEIGHT = 300,
-    TOP = 10,
-    BASELINE = 276,
-    LINE_HEIGHT = 15;
-
-  function drawBacktest(section, { fit, periods }) {
-    append(
-      section,
-      html`<h2>Backtest</h2><p>${fit} All other periods are predictions.</p><figure>${[
-        'Mean latency',
-        'p99 latency',
-      ].map(name => html`<div><p>${name}</p><svg role="img" aria-label="${name}"></svg></div>`)}
-      <figcaption>The horizontal axis shows the requests per second that one server receives.</figcaption></figure>`,
-    );
-    return () =>
-      section.querySelectorAll('svg').forEach((svg, metric) => {
-        drawBacktestPanel(svg, periods, metric);
-      });
-  }
-
-  function drawBacktestPanel(svg, periods, metric) {
-    const names = ['logged', 'predicted'],
-      sorted = periods.toSorted((a, b) => a.load - b.load);
-    const latencies = periods.flatMap(period => names.map(name => period[name][metric]));
-    // Both axes start at 0, so that distances show relative errors.
-    const xMarks = linearTicks(0, sorted.at(-1).load, 5),
-      yMarks = linearTicks(0, Math.max(...latencies), 5);
-    const left = textWidth(yMarks.map(formatDuration)) + 8,
-      right = svg.clientWidth - textWidth(names, 600) - 14;
-    const toX = load => left + ((right - left) * load) / xMarks.at(-1),
-      toY = ms => BASELINE - ((BASELINE - TOP) * ms) / yMarks.at(-1);
-    const ends = names.map(name => toY(sorted.at(-1)[name][metric]));
-    const lines = names.map((name, index) => {
-      const points = sorted.map(period => html`${toX(period.load)} ${toY(period[name][metric])}`);
-      // Labels that would overlap move apart.
-      const distance = ends[index] - ends[1 - index] || index - 0.5,
-        shift = (Math.sign(distance) * Math.max(0, LINE_HEIGHT - Math.abs(distance))) / 2;
-      return html`<g class="c${index}"><path class="${name}" d="M${points.map(point => html`${point} `)}"/>
-      <path class="dots" d="${points.map(point => html`M${point}h0`)}"/></g>
-      <text class="c${index}" x="${toX(sorted.at(-1).load) + 8}" y="${ends[index] + shift + 4}">${name}</text>`;
-    });
-    const fittedX = toX(periods[0].load);
-    svg.setAttribute('viewBox', `0 0 ${svg.clientWidth} ${HEIGHT}`);
-    svg.replaceChildren();
-    append(
-      svg,
-      html`${yMarks.map(
-        ms => html`<path class="grid" d="M${left} ${toY(ms)}H${right}"/>
-      <text x="${left - 8}" y="${toY(ms) + 4}" text-anchor="end">${ms ? formatDuration(ms) : '0'}</text>`,
-      )}${xMarks.map(
-        load =>
-          html`<text x="${toX(load)}" y="${HEIGHT - 6}" text-anchor="middle">${formatNumber(load)}</text>`,
-      )}<path class="base" d="M${fittedX} ${TOP}V${BASELINE}"/>
-      <text x="${fittedX + 5}" y="${TOP + LINE_HEIGHT}">fitted</text>${lines}`,
-    );
-  }
-
   // ---- Startup ------------------------------------------------------------------------------------
 
   for (const [name, prepare] of Object.entries({
     shapes: drawDistributions,
     time: drawTimeline,
-    backtest: drawBacktest,
   })) {
     const section = document.querySelector(`.${name}`);
     if (!section) continue;

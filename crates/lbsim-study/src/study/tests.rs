@@ -24,7 +24,8 @@ fn a_study_reads_exactly_the_keys_that_a_model_skips() {
     let model_keys = keys_of::<Model>();
     let mut added = keys_of::<Study>();
     added.retain(|key| !model_keys.contains(key));
-    let mut skipped = STUDY_KEYS;
+    let mut skipped = STUDY_KEYS.to_vec();
+    skipped.retain(|key| *key != "evidence");
     added.sort_unstable();
     skipped.sort_unstable();
     assert_eq!(added, skipped);

@@ -1,9 +1,9 @@
 //! Simulates what the findings gain and what they cost, and chooses the recommendation.
 
 use super::advice::{Advice, combine};
+use crate::analysis::capacity::estimate;
 use crate::analysis::error::DrillError;
 use crate::analysis::finding::{Effect, Finding, NEGLIGIBLE_IMPACT};
-use crate::analysis::forecast::Forecast;
 use crate::analysis::recommendation::Recommendation;
 use crate::analysis::report::DrillReport;
 use crate::analysis::rules::{Case, RuleId};
@@ -18,8 +18,8 @@ pub fn simulate_advice(
     advice: Advice,
 ) -> Result<DrillReport, DrillError> {
     let (runner, results) = Runner::evaluate_current(target, &target.tests().collect(), None)?;
-    let (assumptions, forecast) = (assumptions(&target.builder), Forecast::new(&target.builder));
-    let mut report = DrillReport::new(runner.slo.clone(), results, assumptions, forecast);
+    let (assumptions, capacity) = (assumptions(&target.builder), estimate(&target.builder.base));
+    let mut report = DrillReport::new(runner.slo.clone(), results, assumptions, capacity);
     add_results(&runner, advice, &mut report)?;
     report.add_assumptions_of_changes(&target.builder);
     Ok(report)
