@@ -26,7 +26,7 @@ body:
       label: Scenario
       description: >-
         The scenario file, or the name of a sample. For logs and proxy configurations, paste the
-        output of `lbsim import`.
+        output of `lbsim-drill import`.
       render: toml
     validations:
       required: true

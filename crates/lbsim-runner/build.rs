@@ -13,7 +13,7 @@ const ENGINE_SOURCES: [&str; 2] = ["../../sim-core/src", "../lbsim-adaptive/src/
 const FILES: [&str; 3] = ["fleet.toml", "samples.toml", "tour.toml"];
 /// Directories in `data/` whose files are embedded. To keep the download small, the WebAssembly
 /// build embeds only the scenarios and the files that they name, so `scenarios` must come first.
-const DIRECTORIES: [&str; 5] = ["scenarios", "configs", "traces", "oracles", "sweeps"];
+const DIRECTORIES: [&str; 4] = ["scenarios", "traces", "oracles", "sweeps"];
 /// Extensions of the files in those directories that are not embedded.
 const SKIPPED_EXTENSIONS: [&str; 2] = ["md", "py"];
 

@@ -1,7 +1,7 @@
 //! The `lbsim` command line: a simulator of distributed load balancers.
 //!
 //! The crate is also a library, so that [`main_with`] can build the same program with custom
-//! policies.
+//! policies. The other public modules are what `lbsim-drill` shares with it.
 
 #![warn(
     clippy::print_stderr,
@@ -10,13 +10,13 @@
 )]
 
 mod commands;
-mod folders;
-mod includes;
-mod input;
-mod options;
+pub mod input;
+pub mod listing;
+pub mod options;
+pub mod program;
 mod server;
-mod simulate;
-mod terminal;
+pub mod simulate;
+pub mod terminal;
 
 pub use commands::command;
 pub use sim_core::policy::prelude as policy;
@@ -33,10 +33,5 @@ use policy::CustomPolicy;
 /// # Panics
 /// If two policies have the same name.
 pub fn main_with(policies: impl IntoIterator<Item = CustomPolicy>) -> ExitCode {
-    let policies: Vec<CustomPolicy> = policies.into_iter().collect();
-    for (i, CustomPolicy { name, .. }) in policies.iter().enumerate() {
-        let is_new = policies[..i].iter().all(|earlier| earlier.name != *name);
-        assert!(is_new, "two policies have the name `{name}`");
-    }
-    commands::run(&policies)
+    program::run(commands::HELP, policies, commands::dispatch)
 }

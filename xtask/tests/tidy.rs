@@ -32,7 +32,7 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
         ],
     ),
     (
-        "crates/lbsim-drill/src/",
+        "drill/src/",
         &[&["analysis"], &["text"], &["json"], &["html"]],
     ),
     (
@@ -44,7 +44,7 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
 /// The folder of the drill, and its modules from the lowest layer to the highest. Most of them are
 /// single files.
 const DRILL_LAYERS: (&str, &[&[&str]]) = (
-    "crates/lbsim-drill/src/analysis/",
+    "drill/src/analysis/",
     &[
         &[
             "change",
@@ -174,10 +174,7 @@ fn sources_are_documented_finished_and_compiled() {
 /// A label inside a message would be missing from the fields of `--json`.
 #[test]
 fn only_the_printers_of_errors_and_warnings_write_help_and_note_labels() {
-    let printers = [
-        "sim-core/src/util/error.rs",
-        "crates/lbsim-drill/src/text/import.rs",
-    ];
+    let printers = ["sim-core/src/util/error.rs", "drill/src/text/import.rs"];
     let mut violations = Vec::new();
     for (path, source) in &sources() {
         if path.contains("tests") || printers.contains(&path.as_str()) {

@@ -1,6 +1,6 @@
 //! Keeps the numbers on the accuracy page and in the README equal to what the tests simulate.
 //!
-//! The tests of `sim-cli` include this file too.
+//! The tests of the drill include this file too.
 
 use std::sync::Mutex;
 use std::{env, fs};

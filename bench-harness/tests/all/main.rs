@@ -2,10 +2,8 @@
 
 mod accuracy_page;
 mod calibration;
-mod error_handling;
 mod instructions;
-mod proxies;
-mod real;
+mod recorded_cells;
 mod scale;
 mod selftest;
 mod serf;

@@ -90,7 +90,7 @@ impl UserText {
     /// Returns the whole text, including any secrets.
     ///
     /// The result may go only where the user has asked for it: into the file of `--patch`, and into
-    /// the private copy of `lbsim verify`. A test lists the callers.
+    /// the private copy of `lbsim-drill verify`. A test lists the callers.
     pub fn expose_secrets(&self) -> &str {
         &self.0
     }

@@ -36,8 +36,6 @@ const MAX_WRITE_ATTEMPTS: u32 = 5;
 pub const SCENARIOS: &str = "scenarios";
 /// The directory in `data/` with the sample sweeps.
 pub const SWEEPS: &str = "sweeps";
-/// The directory in `data/` with proxy configurations, each named after its sample scenario.
-const CONFIGS: &str = "configs";
 
 /// An embedded scenario or sweep file.
 #[derive(Clone, Copy, Debug)]
@@ -107,16 +105,6 @@ pub fn sample_path(directory: &str, name: &str) -> Option<PathBuf> {
         || directory == SCENARIOS && lbsim_fleets::seed_of(name).is_some();
     let directory = Path::new(EMBEDDED_PREFIX).join(directory);
     exists.then(|| directory.join(format!("{name}.toml")))
-}
-
-/// Returns the proxy configuration that belongs to the sample scenario at `scenario`, if it has
-/// one: its path below `data/`, and its content.
-pub fn sample_config(scenario: &Path) -> Option<(&'static str, &'static str)> {
-    let name = scenario.file_stem().filter(|_| is_embedded(scenario))?;
-    let stem = Path::new(CONFIGS).join(name);
-    let mut paths = EMBEDDED_FILES.iter().map(|(path, _)| *path);
-    let path = paths.find(|path| Path::new(path).with_extension("") == stem)?;
-    Some((path, embedded_text(path)))
 }
 
 /// Returns the content of an embedded text file, given its path below `data/`.

@@ -1,4 +1,4 @@
-//! The `[[assumptions]]` tables: values that are assumed rather than known. `lbsim import` writes
+//! The `[[assumptions]]` tables: values that are assumed rather than known. `lbsim-drill import` writes
 //! them when its input leaves a setting open.
 
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The `[drill]` table and the built-in failure tests that `lbsim drill` runs.
+//! The `[drill]` table and the built-in failure tests that `lbsim-drill` runs.
 
 use std::sync::LazyLock;
 
@@ -13,23 +13,23 @@ use crate::document::Assignment;
 settings! {
     /// Custom and required failure tests.
     pub struct DrillConfig {
-        /// IDs of the failure tests that must meet the SLO. `lbsim drill` fails if one does not.
+        /// IDs of the failure tests that must meet the SLO. `lbsim-drill` fails if one does not.
         /// Does not affect results.
         "required" => required: Vec<String> = Vec::new(),
             WithRangeText("[\"server-crash\"], test IDs", ListOf(NonEmptyText("a test ID")));
         /// IDs of the failure tests that may get worse, and of the rules that may newly apply.
-        /// `lbsim drill --against` reports them and does not fail. Use it to record a deliberate
+        /// `lbsim-drill --against` reports them and does not fail. Use it to record a deliberate
         /// trade. Does not affect results.
         "accept" => accepted: Vec<String> = Vec::new(),
             WithRangeText("[\"server-5xx\"], test or rule IDs", ListOf(NonEmptyText("an ID")));
-        /// IDs of the rules that `lbsim drill` does not apply. See `lbsim list rules`. Does not
+        /// IDs of the rules that `lbsim-drill` does not apply. See `lbsim-drill list rules`. Does not
         /// affect results.
         "ignore" => ignored: Vec<String> = Vec::new(),
             WithRangeText("[\"two-choices\"], rule IDs", ListOf(NonEmptyText("a rule ID")));
         /// The `Host` header of a new health check in HAProxy or Envoy. Does not affect results.
         "health_check_host" => health_check_host: Option<String> = None,
             optional(NonEmptyText("a host name such as shop.example.com")), "unknown";
-        /// A URL path that returns 200 on every healthy server. Without it, `lbsim drill` does not
+        /// A URL path that returns 200 on every healthy server. Without it, `lbsim-drill` does not
         /// patch in an HTTP health check. Does not affect results.
         "health_check_path" => health_check_path: Option<String> = None,
             optional(NonEmptyText("a path such as /healthz")), "unknown";
@@ -50,7 +50,7 @@ settings! {
         /// `recovery`: only the time after the failure, for the default test duration; use it for
         /// outages that no load balancer can mask.
         "measure" => measures_recovery: bool = false, Words(&[("all", false), ("recovery", true)]);
-        /// What `lbsim drill` concludes from the test. `outcome`: whether the test stays within the SLO,
+        /// What `lbsim-drill` concludes from the test. `outcome`: whether the test stays within the SLO,
         /// ends after some time, or keeps failing. `pass_fail`: whether the SLO is met; use it for failures that
         /// must not violate it. `none`: nothing, and `--against` ignores the test. A test in `drill.required` is
         /// always `pass_fail`.

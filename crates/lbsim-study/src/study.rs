@@ -28,7 +28,7 @@ settings! {
         /// Bound on a metric. `lbsim run` fails if it is violated. Write NAME.metric for a single
         /// policy or a dependency. Does not affect results.
         "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(model);
-        /// The SLO: a bound on a metric that must hold during each `lbsim drill` test. Does not
+        /// The SLO: a bound on a metric that must hold during each `lbsim-drill` test. Does not
         /// affect results.
         "slo" => slo: Vec<Expectation> = Vec::new(), Bounds(model);
         /// The settings of the front tier that recommendations depend on.
@@ -57,10 +57,10 @@ settings! {
 
     /// What a recommendation must know about one service, beyond what lbsim simulates.
     pub struct ServiceSettings {
-        /// Protocol between load balancers and servers. `lbsim drill` recommends HTTP directives
+        /// Protocol between load balancers and servers. `lbsim-drill` recommends HTTP directives
         /// only for `http`. Does not affect results.
         "protocol" => protocol: Protocol = Protocol::Http, OneOf;
-        /// Settings that `lbsim drill` must not recommend changing. `lbsim import` lists those that
+        /// Settings that `lbsim-drill` must not recommend changing. `lbsim-drill import` lists those that
         /// the configuration relies on in a way that lbsim does not simulate. Does not affect
         /// results.
         "keep" => keep: Vec<KeptSetting> = Vec::new(),

@@ -96,7 +96,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
 /// Returns warnings about a trace file that starts with `head`, to be shown with the results.
 pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
     let TraceFormat::Csv(columns) = format else {
-        let text = "if they include queueing, use `lbsim import` to derive the service times";
+        let text = "if they include queueing, use `lbsim-drill import` to derive the service times";
         let note = || {
             format!(
                 "{}: {}; {text}",

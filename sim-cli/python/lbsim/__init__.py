@@ -72,18 +72,18 @@ def drill(*files, settings={}, policy=None, against=None, decisions=None, column
     against     the scenario or configuration before a change; the rows are then the tests that
                 got worse or better
     test        the ID of the only failure test to run, or a list of IDs
-    decisions   the IDs of the decisions to add to the patch, as in `lbsim list rules`
+    decisions   the IDs of the decisions to add to the patch, as in `lbsim-drill list rules`
     patch       a file to which the fixes and these decisions are written, for `patch -p0`
 
     The other arguments are those of `run`. Columns:
 
-    test            the ID of the test, as in `lbsim list tests`
+    test            the ID of the test, as in `lbsim-drill list tests`
     result          `within_slo`, `ends` or `keeps_failing`
     error_rate      the fraction of requests that failed, from 0 to 1
     latency_ms_p99  99th percentile latency in milliseconds
 
     The suffix `_with_change` marks the results with the recommendation. With `against`, the
-    suffixes are `_old` and `_new`, and `blocks` is true if the test makes `lbsim drill --against`
+    suffixes are `_old` and `_new`, and `blocks` is true if the test makes `lbsim-drill --against`
     fail. `columns="all"` adds the description and the other results, such as the seconds after
     which a fault ends (`outcome_s`).
 
@@ -123,7 +123,7 @@ def drill(*files, settings={}, policy=None, against=None, decisions=None, column
 def fleet(*files, **arguments):
     """Returns a scenario as a dictionary, which you can edit and pass to `drill` or `run`.
 
-    files       access logs and a proxy configuration, as for `lbsim import`; requests from logs are
+    files       access logs and a proxy configuration, as for `lbsim-drill import`; requests from logs are
                 written to a file in the current directory
     rate        requests per second, if there is no log
     utilization mean CPU utilization of the servers, from 0 to 1

@@ -36,7 +36,7 @@ const EXTERNAL: &[&str] = &[
     "validation.csv",
     "DIR/validation.csv",
     "access-1f8fc21a.requests.csv",
-    // Files that the script of `lbsim import --queries` writes.
+    // Files that the script of `lbsim-drill import --queries` writes.
     "busy.json",
     "fleet.yaml",
     "rate.json",

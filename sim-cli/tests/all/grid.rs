@@ -234,7 +234,6 @@ fn output_fits_a_narrow_terminal() {
         "run small.toml --verbose",
         "run small.toml --balancers 1,4,16,64 --policy adaptive,least_connections,lowest_latency",
         "run small.toml --rate 1..x",
-        "drill small.toml --rate 50 --test server-crash --verbose",
         "check database",
         "list examples",
         "list policies",
@@ -276,9 +275,9 @@ fn each_mistake_gets_a_way_forward() {
         ("run small.toml --set gossip=true", "gossip.interval"),
         ("run small.toml --html chart.png", "figure.svg"),
         ("run small.toml --out results.csv", "`--out results`"),
+        ("drill small.toml", "`lbsim-drill`"),
         ("simulate", "`lbsim run`"),
         ("compare small.toml", "`lbsim sweep`"),
-        ("drill small.toml --servers 4,8", "`lbsim sweep`"),
         ("sweep", "lbsim sweep quickstart"),
         (
             "sweep small.toml --by nodes.cuont=1,2",

@@ -62,7 +62,7 @@ fn errors_quote_the_words_of_the_policy() {
     let scenario = "name = 'x'\nduration = '1s'\nworkload.arrivals.poisson.rate = '1/s'\n\
                     policy.memory.samples = 1000\n";
     std::fs::write(sandbox.path("x.toml"), scenario).expect("written");
-    for command in ["check", "run", "drill"] {
+    for command in ["check", "run"] {
         let (code, _, stderr) = output(&program(), &sandbox.path(""), &format!("{command} x.toml"));
         assert_eq!(code, 2, "{command}");
         assert_contains(

@@ -55,7 +55,7 @@ fn latencies_are_marked_if_there_is_no_steady_state() {
 #[test]
 fn errors_are_json_with_the_json_flag() {
     let sandbox = Sandbox::with_scenario(SMALL);
-    for command in ["run", "sweep", "check", "drill"] {
+    for command in ["run", "sweep", "check"] {
         for arguments in [
             "none.toml",
             "small.toml --set nodes.count=0",

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
 #[cfg(target_os = "linux")]
-use crate::processes::send_signal;
+use crate::sandbox::send_signal;
 use crate::sandbox::{SWEEP, Sandbox, assert_contains, files, run};
 
 /// Asserts that the sweep file `text` is rejected with the error in the snapshot `name`.

@@ -39,7 +39,7 @@ pub struct Example {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExampleKind {
-    /// A file for `lbsim run`, `lbsim drill` and `lbsim sweep`.
+    /// A file for `lbsim run` and `lbsim sweep`.
     Scenario,
     /// A file for `lbsim sweep`.
     Sweep,
@@ -82,7 +82,7 @@ pub fn examples() -> Vec<Example> {
     examples
 }
 
-/// A built-in failure test of `lbsim drill`.
+/// A built-in failure test of `lbsim-drill`.
 #[derive(Serialize)]
 pub struct Test {
     /// The ID. Words in braces are placeholders.

@@ -57,8 +57,8 @@ pub trait Listed: Entry + Sized {
     }
 }
 
-/// Formats the common entries of `topic`, and says how to see the others.
-pub fn common_entries<T: Listed>(mut entries: Vec<T>, topic: &str) -> String {
+/// Formats the common entries of a `command` such as `lbsim list keys`, and says how to see the others.
+pub fn common_entries<T: Listed>(mut entries: Vec<T>, command: &str) -> String {
     let total = entries.len();
     // A topic without common entries, such as the keys of a sweep, is short enough as it is.
     if entries.iter().all(T::is_common) || !entries.iter().any(T::is_common) {
@@ -66,8 +66,7 @@ pub fn common_entries<T: Listed>(mut entries: Vec<T>, topic: &str) -> String {
     }
     entries.retain(T::is_common);
     let more = format!(
-        "These are {} of {total}. `lbsim list {topic} --all` shows all, and `lbsim list {topic} \
-         WORD` searches them.",
+        "These are {} of {total}. `{command} --all` shows all, and `{command} WORD` searches them.",
         entries.len()
     );
     T::short_overview(&entries) + &wrap(&more)
@@ -132,8 +131,7 @@ impl Listed for Example {
     }
 
     fn overview(entries: &[Self]) -> String {
-        let usage = "Run a scenario with `lbsim run NAME` or `lbsim drill NAME`, and a sweep with \
-                     `lbsim sweep NAME`.";
+        let usage = "Run a scenario with `lbsim run NAME`, and a sweep with `lbsim sweep NAME`.";
         format!("{}\n{}", Self::matches(entries), wrap(usage))
     }
 
@@ -145,8 +143,8 @@ impl Listed for Example {
 
 impl Listed for Test {
     fn overview(entries: &[Self]) -> String {
-        let notes = "`lbsim drill` runs the tests that apply to a scenario, and fills in the words \
-                     in braces.\n`lbsim list tests ID` shows the definition of a test.";
+        let notes = "`lbsim-drill` runs the tests that apply to a scenario, and fills in the words \
+                     in braces.\n`lbsim-drill list tests ID` shows the definition of a test.";
         format!("{}\n{}", Self::matches(entries), wrap(notes))
     }
 

@@ -270,8 +270,7 @@ pub(super) fn explain_oversubscription(pools: &PoolOversubscription) -> Explanat
         ),
         format!(
             "Lower {} to {safe_pool_size}, or raise `dependency.{}.servers.0.backlog` (the \
-             dependency's `max_connections`). Requests then wait instead; `lbsim drill --against` \
-             shows the effect.",
+             dependency's `max_connections`). Requests then wait instead.",
             join_truncated(&limit_keys.collect::<Vec<_>>()),
             quote_key(dependency),
         ),

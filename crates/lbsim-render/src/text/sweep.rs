@@ -165,7 +165,7 @@ pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
     if Capacity::find(slice, metric).is_some()
         && !slice.points().any(|point| has_faults(&point.scenario))
     {
-        notes.push("Set the limits with --slo. `lbsim drill` also allows for failures.");
+        notes.push("Set the limits with --slo.");
     }
     Facts::new()
         .rows("Result", conclude(slice, metric))

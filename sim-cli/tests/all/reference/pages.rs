@@ -1,12 +1,8 @@
 //! The generated part of each reference page.
 
-use lbsim_drill::analysis::Rule;
-use lbsim_drill::json::{DrillJson, RegressionJson};
-use lbsim_drill::verification::Verification;
 use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
 use lbsim_runner::tables::SERVER_NAME_KEYS;
 use lbsim_runner::tables::events::EVENT_KEYS;
-use lbsim_study::PLACEHOLDERS;
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
     POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
@@ -15,40 +11,16 @@ use sim_core::metrics::columns::{
     DETAIL_KEYS, EVENT_COLUMNS, KeyColumn, NODE_COLUMNS, PartColumn, SERIES_COLUMNS,
     SERVER_COLUMNS, SERVER_SERIES_COLUMNS,
 };
-use sim_core::settings::prelude::Shape;
 use sim_core::util::format::unique;
 
-use super::json_fields::JsonFields;
-use super::markdown::{
-    code, code_block, collapsed, contents, heading, link_to_heading, paragraph, table,
-};
+use crate::markdown::{code, collapsed, contents, heading, link_to_heading, paragraph, table};
+use crate::reference_page::{command_help, default, key_table};
 
 /// The parameter that most algorithms have. The introduction of `policies.md` describes it once.
 const CAPACITY_GATE: &str = "capacity_gate";
 
 pub fn cli() -> String {
-    let mut lbsim = lbsim_cli::command().term_width(100);
-    lbsim.build();
-    let commands = || {
-        lbsim
-            .get_subcommands()
-            .filter(|command| command.get_name() != "help")
-    };
-    let title = |command: &clap::Command| format!("lbsim {}", command.get_name());
-    let summary = |command: &clap::Command| {
-        let about = command.get_about().map(ToString::to_string);
-        [link_to_heading(&title(command)), about.unwrap_or_default()]
-    };
-    let mut page = heading(2, "Commands") + &table(["Command", "Purpose"], commands().map(summary));
-    page += &heading(2, "Exit codes");
-    let codes = lbsim_render::error::EXIT_CODES.into_iter();
-    let codes = codes.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
-    page += &table(["Code", "Meaning"], codes);
-    for command in commands() {
-        page += &heading(2, &code(&title(command)));
-        page += &code_block("text", &command.clone().render_long_help().to_string());
-    }
-    page
+    command_help(lbsim_cli::command())
 }
 
 pub fn examples() -> String {
@@ -76,16 +48,6 @@ pub fn faults() -> String {
         page += &key_table(fault.parameters.iter());
     }
     page
-}
-
-pub fn json() -> String {
-    let mut fields = JsonFields::new();
-    [
-        fields.section::<DrillJson>("lbsim drill"),
-        fields.section::<RegressionJson>("lbsim drill --against"),
-        fields.section::<Verification>("lbsim verify"),
-    ]
-    .concat()
 }
 
 pub fn metrics() -> String {
@@ -305,90 +267,4 @@ pub fn scenario() -> String {
 
 pub fn sweep() -> String {
     heading(2, "Keys") + &key_table(reference::sweep_keys().iter())
-}
-
-pub fn tests() -> String {
-    let tests = reference::tests();
-    let rows = tests.iter();
-    let rows = rows.map(|test| {
-        [
-            code(test.id),
-            test.description.to_owned(),
-            test.requires.join(", "),
-        ]
-    });
-    let definitions: Vec<&str> = tests.iter().map(|test| test.definition.as_str()).collect();
-    let placeholders = PLACEHOLDERS
-        .iter()
-        .map(|p| [code(&p.token), p.meaning.clone()]);
-    [
-        heading(2, "Built-in tests"),
-        table(["ID", "Description", "Requires"], rows),
-        heading(2, "Placeholders"),
-        table(["Placeholder", "Replaced with"], placeholders),
-        heading(2, "Definitions"),
-        code_block("toml", &definitions.join("\n")),
-    ]
-    .concat()
-}
-
-/// Returns the overview of the rules, and a section for each.
-pub fn rules() -> String {
-    let rules = lbsim_drill::text::rules::rules();
-    let link = |id: &str| format!("[`{id}`](#{id})");
-    let rows = rules
-        .iter()
-        .map(|rule| [link(rule.id), rule.summary.to_owned()]);
-    let mut page = table(["Rule", "What it does"], rows);
-    for rule in rules {
-        let tests = |ids: &[&str]| ids.iter().map(|id| code(id)).collect::<Vec<_>>().join(", ");
-        let cases = rule.cases.iter().map(|case| {
-            let (condition, remedy) = (case.condition.to_owned(), case.remedy.to_owned());
-            [condition, remedy, tests(case.evidence), tests(case.price)]
-        });
-        let edits = rule
-            .edits
-            .iter()
-            .map(|(proxy, edit)| [*proxy, *edit].map(str::to_owned));
-        let mut facts = vec![("Kind", rule.kind)];
-        facts.extend(rule.needs_gain.then_some(("Printed", Rule::GAIN_CONDITION)));
-        facts.push(("Question", rule.question));
-        facts.extend(rule.known_problems.iter().map(|it| ("Known problem", *it)));
-        facts.push(("Source", rule.source));
-        let facts: Vec<String> = (facts.iter())
-            .map(|(label, text)| format!("- **{label}:** {text}\n"))
-            .collect();
-        page += &heading(2, rule.id);
-        page += &table(["Applies if", "Effect", "Gain in", "Price in"], cases);
-        page += &table(["Where", "Edit"], edits);
-        page.push('\n');
-        page += &facts.concat();
-    }
-    page
-}
-
-fn key_table<'a>(keys: impl Iterator<Item = &'a Key>) -> String {
-    let row = |key: &Key| {
-        let values = match key.shape {
-            Shape::Table => "a table".to_owned(),
-            Shape::Tables => "a list of tables".to_owned(),
-            _ => key.values(),
-        };
-        [
-            code(key.path),
-            default(key),
-            values,
-            key.description.to_owned(),
-        ]
-    };
-    table(["Key", "Default", "Values", "Meaning"], keys.map(row))
-}
-
-fn default(key: &Key) -> String {
-    let default = if key.required {
-        Some("required")
-    } else {
-        key.default
-    };
-    default.unwrap_or_default().to_owned()
 }

@@ -1,0 +1,469 @@
+//! Compares lbsim with measurements of real proxies.
+//!
+//! The runs recorded in `data/calibration` are replayed with the same arrivals and service times. A
+//! **cell** is one proxy with one configuration.
+//!
+//! By default only the cells listed under `quick` in `cells.toml` run. They are the most sensitive
+//! to a modeling error: HAProxy's order of weighted servers (6% of the mean latency), its uneven
+//! hash ring (5%), its attempts on a crashed server under `leastconn` (40%), Envoy's deadlines with
+//! slow start (10%), and the timing of Envoy's outlier detection. They also cover Envoy's retries,
+//! its panic mode and other failures.
+//!
+//! `LBSIM_COMPLETE=1` runs all cells. `cargo xtask calibrate haproxy` runs the installed proxy
+//! in place of lbsim, to check or renew the recordings. The drill's tests include this file for that.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use rayon::prelude::*;
+use sim_core::UserError;
+use sim_core::config::Model;
+use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::columns::metric;
+use sim_core::model::arrivals::{TraceRecord, TraceSource};
+use sim_core::model::result::Outcome;
+use sim_core::util::time::{MICROSECOND, Nanos, SECOND};
+
+use crate::accuracy_page::{PAGE, assert_quoted, check_table, is_complete};
+
+/// The seeds of the recorded runs of each cell.
+const SEEDS: [u32; 4] = [1, 2, 3, 4];
+/// The latency metrics that are compared, each with its multiple of the tolerance in `steady.csv`.
+const LATENCIES: [(&str, f64); 4] = [
+    ("latency_ms_mean", 1.0),
+    ("latency_ms_p50", 3.0),
+    ("latency_ms_p90", 3.0),
+    ("latency_ms_p99", 3.0),
+];
+
+/// The accuracy page lists the cells whose mean latency deviates by more than this, which is the
+/// smallest tolerance in `steady.csv`.
+const LISTED_DEVIATION_PERCENT: f64 = 1.0;
+
+/// One cell of a calibration file.
+#[derive(Clone, Copy)]
+pub struct Cell<'a> {
+    /// The whole calibration file.
+    pub file: &'a toml::Table,
+    /// The cell's entry in the file.
+    pub settings: &'a toml::Value,
+    /// The first columns of the CSV row that is printed for the cell.
+    pub label: &'a str,
+}
+
+/// Runs cells on an installed proxy, in place of lbsim.
+pub struct RealProxy {
+    /// Returns whether the cell with this name and these settings should run.
+    pub is_selected: fn(&str, &toml::Value) -> bool,
+    /// Runs a cell once with these requests, and returns the named metrics.
+    pub measure: fn(Cell<'_>, &Model, &[TraceRecord], &[&str]) -> Vec<f64>,
+}
+
+/// A CSV row, by column name.
+type Row = BTreeMap<String, String>;
+
+static CELLS: LazyLock<toml::Table> = LazyLock::new(|| {
+    include_str!("../../../data/calibration/cells.toml")
+        .parse()
+        .expect("cells.toml is TOML")
+});
+
+/// Generates the requests of the recorded runs. They used Python's `random.Random(seed)`, so this
+/// reimplements its Mersenne Twister (MT19937).
+struct Schedule {
+    state: [u32; 624],
+    next: usize,
+    rate_per_s: f64,
+    service_ms: f64,
+    at_s: f64,
+    end_ns: Nanos,
+}
+
+impl Schedule {
+    fn new(seed: u32, rate_per_s: f64, service_ms: f64, end_ns: Nanos) -> Self {
+        let mut state = [19_650_218_u32; 624];
+        let mixed = |before: u32, factor: u32| (before ^ (before >> 30)).wrapping_mul(factor);
+        for i in 1..624 {
+            state[i] = mixed(state[i - 1], 1_812_433_253).wrapping_add(i as u32);
+        }
+        for step in 0..1247 {
+            let i = step % 623 + 1;
+            let before = if i == 1 && step > 0 {
+                state[623]
+            } else {
+                state[i - 1]
+            };
+            state[i] = if step < 624 {
+                (state[i] ^ mixed(before, 1_664_525)).wrapping_add(seed)
+            } else {
+                (state[i] ^ mixed(before, 1_566_083_941)).wrapping_sub(i as u32)
+            };
+        }
+        state[0] = 1 << 31;
+        Self {
+            state,
+            next: 0,
+            rate_per_s,
+            service_ms,
+            at_s: 0.0,
+            end_ns,
+        }
+    }
+
+    fn draw(&mut self) -> u32 {
+        let (i, after) = (self.next, (self.next + 1) % 624);
+        let joined = (self.state[i] & (1 << 31)) | (self.state[after] & !(1 << 31));
+        let twist = if joined % 2 == 1 { 0x9908_b0df } else { 0 };
+        self.state[i] = self.state[(i + 397) % 624] ^ (joined >> 1) ^ twist;
+        self.next = after;
+        let mut drawn = self.state[i];
+        drawn ^= drawn >> 11;
+        drawn ^= (drawn << 7) & 0x9d2c_5680;
+        drawn ^= (drawn << 15) & 0xefc6_0000;
+        drawn ^ (drawn >> 18)
+    }
+
+    /// Returns a uniform number in [0, 1), like Python's `random()`.
+    fn random(&mut self) -> f64 {
+        let (high, low) = (f64::from(self.draw() >> 5), f64::from(self.draw() >> 6));
+        (high * 67_108_864.0 + low) / 9_007_199_254_740_992.0
+    }
+
+    fn exponential(&mut self, mean: f64) -> f64 {
+        -libm::log(1.0 - self.random()) * mean
+    }
+
+    fn all(mut self) -> Vec<TraceRecord> {
+        std::iter::from_fn(|| self.next().expect("no error")).collect()
+    }
+}
+
+impl TraceSource for Schedule {
+    fn next(&mut self) -> Result<Option<TraceRecord>, UserError> {
+        self.at_s += self.exponential(1.0 / self.rate_per_s);
+        let service_us = (self.exponential(self.service_ms) * 1e3).max(1.0) as u64;
+        let record = TraceRecord {
+            at_ns: (self.at_s * 1e6) as u64 * MICROSECOND,
+            service_ns: Some(service_us * MICROSECOND),
+            ..TraceRecord::default()
+        };
+        Ok((record.at_ns < self.end_ns).then_some(record))
+    }
+}
+
+/// Parses the scenario of a calibration file, as [`parse_scenario`] does.
+fn scenario(file: &toml::Table, settings: &[&toml::Value]) -> Model {
+    parse_scenario(file["scenario"].as_str().expect("a text"), settings)
+}
+
+/// Parses a scenario with lists of overrides such as `duration='60s'`.
+pub fn parse_scenario(text: &str, settings: &[&toml::Value]) -> Model {
+    let settings = settings
+        .iter()
+        .flat_map(|list| list.as_array().expect("a list"));
+    let settings = settings.filter_map(|setting| setting.as_str()?.split_once('='));
+    let settings: Vec<_> = settings
+        .map(|(key, value)| (key.into(), value.into()))
+        .collect();
+    Model::parse(text, &settings, &|_| Err(String::new())).expect("a scenario")
+}
+
+/// Runs a cell with each seed and returns the mean of each metric.
+fn measure_cell(proxy: Option<&RealProxy>, cell: &str, load: f64, metrics: &[&str]) -> Vec<f64> {
+    let scenario = scenario(&CELLS, &[&CELLS["cells"][cell]["lbsim"]]);
+    let slots = scenario
+        .servers
+        .iter()
+        .map(|group| f64::from(group.count * scenario.effective_concurrency(group)) * group.speed);
+    let rate_per_s = load * slots.sum::<f64>() / 0.04;
+    let run = |seed: u32| {
+        let scenario = Model {
+            seed: seed.into(),
+            ..scenario.clone()
+        };
+        let schedule = Schedule::new(seed, rate_per_s, 40.0, scenario.duration_ns);
+        if let Some(proxy) = proxy {
+            let label = format!("{cell},{load},{seed}");
+            let cell = Cell {
+                file: &CELLS,
+                settings: &CELLS["cells"][cell],
+                label: &label,
+            };
+            return (proxy.measure)(cell, &scenario, &schedule.all(), metrics);
+        }
+        let trace: Option<Box<dyn TraceSource>> = Some(Box::new(schedule));
+        let options = Options {
+            trace,
+            ..Options::default()
+        };
+        let result = simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
+        let value = |name: &&str| metric(name).expect(name).compute(&scenario, &result);
+        metrics
+            .iter()
+            .map(|name| value(name).unwrap_or(0.0))
+            .collect::<Vec<f64>>()
+    };
+    mean(SEEDS.into_par_iter().map(run).collect())
+}
+
+fn mean(runs: Vec<Vec<f64>>) -> Vec<f64> {
+    let mean = |i: usize| runs.iter().map(|run| run[i]).sum::<f64>() / runs.len() as f64;
+    (0..runs[0].len()).map(mean).collect()
+}
+
+/// Runs the selected cells of a CSV file. Returns, for each cell and load, its name, its recorded
+/// rows and the means that were measured now.
+fn replay_cells(
+    proxy: Option<&RealProxy>,
+    text: &str,
+    metrics: &[&str],
+) -> Vec<(String, Vec<Row>, Vec<f64>)> {
+    let quick = CELLS["quick"].as_array().expect("a list");
+    let mut cells = BTreeMap::<_, Vec<Row>>::new();
+    for row in csv::Reader::from_reader(text.as_bytes()).deserialize() {
+        let row: Row = row.expect("a row");
+        let cell = (row["cell"].clone(), row["load"].clone());
+        let name = format!("{} {}", cell.0, cell.1);
+        let is_selected = match proxy {
+            Some(proxy) => (proxy.is_selected)(&name, &CELLS["cells"][&cell.0]),
+            None => is_complete() || quick.contains(&name.into()),
+        };
+        if is_selected {
+            cells.entry(cell).or_default().push(row);
+        }
+    }
+    let replay = |((cell, load), rows): ((String, String), _)| {
+        let load: f64 = load.parse().expect("a load");
+        (
+            format!("{cell} at {:.0}%", 100.0 * load),
+            rows,
+            measure_cell(proxy, &cell, load, metrics),
+        )
+    };
+    cells.into_par_iter().map(replay).collect()
+}
+
+/// Compares the latencies of the cells without a failure.
+pub fn check_latencies(proxy: Option<&RealProxy>) {
+    let mut mismatches = Vec::new();
+    let text = include_str!("../../../data/calibration/steady.csv");
+    let cells = replay_cells(proxy, text, &LATENCIES.map(|(name, _)| name));
+    let mut deviations = Vec::new();
+    for (cell, rows, measured) in &cells {
+        let number = |name: &str| rows[0][name].parse::<f64>().expect(name);
+        for ((name, factor), measured) in LATENCIES.into_iter().zip(measured) {
+            let real = number(name);
+            if (measured / real - 1.0).abs() * 100.0 > number("tolerance_percent") * factor {
+                mismatches.push(format!("{cell}: {name} is {measured:.2}, really {real}"));
+            }
+        }
+        let real_ms = number("latency_ms_mean");
+        deviations.push((cell, real_ms, (measured[0] / real_ms - 1.0) * 100.0));
+    }
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
+    if proxy.is_some() {
+        return;
+    }
+    let mut lines = vec![
+        "| Configuration and utilization | Real mean latency | lbsim |".to_owned(),
+        "|---|--:|--:|".to_owned(),
+    ];
+    let mut largest_percent = 0.0_f64;
+    for (cell, real_ms, percent) in deviations {
+        largest_percent = largest_percent.max(percent.abs());
+        if percent.abs() > LISTED_DEVIATION_PERCENT {
+            lines.push(format!("| {cell} | {real_ms:.1} ms | {percent:+.1}% |"));
+        }
+    }
+    check_table("steady", &lines);
+    if is_complete() {
+        let (all, close) = (cells.len(), cells.len() - (lines.len() - 2));
+        let claim = format!(
+            "within {LISTED_DEVIATION_PERCENT}% in {close} of {all} cases, and at most \
+             {largest_percent:.1}% off"
+        );
+        assert_quoted(&claim, &[PAGE, "README.md"]);
+    }
+}
+
+/// The simulated mean must lie within the range of the real runs, widened by 1% and one request.
+pub fn check_failure_counts(proxy: Option<&RealProxy>) {
+    let metrics = [
+        "lost",
+        "refused",
+        "timed_out",
+        "failed",
+        "retried_total",
+        // A log has only the detected failures, and their p99 is the slowest of so few.
+        "detection_ms_p99",
+        "recovery_ms_max",
+        "latency_ms_mean",
+    ];
+    let mut mismatches = Vec::new();
+    let text = include_str!("../../../data/calibration/failures.csv");
+    let cells = replay_cells(proxy, text, &metrics);
+    if is_complete() && proxy.is_none() {
+        assert_quoted(&format!("all {} cases", cells.len()), &[PAGE]);
+    }
+    for (cell, rows, measured) in cells {
+        let measured = metrics.into_iter().zip(measured);
+        // Some real proxies do not report every metric, but lbsim must.
+        let is_reported = |measured: f64| proxy.is_none() || !measured.is_nan();
+        for (name, measured) in
+            measured.filter(|(name, measured)| rows[0][*name] != "?" && is_reported(*measured))
+        {
+            let real = rows.iter().map(|row| row[name].parse().unwrap_or(0.0));
+            let (low, high) = (
+                real.clone().fold(f64::MAX, f64::min),
+                real.fold(0.0, f64::max),
+            );
+            if !(low * 0.99 - 1.0..=high * 1.01 + 1.0).contains(&measured) {
+                mismatches.push(format!(
+                    "{cell}: {name} is {measured}, really {low} to {high}"
+                ));
+            }
+        }
+    }
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
+}
+
+/// Each case was recorded once, with the requests of seed 1. Rows with a note in the `otherwise`
+/// column are known deviations and are skipped.
+pub fn check_failure_tests(proxy: Option<&RealProxy>) {
+    let file: toml::Table = include_str!("../../../data/calibration/failure_tests.toml")
+        .parse()
+        .expect("TOML");
+    let rows = include_str!("../../../data/calibration/failure_tests.csv").as_bytes();
+    let rows = csv::Reader::from_reader(rows)
+        .into_deserialize()
+        .map(|row| row.expect("a row"));
+    let mut rows: Vec<(String, String, f64, String, String)> = rows.collect();
+    let agreeing = rows.iter().filter(|row| row.3.is_empty()).count();
+    assert_quoted(&format!("{agreeing} of {} runs", rows.len()), &[PAGE]);
+    rows.retain(|(cell, test, _, deviation, _)| {
+        let name = format!("{cell} {test}");
+        deviation.is_empty() && proxy.is_none_or(|it| (it.is_selected)(&name, &file["cells"][cell]))
+    });
+    if proxy.is_none() && !is_complete() {
+        rows = rows.into_iter().step_by(5).collect();
+    }
+    let mismatches = rows.par_iter().filter_map(|(cell, test, real, ..)| {
+        let settings = [&file["tests"][test], &file["cells"][cell]["lbsim"]];
+        let scenario = scenario(&file, &settings);
+        let failed_percent = |seed: u32| {
+            let scenario = Model {
+                seed: seed.into(),
+                ..scenario.clone()
+            };
+            let schedule = Schedule::new(1, 240.0, 200.0, scenario.duration_ns);
+            if let Some(proxy) = proxy {
+                let label = format!("{cell},{test}");
+                let cell = Cell {
+                    file: &file,
+                    settings: &file["cells"][cell],
+                    label: &label,
+                };
+                return (proxy.measure)(cell, &scenario, &schedule.all(), &["failed_percent"])[0];
+            }
+            let options = Options {
+                trace: Some(Box::new(schedule)),
+                ..Options::default()
+            };
+            let result =
+                simulate(&scenario, 0, 0, options, &|_| {}).expect("a trace without errors");
+            100.0 * result.measured.error_rate()
+        };
+        let tolerance = 0.3 + 0.15 * real;
+        let mut measured = failed_percent(2);
+        // A second run averages out noise, which matters only near the tolerance.
+        if proxy.is_some() || (measured - real).abs() > tolerance / 2.0 {
+            measured = measured.midpoint(failed_percent(3));
+        }
+        let is_close = (measured - real).abs() <= tolerance;
+        (!is_close).then(|| format!("{cell}, {test}: {measured:.2} % fail, really {real} %"))
+    });
+    let mismatches: Vec<String> = mismatches.collect();
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
+}
+
+/// The expected values are from the recorded run of ten servers at 50% load with seed 1.
+#[test]
+fn generated_requests_match_the_recorded_runs() {
+    let requests = Schedule::new(1, 250.0, 40.0, 30 * SECOND).all().into_iter();
+    let requests = requests.map(|request| {
+        (
+            request.at_ns / MICROSECOND,
+            request.service_ns.map(|ns| ns / MICROSECOND),
+        )
+    });
+    let requests: Vec<_> = requests.collect();
+    assert_eq!(requests[..2], [(577, Some(75_206)), (6_349, Some(11_778))]);
+    assert_eq!(
+        (requests.len(), requests[7_435]),
+        (7_436, (29_998_786, Some(3_896)))
+    );
+}
+
+/// The recordings are of HAProxy in front of NGINX. The mean of several runs must lie within the
+/// range of the real runs, widened by the equivalent of two requests.
+pub fn check_proxy_chains(proxy: Option<&RealProxy>) {
+    let file: toml::Table = include_str!("../../../data/calibration/chains.toml")
+        .parse()
+        .expect("TOML");
+    let metrics = ["failed_percent", "requests"];
+    let mut cells: Vec<_> = file["cells"].as_table().expect("cells").iter().collect();
+    cells.retain(|(name, cell)| proxy.is_none_or(|it| (it.is_selected)(name, cell)));
+    let means = cells.par_iter().map(|(name, cell)| {
+        let scenario = scenario(&file, &[&cell["lbsim"]]);
+        let run = |run: u32| {
+            if let Some(proxy) = proxy {
+                let scenario = Model {
+                    seed: run.into(),
+                    ..scenario.clone()
+                };
+                let cell = Cell {
+                    file: &file,
+                    settings: cell,
+                    label: name,
+                };
+                return (proxy.measure)(cell, &scenario, &[], &metrics);
+            }
+            let run = simulate(&scenario, 0, run, Options::default(), &|_| {}).expect("no trace");
+            let [ok, picks] = [run.measured.count(Outcome::Ok), run.dependencies[0].picks]
+                .map(|count| count as f64 / run.measured.arrived as f64);
+            vec![100.0 * (1.0 - ok), picks]
+        };
+        mean(
+            (0..if proxy.is_some() { 4 } else { 10 })
+                .into_par_iter()
+                .map(run)
+                .collect(),
+        )
+    });
+    // Four real runs vary more than ten simulated ones.
+    let slacks = if proxy.is_some() {
+        [0.32, 0.05]
+    } else {
+        [0.16, 0.02]
+    };
+    let mut mismatches = Vec::new();
+    for ((name, cell), measured) in cells.iter().zip(means.collect::<Vec<_>>()) {
+        for ((metric, measured), slack) in metrics.into_iter().zip(measured).zip(slacks) {
+            let bound = |end: usize| {
+                let bound = &cell[metric][end];
+                bound
+                    .as_float()
+                    .or(bound.as_integer().map(|whole| whole as f64))
+                    .expect("a number")
+            };
+            if !(bound(0) - slack..=bound(1) + slack).contains(&measured) {
+                mismatches.push(format!(
+                    "{name}: {metric} is {measured:.3}, really {} to {}",
+                    bound(0),
+                    bound(1)
+                ));
+            }
+        }
+    }
+    assert!(mismatches.is_empty(), "{mismatches:#?}");
+}

@@ -1,0 +1,1 @@
+../../../../sim-cli/python/lbsim/guard.sh

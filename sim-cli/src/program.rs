@@ -1,0 +1,202 @@
+//! What the programs `lbsim` and `lbsim-drill` share around their commands: the help, the tips for
+//! unknown options, and the way in which an error ends the process.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::iter;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+
+use clap::Parser;
+use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
+use clap::error::{ContextKind, ContextValue};
+use lbsim_render::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
+use lbsim_render::format::{max_width, set_terminal_width};
+use serde::Deserialize;
+use sim_core::config::CustomPolicy;
+
+use crate::terminal::{print_status, report_error};
+
+/// Parses the arguments of the process as an `A`, passes them to `dispatch`, and returns the exit
+/// code. `help` is the text of the program's `help.toml`.
+///
+/// # Panics
+/// If two of the custom `policies` have the same name.
+pub fn run<A: Parser>(
+    help: &str,
+    policies: impl IntoIterator<Item = CustomPolicy>,
+    dispatch: fn(A, &[CustomPolicy]) -> Result<ExitCode, CliError>,
+) -> ExitCode {
+    let policies: Vec<CustomPolicy> = policies.into_iter().collect();
+    for (i, CustomPolicy { name, .. }) in policies.iter().enumerate() {
+        let is_new = policies[..i].iter().all(|earlier| earlier.name != *name);
+        assert!(is_new, "two policies have the name `{name}`");
+    }
+    let execute = || {
+        set_terminal_width(crate::terminal::width());
+        let arguments = match parse_arguments(help) {
+            Ok(arguments) => arguments,
+            Err(usage) => return print_usage(&with_option_tip(usage, &A::command(), help)),
+        };
+        dispatch(arguments, &policies).unwrap_or_else(|error| {
+            record_error(&error);
+            print_json_error(&error.json);
+            report_error(error)
+        })
+    };
+    // The panic hook has already printed the message.
+    catch_unwind(AssertUnwindSafe(execute)).unwrap_or(ExitCode::from(EXIT_INTERNAL))
+}
+
+fn parse_arguments<A: Parser>(help: &str) -> Result<A, clap::Error> {
+    let mut command = command::<A>(help).term_width(max_width());
+    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+    A::from_arg_matches(&matches).map_err(|usage| usage.format(&mut command))
+}
+
+/// The environment variable that names a file for the error that ends a command. The Python module
+/// sets it, because standard error also carries notes and progress.
+///
+/// The file gets a JSON object with the printed `text`, and with the output of `--json` as `json`.
+const ERROR_FILE_VARIABLE: &str = "LBSIM_ERROR_FILE";
+
+/// Passes `error` to the Python module, if it started this process.
+fn record_error(error: &CliError) {
+    if let Some(file) = std::env::var_os(ERROR_FILE_VARIABLE) {
+        let text = lbsim_render::format::style::plain(&error.text);
+        let recorded = serde_json::json!({ "text": text, "json": error.json });
+        // If this fails, the caller falls back to standard error.
+        let _ = std::fs::write(file, recorded.to_string());
+    }
+}
+
+/// Prints an error document to standard output if the command line has `--json`. This looks at the
+/// raw arguments, because it must also work if they cannot be parsed.
+fn print_json_error(document: &serde_json::Value) {
+    if std::env::args_os().any(|argument| argument == "--json") {
+        // The error also goes to standard error, so a failure to write it here is not reported.
+        let _ = crate::terminal::write(&format!("{document}\n"));
+    }
+}
+
+/// The content of a program's `help.toml`.
+#[derive(Deserialize)]
+struct HelpTexts {
+    /// Example command lines, by the name of the command.
+    examples: BTreeMap<String, String>,
+    /// The options that `-h` shows, by the name of the command. Other commands show all.
+    short: BTreeMap<String, String>,
+    /// What to use in place of a command or an option that does not exist, by its names.
+    tips: BTreeMap<String, String>,
+}
+
+impl HelpTexts {
+    fn parse(help: &str) -> Self {
+        toml::from_str(help).expect("help.toml is valid")
+    }
+}
+
+/// Builds the parser of an `A`, with a short help for `-h` and a complete one for `--help`. `help` is
+/// the text of the program's `help.toml`.
+pub fn command<A: Parser>(help: &str) -> clap::Command {
+    let texts = HelpTexts::parse(help);
+    let command = A::command().mut_subcommands(|it| with_help(it, &texts));
+    let examples = section(&command, "Examples", &texts.examples[command.get_name()]);
+    let exit_codes = EXIT_CODES.map(|(code, meaning)| format!("{code:<5}{meaning}"));
+    let exit_codes = section(&command, "Exit codes", &exit_codes.join("\n"));
+    with_help(command, &texts).after_long_help(format!("{examples}\n{exit_codes}"))
+}
+
+/// Formats a heading and the indented lines below it.
+fn section(command: &clap::Command, title: &str, lines: &str) -> String {
+    let style = command.get_styles().get_header();
+    let indent = |line| format!("  {line}").trim_end().to_owned() + "\n";
+    let lines: String = lines.lines().map(indent).collect();
+    format!("{style}{title}:{style:#}\n{lines}")
+}
+
+/// Adds the examples to the help of a command, and shortens its `-h` to the first example and the
+/// first sentence of each main option.
+fn with_help(command: clap::Command, texts: &HelpTexts) -> clap::Command {
+    let examples = &texts.examples[command.get_name()];
+    let first_example = examples.split("\n\n").next().unwrap_or_default();
+    let [short, long] = [first_example, examples].map(|it| section(&command, "Examples", it));
+    let Some(main_options) = texts.short.get(command.get_name()) else {
+        return command.after_help(long);
+    };
+    let shorten = |option: clap::Arg| {
+        let help = option.get_help().map(ToString::to_string);
+        let help = help.expect("every option has a doc comment");
+        let first_sentence = help.split(". ").next().unwrap_or_default().to_owned();
+        let is_main = |name| main_options.split_whitespace().any(|main| main == name);
+        let is_hidden = option.get_long().is_some_and(|name| !is_main(name));
+        (option.help(first_sentence).long_help(help)).hide_short_help(is_hidden)
+    };
+    let command = command.mut_args(shorten);
+    command.after_help(short).after_long_help(long)
+}
+
+/// If `usage` rejects an unknown option or command, says what to use. Clap would otherwise advise
+/// passing the option as a file name.
+fn with_option_tip(mut usage: clap::Error, program: &clap::Command, help: &str) -> clap::Error {
+    let Some(ContextValue::String(option)) = usage
+        .get(ContextKind::InvalidArg)
+        .or(usage.get(ContextKind::InvalidSubcommand))
+    else {
+        return usage;
+    };
+    let has_option = |command: &&clap::Command| {
+        let visible = command.get_arguments().filter(|it| !it.is_hide_set());
+        let mut names = visible.filter_map(clap::Arg::get_long);
+        names.any(|name| option.strip_prefix("--") == Some(name))
+    };
+    let commands = iter::once(program).chain(program.get_subcommands());
+    let commands = commands.filter(has_option);
+    let names: Vec<&str> = commands.map(clap::Command::get_name).collect();
+    let known = HelpTexts::parse(help)
+        .tips
+        .into_iter()
+        .find(|(names, _)| names.split(' ').any(|name| name == option));
+    let tip = match (usage.kind(), known) {
+        (UnknownArgument, _) if !names.is_empty() => {
+            format!("{option} is an option of: {}", names.join(", "))
+        }
+        (UnknownArgument | InvalidSubcommand, Some((_, tip))) => tip,
+        (UnknownArgument, None)
+            if option.starts_with("--") && usage.get(ContextKind::SuggestedArg).is_none() =>
+        {
+            "a setting without an option is `--set KEY=VALUE`; `lbsim list keys WORD` finds its key"
+                .to_owned()
+        }
+        _ => {
+            usage.remove(ContextKind::Suggested);
+            return usage;
+        }
+    };
+    usage.remove(ContextKind::SuggestedArg);
+    usage.remove(ContextKind::SuggestedSubcommand);
+    usage.remove(ContextKind::Usage);
+    usage.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+    usage
+}
+
+/// Prints the requested help or the usage error, and returns the exit code.
+fn print_usage(usage: &clap::Error) -> ExitCode {
+    if usage.use_stderr() {
+        print_json_error(&lbsim_render::json::errors::single(
+            &usage.to_string().into(),
+        ));
+        print_status(usage.render().ansi().to_string().trim_end());
+        return ExitCode::from(EXIT_BAD_INPUT);
+    }
+    match usage.print() {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => report_error(CliError::new(
+            EXIT_TEMPORARY,
+            format!("cannot write to standard output: {error}"),
+        )),
+        _ => ExitCode::SUCCESS,
+    }
+}

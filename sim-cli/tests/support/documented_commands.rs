@@ -1,0 +1,178 @@
+//! Follows the commands on a page of the documentation, and compares their output with the page.
+
+use std::path::{Path, PathBuf};
+
+use crate::sandbox::{Sandbox, files, lbsim};
+
+/// How the commands of one program are tested.
+pub struct Program {
+    /// Returns the arguments of a command line, or `None` if it runs another program.
+    pub arguments: fn(&str) -> Option<&str>,
+    /// Returns a fast command that exercises as much of the arguments as possible, or `None` if only
+    /// their syntax can be checked.
+    pub shorten: fn(&str, &Sandbox) -> Option<String>,
+}
+
+/// A line of an excerpt that stands for omitted output.
+const OMISSION: &str = "...";
+
+/// Something that a page tells its reader to do.
+#[derive(Debug, PartialEq)]
+enum Step<'p> {
+    /// Save a code block whose first line is a comment with a file name.
+    Save { name: &'p str, contents: &'p str },
+    /// Run `lbsim`. The excerpt is the `text` block that directly follows the command.
+    Run {
+        arguments: &'p str,
+        excerpt: Option<&'p str>,
+    },
+}
+
+/// Returns the Markdown files in `directory` and its subdirectories.
+pub fn pages(directory: &Path) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for path in files(directory) {
+        if path.is_dir() {
+            paths.extend(pages(&path));
+        } else if path.extension() == Some("md".as_ref()) {
+            paths.push(path);
+        }
+    }
+    paths
+}
+
+/// Returns a command line without its comment, pipe and redirection.
+fn first_command(line: &str) -> &str {
+    let ends = [" #", " > ", " | "]
+        .into_iter()
+        .filter_map(|end| line.find(end));
+    line[..ends.min().unwrap_or(line.len())].trim()
+}
+
+/// Returns the steps in a page's code blocks and table cells, in order.
+fn steps(page: &str, arguments: fn(&str) -> Option<&str>) -> Vec<Step<'_>> {
+    let lbsim_arguments = |command| arguments(first_command(command));
+    // Prose and code blocks alternate.
+    let parts: Vec<&str> = page.split("```").collect();
+    let mut steps = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        if index % 2 == 0 {
+            let cells = part.split('|').skip(1);
+            let commands = cells.filter_map(|cell| cell.strip_prefix(" `")?.strip_suffix("` "));
+            steps.extend(
+                commands
+                    .filter_map(lbsim_arguments)
+                    .map(|arguments| Step::Run {
+                        arguments,
+                        excerpt: None,
+                    }),
+            );
+        } else if let Some(block) = part.strip_prefix("console\n") {
+            let excerpt = match parts[index + 1..] {
+                ["\n\n", next, ..] => next.strip_prefix("text\n"),
+                _ => None,
+            };
+            let mut commands = block
+                .lines()
+                .filter_map(|line| line.strip_prefix("$ "))
+                .peekable();
+            while let Some(command) = commands.next() {
+                let excerpt = excerpt.filter(|_| commands.peek().is_none());
+                steps.extend(
+                    lbsim_arguments(command).map(|arguments| Step::Run { arguments, excerpt }),
+                );
+            }
+        } else if let Some((_, contents)) = part.split_once('\n')
+            && let Some(name) = contents
+                .lines()
+                .next()
+                .and_then(|line| line.strip_prefix("# "))
+            && name.contains('.')
+            && !name.contains(' ')
+        {
+            steps.push(Step::Save { name, contents });
+        }
+    }
+    steps
+}
+
+/// Asserts that `output` has the lines of `excerpt`, in the same order.
+fn assert_excerpt(output: &str, excerpt: &str, context: &str) {
+    let mut printed = output.lines();
+    for line in excerpt.lines().filter(|line| *line != OMISSION) {
+        assert!(
+            printed.any(|printed| printed.trim_end() == line),
+            "{context} does not print `{line}`:\n{output}"
+        );
+    }
+}
+
+/// Runs a command of the page at `path`, asserts that it succeeds, and returns its output.
+fn run(path: &Path, sandbox: &Sandbox, arguments: &str) -> String {
+    let (code, stdout, stderr) = lbsim(sandbox.path(""), arguments);
+    assert_eq!(
+        code,
+        0,
+        "{}: lbsim {arguments}\n{stdout}{stderr}",
+        path.display()
+    );
+    stdout
+}
+
+/// Asserts that `lbsim` accepts the arguments, without running the command.
+fn assert_parses(path: &Path, arguments: &str) {
+    // The parser only checks that inputs exist, so empty ones will do.
+    let sandbox = Sandbox::with_files(&[]);
+    for word in arguments.split_whitespace() {
+        if word.starts_with("out/") {
+            std::fs::create_dir_all(sandbox.path(word)).expect("a directory");
+        } else if word.contains('.') && !word.contains('/') {
+            sandbox.write(word, "");
+        }
+    }
+    // An invalid argument is reported before the parser reaches `--help`.
+    run(path, &sandbox, &format!("{arguments} --help"));
+}
+
+/// Follows the steps of one page in a new sandbox, and returns the number of commands. A command with
+/// an excerpt runs in full only if `compares_output` is set.
+pub fn follow(path: &Path, program: &Program, compares_output: bool) -> usize {
+    let page = std::fs::read_to_string(path).expect("a page");
+    let sandbox = Sandbox::with_files(&[]);
+    let mut commands = 0;
+    for step in steps(&page, program.arguments) {
+        match step {
+            Step::Save { name, contents } => sandbox.write(name, contents),
+            Step::Run { arguments, excerpt } => {
+                commands += 1;
+                assert_parses(path, arguments);
+                if compares_output && let Some(excerpt) = excerpt {
+                    let context = format!("{}: lbsim {arguments}", path.display());
+                    assert_excerpt(&run(path, &sandbox, arguments), excerpt, &context);
+                } else if let Some(shortened) = (program.shorten)(arguments, &sandbox) {
+                    run(path, &sandbox, &shortened);
+                }
+            }
+        }
+    }
+    commands
+}
+
+#[test]
+fn steps_are_found_in_code_blocks_and_tables() {
+    let page = "```toml\n# a.toml\nseed = 1\n```\n\n```toml\n# Not a file.\n```\n\n\
+                | Run | `lbsim list keys` | `cargo bench` |\n\n\
+                ```console\n$ lbsim-drill list keys > b.toml  # comment\n\
+                $ lbsim run b.toml\n```\n\n```text\nResult\n```\n";
+    let run = |arguments, excerpt| Step::Run { arguments, excerpt };
+    let expected = [
+        Step::Save {
+            name: "a.toml",
+            contents: "# a.toml\nseed = 1\n",
+        },
+        run("list keys", None),
+        run("list keys", None),
+        run("run b.toml", Some("Result\n")),
+    ];
+    assert_eq!(steps(page, |line| line.strip_prefix("lbsim ")), expected);
+}

@@ -1,0 +1,96 @@
+//! Generates parts of reference pages, and fails if a page is out of date.
+//!
+//! Each page starts with a hand-written introduction, and everything below [`MARKER`] is generated.
+//! `cargo xtask docs` runs the tests with `LBSIM_UPDATE` set, which rewrites the files.
+
+use std::{env, fs};
+
+use lbsim_render::reference::Key;
+use sim_core::settings::prelude::Shape;
+
+use crate::markdown::{code, code_block, heading, link_to_heading, table};
+use crate::sandbox::ROOT;
+
+const MARKER: &str =
+    "<!-- `cargo xtask docs` generates the rest of this page. Do not edit it. -->\n";
+
+/// Asserts that a file of the repository has the `expected` content, or writes it if `LBSIM_UPDATE` is set.
+pub fn assert_file(name: &str, expected: &str) {
+    if env::var_os("LBSIM_UPDATE").is_some() {
+        return fs::write(format!("{ROOT}/{name}"), expected).expect("the file is writable");
+    }
+    assert!(
+        fs::read_to_string(format!("{ROOT}/{name}")).is_ok_and(|actual| actual == expected),
+        "{name} is out of date. Run `cargo xtask docs` to update it."
+    );
+}
+
+/// Asserts that a page ends with the `generated` text.
+pub fn assert_page(name: &str, generated: &str) {
+    let page = fs::read_to_string(format!("{ROOT}/{name}")).expect("the page exists");
+    let (introduction, _) = page.split_once(MARKER).expect("the page has the marker");
+    assert_file(name, &format!("{introduction}{MARKER}{generated}"));
+}
+
+/// Formats the commands, the exit codes and the complete help of a program.
+pub fn command_help(program: clap::Command) -> String {
+    let mut program = program.term_width(100);
+    program.build();
+    let has_files = program.get_positionals().next().is_some();
+    let subcommands = program
+        .get_subcommands()
+        .filter(|it| it.get_name() != "help");
+    let commands: Vec<_> = has_files
+        .then_some(&program)
+        .into_iter()
+        .chain(subcommands)
+        .collect();
+    let title = |command: &clap::Command| {
+        command
+            .get_bin_name()
+            .unwrap_or(command.get_name())
+            .to_owned()
+    };
+    let summaries = commands.iter().map(|command| {
+        let about = command.get_about().map(ToString::to_string);
+        [link_to_heading(&title(command)), about.unwrap_or_default()]
+    });
+    let mut page = heading(2, "Commands") + &table(["Command", "Purpose"], summaries);
+    page += &heading(2, "Exit codes");
+    let codes = lbsim_render::error::EXIT_CODES.into_iter();
+    let codes = codes.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
+    page += &table(["Code", "Meaning"], codes);
+    for command in commands {
+        page += &heading(2, &code(&title(command)));
+        page += &code_block("text", &command.clone().render_long_help().to_string());
+    }
+    page
+}
+
+/// Formats keys as a table.
+pub fn key_table<'a>(keys: impl Iterator<Item = &'a Key>) -> String {
+    let row = |key: &Key| {
+        let values = match key.shape {
+            Shape::Table => "a table".to_owned(),
+            Shape::Tables => "a list of tables".to_owned(),
+            _ => key.values(),
+        };
+        [
+            code(key.path),
+            default(key),
+            values,
+            key.description.to_owned(),
+        ]
+    };
+    table(["Key", "Default", "Values", "Meaning"], keys.map(row))
+}
+
+/// Returns the default of a key, or says that it is required.
+pub fn default(key: &Key) -> String {
+    let default = if key.required {
+        Some("required")
+    } else {
+        key.default
+    };
+    default.unwrap_or_default().to_owned()
+}
