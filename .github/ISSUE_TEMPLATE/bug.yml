@@ -10,7 +10,7 @@ body:
     id: version
     attributes:
       label: Version
-      description: The output of `lbsim --version`.
+      description: The output of `lbsim --version` or `lbsim-drill --version`.
     validations:
       required: true
   - type: input

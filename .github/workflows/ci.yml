@@ -34,12 +34,11 @@ jobs:
     timeout-minutes: 60
     env:
       CARGO_INCREMENTAL: 0
-      CARGO_PROFILE_DEV_DEBUG: 0
     steps:
       - uses: actions/checkout@v4
       - run: rustup default 1.95
       # A step of its own shows whether results are identical to Linux, whatever else fails.
       - name: A sample of the digests
-        run: cargo test --locked --workspace results_are_those_recorded
+        run: cargo test --locked --release --workspace results_are_those_recorded
       - if: ${{ !cancelled() }}
-        run: cargo test --locked --workspace --no-fail-fast
+        run: cargo test --locked --release --workspace --no-fail-fast

@@ -1,15 +1,21 @@
 //! Checks the dependency graph, without compiling anything.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
+use serde_json::Value;
+
 /// Each documented command, with the arguments that give `cargo tree` the same packages.
-const COMMANDS: [(&str, &str); 5] = [
-    ("run", "-p lbsim -e no-dev"),
-    ("run --example", "-p lbsim"),
+const COMMANDS: [(&str, &str); 8] = [
+    ("run", "-e no-dev"),
+    ("test", "-e normal,build,dev"),
+    ("test -p sim-core", "-p sim-core -p lbsim-adaptive"),
+    ("install", "-p lbsim -e no-dev"),
     ("run -p bench-harness", "-p bench-harness -e no-dev"),
     ("bench -p bench-harness", "-p bench-harness"),
-    ("build --workspace", "--workspace -e no-dev"),
+    ("run -p lbsim-drill", "-p lbsim-drill -e no-dev"),
+    ("test -p lbsim-drill", "-p lbsim-drill -p lbsim-import -p lbsim-verify"),
 ];
 
 /// Returns the lists of features of each package, by `NAME vVERSION`. A package has two lists if a
@@ -85,9 +91,22 @@ fn the_adaptive_library_has_one_dependency() {
     );
 }
 
+/// Also covers the simulator's tests, and a new crate that is not yet a default member.
 #[test]
-fn the_output_of_a_sweep_does_not_depend_on_the_importer() {
-    let packages = required_packages("lbsim-render");
-    assert!(packages.contains(&"lbsim-analysis".to_owned()));
-    assert!(!packages.contains(&"lbsim-import".to_owned()));
+fn the_simulator_does_not_depend_on_the_drill() {
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--no-deps", "--format-version=1"])
+        .output();
+    let metadata: Value = serde_json::from_slice(&output.expect("Cargo starts").stdout).expect("JSON");
+    let drill = Path::new(metadata["workspace_root"].as_str().expect("a path")).join("drill");
+    let is_in_drill = |path: &Value| path.as_str().is_some_and(|it| Path::new(it).starts_with(&drill));
+    let defaults = metadata["workspace_default_members"].as_array().expect("a list");
+    for package in metadata["packages"].as_array().expect("a list") {
+        let (name, is_drill) = (&package["name"], is_in_drill(&package["manifest_path"]));
+        assert_ne!(is_drill, defaults.contains(&package["id"]), "default-members: {name}");
+        for dependency in package["dependencies"].as_array().expect("a list") {
+            let is_allowed = is_drill || !is_in_drill(&dependency["path"]);
+            assert!(is_allowed, "{name} depends on {}", dependency["name"]);
+        }
+    }
 }

@@ -33,11 +33,11 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
     ),
     (
         "drill/src/",
-        &[&["analysis"], &["text"], &["json"], &["html"]],
+        &[&["analysis"], &["text"], &["json"], &["html"], &["commands"]],
     ),
     (
         "sim-cli/src/",
-        &[&["terminal"], &["kubernetes", "server"], &["commands"]],
+        &[&["terminal"], &["options", "server"], &["commands"]],
     ),
 ];
 
@@ -97,7 +97,7 @@ const UNFINISHED: [&str; 4] = [
 
 /// The entries allowed in the repository root. This catches output that was committed by mistake.
 const ROOT_ENTRIES: &str = ".cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CITATION.cff CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE-APACHE LICENSE-MIT README.md \
-                    SECURITY.md bench-harness clippy.toml crates data deny.toml docs notebooks ruff.toml sim-cli sim-core xtask";
+                    SECURITY.md bench-harness clippy.toml crates data deny.toml docs drill notebooks ruff.toml sim-cli sim-core xtask";
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -108,7 +108,7 @@ fn root() -> &'static Path {
 /// Returns the contents of every Rust file in the workspace, keyed by path relative to the root.
 fn sources() -> BTreeMap<String, String> {
     let root = root();
-    let crates = ["sim-core", "bench-harness", "sim-cli", "crates", "xtask"];
+    let crates = ["sim-core", "bench-harness", "sim-cli", "crates", "xtask", "drill"];
     let mut folders = crates.map(|name| root.join(name)).to_vec();
     let mut sources_by_path = BTreeMap::new();
     while let Some(folder) = folders.pop() {
@@ -274,6 +274,28 @@ fn the_decisions_of_the_drill_do_not_depend_on_wording() {
             "super::html",
         ] {
             assert!(!rest.contains(banned), "{path} uses {banned}");
+        }
+    }
+}
+
+/// The hidden modules of the engine can change at any time, and the drill is frozen.
+#[test]
+fn the_drill_uses_no_hidden_module() {
+    let sources = sources();
+    let mut hidden = Vec::new();
+    for (path, source) in &sources {
+        let declarations = source.split("#[doc(hidden)]\npub mod ").skip(1);
+        let names = declarations.filter_map(|rest| rest.split_once(';'));
+        hidden.extend(names.map(|(name, _)| (path, name)));
+    }
+    assert!(hidden.iter().any(|(_, name)| *name == "node"), "{hidden:?}");
+    for (path, source) in sources.iter().filter(|(path, _)| path.starts_with("drill/")) {
+        for line in source.lines() {
+            let is_foreign = line.contains("sim_core::") || line.contains("lbsim_");
+            for (declaration, name) in &hidden {
+                let is_used = is_foreign && line.contains(&format!("::{name}::"));
+                assert!(!is_used, "{path} uses `{name}`, which {declaration} hides");
+            }
         }
     }
 }

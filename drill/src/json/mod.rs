@@ -1,7 +1,7 @@
 //! The JSON documents of `lbsim-drill`. The field names are part of the public format.
 //!
 //! [`versioned`](lbsim_render::json::versioned) adds `schema_version` to each document. The doc comments of
-//! the fields are published in `docs/reference/json.md`.
+//! the fields are published in `drill/docs/reference/json.md`.
 
 mod headroom;
 pub mod import;
