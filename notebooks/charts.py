@@ -11,7 +11,7 @@ import polars as pl
 from IPython.display import Markdown
 
 # The figures that lbsim draws have the same colors.
-PALETTE = tomllib.loads((Path(__file__).resolve().parent.parent / "crates/lbsim-render/src/figure/colors.toml").read_text(encoding="utf-8"))
+PALETTE = tomllib.loads((Path(__file__).resolve().parent.parent / "crates/lbsim-report/src/figure/colors.toml").read_text(encoding="utf-8"))
 COLORS, SPARE_COLORS = PALETTE["named"], PALETTE["spare"]
 # For marks that are not the subject of a figure.
 GRAY = "#9A9A9A"

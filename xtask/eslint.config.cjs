@@ -34,7 +34,7 @@ function shareScope(scripts, libraries = []) {
   });
 }
 
-const player = scriptsIn('crates/lbsim-render/src/html/player');
+const player = scriptsIn('crates/lbsim-report/src/html/player');
 
 module.exports = [
   js.configs.recommended,
@@ -44,7 +44,7 @@ module.exports = [
     rules: { 'no-unused-vars': ['error', { vars: 'local', ignoreRestSiblings: true }] },
   },
   ...shareScope(player),
-  ...shareScope(scriptsIn('crates/lbsim-render/src/html'), player),
+  ...shareScope(scriptsIn('crates/lbsim-report/src/html'), player),
   ...shareScope(scriptsIn('crates/lbsim-web/src/assets'), [...player, 'xtask/site/engine.js']),
   ...shareScope(scriptsIn('xtask/site'), player),
   { files: [WORKER], languageOptions: { globals: globals.worker } },

@@ -1,7 +1,7 @@
 //! `lbsim-drill`: simulates failure tests against a configuration, and recommends a change.
 //!
 //! - [`analysis`] makes every decision. A test forbids it to use the other modules or
-//!   `lbsim-render`, so a change of wording or of a number format cannot change a decision.
+//!   the formatting of `lbsim-report`, so a change of wording or of a number format cannot change a decision.
 //! - [`text`], [`json`] and [`html`] format the result. They also describe the import before a
 //!   drill, and its [`verification`] on a real proxy.
 //! - `commands` reads the command line and the files, and prints.

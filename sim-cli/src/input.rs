@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use lbsim_analysis::scenario::{
+use lbsim_report::analysis::scenario::{
     Overrides, display_name, find, is_sweep, read, resolve, with_trace_statistics,
 };
-use lbsim_render::error::CliError;
-use lbsim_render::format::shell_quote;
+use lbsim_report::error::CliError;
+use lbsim_report::format::shell_quote;
 use lbsim_runner::animation::{self, Animation};
 use lbsim_runner::error::ConfigResult;
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files::{self, ReferencedFiles, SCENARIOS, SWEEPS};
 use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
+use lbsim_runner::study::{Document, KEYS, Study};
 use lbsim_runner::sweep::plan::{Plan, base_settings};
-use lbsim_study::{Document, KEYS, Study};
 use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{ConfigError, CustomPolicy, TraceConfig};
@@ -117,7 +117,7 @@ impl ScenarioInput {
             file: BUILT_IN_FILE.into(),
             shown_path: "built-in scenario".into(),
             text: files::embedded_text(BUILT_IN_FILE).to_owned(),
-            traces: lbsim_analysis::traces(),
+            traces: lbsim_report::analysis::traces(),
             custom_policies: custom.to_vec(),
         }
     }
@@ -170,7 +170,7 @@ impl ScenarioInput {
             text: read(&file)?,
             shown_path: file.clone(),
             file,
-            traces: lbsim_analysis::traces(),
+            traces: lbsim_report::analysis::traces(),
             custom_policies: custom.to_vec(),
         })
     }
@@ -257,7 +257,7 @@ impl ScenarioInput {
             toml: &self.text,
             traces: &traces,
             only_policy: None,
-            summarize: lbsim_render::json::point::with_all_metrics,
+            summarize: lbsim_report::json::point::with_all_metrics,
         };
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         let written = animation::size_error(scenario).is_none()

@@ -1,9 +1,9 @@
 //! Selects and formats the entries of one topic of a `list` command.
 
 use clap::ValueEnum;
-use lbsim_render::json::versioned_line;
-use lbsim_render::reference::search::search;
-use lbsim_render::text::list::{self as text, Listed};
+use lbsim_report::json::versioned_line;
+use lbsim_report::reference::search::search;
+use lbsim_report::text::list::{self as text, Listed};
 use serde::Serialize;
 use serde_json::json;
 use sim_core::UserError;

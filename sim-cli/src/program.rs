@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
 use clap::error::{ContextKind, ContextValue};
-use lbsim_render::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
-use lbsim_render::format::{max_width, set_terminal_width};
+use lbsim_report::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
+use lbsim_report::format::{max_width, set_terminal_width};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 
@@ -63,7 +63,7 @@ const ERROR_FILE_VARIABLE: &str = "LBSIM_ERROR_FILE";
 /// Passes `error` to the Python module, if it started this process.
 fn record_error(error: &CliError) {
     if let Some(file) = std::env::var_os(ERROR_FILE_VARIABLE) {
-        let text = lbsim_render::format::style::plain(&error.text);
+        let text = lbsim_report::format::style::plain(&error.text);
         let recorded = serde_json::json!({ "text": text, "json": error.json });
         // If this fails, the caller falls back to standard error.
         let _ = std::fs::write(file, recorded.to_string());
@@ -186,7 +186,7 @@ fn with_option_tip(mut usage: clap::Error, program: &clap::Command, help: &str) 
 /// Prints the requested help or the usage error, and returns the exit code.
 fn print_usage(usage: &clap::Error) -> ExitCode {
     if usage.use_stderr() {
-        print_json_error(&lbsim_render::json::errors::single(
+        print_json_error(&lbsim_report::json::errors::single(
             &usage.to_string().into(),
         ));
         print_status(usage.render().ansi().to_string().trim_end());

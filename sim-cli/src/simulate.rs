@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use lbsim_analysis::scenario::{Overrides, is_sweep};
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
-use lbsim_render::format::errors::option_error;
+use lbsim_report::analysis::scenario::{Overrides, is_sweep};
+use lbsim_report::error::{CliError, EXIT_TEMPORARY};
+use lbsim_report::format::errors::option_error;
 use lbsim_runner::error::StoreError;
 use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;

@@ -15,7 +15,10 @@ const COMMANDS: [(&str, &str); 8] = [
     ("run -p bench-harness", "-p bench-harness -e no-dev"),
     ("bench -p bench-harness", "-p bench-harness"),
     ("run -p lbsim-drill", "-p lbsim-drill -e no-dev"),
-    ("test -p lbsim-drill", "-p lbsim-drill -p lbsim-import -p lbsim-verify"),
+    (
+        "test -p lbsim-drill",
+        "-p lbsim-drill -p lbsim-import -p lbsim-verify",
+    ),
 ];
 
 /// Returns the lists of features of each package, by `NAME vVERSION`. A package has two lists if a
@@ -97,13 +100,23 @@ fn the_simulator_does_not_depend_on_the_drill() {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version=1"])
         .output();
-    let metadata: Value = serde_json::from_slice(&output.expect("Cargo starts").stdout).expect("JSON");
+    let metadata: Value =
+        serde_json::from_slice(&output.expect("Cargo starts").stdout).expect("JSON");
     let drill = Path::new(metadata["workspace_root"].as_str().expect("a path")).join("drill");
-    let is_in_drill = |path: &Value| path.as_str().is_some_and(|it| Path::new(it).starts_with(&drill));
-    let defaults = metadata["workspace_default_members"].as_array().expect("a list");
+    let is_in_drill = |path: &Value| {
+        path.as_str()
+            .is_some_and(|it| Path::new(it).starts_with(&drill))
+    };
+    let defaults = metadata["workspace_default_members"]
+        .as_array()
+        .expect("a list");
     for package in metadata["packages"].as_array().expect("a list") {
         let (name, is_drill) = (&package["name"], is_in_drill(&package["manifest_path"]));
-        assert_ne!(is_drill, defaults.contains(&package["id"]), "default-members: {name}");
+        assert_ne!(
+            is_drill,
+            defaults.contains(&package["id"]),
+            "default-members: {name}"
+        );
         for dependency in package["dependencies"].as_array().expect("a list") {
             let is_allowed = is_drill || !is_in_drill(&dependency["path"]);
             assert!(is_allowed, "{name} depends on {}", dependency["name"]);

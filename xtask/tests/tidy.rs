@@ -22,8 +22,9 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
         ],
     ),
     (
-        "crates/lbsim-render/src/",
+        "crates/lbsim-report/src/",
         &[
+            &["analysis"],
             &["reference"],
             &["format"],
             &["text"],
@@ -33,7 +34,13 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
     ),
     (
         "drill/src/",
-        &[&["analysis"], &["text"], &["json"], &["html"], &["commands"]],
+        &[
+            &["analysis"],
+            &["text"],
+            &["json"],
+            &["html"],
+            &["commands"],
+        ],
     ),
     (
         "sim-cli/src/",
@@ -108,7 +115,14 @@ fn root() -> &'static Path {
 /// Returns the contents of every Rust file in the workspace, keyed by path relative to the root.
 fn sources() -> BTreeMap<String, String> {
     let root = root();
-    let crates = ["sim-core", "bench-harness", "sim-cli", "crates", "xtask", "drill"];
+    let crates = [
+        "sim-core",
+        "bench-harness",
+        "sim-cli",
+        "crates",
+        "xtask",
+        "drill",
+    ];
     let mut folders = crates.map(|name| root.join(name)).to_vec();
     let mut sources_by_path = BTreeMap::new();
     while let Some(folder) = folders.pop() {
@@ -261,14 +275,16 @@ fn every_layered_folder_has_sources() {
 }
 
 #[test]
-fn the_decisions_of_the_drill_do_not_depend_on_wording() {
-    let mut sources = sources();
-    sources.retain(|path, _| path.starts_with(DRILL_LAYERS.0));
-    for (path, source) in sources {
-        let rest = source.replace("crate::analysis", "");
+fn decisions_do_not_depend_on_wording() {
+    let folders = ["crates/lbsim-report/src/analysis/", DRILL_LAYERS.0];
+    for (path, source) in sources() {
+        if !folders.iter().any(|folder| path.starts_with(folder)) {
+            continue;
+        }
+        let rest = (source.replace("crate::analysis", "")).replace("lbsim_report::analysis", "");
         for banned in [
             "crate::",
-            "lbsim_render",
+            "lbsim_report",
             "super::text",
             "super::json",
             "super::html",
@@ -289,7 +305,10 @@ fn the_drill_uses_no_hidden_module() {
         hidden.extend(names.map(|(name, _)| (path, name)));
     }
     assert!(hidden.iter().any(|(_, name)| *name == "node"), "{hidden:?}");
-    for (path, source) in sources.iter().filter(|(path, _)| path.starts_with("drill/")) {
+    for (path, source) in sources
+        .iter()
+        .filter(|(path, _)| path.starts_with("drill/"))
+    {
         for line in source.lines() {
             let is_foreign = line.contains("sim_core::") || line.contains("lbsim_");
             for (declaration, name) in &hidden {

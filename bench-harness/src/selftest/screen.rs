@@ -3,10 +3,10 @@
 use bench_harness::validate::coverage::Coverage;
 use bench_harness::validate::record::TargetResult;
 use bench_harness::validate::rule::{Agreement, CONFIDENCE, OVERALL_CONFIDENCE};
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{count, percentage};
-use lbsim_render::format::style;
-use lbsim_render::format::table::Table;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{count, percentage};
+use lbsim_report::format::style;
+use lbsim_report::format::table::Table;
 
 use super::record::Selftest;
 

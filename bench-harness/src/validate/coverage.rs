@@ -6,7 +6,7 @@
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files;
 use lbsim_runner::simulate::simulate;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use rayon::prelude::*;
 use serde::{Deserialize, Serialize};
 use sim_core::metrics::MetricId;

@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use lbsim_render::format::number::count;
+use lbsim_report::format::number::count;
 use sim_core::{MetricId, Simulation};
 
 use crate::accuracy_page::{check_table, is_complete};

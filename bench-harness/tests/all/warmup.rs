@@ -6,7 +6,7 @@
 use bench_harness::bench_workload::{Workload, endless};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::simulate::simulate;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::config::Arrivals;
 use sim_core::model::distribution::ServiceDistribution;
 use sim_core::model::result::Outcome;

@@ -8,7 +8,7 @@ use std::fmt::{self, Write as _};
 use std::ops::Range;
 
 use lbsim_runner::files;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::results::RunMetrics;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use lbsim_study::Study;
+use crate::study::Study;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, Model, TraceConfig};
 use sim_core::engine::simulation::{Options, RunError, Simulation};

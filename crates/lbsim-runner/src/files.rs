@@ -102,7 +102,7 @@ pub fn samples_by_question() -> Vec<(String, Vec<Sample>)> {
 /// Returns the path of a sample in the form that [`open`] accepts, or `None` if it does not exist.
 pub fn sample_path(directory: &str, name: &str) -> Option<PathBuf> {
     let exists = samples(directory).any(|sample| sample.name == name)
-        || directory == SCENARIOS && lbsim_fleets::seed_of(name).is_some();
+        || directory == SCENARIOS && crate::fleets::seed_of(name).is_some();
     let directory = Path::new(EMBEDDED_PREFIX).join(directory);
     exists.then(|| directory.join(format!("{name}.toml")))
 }
@@ -145,8 +145,10 @@ pub fn open(path: &Path) -> io::Result<Box<dyn Read + Send + Sync>> {
         }
     }
     let name = resolved.file_stem().unwrap_or_default();
-    if let Some(seed) = lbsim_fleets::seed_of(&name.to_string_lossy()) {
-        return Ok(Box::new(io::Cursor::new(lbsim_fleets::generate(seed).text)));
+    if let Some(seed) = crate::fleets::seed_of(&name.to_string_lossy()) {
+        return Ok(Box::new(io::Cursor::new(
+            crate::fleets::generate(seed).text,
+        )));
     }
     let entry = EMBEDDED_FILES
         .iter()

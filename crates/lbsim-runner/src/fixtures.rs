@@ -1,6 +1,6 @@
 //! The scenario on which the unit tests of this crate run.
 
-use lbsim_study::Study;
+use crate::study::Study;
 
 /// Returns a fleet at 80% utilization whose run has about `requests` requests and lasts at least
 /// 20 ms.

@@ -10,7 +10,8 @@
 //! 3. [`journal`] records each finished run, so that an interrupted command can resume.
 //! 4. [`runs`] assembles the [`results`], and [`results_dir`] writes them as CSV [`tables`].
 //!
-//! [`animation`] streams the state of a run to the web page.
+//! [`study`] reads a scenario file, [`fleets`] generates the scenarios of the benchmark for policies,
+//! and [`animation`] streams the state of a run to the web page.
 
 pub mod animation;
 pub mod digest;
@@ -19,6 +20,7 @@ pub mod execute;
 pub mod files;
 #[cfg(test)]
 mod fixtures;
+pub mod fleets;
 pub mod journal;
 pub mod json;
 pub mod memory;
@@ -27,5 +29,6 @@ pub mod results;
 pub mod results_dir;
 pub mod runs;
 pub mod simulate;
+pub mod study;
 pub mod sweep;
 pub mod tables;

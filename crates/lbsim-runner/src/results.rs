@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use lbsim_fleets::league::League;
-use lbsim_fleets::score::Score;
-use lbsim_study::Study;
+use crate::fleets::league::League;
+use crate::fleets::score::Score;
+use crate::study::Study;
 use serde::{Deserialize, Serialize};
 use sim_core::config::{CustomPolicy, Dependency, PolicyConfig};
 use sim_core::metrics::columns::Feature;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::study::Study;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use lbsim_study::Study;
 use serde::{Deserialize, Serialize};
 use sim_core::UserError;
 use sim_core::metrics::results::RunMetrics;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use lbsim_study::Study;
+use crate::study::Study;
 use sim_core::UserError;
 use sim_core::config::TraceConfig;
 use sim_core::metrics::memory;

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io::{Cursor, Read};
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use lbsim_trace::log::NamedField;
 use lbsim_trace::reader::{Source, decompress};
 use sim_core::UserError;

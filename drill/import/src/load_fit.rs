@@ -3,7 +3,7 @@
 
 use std::str::FromStr;
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::UserError;
 use sim_core::settings::units::{RawRate, format_duration, parse_rate};
 use sim_core::util::format::{format_rounded_duration, group_digits};

@@ -4,7 +4,7 @@
 //! and [`remove`] take the path of a scenario key or of a parameter of a policy. In a debug build
 //! they panic for any other path, so that a renamed key fails the tests.
 
-use lbsim_study::{Document, is_declared};
+use lbsim_runner::study::{Document, is_declared};
 use toml::{Table, Value};
 
 fn is_key(path: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Tests of whole imports. Most cases are in `tests.toml`.
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use proptest::prelude::*;
 use sim_core::UserError;
 

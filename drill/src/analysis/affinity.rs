@@ -1,7 +1,7 @@
 //! Finds the tests in which sessions or cached data are lost. Such losses do not count against the
 //! SLO, but users notice them.
 
-use lbsim_analysis::run::MIN_NOTABLE_CHANGE;
+use lbsim_report::analysis::run::MIN_NOTABLE_CHANGE;
 use serde::Serialize;
 use sim_core::config::FaultKind;
 use sim_core::metrics::MetricId;

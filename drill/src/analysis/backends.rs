@@ -6,7 +6,7 @@
 
 use lbsim_import::Location;
 use lbsim_import::proxy::{BackendId, ConfigFiles, Upstream};
-use lbsim_study::{Document, Study};
+use lbsim_runner::study::{Document, Study};
 
 use super::change::{Change, EditedFiles};
 use super::error::DrillError;
@@ -212,7 +212,7 @@ impl<'a> Walk<'_, 'a> {
             let mut document = Document::parse(&toml, &[])?;
             if Study::from_document(&document)?.offered_per_s() > Some(MAX_RATE_PER_S) {
                 let rate = format!("{MAX_RATE_PER_S}/s");
-                document.set(vec![lbsim_study::assign(
+                document.set(vec![lbsim_runner::study::assign(
                     "workload.arrivals.poisson.rate",
                     rate,
                 )]);

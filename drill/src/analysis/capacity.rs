@@ -4,8 +4,8 @@
 //! progress)`. A request that waits in a queue is not in progress. An import stores both terms in
 //! the scenario, as the CPU time and the service time of a request, so the estimate follows an edit.
 
-use lbsim_analysis::dependencies::is_proxy;
-use lbsim_study::Study;
+use lbsim_report::analysis::dependencies::is_proxy;
+use lbsim_runner::study::Study;
 use sim_core::config::{Bottleneck, Model};
 
 /// The limit at which an [`Estimate`] assumes that the servers saturate.

@@ -4,7 +4,7 @@
 use lbsim_import::SourceFile;
 use lbsim_import::proxy::ConfigFiles;
 use lbsim_redact::AllowList;
-use lbsim_study::{Assignment, FailureTest};
+use lbsim_runner::study::{Assignment, FailureTest};
 use serde::Serialize;
 use sim_core::settings::Value;
 

@@ -9,13 +9,14 @@
 
 use std::collections::BTreeMap;
 
-use lbsim_analysis::dependencies::is_proxy;
 use lbsim_import::proxy::ROLLOUT_TEST_ID;
+use lbsim_report::analysis::dependencies::is_proxy;
 use lbsim_runner::error::ConfigResult;
-use lbsim_study::{BUILT_IN_TESTS, FailureTest, Protocol, Study, Verdict};
+use lbsim_runner::study::{BUILT_IN_TESTS, FailureTest, Protocol, Study, Verdict};
 use sim_core::config::{ConfigError, Edge, FaultKind, Model, Origin, SystemId, ZoneRule};
 use sim_core::model::failure::FailureKind;
 use sim_core::model::key_popularity::Popularity;
+use sim_core::settings::schema::to_value;
 use sim_core::settings::units::format_duration;
 use sim_core::settings::{SourceLayer, Value};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
@@ -448,7 +449,7 @@ fn traffic_by_zone(tier: &Model) -> BTreeMap<String, f64> {
 }
 
 /// Returns the values of the template variables for a tier. They are described in
-/// [`PLACEHOLDERS`](lbsim_study::PLACEHOLDERS).
+/// [`PLACEHOLDERS`](lbsim_runner::study::PLACEHOLDERS).
 fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
     let front = &builder.base;
     let base = front.service(tier);
@@ -470,11 +471,7 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
     let scaled_at = autoscaler
         .or(group.autoscale)
         .map(|_| format_duration(scaled_ns));
-    let hot_keys = base
-        .workload
-        .keys
-        .as_ref()
-        .and_then(Popularity::with_hot_key);
+    let hot_keys = base.workload.keys.as_ref().and_then(with_hot_key);
     let notice_ns = base
         .balancer(0)
         .health
@@ -631,10 +628,23 @@ fn slow_url_gap_ns(base: &Model, slow_ns: Nanos) -> Option<Nanos> {
     (per_s > 0.0).then(|| (gap_ms.ceil() as Nanos).saturating_mul(MILLISECOND))
 }
 
+/// The Zipf exponent of a hot key. With many keys, the top one gets 38% of the requests.
+const HOT_EXPONENT: f64 = 1.5;
+
+/// Returns a value for `workload.keys` with the same keys, of which one gets about 40% of the
+/// requests. Returns `None` if there is only one key.
+fn with_hot_key(keys: &Popularity) -> Option<Value> {
+    let hot = Popularity::Zipf {
+        count: keys.count(),
+        exponent: HOT_EXPONENT,
+    };
+    (keys.count() > 1).then(|| to_value(&hot))
+}
+
 #[cfg(test)]
 mod tests {
-    use lbsim_analysis::scenario::resolve;
-    use lbsim_study::Document;
+    use lbsim_report::analysis::scenario::resolve;
+    use lbsim_runner::study::Document;
 
     use super::*;
     use crate::analysis::fixtures::{

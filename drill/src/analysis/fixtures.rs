@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use lbsim_runner::results::{Point, Results, Run};
-use lbsim_study::{Document, FailureTest, Study};
+use lbsim_runner::study::{Document, FailureTest, Study};
 use sim_core::config::Model;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::results::RunMetrics;

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use lbsim_import::proxy::Difference;
-use lbsim_study::{FailureTest, Verdict};
+use lbsim_runner::study::{FailureTest, Verdict};
 use serde::Serialize;
 
 use super::error::DrillError;

@@ -4,7 +4,7 @@
 //! Each search narrows the interval between the highest level that passed and the lowest that
 //! failed, by simulating a few evenly spaced levels per round.
 
-use lbsim_study::{FailureTest, Study};
+use lbsim_runner::study::{FailureTest, Study};
 use serde::Serialize;
 use sim_core::config::Model;
 use sim_core::settings::Value;

@@ -1,6 +1,6 @@
 //! The fault matrix: the failure tests of a scenario with dependencies, arranged by tier and fault.
 
-use lbsim_analysis::dependencies::is_optional;
+use lbsim_report::analysis::dependencies::is_optional;
 use sim_core::config::{Edge, Model};
 
 use super::failure_tests::MatrixFault;
@@ -96,7 +96,7 @@ fn tree_edge<'e>(front: &Model, edges: &'e [Edge], tier: usize) -> Option<&'e Ed
 
 #[cfg(test)]
 mod tests {
-    use lbsim_study::BUILT_IN_TESTS;
+    use lbsim_runner::study::BUILT_IN_TESTS;
 
     use super::*;
     use crate::analysis::fixtures::{SHOP, invented_report, with_scenario};

@@ -69,7 +69,7 @@ pub use recommendation::Recommendation;
 pub use regression::{MAX_ATTEMPTS_PER_REQUEST, OptionalCallErrors, Regression};
 pub use report::{Backends, DrillReport, Examination, OtherBackend};
 pub use rules::{Case, Rule, RuleId, are_pods};
-pub use scenario_builder::{ReadScenario, ScenarioBuilder};
+pub use scenario_builder::{ReadScenario, ScenarioBuilder, scaled_arrivals};
 pub use sensitivity::{
     Assumption, FAST_FAILOVER_NS, FEWER_IDEMPOTENT, SHORT_DELAY_NS, Sensitivity, assumptions,
 };

@@ -7,12 +7,13 @@
 //! covers the last two, or only the recovery period if the test says `measure = "recovery"`.
 
 use lbsim_runner::error::ConfigResult;
-use lbsim_study::{Assignment, Document, FailureTest, Study, assign};
+use lbsim_runner::study::{Assignment, Document, FailureTest, Study, assign};
 use sim_core::config::{
     Arrivals, BALANCER_KEYS, ConfigError, FRONT, FaultKind, MIN_DEFAULT_DRAIN_NS, Model,
     SHARED_KEYS, SystemId, is_in_tables,
 };
 use sim_core::settings::Value;
+use sim_core::settings::schema::to_value;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::units::{format_duration, parse_duration};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
@@ -120,7 +121,7 @@ impl<'a> ScenarioBuilder<'a> {
 
     /// Returns the simulated time at which the faults of a test begin.
     pub fn fault_start_ns(&self) -> Nanos {
-        let fill_times_s = tiers(&self.base).map(Model::cache_fill_time_s);
+        let fill_times_s = tiers(&self.base).map(cache_fill_time_s);
         let cache_warmup_s = fill_times_s.fold(0.0, f64::max).min(MAX_CACHE_WARMUP_S);
         WARMUP_NS * self.time_scale + cache_warmup_s.ceil() as Nanos * SECOND
     }
@@ -240,9 +241,7 @@ impl<'a> ScenarioBuilder<'a> {
             self.base.drain_ns
         };
         let drain_ns = (DRAIN_SERVICE_TIMES * self.base.mean_service_ns()) as Nanos;
-        let arrivals = self
-            .base
-            .scaled_arrivals(test.traffic, fault_start_ns, test.duration_ns);
+        let arrivals = scaled_arrivals(&self.base, test.traffic, fault_start_ns, test.duration_ns);
         [
             assign("workload.arrivals", arrivals),
             assign("duration", format_duration(end_ns)),
@@ -405,4 +404,53 @@ fn schedule_faults(faults: &[Value], start_ns: Nanos, test_duration_ns: Nanos) -
         fault.insert("at", format_duration(at_ns));
     }
     faults
+}
+
+/// Returns the value of `workload.arrivals` with the load multiplied by `factor` for
+/// `for_ns`, starting at `at_ns`.
+///
+/// Only a Poisson process can change during a run. Any other load is scaled for the whole run.
+/// A configured burst is dropped. A trace could end too early, so it is replaced by a Poisson
+/// process with its stated rate.
+pub fn scaled_arrivals(model: &Model, factor: f64, at_ns: Nanos, for_ns: Nanos) -> Value {
+    let mut scenario = model.clone();
+    let workload = &mut scenario.workload;
+    let rate = match &workload.arrivals {
+        Arrivals::Trace(trace) => trace.stated_rate(),
+        Arrivals::Burst { rate, .. } => Some(*rate),
+        _ => None,
+    };
+    if let Some(rate) = rate {
+        workload.arrivals = Arrivals::Poisson { rate };
+    }
+    let changes = (factor - 1.0).abs() > f64::EPSILON;
+    match workload.arrivals {
+        Arrivals::Poisson { rate } if changes && workload.closed_loop.is_none() => {
+            workload.arrivals = Arrivals::Burst {
+                rate,
+                peak: factor * rate,
+                at_ns,
+                for_ns,
+            };
+        }
+        _ => scenario.scale_load(factor),
+    }
+    let workload = to_value(&scenario.workload);
+    let arrivals = workload
+        .get("arrivals")
+        .expect("a workload writes its arrivals");
+    arrivals.value.clone()
+}
+
+/// Estimates the time until the caches are full or hold every key. It is 0 if they start warm.
+fn cache_fill_time_s(model: &Model) -> f64 {
+    let mut caches = model
+        .servers
+        .iter()
+        .filter_map(|group| group.behavior.cache.as_ref());
+    if caches.all(|cache| cache.starts_warm) {
+        return 0.0;
+    }
+    // After three requests per key, about 5% of equally popular keys are still unseen.
+    3.0 * model.key_count().min(model.cache_capacity_keys()) / model.arrivals_per_s()
 }

@@ -4,7 +4,7 @@
 //! Some assumptions have a plausible alternative. The tests are run again with it, to find those
 //! that become a problem or cease to be one.
 
-use lbsim_study::{Assignment, Verdict, assign};
+use lbsim_runner::study::{Assignment, Verdict, assign};
 use serde::Serialize;
 use sim_core::config::fault_schedule::CrashMode;
 use sim_core::config::{Arrivals, Fault, FaultKind, Model, SystemId};

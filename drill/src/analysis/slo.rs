@@ -1,9 +1,11 @@
 //! The service level objective (SLO) of a drill, and the evaluation of results against it.
 
-use lbsim_analysis::assertions::{self, meets};
-use lbsim_analysis::comparison::{DEFAULT_MAX_ERROR_RATE, DEFAULT_MAX_P99_FACTOR, default_slo};
+use lbsim_report::analysis::assertions::{self, meets};
+use lbsim_report::analysis::comparison::{
+    DEFAULT_MAX_ERROR_RATE, DEFAULT_MAX_P99_FACTOR, default_slo,
+};
 use lbsim_runner::results::Point;
-use lbsim_study::Expectation;
+use lbsim_runner::study::Expectation;
 use serde::Serialize;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::model::result::{self, RunResult};

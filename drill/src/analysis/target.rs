@@ -4,7 +4,7 @@ use std::error::Error;
 
 use lbsim_runner::error::ConfigResult;
 use lbsim_runner::results::{Point, Results};
-use lbsim_study::{Document, FailureTest, Study, Verdict};
+use lbsim_runner::study::{Document, FailureTest, Study, Verdict};
 use sim_core::config::ConfigError;
 use sim_core::settings::did_you_mean;
 use sim_core::util::time::{Nanos, SECOND};

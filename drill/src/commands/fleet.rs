@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::analysis::UserConfig;
-use lbsim_analysis::scenario::{self, has_any_key, is_sweep};
 use lbsim_import::proxy::Format;
 use lbsim_import::{ImportOptions, ImportedScenario, Inputs, SourceFile, check_is_rendered};
+use lbsim_report::analysis::scenario::{self, has_any_key, is_sweep};
 use lbsim_runner::files::{SCENARIOS, SWEEPS, sample_path};
 use lbsim_verify::process::TempDir;
 use sim_core::UserError;
@@ -134,7 +134,7 @@ pub fn imported_input(
         file: directory.join(IMPORTED_NAME),
         shown_path: IMPORTED_NAME.into(),
         text: imported.to_toml(),
-        traces: lbsim_analysis::traces(),
+        traces: lbsim_report::analysis::traces(),
         custom_policies: custom.to_vec(),
     }
 }

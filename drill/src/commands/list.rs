@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::ValueEnum;
 use lbsim_cli::listing::{Selection, name_of};
 use lbsim_cli::terminal::print;
-use lbsim_render::error::CliError;
+use lbsim_report::error::CliError;
 
 use crate::text;
 
@@ -30,7 +30,7 @@ enum Topic {
 pub fn list(args: &ListArgs) -> Result<ExitCode, CliError> {
     let (topic, selection) = (&name_of(&args.topic), &args.selection);
     let text = match args.topic {
-        Topic::Tests => selection.format(lbsim_render::reference::tests(), "lbsim-drill", topic),
+        Topic::Tests => selection.format(lbsim_report::reference::tests(), "lbsim-drill", topic),
         Topic::Rules => selection.format(text::rules::rules(), "lbsim-drill", topic),
     };
     print(&text.ok_or_else(|| selection.no_match_error("lbsim-drill", topic))?)

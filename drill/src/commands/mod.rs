@@ -13,7 +13,7 @@ mod verify;
 use std::process::ExitCode;
 
 use clap::Parser;
-use lbsim_render::error::CliError;
+use lbsim_report::error::CliError;
 use sim_core::config::CustomPolicy;
 
 /// The parts of the help that clap does not derive.

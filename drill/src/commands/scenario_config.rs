@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use crate::analysis::UserConfig;
-use lbsim_analysis::scenario::{Overrides, display_name};
 use lbsim_import::proxy::{ConfigFiles, Format};
 use lbsim_import::{SourceFile, sanitize_name};
+use lbsim_report::analysis::scenario::{Overrides, display_name};
 use lbsim_runner::files::{SCENARIOS, sample_path};
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::UserError;
 
 use super::import::open_inputs;

@@ -19,12 +19,12 @@ use crate::verification::{
     Verification, VerifiedTest,
 };
 use lbsim_import::proxy::ConfigFiles;
-use lbsim_render::error::CliError;
-use lbsim_render::json::versioned_line;
+use lbsim_report::error::CliError;
+use lbsim_report::json::versioned_line;
 use lbsim_runner::execute::Progress;
 use lbsim_runner::results::Point;
 use lbsim_runner::simulate::RunCache;
-use lbsim_study::{Assignment, FailureTest, Study, assign};
+use lbsim_runner::study::{Assignment, FailureTest, Study, assign};
 use lbsim_verify::{
     Experiment, Proxy, ProxyKind, RunError, SourceConfig, Trial, TrialResult, Void, check_baseline,
     check_supported, check_timing, system, version,
@@ -474,7 +474,7 @@ fn scale_down(scenario: &Model, system: &ProxyKind) -> (Vec<Assignment>, Option<
     smaller.scale_load(remaining);
     change(
         "workload.arrivals".to_owned(),
-        smaller.scaled_arrivals(1.0, 0, 0),
+        analysis::scaled_arrivals(&smaller, 1.0, 0, 0),
     );
     let scaled_down = ScaledDown {
         from: FleetSize {

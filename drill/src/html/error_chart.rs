@@ -1,7 +1,7 @@
 //! Draws the error rate of a failure test over time, as an SVG that needs no script.
 
-use lbsim_render::figure::{Chart, Line, Sample, Scale, Stroke};
-use lbsim_render::html::escape;
+use lbsim_report::figure::{Chart, Line, Sample, Scale, Stroke};
+use lbsim_report::html::escape;
 use sim_core::util::time::seconds;
 
 use crate::analysis::{DrillReport, Measurement, TestId, error_rate_over_time};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use lbsim_render::html::escape;
+use lbsim_report::html::escape;
 
 use super::inline_code;
 use crate::analysis::{DrillReport, FaultMatrix, MatrixRow, Measurement, TestResult};

@@ -9,9 +9,9 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::style::plain;
-use lbsim_render::html::{
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::style::plain;
+use lbsim_report::html::{
     MAX_PAGE_BYTES, MakeAnimation, PLAYER_BYTES, STAGE_START_TAG, escape, wrap_in_document,
 };
 use lbsim_runner::error::StoreError;

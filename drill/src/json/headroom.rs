@@ -99,7 +99,10 @@ impl CurveJson {
     fn new(curve: &Curve) -> Self {
         let points = curve.probes.iter().map(|probe| ProbeJson {
             level: probe.level,
-            result: MeasurementJson::new(&probe.measurement, lbsim_study::Verdict::PassFail),
+            result: MeasurementJson::new(
+                &probe.measurement,
+                lbsim_runner::study::Verdict::PassFail,
+            ),
         });
         Self {
             max_passing: curve.max_passing,

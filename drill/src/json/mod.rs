@@ -1,6 +1,6 @@
 //! The JSON documents of `lbsim-drill`. The field names are part of the public format.
 //!
-//! [`versioned`](lbsim_render::json::versioned) adds `schema_version` to each document. The doc comments of
+//! [`versioned`](lbsim_report::json::versioned) adds `schema_version` to each document. The doc comments of
 //! the fields are published in `drill/docs/reference/json.md`.
 
 mod headroom;
@@ -9,9 +9,9 @@ mod matrix;
 
 use lbsim_import::ImportedScenario;
 use lbsim_import::proxy::ChangedLine;
-use lbsim_render::format::style::plain;
+use lbsim_report::format::style::plain;
 use lbsim_runner::results::Run;
-use lbsim_study::Verdict;
+use lbsim_runner::study::Verdict;
 use schemars::JsonSchema;
 use serde::Serialize;
 use sim_core::metrics::MetricId;

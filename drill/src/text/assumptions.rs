@@ -1,7 +1,7 @@
 //! The wording for each assumption that a drill can make.
 
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{format_rounded_duration, percentage, pluralize, rate};
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{format_rounded_duration, percentage, pluralize, rate};
 
 use super::format::{capitalize, list_ids, slo_origin, test_ids};
 use crate::analysis::{

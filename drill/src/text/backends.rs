@@ -1,6 +1,6 @@
 //! Describes the backends and routes of the user's files, apart from the main one.
 
-use lbsim_render::format::facts::Facts;
+use lbsim_report::format::facts::Facts;
 use sim_core::util::format::join_truncated;
 
 use crate::analysis::{Backends, Examination, Finding, FindingKind, Limit, OtherBackend};

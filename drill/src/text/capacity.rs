@@ -1,8 +1,8 @@
 //! The wording for the estimated capacity.
 
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{multiple, rate};
-use lbsim_render::text::services;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{multiple, rate};
+use lbsim_report::text::services;
 
 use crate::analysis::{AssumedLimit, DrillReport, Estimate, NoEstimate};
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use lbsim_render::format::{shell_quote, wrap_after};
+use lbsim_report::format::{shell_quote, wrap_after};
 use sim_core::UserError;
 use sim_core::settings::nearest;
 use sim_core::util::error::Remark;

@@ -5,7 +5,7 @@ use std::hash::Hash;
 use std::ops::Range;
 
 use lbsim_redact::AllowList;
-use lbsim_render::format::style;
+use lbsim_report::format::style;
 use similar::{Algorithm, DiffTag, TextDiff, capture_diff_slices, group_diff_ops};
 
 use crate::analysis::{Change, EditedFiles};

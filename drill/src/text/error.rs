@@ -1,6 +1,6 @@
 //! The messages and exit codes of a drill that cannot finish.
 
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
+use lbsim_report::error::{CliError, EXIT_TEMPORARY};
 use lbsim_runner::error::StoreError;
 use sim_core::UserError;
 use sim_core::config::ConfigError;

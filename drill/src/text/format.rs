@@ -1,7 +1,7 @@
 //! Formats the numbers and names that all parts of a drill's output use.
 
-use lbsim_render::format::number::{distinct_percentages, millis, percentage, pluralize};
-use lbsim_study::{Expectation, FailureTest};
+use lbsim_report::format::number::{distinct_percentages, millis, percentage, pluralize};
+use lbsim_runner::study::{Expectation, FailureTest};
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::util::time::{Nanos, seconds};
 

@@ -1,9 +1,9 @@
 //! The report of `lbsim-drill import`: what was imported, and what the user should check.
 
 use lbsim_import::{AssumedValue, Diagnostic, ImportedScenario, Quantity, Translation};
-use lbsim_render::format::number::{format_rounded_duration, percentage};
-use lbsim_render::format::table::Table;
-use lbsim_render::format::{style, wrap, wrap_after};
+use lbsim_report::format::number::{format_rounded_duration, percentage};
+use lbsim_report::format::table::Table;
+use lbsim_report::format::{style, wrap, wrap_after};
 use sim_core::settings::units::{RawRate, parse_duration, parse_rate};
 use sim_core::util::format::pluralize;
 

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::style::plain;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::style::plain;
 
 use super::findings::FindingText;
 use super::recommendation::RecommendationText;

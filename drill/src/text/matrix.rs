@@ -2,9 +2,9 @@
 
 use std::fmt::{self, Display};
 
-use lbsim_render::format::number::percentage;
-use lbsim_render::format::table::{Column, Table};
-use lbsim_render::format::{style, wrap};
+use lbsim_report::format::number::percentage;
+use lbsim_report::format::table::{Column, Table};
+use lbsim_report::format::{style, wrap};
 
 use super::format::p99;
 use crate::analysis::{DrillReport, FaultMatrix, MatrixFault, MatrixRow, Measurement, TestResult};

@@ -26,8 +26,8 @@ pub mod verify;
 use std::fmt::{self, Display};
 
 use lbsim_import::ImportedScenario;
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::{style, wrap};
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::{style, wrap};
 
 use self::findings::FindingText;
 use self::format::{count_tests, list_ids, slo_warning};

@@ -4,9 +4,9 @@ use std::fmt::{self, Display, Write};
 
 use lbsim_import::proxy::ChangedLine;
 use lbsim_import::{ImportedScenario, Location};
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{distinct_percentages, pluralize};
-use lbsim_render::format::style;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{distinct_percentages, pluralize};
+use lbsim_report::format::style;
 use sim_core::util::format::{join_truncated, unique};
 
 use super::assumptions::most_important;

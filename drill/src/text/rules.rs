@@ -1,9 +1,9 @@
 //! The entries of `lbsim-drill list rules`.
 
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::{style, wrap};
-use lbsim_render::reference::search::Entry;
-use lbsim_render::text::list::{Listed, names_and_descriptions};
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::{style, wrap};
+use lbsim_report::reference::search::Entry;
+use lbsim_report::text::list::{Listed, names_and_descriptions};
 
 use crate::analysis::{Rule, RuleId};
 

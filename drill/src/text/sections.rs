@@ -4,11 +4,11 @@
 use std::fmt::{self, Display};
 
 use lbsim_import::{DiagnosticKind, ImportedScenario};
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{percentage, pluralize};
-use lbsim_render::format::style;
-use lbsim_render::text::run::describe_session_moves;
-use lbsim_render::text::tiers;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{percentage, pluralize};
+use lbsim_report::format::style;
+use lbsim_report::text::run::describe_session_moves;
+use lbsim_report::text::tiers;
 
 use super::Detail;
 use super::format::{capitalize, errors_and_p99};

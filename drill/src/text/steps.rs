@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 
 use lbsim_import::proxy::Format;
-use lbsim_render::format::{shell_quote, wrap};
+use lbsim_report::format::{shell_quote, wrap};
 use sim_core::config::SystemId;
 
 use super::diff::{DiffLine, RedactedDiff};

@@ -1,8 +1,8 @@
 //! Says what a drill has simulated, and how much the fleet can take.
 
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{multiple, percentage, pluralize, rate};
-use lbsim_render::text::diagnosis;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{multiple, percentage, pluralize, rate};
+use lbsim_report::text::diagnosis;
 use lbsim_runner::results::Point;
 use sim_core::config::FRONT;
 

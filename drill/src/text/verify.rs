@@ -1,9 +1,9 @@
 //! The screen of `lbsim-drill verify`.
 
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::{millis, percentage, rate};
-use lbsim_render::format::table::Table;
-use lbsim_render::format::{style, wrap};
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::{millis, percentage, rate};
+use lbsim_report::format::table::Table;
+use lbsim_report::format::{style, wrap};
 use sim_core::util::format::pluralize;
 
 use crate::verification::{

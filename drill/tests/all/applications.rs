@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use serde::Deserialize;
 use serde_json::Value;
 

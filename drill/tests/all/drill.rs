@@ -5,7 +5,7 @@ use std::fmt::Write;
 use insta::assert_snapshot;
 use lbsim_import::proxy::{ConfigFiles, import_upstream};
 use lbsim_runner::files::{SCENARIOS, read, sample_path};
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use serde_json::{Value, json};
 use sim_core::util::rng::mix;
 

@@ -8,7 +8,7 @@ use std::fs;
 use std::sync::atomic::AtomicBool;
 
 use lbsim_import::proxy::ConfigFiles;
-use lbsim_render::format::number::percentage;
+use lbsim_report::format::number::percentage;
 use lbsim_verify::{Experiment, Proxy, SourceConfig, Trial, system, version};
 use rayon::prelude::*;
 use serde::Deserialize;

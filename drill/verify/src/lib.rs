@@ -51,12 +51,10 @@ use std::sync::atomic::AtomicBool;
 use sim_core::UserError;
 use sim_core::config::fault_schedule::{Planned, ServerChange};
 use sim_core::config::params::RunParams;
-use sim_core::config::{Arrivals, BadResponse, FaultKind, Model, ZoneRule};
-use sim_core::messages::work::Work;
+use sim_core::config::{Arrivals, FaultKind, Model, ServerBehavior, ZoneRule};
+use sim_core::engine::requests::{self, Request};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::result::{Counts, Outcome};
-use sim_core::node::traffic::{Arrival, Traffic};
-use sim_core::util::ids::NodeId;
 use sim_core::util::time::{MILLISECOND, Nanos};
 
 /// A proxy to start, with its configuration.
@@ -117,20 +115,6 @@ pub enum ResponseStyle {
     Streamed,
     /// Like `Whole`, but the status 404 takes the place of 500.
     NotFound,
-}
-
-/// A request that the simulation generated.
-#[derive(Clone, Copy, Debug)]
-struct Request {
-    at_ns: Nanos,
-    /// The index of the load balancer that receives it.
-    node: u32,
-    work: Work,
-    key: u64,
-    /// Whether it is a GET request. Otherwise it is a POST request.
-    is_idempotent: bool,
-    /// How every server responds if it is a request of a `bad_requests` fault.
-    bad_response: Option<BadResponse>,
 }
 
 /// What happened to the requests in the measurement window. The requests of a `bad_requests` fault
@@ -216,8 +200,7 @@ pub fn check_supported(scenario: &Model) -> Result<(), &'static str> {
             "emulated servers cannot call dependencies",
         ),
         (
-            (params.groups.iter().flat_map(|group| &group.behavior))
-                .any(|behavior| !behavior.has_only_cores()),
+            !(scenario.servers.iter()).all(|group| has_only_cores(&group.behavior)),
             "emulated servers support only a concurrency limit, cores and a queue",
         ),
         (
@@ -276,7 +259,7 @@ impl<'a> Trial<'a> {
         let scenario = scenario.resolved_for(0);
         let params = RunParams::new(&scenario, 0, replication);
         Self {
-            requests: requests(&scenario, &params, trace),
+            requests: requests::generate(&scenario, &params, trace),
             params,
             proxies,
             style: ResponseStyle::default(),
@@ -284,29 +267,12 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Returns the requests of a run in order of arrival.
-fn requests(scenario: &Model, params: &RunParams, trace: &[TraceRecord]) -> Vec<Request> {
-    let arrivals = &scenario.workload.arrivals;
-    let traffic = (0..params.nodes).map(|node| Traffic::new(params, arrivals, NodeId(node)));
-    let mut requests = Vec::new();
-    for (node, mut traffic) in (0..).zip(traffic) {
-        let share = trace
-            .iter()
-            .skip(node as usize)
-            .step_by(params.nodes as usize);
-        share.for_each(|record| traffic.feed(*record));
-        let mut arrivals = Vec::new();
-        traffic.take_before(params.limit_ns, &mut arrivals);
-        let to_request = |arrival: &Arrival| Request {
-            at_ns: arrival.at_ns,
-            node,
-            work: arrival.work,
-            key: arrival.key,
-            is_idempotent: params.is_idempotent(arrival.work, arrival.at_ns),
-            bad_response: params.bad_response(arrival.work),
-        };
-        requests.extend(arrivals.iter().map(to_request));
-    }
-    requests.sort_by_key(|request| (request.at_ns, request.node));
-    requests
+/// Returns whether `cores` and `cpu_time` are the only settings of `behavior`.
+fn has_only_cores(behavior: &ServerBehavior) -> bool {
+    let without_cores = ServerBehavior {
+        cores: None,
+        cpu_time_ns: None,
+        ..behavior.clone()
+    };
+    without_cores == ServerBehavior::default()
 }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap_complete::{Shell, generate};
 
 use crate::terminal::print;
-use lbsim_render::error::CliError;
+use lbsim_report::error::CliError;
 
 #[derive(clap::Args)]
 pub struct CompletionsArgs {

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use lbsim_render::format::{metrics, style, wrap};
+use lbsim_report::format::{metrics, style, wrap};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files;
 use lbsim_runner::sweep::file::{POLICY, TRAFFIC};

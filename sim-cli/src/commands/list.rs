@@ -3,10 +3,10 @@
 use std::process::ExitCode;
 
 use clap::ValueEnum;
-use lbsim_render::error::CliError;
-use lbsim_render::json::{scenario_schema, versioned_line};
-use lbsim_render::reference;
-use lbsim_render::text::list as text;
+use lbsim_report::error::CliError;
+use lbsim_report::json::{scenario_schema, versioned_line};
+use lbsim_report::reference;
+use lbsim_report::text::list as text;
 use serde_json::json;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;

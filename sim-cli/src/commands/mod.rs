@@ -12,7 +12,7 @@ mod ui;
 use std::process::ExitCode;
 
 use clap::Parser;
-use lbsim_render::error::CliError;
+use lbsim_report::error::CliError;
 use sim_core::config::CustomPolicy;
 
 /// The parts of the help that clap does not derive.
@@ -58,7 +58,7 @@ pub fn command() -> clap::Command {
 
 #[cfg(test)]
 mod tests {
-    use lbsim_render::format::{MAX_WIDTH, style};
+    use lbsim_report::format::{MAX_WIDTH, style};
 
     use super::*;
 

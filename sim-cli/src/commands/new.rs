@@ -5,12 +5,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use lbsim_analysis::scenario::is_sweep;
-use lbsim_render::error::CliError;
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::shell_quote;
+use lbsim_report::analysis::scenario::is_sweep;
+use lbsim_report::error::CliError;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::shell_quote;
 use lbsim_runner::files::{self, SCENARIOS, SWEEPS};
-use lbsim_study::Document;
+use lbsim_runner::study::Document;
 use lbsim_web::api::apply_overrides;
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, is_valid_name};

@@ -8,8 +8,8 @@ mod shorthand;
 mod slo;
 
 use clap::{Arg, ArgAction, ArgMatches};
-use lbsim_analysis::scenario::{is_sweep, parse_override};
-use lbsim_render::format::errors::option_error;
+use lbsim_report::analysis::scenario::{is_sweep, parse_override};
+use lbsim_report::format::errors::option_error;
 use lbsim_runner::sweep::file::POLICY;
 use lbsim_runner::sweep::options::{OptionAxis, OptionValue};
 use sim_core::UserError;

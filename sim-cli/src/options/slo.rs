@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use lbsim_analysis::comparison::DEFAULT_MAX_ERROR_RATE;
-use lbsim_study::Expectation;
+use lbsim_report::analysis::comparison::DEFAULT_MAX_ERROR_RATE;
+use lbsim_runner::study::Expectation;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::metric;
 use sim_core::settings::units::parse_duration;

@@ -40,7 +40,7 @@ fn every_shorthand_sets_declared_keys_of_the_built_in_scenario() {
     let scenario = ScenarioInput::built_in(&[]).settings().expect("valid");
     for option in &SHORTHANDS {
         for key in option.keys_in(&scenario).expect(option.flag) {
-            assert!(lbsim_study::is_declared(&key), "{key}");
+            assert!(lbsim_runner::study::is_declared(&key), "{key}");
         }
     }
 }

@@ -7,8 +7,8 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use lbsim_render::error::{CliError, EXIT_TEMPORARY};
-use lbsim_render::format::fit_lines;
+use lbsim_report::error::{CliError, EXIT_TEMPORARY};
+use lbsim_report::format::fit_lines;
 
 /// Returns the width of the terminal in columns, or `COLUMNS` if the output goes elsewhere.
 pub fn width() -> Option<usize> {

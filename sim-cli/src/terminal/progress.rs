@@ -15,7 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use lbsim_render::format::number;
+use lbsim_report::format::number;
 use lbsim_runner::execute::Progress;
 
 /// The bar appears only after this time, so that short commands show none.

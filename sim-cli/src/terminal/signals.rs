@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock};
 
-use lbsim_render::error::{CliError, EXIT_INTERRUPTED, EXIT_TEMPORARY};
+use lbsim_report::error::{CliError, EXIT_INTERRUPTED, EXIT_TEMPORARY};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 

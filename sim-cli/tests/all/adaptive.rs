@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use lbsim_fleets::HARM_BASELINE;
-use lbsim_fleets::score::{Comparison, Score};
 use lbsim_runner::execute::Executor;
+use lbsim_runner::fleets::HARM_BASELINE;
+use lbsim_runner::fleets::score::{Comparison, Score};
 use lbsim_runner::results::Point;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::metrics::MetricId;
 
 use crate::sandbox::{ROOT, files};

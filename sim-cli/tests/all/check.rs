@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use lbsim_runner::execute::Job;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 
 use crate::sandbox::{ROOT, SWEEP, Sandbox, command, files, lbsim, run};
 

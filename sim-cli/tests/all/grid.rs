@@ -165,7 +165,7 @@ fn off_is_the_same_as_no_table() {
             .iter()
             .map(|&(key, value)| (key.to_owned(), value.to_owned()))
             .collect();
-        lbsim_study::Study::parse(SMALL, &pairs, &|_| Err(String::new())).expect("valid")
+        lbsim_runner::study::Study::parse(SMALL, &pairs, &|_| Err(String::new())).expect("valid")
     };
     let keys = "workload.hedge workload.retries workload.keys subset health_checks outlier_detection trust \
                 membership sticky chaos discovery.slow_start servers.0.shed servers.0.cache";

@@ -1,6 +1,6 @@
 //! Tests of `lbsim list` that cover whole topics. `commands.toml` has snapshots of single screens.
 
-use lbsim_render::format::MAX_WIDTH;
+use lbsim_report::format::MAX_WIDTH;
 use serde_json::Value;
 
 use crate::sandbox::{ROOT, lbsim};
@@ -29,7 +29,7 @@ fn every_topic_is_versioned_json_and_fits_a_terminal() {
 
 #[test]
 fn every_key_has_a_description() {
-    for key in lbsim_render::reference::scenario_keys(&[]) {
+    for key in lbsim_report::reference::scenario_keys(&[]) {
         assert_ne!(key.description, "", "{}", key.path);
     }
 }

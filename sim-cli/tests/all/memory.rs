@@ -1,6 +1,6 @@
 //! Compares memory estimates with actual use, and checks that oversized runs are rejected.
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::metrics::memory::{self, MemoryEstimate};
 
 use crate::sandbox::{SILENT, Sandbox, assert_contains, run};

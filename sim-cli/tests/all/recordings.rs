@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use lbsim_render::format::number::{count, percentage};
+use lbsim_report::format::number::{count, percentage};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;

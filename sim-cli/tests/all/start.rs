@@ -5,7 +5,7 @@ use std::path::Path;
 
 use lbsim_runner::execute::Job;
 use lbsim_runner::files::{self, SCENARIOS};
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::config::PolicyConfig;
 
 use crate::sandbox::{ROOT, Sandbox, lbsim};
@@ -54,7 +54,7 @@ fn a_file_takes_precedence_over_a_sample() {
 
 #[test]
 fn every_sample_has_a_one_line_description() {
-    let examples = lbsim_render::reference::examples();
+    let examples = lbsim_report::reference::examples();
     for example in &examples {
         let length = example.description.len();
         assert!((20..=100).contains(&length), "{}: {length}", example.name);

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{Arrivals, TraceConfig};
@@ -85,7 +85,7 @@ fn every_format_is_read() {
         let title = format!("{format} {settings}");
         let title = title.trim_end();
         fs::write(file.path(), text).expect("written");
-        let traces = lbsim_analysis::traces();
+        let traces = lbsim_report::analysis::traces();
         let rows = requests(&traces, file.path(), &config(file.path(), format, settings));
         let rows = rows.unwrap_or_else(|error| format!("error: {error}\n"));
         snapshot += &[title, "\n", &rows, &notes(&traces, file.path()), "\n"].concat();
@@ -108,7 +108,7 @@ fn every_sample_is_read() {
         } else {
             ""
         };
-        let traces = lbsim_analysis::traces();
+        let traces = lbsim_report::analysis::traces();
         let requests = requests(&traces, &file, &config(&file, format, settings)).expect(name);
         assert_eq!(requests.lines().count(), 240, "{name}");
         assert_eq!(notes(&traces, &file).is_empty(), !has_notes, "{name}");

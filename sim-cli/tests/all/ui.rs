@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
-use lbsim_render::format::number;
+use lbsim_report::format::number;
 use serde_json::{Value, json};
 
 use crate::sandbox::{SMALL, Sandbox, assert_contains, run};

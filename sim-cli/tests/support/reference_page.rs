@@ -5,7 +5,7 @@
 
 use std::{env, fs};
 
-use lbsim_render::reference::Key;
+use lbsim_report::reference::Key;
 use sim_core::settings::prelude::Shape;
 
 use crate::markdown::{code, code_block, heading, link_to_heading, table};
@@ -57,7 +57,7 @@ pub fn command_help(program: clap::Command) -> String {
     });
     let mut page = heading(2, "Commands") + &table(["Command", "Purpose"], summaries);
     page += &heading(2, "Exit codes");
-    let codes = lbsim_render::error::EXIT_CODES.into_iter();
+    let codes = lbsim_report::error::EXIT_CODES.into_iter();
     let codes = codes.map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
     page += &table(["Code", "Meaning"], codes);
     for command in commands {

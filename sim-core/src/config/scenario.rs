@@ -22,7 +22,7 @@ use crate::util::time::{Nanos, SECOND};
 /// Maximum number of `[[servers]]` groups. Some metrics search the groups once per server.
 const MAX_GROUPS: usize = 65_536;
 
-/// Top-level keys that say what to do with the runs of a scenario. The crate `lbsim-study` reads
+/// Top-level keys that say what to do with the runs of a scenario. The crate `lbsim-runner` reads
 /// them, and a model skips them, so that this crate can simulate any scenario file.
 pub const STUDY_KEYS: [&str; 11] = [
     "name",

@@ -47,20 +47,7 @@ pub(crate) enum KeySampler {
     Zipf(Zipf),
 }
 
-/// The Zipf exponent of a hot key. With many keys, the top one gets 38% of the requests.
-const HOT_EXPONENT: f64 = 1.5;
-
 impl Popularity {
-    /// Returns a value for `workload.keys` with the same keys, of which one gets about 40% of the
-    /// requests. Returns `None` if there is only one key.
-    pub fn with_hot_key(&self) -> Option<Value> {
-        let hot = Self::Zipf {
-            count: self.count(),
-            exponent: HOT_EXPONENT,
-        };
-        (self.count() > 1).then(|| to_value(&hot))
-    }
-
     /// Returns a sampler, with all constants precomputed.
     pub(crate) fn sampler(&self) -> KeySampler {
         match *self {
@@ -72,7 +59,7 @@ impl Popularity {
     }
 
     /// Returns the number of distinct keys.
-    pub(crate) const fn count(&self) -> u64 {
+    pub const fn count(&self) -> u64 {
         let (Self::Zipf { count, .. } | Self::Uniform { count }) = *self;
         count
     }

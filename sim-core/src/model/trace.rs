@@ -83,7 +83,7 @@ settings! {
         "csv" => Csv(columns: CsvColumns = CsvColumns::default(), NoKeys);
         /// The access log of a load balancer, web server or service. The exact format is detected
         /// from its lines. Response times are used as service times even though they include
-        /// queueing; `lbsim import` separates the two.
+        /// queueing; `lbsim-drill import` separates the two.
         "access_log" => AccessLog {
             /// Whether a line's timestamp is the end of the request (NGINX) or its start (Apache).
             /// `auto`: follow the convention of the detected log format.

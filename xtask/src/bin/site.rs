@@ -59,7 +59,7 @@ fn main() -> Result<()> {
     for path in files(
         root,
         &[
-            "crates/lbsim-render/src/html/player",
+            "crates/lbsim-report/src/html/player",
             "crates/lbsim-web/src/assets",
             "xtask/site",
         ],

@@ -1,6 +1,6 @@
 //! Tests that the views and messages in the frames of an animation are those of the simulation.
 
-use lbsim_study::Study;
+use crate::study::Study;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::model::node_frame::{BelievedStatus, MAX_RECORDED_NODES, Message, MessageKind};
 use sim_core::model::result::{Frame, RunResult};

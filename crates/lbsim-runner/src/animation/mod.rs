@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread::{self, ScopedJoinHandle};
 
-use lbsim_study::Study;
+use crate::study::Study;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::config::{ConfigError, Model};

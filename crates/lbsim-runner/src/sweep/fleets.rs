@@ -1,8 +1,8 @@
 //! A sweep with `base = "fleets"`. Its axis `fleet` selects a generated scenario, and the rivals of
 //! the suite join the user's policies in each.
 
-use lbsim_fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
-use lbsim_study::{Document, assign};
+use crate::fleets::{EJECTING_RIVAL, Fleet, RIVALS, TUNING_SEEDS};
+use crate::study::{Document, assign};
 use sim_core::config::ConfigError;
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, join, path_covers};

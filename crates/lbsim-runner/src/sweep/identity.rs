@@ -51,7 +51,7 @@ pub fn model_id(scenario: &Model, trace: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use lbsim_study::Study;
+    use crate::study::Study;
     use sim_core::config::PolicyConfig;
     use sim_core::model::distribution::ServiceDistribution;
 

@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use lbsim_study::{Document, Study};
+use crate::study::{Document, Study};
 use sim_core::config::{
     Arrivals, ConfigError, CustomPolicy, ErrorMessage, Model, TraceConfig, sort_by_location,
 };
@@ -253,7 +253,7 @@ fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Stud
 pub fn base_settings(sweep: &str, directory: &Path) -> Option<Value> {
     let (file, _) = SweepFile::parse(sweep).ok()?;
     let text = match file.base?.0.as_str() {
-        fleets::BASE => lbsim_fleets::generate(0).text,
+        fleets::BASE => crate::fleets::generate(0).text,
         name => files::read_scenario(&find_base(directory, name)).ok()?,
     };
     let mut document = Document::parse(&text, &[]).ok()?;
@@ -413,7 +413,7 @@ impl<'c> PlanBuilder<'c> {
         let mut candidate_by_point = Vec::new();
         for combination in 0..combinations {
             let values = file.value_indices(combination);
-            let fleet = lbsim_fleets::generate(seeds[values[axis]]);
+            let fleet = crate::fleets::generate(seeds[values[axis]]);
             let (base, first) = (Document::parse(&fleet.text, &[])?, self.points.len());
             self.add_combination(file, &base, combination, errors);
             let document = self.document(file, &base, &values);
@@ -439,7 +439,7 @@ impl<'c> PlanBuilder<'c> {
                 }
             }
             if errors.has_scenario_errors() {
-                self.files.path = lbsim_fleets::name_of(fleet.seed).into();
+                self.files.path = crate::fleets::name_of(fleet.seed).into();
                 self.inputs.scenario = fleet.text;
                 break;
             }

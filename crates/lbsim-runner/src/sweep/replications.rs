@@ -1,6 +1,6 @@
 //! Decides how many replications each run spec gets, how long they are, and which shard executes them.
 
-use lbsim_study::Study;
+use crate::study::Study;
 use sim_core::metrics::results::{MetricIndex, RunMetrics};
 use sim_core::metrics::run_length::suggested_factor;
 use sim_core::util::statistics::stopping_rule::{PrecisionTarget, checkpoints};

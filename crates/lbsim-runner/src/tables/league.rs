@@ -2,9 +2,9 @@
 
 use std::io::{self, Write};
 
-use lbsim_fleets::VERSION;
-use lbsim_fleets::league::League;
-use lbsim_fleets::score::Comparison;
+use crate::fleets::VERSION;
+use crate::fleets::league::League;
+use crate::fleets::score::Comparison;
 
 use super::WriteFile;
 
@@ -92,7 +92,7 @@ fn write_scores(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
 fn write_traits(league: &League, csv: &mut Writer<'_>) -> io::Result<()> {
     for (row, &seed) in league.fleets.keys().enumerate() {
         let mut cells = vec![("fleet".to_owned(), seed.to_string())];
-        cells.extend(lbsim_fleets::generate(seed).traits.to_pairs());
+        cells.extend(crate::fleets::generate(seed).traits.to_pairs());
         if row == 0 {
             csv.write_record(cells.iter().map(|(name, _)| name))?;
         }

@@ -72,7 +72,7 @@ fn policies(custom: &[CustomPolicy]) -> Vec<PolicyChoice> {
             group: "Proxies with a specific algorithm",
         }
     });
-    let others = lbsim_analysis::policies(custom)
+    let others = lbsim_report::analysis::policies(custom)
         .filter(|policy| Preset::named(policy.name()).is_none())
         .map(|policy| PolicyChoice {
             name: policy.name(),

@@ -1,6 +1,6 @@
 //! The error responses of the API.
 
-use lbsim_render::json;
+use lbsim_report::json;
 use lbsim_runner::error::StoreError;
 use serde::Serialize;
 use serde_json::Value;

@@ -128,7 +128,7 @@ impl Session {
                 toml: &toml,
                 traces: &|config: &TraceConfig| self.open_trace(config),
                 only_policy: run,
-                summarize: lbsim_render::json::point::with_all_metrics,
+                summarize: lbsim_report::json::point::with_all_metrics,
             };
             animation::write(&animation, executor, out)
         })))

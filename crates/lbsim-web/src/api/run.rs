@@ -1,8 +1,8 @@
 //! The response to `POST /run`: a comparison of the policies of a scenario.
 
-use lbsim_render::format::number::{millis, percentage};
-use lbsim_render::format::style;
-use lbsim_render::text::run::headline;
+use lbsim_report::format::number::{millis, percentage};
+use lbsim_report::format::style;
+use lbsim_report::text::run::headline;
 use lbsim_runner::results::{Point, Results};
 use serde::Serialize;
 use sim_core::metrics::MetricId;

@@ -1,10 +1,10 @@
 //! The HTML, CSS and JavaScript of the interactive page.
 //!
 //! The scripts are plain JavaScript without a build step or a library. They share one global scope
-//! and are loaded in the order of `page.html`. The animation player is in `lbsim-render`, because
+//! and are loaded in the order of `page.html`. The animation player is in `lbsim-report`, because
 //! HTML reports embed it too.
 
-use lbsim_render::html::bundle::{self, Asset, PLAYER_ASSETS, inline_assets};
+use lbsim_report::html::bundle::{self, Asset, PLAYER_ASSETS, inline_assets};
 
 /// Embeds the named files of this directory as an array of [`Asset`].
 macro_rules! assets {

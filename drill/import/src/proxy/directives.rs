@@ -676,7 +676,7 @@ pub fn apply(settings: &mut Table, mut effects: Vec<Effect>) {
 
 #[cfg(test)]
 mod tests {
-    use lbsim_study::Study;
+    use lbsim_runner::study::Study;
 
     use super::super::{ServerEntry, Upstream, import_upstream};
     use super::*;

@@ -5,7 +5,7 @@
 //! the import lists the setting under the scenario key `keep`.
 
 use lbsim_redact::host;
-use lbsim_study::KeptSetting;
+use lbsim_runner::study::KeptSetting;
 use sim_core::config::SystemId;
 
 use super::{Directive, ServerEntry, Upstream, strip_directive};

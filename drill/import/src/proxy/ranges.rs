@@ -25,7 +25,7 @@ pub(super) fn exceeded_bound(key: &str, value: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use lbsim_study::Study;
+    use lbsim_runner::study::Study;
 
     use super::*;
     use crate::settings::{set, to_document};
@@ -49,7 +49,7 @@ mod tests {
             _ => format!("policy.{policy}.{key}"),
         };
         let mut document = to_document(&settings);
-        document.set([lbsim_study::assign(key, value)]);
+        document.set([lbsim_runner::study::assign(key, value)]);
         Study::from_document(&document).is_ok()
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::LazyLock;
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use proptest::prelude::*;
 use sim_core::UserError;
 use sim_core::settings::tables::built_in;

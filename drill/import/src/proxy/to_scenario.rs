@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use lbsim_redact::host;
-use lbsim_study::KeptSetting;
+use lbsim_runner::study::KeptSetting;
 use sim_core::UserError;
 use sim_core::config::{
     BALANCER_KEYS, Preset, PresetSetting, SHARED_KEYS, System, SystemId, SystemVariant,

@@ -1,6 +1,6 @@
 //! Fits server models to simulated and generated logs whose true model is known.
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::util::rng::{RngExt, SeedableRng, SimRng};
 use sim_core::util::time::MILLISECOND;

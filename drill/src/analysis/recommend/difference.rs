@@ -4,7 +4,7 @@
 //! overrides. The effect of an edit is therefore the difference between the imports of the
 //! configuration before and after it, and only that difference is applied.
 
-use lbsim_study::{Assignment, Document, FailureTest, Study, assign};
+use lbsim_runner::study::{Assignment, Document, FailureTest, Study, assign};
 use sim_core::config::{BALANCER_KEYS, Model, PolicyConfig};
 use sim_core::settings::{Entry, Value};
 

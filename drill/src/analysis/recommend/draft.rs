@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use lbsim_import::proxy::{ConfigFiles, Edit, EditError, Upstream, UpstreamFacts};
-use lbsim_study::{Study, assign};
+use lbsim_runner::study::{Study, assign};
 use sim_core::settings::Value;
 
 use super::difference::TierSettings;

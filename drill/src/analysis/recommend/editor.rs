@@ -4,7 +4,7 @@ use lbsim_import::proxy::{
     Action, ConfigFiles, Edit, EditError, NginxStatements, Upstream, import_upstream,
 };
 use lbsim_import::settings::to_document;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::config::Model;
 
 use crate::analysis::change::Directive;

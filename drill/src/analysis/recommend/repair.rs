@@ -3,7 +3,7 @@
 //! Removing a hazard has a price. Comparing the new version with the result tells that price apart
 //! from the effects of all other edits.
 
-use lbsim_study::assign;
+use lbsim_runner::study::assign;
 use sim_core::config::Model;
 
 use super::draft::Fleet;

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use lbsim_study::KeptSetting;
+use lbsim_runner::study::KeptSetting;
 use sim_core::config::{Model, Retries};
 use sim_core::model::failure::FailureKind;
 use sim_core::util::time::Nanos;

@@ -1,8 +1,8 @@
 //! The rule `call-timeout`.
 
-use lbsim_analysis::dependencies::is_optional;
 use lbsim_import::Mechanism;
-use lbsim_study::assign;
+use lbsim_report::analysis::dependencies::is_optional;
+use lbsim_runner::study::assign;
 use sim_core::config::Arrivals;
 use sim_core::settings::units::format_duration;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};

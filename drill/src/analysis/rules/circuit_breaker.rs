@@ -1,7 +1,7 @@
 //! The rule `circuit-breaker`.
 
 use lbsim_import::Mechanism;
-use lbsim_study::assign;
+use lbsim_runner::study::assign;
 
 use super::proxy::Proxy;
 use super::rule::{Case, Proposal, Rule};

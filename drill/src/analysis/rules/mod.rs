@@ -24,7 +24,7 @@ mod unsafe_retry;
 
 use std::fmt;
 
-use lbsim_study::Assignment;
+use lbsim_runner::study::Assignment;
 use serde::{Serialize, Serializer};
 use sim_core::config::Model;
 

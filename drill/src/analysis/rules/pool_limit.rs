@@ -1,8 +1,8 @@
 //! The rule `pool-limit`.
 
-use lbsim_analysis::dependencies::is_proxy;
 use lbsim_import::Mechanism;
-use lbsim_study::assign;
+use lbsim_report::analysis::dependencies::is_proxy;
+use lbsim_runner::study::assign;
 use sim_core::config::{CallEntry, Edge, Model, WhenBusy};
 
 use super::rule::{Case, ManualChange, Proposal, Rule};

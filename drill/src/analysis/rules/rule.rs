@@ -2,7 +2,7 @@
 
 use lbsim_import::proxy::{Action, Edit, Place};
 use lbsim_import::{Mechanism, sanitize_name};
-use lbsim_study::Assignment;
+use lbsim_runner::study::Assignment;
 use serde::Serialize;
 
 use super::tier::Tier;

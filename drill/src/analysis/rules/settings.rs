@@ -1,6 +1,6 @@
 //! Questions about the settings of a scenario that rules and guards share.
 
-use lbsim_study::{Assignment, assign};
+use lbsim_runner::study::{Assignment, assign};
 use sim_core::config::{Model, OutlierAction, PolicyConfig, Retries};
 use sim_core::model::failure::FailureKind;
 use sim_core::settings::Value;

@@ -1,8 +1,8 @@
 //! What a rule sees of a fleet.
 
-use lbsim_analysis::dependencies::is_proxy;
 use lbsim_import::proxy::UpstreamFacts;
-use lbsim_study::{KeptSetting, Protocol, ServiceSettings, Study};
+use lbsim_report::analysis::dependencies::is_proxy;
+use lbsim_runner::study::{KeptSetting, Protocol, ServiceSettings, Study};
 use sim_core::config::{
     Avoid, HealthChecks, Model, NextCheck, Retries, ServerGroup, SystemId, is_older,
 };

@@ -2,7 +2,7 @@
 
 use lbsim_import::Mechanism;
 use lbsim_import::proxy::Place;
-use lbsim_study::{Assignment, assign};
+use lbsim_runner::study::{Assignment, assign};
 use sim_core::config::Model;
 use sim_core::model::failure::FailureKind;
 

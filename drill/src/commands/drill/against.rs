@@ -10,8 +10,8 @@ use crate::text::markdown;
 use crate::text::regression::{BackendText, RegressionText};
 use lbsim_import::proxy::{ConfigFiles, Difference};
 use lbsim_import::{ConfigComparison, Location};
-use lbsim_render::error::CliError;
-use lbsim_render::json::versioned_line;
+use lbsim_report::error::CliError;
+use lbsim_report::json::versioned_line;
 use sim_core::UserError;
 use sim_core::util::format::unique;
 

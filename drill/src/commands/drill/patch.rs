@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use crate::analysis::Change;
 use crate::text::cli::WrittenPatch;
 use crate::text::diff::patch_file;
-use lbsim_render::error::CliError;
+use lbsim_report::error::CliError;
 use lbsim_runner::files::{check_replaceable, write_atomically};
 use sim_core::UserError;
 

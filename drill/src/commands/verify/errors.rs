@@ -1,7 +1,7 @@
 //! The messages and exit codes of real runs that give no result.
 
-use lbsim_render::error::{CliError, EXIT_BAD_INPUT, EXIT_TEMPORARY};
-use lbsim_render::format::number::{millis, percentage};
+use lbsim_report::error::{CliError, EXIT_BAD_INPUT, EXIT_TEMPORARY};
+use lbsim_report::format::number::{millis, percentage};
 use lbsim_verify::{RunError, Void};
 use sim_core::UserError;
 use sim_core::util::time::{MILLISECOND, Nanos};

@@ -5,8 +5,8 @@ mod json_fields;
 use lbsim_drill::analysis::Rule;
 use lbsim_drill::json::{DrillJson, RegressionJson};
 use lbsim_drill::verification::Verification;
-use lbsim_render::reference;
-use lbsim_study::PLACEHOLDERS;
+use lbsim_report::reference;
+use lbsim_runner::study::PLACEHOLDERS;
 
 use self::json_fields::JsonFields;
 use crate::markdown::{code, code_block, heading, table};

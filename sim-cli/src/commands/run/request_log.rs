@@ -7,7 +7,7 @@ use std::path::Path;
 
 use lbsim_runner::error::StoreError;
 use lbsim_runner::files::write_atomically;
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::config::Arrivals;
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::model::result::{Decision, LoggedRequest, Outcome};

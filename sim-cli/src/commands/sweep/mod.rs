@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use lbsim_analysis::comparison::{CapacityAxis, Grid};
-use lbsim_analysis::scenario;
-use lbsim_render::error::{CliError, EXIT_INTERNAL};
-use lbsim_render::format::facts::Facts;
-use lbsim_render::{figure, html, text};
+use lbsim_report::analysis::comparison::{CapacityAxis, Grid};
+use lbsim_report::analysis::scenario;
+use lbsim_report::error::{CliError, EXIT_INTERNAL};
+use lbsim_report::format::facts::Facts;
+use lbsim_report::{figure, html, text};
 use lbsim_runner::error::StoreError;
 use lbsim_runner::files::{SCENARIOS, SWEEPS, write_atomically};
 use lbsim_runner::results::Results;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use lbsim_analysis::comparison::Grid;
-use lbsim_render::format::facts::Facts;
-use lbsim_render::format::number::pluralize;
-use lbsim_render::format::style;
-use lbsim_render::json::comparison::ConclusionsJson;
-use lbsim_render::json::point::PointJson;
-use lbsim_render::json::versioned_line;
+use lbsim_report::analysis::comparison::Grid;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::number::pluralize;
+use lbsim_report::format::style;
+use lbsim_report::json::comparison::ConclusionsJson;
+use lbsim_report::json::point::PointJson;
+use lbsim_report::json::versioned_line;
 use lbsim_runner::memory;
 use lbsim_runner::runs::{FailedRun, Runs};
 use lbsim_runner::sweep::plan::Plan;

@@ -540,7 +540,7 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
             .expect("a mean");
         let shown = shown.as_str().expect("text");
         assert!(
-            shown.contains(&lbsim_render::format::number::millis(p99)),
+            shown.contains(&lbsim_report::format::number::millis(p99)),
             "{policy}: {p99}, {shown}"
         );
     }
@@ -596,7 +596,7 @@ fn controls_and_editor_change_the_fleet_and_results_match_lbsim_run() {
     assert!(unfinished > 10.0, "{unfinished}");
     wait_for_sentence(&mut page, &[r"\d+", "0", &unfinished.to_string()]);
     let error_rate = run["policies"]["haproxy"]["metrics"]["error_rate"]["mean"].as_f64();
-    let error_rate = lbsim_render::format::number::percentage(error_rate.expect("a rate"));
+    let error_rate = lbsim_report::format::number::percentage(error_rate.expect("a rate"));
     assert_eq!(page.run(counters)[1], error_rate);
 
     page.run("requestChange('side', () => changeForPolicy(1, 'nginx'))");

@@ -1,6 +1,6 @@
 //! The generated part of each reference page.
 
-use lbsim_render::reference::{self, Example, Key, Policy, PolicyKind};
+use lbsim_report::reference::{self, Example, Key, Policy, PolicyKind};
 use lbsim_runner::tables::SERVER_NAME_KEYS;
 use lbsim_runner::tables::events::EVENT_KEYS;
 use sim_core::metrics::columns::tables::{

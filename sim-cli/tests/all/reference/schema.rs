@@ -2,7 +2,7 @@
 
 use boon::{Compiler, Schemas};
 use lbsim_runner::files::{self, SCENARIOS};
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use serde_json::Value;
 
 use crate::sandbox::{ROOT, lbsim};

@@ -41,19 +41,6 @@ impl ServerGroup {
 }
 
 impl Model {
-    /// Estimates the time until the caches are full or hold every key. It is 0 if they start warm.
-    pub fn cache_fill_time_s(&self) -> f64 {
-        let mut caches = self
-            .servers
-            .iter()
-            .filter_map(|group| group.behavior.cache.as_ref());
-        if caches.all(|cache| cache.starts_warm) {
-            return 0.0;
-        }
-        // After three requests per key, about 5% of equally popular keys are still unseen.
-        3.0 * self.key_count().min(self.cache_capacity_keys()) / self.arrivals_per_s()
-    }
-
     /// Returns an upper bound on the number of entries in all caches together.
     pub(crate) fn max_cached_keys(&self) -> f64 {
         let copies = f64::from(self.server_count()) * self.key_count();
@@ -66,7 +53,7 @@ impl Model {
     }
 
     /// Returns the number of keys that fit in all caches together.
-    fn cache_capacity_keys(&self) -> f64 {
+    pub fn cache_capacity_keys(&self) -> f64 {
         let size = |group: &ServerGroup| {
             let size = group
                 .behavior
@@ -79,7 +66,7 @@ impl Model {
     }
 
     /// Returns the number of distinct keys, or the number of sessions if requests have no keys.
-    fn key_count(&self) -> f64 {
+    pub fn key_count(&self) -> f64 {
         let keys = self.workload.keys.as_ref();
         keys.map_or_else(|| self.session_count(), |keys| keys.count() as f64)
     }

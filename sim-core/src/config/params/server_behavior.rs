@@ -122,16 +122,6 @@ impl BehaviorParams {
         }))
     }
 
-    /// Returns whether `cores` and `cpu_time` are the only settings.
-    pub fn has_only_cores(&self) -> bool {
-        let without_cores = ServerBehavior {
-            cores: None,
-            cpu_time_ns: None,
-            ..self.config.clone()
-        };
-        without_cores == ServerBehavior::default()
-    }
-
     /// Returns whether all requests in the server are served concurrently.
     pub(crate) fn is_processor_sharing(&self) -> bool {
         self.discipline == Discipline::ProcessorSharing

@@ -5,8 +5,6 @@ use crate::config::params::work;
 use crate::config::{Arrivals, Design, Fanout, Model, NetworkConfig, ServerGroup};
 use crate::messages::work::Work;
 use crate::model::distribution::DelayDistribution;
-use crate::settings::Value;
-use crate::settings::schema::to_value;
 use crate::util::histogram::LatencyHistogram;
 use crate::util::rng::{Purpose, stream};
 use crate::util::time::{Nanos, seconds};
@@ -71,42 +69,6 @@ impl Model {
             closed_loop.clients = (f64::from(closed_loop.clients) * factor).round() as u32;
         }
         self.update_dependency_load();
-    }
-
-    /// Returns the value of `workload.arrivals` with the load multiplied by `factor` for
-    /// `for_ns`, starting at `at_ns`.
-    ///
-    /// Only a Poisson process can change during a run. Any other load is scaled for the whole run.
-    /// A configured burst is dropped. A trace could end too early, so it is replaced by a Poisson
-    /// process with its stated rate.
-    pub fn scaled_arrivals(&self, factor: f64, at_ns: Nanos, for_ns: Nanos) -> Value {
-        let mut scenario = self.clone();
-        let workload = &mut scenario.workload;
-        let rate = match &workload.arrivals {
-            Arrivals::Trace(trace) => trace.stated_rate(),
-            Arrivals::Burst { rate, .. } => Some(*rate),
-            _ => None,
-        };
-        if let Some(rate) = rate {
-            workload.arrivals = Arrivals::Poisson { rate };
-        }
-        let changes = (factor - 1.0).abs() > f64::EPSILON;
-        match workload.arrivals {
-            Arrivals::Poisson { rate } if changes && workload.closed_loop.is_none() => {
-                workload.arrivals = Arrivals::Burst {
-                    rate,
-                    peak: factor * rate,
-                    at_ns,
-                    for_ns,
-                };
-            }
-            _ => scenario.scale_load(factor),
-        }
-        let workload = to_value(&scenario.workload);
-        let arrivals = workload
-            .get("arrivals")
-            .expect("a workload writes its arrivals");
-        arrivals.value.clone()
     }
 
     /// Estimates the mean service time over all initial servers, assuming equal utilization. It

@@ -1,6 +1,6 @@
 //! Tests of the choice of the data plane, of edits, and that every valid manifest imports.
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use proptest::prelude::*;
 
 use super::DataPlane;

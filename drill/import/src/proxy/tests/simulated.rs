@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Cursor;
 
-use lbsim_study::{Document, Study};
+use lbsim_runner::study::{Document, Study};
 use regex_lite::Regex;
 use serde::Deserialize;
 use sim_core::config::Balancer;

@@ -9,7 +9,7 @@
 
 use std::fmt::Write;
 
-use lbsim_study::Study;
+use lbsim_runner::study::Study;
 use sim_core::policy::view::sets::ZoneRule;
 
 use super::harness::{CHECK_ARGUMENTS, Sample, added_lines, edited_text};

@@ -7,7 +7,7 @@ use std::path::Path;
 use lbsim_import::{Import, ImportOptions, Input, Inputs};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::results::Results;
-use lbsim_study::{Document, Study};
+use lbsim_runner::study::{Document, Study};
 
 use crate::analysis::change::{Change, EditedFiles};
 use crate::analysis::recommend::{Advice, applicable_rules};

@@ -1,0 +1,67 @@
+//! Builds results from invented metrics, for the tests of this crate and of `lbsim-report`.
+
+use std::sync::Arc;
+
+use lbsim_runner::results::{Point, Results, Run};
+use lbsim_runner::study::Study;
+use sim_core::metrics::MetricId;
+use sim_core::metrics::results::RunMetrics;
+
+/// One server at half load for one second, without faults.
+const SCENARIO: &str = "name = 'example'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
+                        servers = [{ concurrency = 1, service_time.constant.mean = '10ms' }]";
+
+/// Builds results from CSV text with one row per run.
+///
+/// The columns before `policy` are axes, and those after it are metrics. Consecutive rows with the
+/// same axis values and policy are replications of one point. An empty cell is an unknown value,
+/// and a row without any value is a run that failed.
+pub fn results_from_csv(csv: &str) -> Results {
+    let scenario = Study::parse(SCENARIO, &[], &|_| Err(String::new()));
+    let scenario = Arc::new(scenario.expect("the scenario is valid"));
+    let mut rows = csv
+        .lines()
+        .map(|line| line.split(',').map(str::to_owned).collect::<Vec<_>>());
+    let header = rows.next().expect("the CSV has a header");
+    let policy_column = header.iter().position(|name| name == "policy");
+    let policy_column = policy_column.expect("the CSV has a policy column");
+    let mut points: Vec<Point> = Vec::new();
+    for row in rows {
+        let (values, policy) = (&row[..policy_column], &row[policy_column]);
+        let is_same_point = |point: &Point| point.policy == *policy && point.axis_values == values;
+        if !points.last().is_some_and(is_same_point) {
+            points.push(Point {
+                axis_values: values.to_vec(),
+                ..Point::new(Arc::clone(&scenario), 0, policy.clone())
+            });
+        }
+        let cells = header.iter().zip(&row).skip(policy_column + 1);
+        let mut metrics: Vec<(MetricId, f64)> = cells
+            .filter(|(_, cell)| !cell.is_empty())
+            .map(|(name, cell)| {
+                (
+                    MetricId::from_name(name).expect(name),
+                    cell.parse().expect(cell),
+                )
+            })
+            .collect();
+        let success_rate = metrics.iter().find(|(id, _)| *id == MetricId::SuccessRate);
+        metrics.extend(success_rate.map(|(_, rate)| (MetricId::ErrorRate, 1.0 - rate)));
+        let outcome = if metrics.is_empty() {
+            Err("it failed".to_owned())
+        } else {
+            Ok(RunMetrics::from_values(metrics))
+        };
+        let runs = &mut points.last_mut().expect("a point was added").runs;
+        runs.push(Run {
+            replication: runs.len() as u32,
+            outcome,
+            details: None,
+        });
+    }
+    Results {
+        axes: header[..policy_column].to_vec(),
+        points,
+        ..Results::default()
+    }
+}

@@ -1,0 +1,34 @@
+//! Turns scenarios and simulation results into conclusions.
+//!
+//! Every conclusion is a value made of numbers and enums. The other modules of this crate format
+//! these values as text, JSON or HTML. A test forbids this module to use them, so a change of wording
+//! or of a number format cannot change a conclusion.
+
+pub mod assertions;
+pub mod comparison;
+pub mod dependencies;
+pub mod diagnosis;
+pub mod events;
+pub mod limits;
+pub mod run;
+pub mod scenario;
+#[cfg(test)]
+mod test_points;
+
+use lbsim_trace::Traces;
+use sim_core::config::{CustomPolicy, POLICIES, PolicyConfig};
+
+/// Returns a reader for the request traces that scenarios name, including the embedded samples.
+pub fn traces() -> Traces {
+    Traces::new(lbsim_runner::files::open)
+}
+
+/// Lists the custom and built-in policies with their default parameters. Presets are not included.
+pub fn policies(custom: &[CustomPolicy]) -> impl Iterator<Item = PolicyConfig> {
+    let custom = custom.iter().cloned().map(PolicyConfig::Custom);
+    custom.chain(
+        POLICIES
+            .iter()
+            .filter_map(|(name, _)| PolicyConfig::named(name)),
+    )
+}

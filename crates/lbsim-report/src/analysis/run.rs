@@ -1,0 +1,497 @@
+//! Findings about the results of one scenario: what went wrong and when, side effects of a policy,
+//! and reasons to distrust the measurement.
+
+use std::ops::{Range, RangeInclusive};
+
+use lbsim_runner::results::{Point, Results};
+use lbsim_runner::sweep::replications::Replications;
+use serde::Serialize;
+use sim_core::config::{Arrivals, Fault, FaultKind, Model, ServerGroup};
+use sim_core::metrics::MetricId;
+use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
+use sim_core::metrics::worst_period::find_worst_period;
+use sim_core::util::time::Nanos;
+
+use crate::analysis::comparison::error_rate;
+use crate::analysis::dependencies::has_faults;
+use crate::analysis::diagnosis::{Diagnosis, ScalingLimit, TierDiagnosis};
+
+/// Smallest change in moves per session, or in the cache hit ratio, that is reported.
+pub const MIN_NOTABLE_CHANGE: f64 = 0.01;
+
+/// The servers' shares of the requests are reported if the highest exceeds the lowest by more than
+/// this factor.
+const MIN_NOTABLE_SHARE_RATIO: f64 = 1.5;
+/// The busiest and the idlest of many servers differ by up to this many standard deviations by
+/// chance.
+const SHARE_NOISE_FACTOR: f64 = 7.0;
+/// Servers that all return errors at the same rate count as healthy below this rate.
+const MAX_HEALTHY_ERROR_RATE: f64 = 0.1;
+
+/// A trace has ended early if no request arrives in this final share of the run. A shorter pause
+/// may be chance.
+const MIN_TRAILING_SILENCE: f64 = 0.05;
+
+/// Accepted values of `little_ratio`, whose ideal is 1. The range leaves room for chance and for
+/// effects at both ends of the measurement window.
+const LITTLE_RATIO_RANGE: RangeInclusive<f64> = 0.5..=1.5;
+/// Little's law is only checked with at least this many served requests and sampled requests.
+const LITTLE_MIN_REQUESTS: u64 = 1_000;
+/// Little's law is only checked if the window is at least this many times a request's mean stay.
+const LITTLE_MIN_WINDOW_RATIO: f64 = 50.0;
+
+/// A policy is slow if its p99 is at least this multiple of the best policy's.
+const SLOW_FACTOR: f64 = 2.0;
+/// It is also slow at this multiple of the lower bound, which no real policy reaches.
+const SLOW_FACTOR_OVER_BOUND: f64 = 3.0;
+
+/// When and why a policy performs badly.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Problem {
+    /// The failures of a multi-tier system were traced to one tier.
+    InTier(TierDiagnosis),
+    /// The front tier was examined in isolation.
+    Local {
+        /// The period that stands out, if any.
+        worst_period: Option<BadPeriod>,
+        /// The reason, if the run supports one.
+        diagnosis: Option<Diagnosis>,
+    },
+}
+
+/// The worst period of a run.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct BadPeriod {
+    /// Start and end, measured from the start of the run.
+    pub time_ns: Range<Nanos>,
+    /// Share of the period's requests that failed.
+    pub error_rate: f64,
+    /// Highest p99 latency within the period.
+    pub p99_ns: f64,
+}
+
+impl Problem {
+    /// Returns the problem of a point, or `None` if there is none. `all` are the points of its
+    /// scenario, one of which may show that another policy avoids the problem.
+    pub fn for_point(point: &Point, all: &[&Point]) -> Option<Self> {
+        if let Some(diagnosis) = TierDiagnosis::for_point(point) {
+            return Some(Self::InTier(diagnosis));
+        }
+        let period = find_worst_period(&point.scenario, &point.details().collect::<Vec<_>>());
+        let mut diagnosis = Diagnosis::for_point(point)
+            .or_else(|| Diagnosis::for_poor_result(point, is_slow(point, all)));
+        if let Some(diagnosis) = &mut diagnosis
+            && let Some(rival) = find_best_rival(point, all)
+        {
+            diagnosis.prefer_rival(&rival.policy);
+        }
+        let worst_period = period.map(|period| BadPeriod {
+            time_ns: period.time_ns,
+            error_rate: period.counts.error_rate(),
+            p99_ns: period.p99_ns,
+        });
+        let is_unstable = point.verdict().is_some_and(|it| it != Verdict::Stable);
+        (is_unstable || worst_period.is_some() || diagnosis.is_some()).then_some(Self::Local {
+            worst_period,
+            diagnosis,
+        })
+    }
+
+    /// Returns the period that stands out, if the front tier was examined in isolation and has one.
+    pub const fn worst_period(&self) -> Option<&BadPeriod> {
+        match self {
+            Self::Local { worst_period, .. } => worst_period.as_ref(),
+            Self::InTier(_) => None,
+        }
+    }
+
+    /// Returns whether both problems have the same cause and remedies. Their evidence may differ.
+    pub fn has_same_explanation(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::InTier(a), Self::InTier(b)) => {
+                (&a.tier, &a.problem, &a.remedies) == (&b.tier, &b.problem, &b.remedies)
+            }
+            (Self::Local { diagnosis: a, .. }, Self::Local { diagnosis: b, .. }) => {
+                let [a, b] = [a, b].map(|it| it.as_ref().map(|it| (it.cause(), it.remedies())));
+                a == b
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Returns the fastest of the stable points in `all`, if it clearly performs better than `point`.
+fn find_best_rival<'p>(point: &Point, all: &[&'p Point]) -> Option<&'p Point> {
+    let is_better = |rival: &&Point| {
+        rival.verdict() == Some(Verdict::Stable)
+            && (point.verdict() != Some(Verdict::Stable)
+                || p99_ms(rival) < p99_ms(point)
+                    && error_rate(rival) <= error_rate(point)
+                    && Diagnosis::for_point(rival).is_none()
+                    && !has_bad_period(rival))
+    };
+
+    (all.iter().copied().filter(is_better)).min_by(|a, b| p99_ms(a).total_cmp(&p99_ms(b)))
+}
+
+fn p99_ms(point: &Point) -> f64 {
+    point.mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY)
+}
+
+/// Returns whether the p99 of `point` is far above that of one of `all`, or above the lower bound.
+fn is_slow(point: &Point, all: &[&Point]) -> bool {
+    let Some(point_ms) = point.mean(MetricId::LatencyMsP99) else {
+        return false;
+    };
+    let bound_ms = point
+        .lower_bound()
+        .and_then(|bound| bound.value_ms(MetricId::LatencyMsP99.metric()));
+    all.iter()
+        .any(|rival| point_ms >= SLOW_FACTOR * p99_ms(rival))
+        || bound_ms.is_some_and(|bound_ms| point_ms >= SLOW_FACTOR_OVER_BOUND * bound_ms)
+}
+
+fn has_bad_period(point: &Point) -> bool {
+    find_worst_period(&point.scenario, &point.details().collect::<Vec<_>>()).is_some()
+}
+
+/// How unevenly the servers that were up throughout the window received requests. Both values are
+/// shares of all attempts, as means over the replications.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct ServerShares {
+    /// The share of the most loaded server.
+    pub highest: f64,
+    /// The share of the least loaded server.
+    pub lowest: f64,
+}
+
+impl ServerShares {
+    /// Returns the shares of a point. Returns `None` if they differ little or only by chance, or if
+    /// the results of the servers were not kept. Backup servers are left out.
+    pub fn for_point(point: &Point) -> Option<Self> {
+        let scenario = &point.scenario;
+        let window = scenario.window();
+        let (mut most, mut fewest, mut total, mut runs) = (0.0, 0.0, 0.0, 0.0);
+        for run in point.details() {
+            let mut picks = Vec::new();
+            for (ids, group) in scenario.groups_by_id().filter(|(_, it)| it.priority == 0) {
+                let full_ns = u128::from(group.concurrency) * u128::from(window.end - window.start);
+                let servers = run.servers.get(ids.start as usize..ids.end as usize)?;
+                let always_up = servers.iter().filter(|server| server.slot_ns >= full_ns);
+                picks.extend(always_up.map(|server| server.picks));
+            }
+            most += *picks.iter().max()? as f64;
+            fewest += *picks.iter().min()? as f64;
+            total += run.picks as f64;
+            runs += 1.0;
+        }
+        let noise = SHARE_NOISE_FACTOR * (most / runs).sqrt();
+        (most > MIN_NOTABLE_SHARE_RATIO * fewest && (most - fewest) / runs > noise).then(|| Self {
+            highest: most / total,
+            lowest: fewest / total,
+        })
+    }
+}
+
+/// Returns the load as a share of the capacity that remains when the most workers are down, if that is
+/// an overload and the whole fleet has none. A total outage does not count, and nor do fleets in which
+/// backups or an autoscaler replace servers. Nor do those whose workers differ in speed, because the
+/// time series does not say which of them are down.
+pub fn overload_after_loss(point: &Point) -> Option<f64> {
+    let scenario = &point.scenario;
+    let has_constant_rate = matches!(
+        scenario.workload.arrivals,
+        Arrivals::Poisson { .. } | Arrivals::Constant { .. }
+    );
+    // Under another policy, servers might not crash from their load.
+    let crashes_from_load = point.mean(MetricId::OverloadCrashesTotal) > Some(0.0);
+    let speed = |(_, group): (_, &ServerGroup)| {
+        scenario.server_capacity(group).per_s() / f64::from(group.concurrency)
+    };
+    let speeds: Vec<f64> = scenario.groups_by_id().map(speed).collect();
+    let have_equal_speed = (speeds.iter()).all(|it| (it / speeds[0] - 1.0).abs() < 1e-9);
+    if !has_constant_rate
+        || !have_equal_speed
+        || crashes_from_load
+        || scenario.is_autoscaled()
+        || scenario.has_priorities()
+    {
+        return None;
+    }
+    let load = scenario.offered_per_s()? / scenario.capacity_per_s();
+    let bins = point.details().flat_map(|run| &run.series);
+    let fewest = bins.map(|bin| bin.slots).filter(|slots| *slots > 0).min()?;
+    let peak = load * scenario.slots() as f64 / fewest as f64;
+    (load < 1.0 && peak >= 1.0).then_some(peak)
+}
+
+/// Returns the mean number of ejections per run if all of them hit healthy servers, because no
+/// fault makes one server worse than the others. Returns `None` otherwise, or without ejections.
+pub fn healthy_ejections(point: &Point) -> Option<f64> {
+    let scenario = &point.scenario;
+    let leaves_servers_healthy = |(index, fault): (usize, &Fault)| match fault.kind {
+        FaultKind::FailFast { share, .. } => {
+            share < MAX_HEALTHY_ERROR_RATE && fault.affects_all(scenario, index)
+        }
+        FaultKind::BadRequests { .. } | FaultKind::Add { .. } | FaultKind::Reconnect { .. } => true,
+        ref kind => kind.targets_nodes() || kind.affects_only_heartbeats(),
+    };
+    let are_healthy = scenario.chaos.is_none()
+        && scenario
+            .faults
+            .iter()
+            .enumerate()
+            .all(leaves_servers_healthy)
+        && (scenario.dependencies.iter()).all(|tier| tier.scenario.is_fault_free())
+        && point.mean(MetricId::OverloadCrashesTotal).unwrap_or(0.0) == 0.0;
+    let ejections = point.mean(MetricId::EjectionsTotal)?;
+    (are_healthy && ejections > 0.0).then_some(ejections)
+}
+
+/// Returns how often a sticky session moved to another server, on average. Returns `None` without
+/// sticky sessions, or below [`MIN_NOTABLE_CHANGE`].
+pub fn sticky_session_moves(point: &Point) -> Option<f64> {
+    let is_sticky = point.scenario.sticky.is_some();
+    point
+        .mean(MetricId::MovesPerSession)
+        .filter(|moves| is_sticky && *moves >= MIN_NOTABLE_CHANGE)
+}
+
+/// How often load balancers mistook healthy servers or peers for failed ones, as means per run.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct FalseAlarms {
+    /// Times that a load balancer marked a healthy server as failed.
+    pub failures: f64,
+    /// Fraction of the servers that were wrongly marked as failed, on average over time and load
+    /// balancers.
+    pub failure_share: f64,
+    /// Times that a load balancer suspected a live peer.
+    pub suspicions: f64,
+    /// Times that a load balancer declared a live peer dead.
+    pub deaths: f64,
+}
+
+impl FalseAlarms {
+    /// Returns the false alarms of a point. Counts that are unknown are 0.
+    pub fn for_point(point: &Point) -> Self {
+        let mean = |id: MetricId| point.mean(id).unwrap_or(0.0);
+        Self {
+            failures: mean(MetricId::FalseFailuresTotal),
+            failure_share: mean(MetricId::FalseFailureShare),
+            suspicions: mean(MetricId::FalseSuspicionsTotal),
+            deaths: mean(MetricId::FalseDeathsTotal),
+        }
+    }
+}
+
+/// How well an autoscaler followed the load.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct Scaling {
+    /// Peak number of servers, as the mean over the replications.
+    pub peak_servers: f64,
+    /// Whether that was enough.
+    pub outcome: ScalingOutcome,
+}
+
+/// Whether an autoscaler provided enough servers.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ScalingOutcome {
+    /// There was no shortage.
+    Sufficient,
+    /// One zone was saturated, which the autoscaler cannot see in the mean of all zones.
+    FullZone,
+    /// More work arrived than the servers could do.
+    Shortage {
+        /// Total time of the shortage.
+        duration_s: f64,
+        /// Why there were not more servers.
+        limit: ScalingLimit,
+    },
+}
+
+impl Scaling {
+    /// Evaluates the autoscaler of a point. Returns `None` if there is none, or if the metrics are
+    /// unknown.
+    pub fn for_point(point: &Point) -> Option<Self> {
+        if !point.scenario.is_autoscaled() {
+            return None;
+        }
+        let peak_servers = point.mean(MetricId::ServersMax)?;
+        let duration_s = point.mean(MetricId::OverloadedS)?;
+        let outcome = if duration_s > 0.0 {
+            let limit = ScalingLimit::from_peak(&point.scenario, peak_servers);
+            ScalingOutcome::Shortage { duration_s, limit }
+        } else if point.mean(MetricId::ZoneUtilizationMax) > Some(SATURATED_UTILIZATION) {
+            ScalingOutcome::FullZone
+        } else {
+            ScalingOutcome::Sufficient
+        };
+        Some(Self {
+            peak_servers,
+            outcome,
+        })
+    }
+}
+
+/// A reason to distrust the measurement.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Warning {
+    /// The pilot runs for `warmup = "auto"` found no steady state.
+    NoSteadyState {
+        /// Labels of the affected policies.
+        policies: Vec<String>,
+    },
+    /// The confidence intervals are still wider than `[target]` asks for.
+    TargetNotMet {
+        /// Number of replications that were run.
+        replications: usize,
+    },
+    /// A rolling restart lasts beyond the end of the run.
+    RestartUnfinished {
+        /// When the last server would be back.
+        restart_end_ns: Nanos,
+        /// Duration of the run.
+        duration_ns: Nanos,
+    },
+    /// A fault is over before the measurement window starts.
+    FaultDuringWarmup {
+        /// Start of the fault.
+        fault_ns: Nanos,
+        /// Start of the measurement window.
+        window_start_ns: Nanos,
+    },
+    /// Little's law, which holds in every steady state, is violated. This indicates a bug in lbsim.
+    LittlesLawViolated {
+        /// Label of the policy.
+        policy: String,
+        /// The metric `little_ratio`.
+        ratio: f64,
+    },
+}
+
+/// Lists the warnings about the results of one scenario.
+pub fn warnings(results: &Results) -> Vec<Warning> {
+    let points = &results.points;
+    let scenario = &*points[0].scenario;
+    let mut warnings = Vec::new();
+    let policies = unsettled_policies(results);
+    if !policies.is_empty() {
+        warnings.push(Warning::NoSteadyState { policies });
+    }
+    let targets = Replications::for_scenario(scenario);
+    if !points
+        .iter()
+        .all(|point| targets.are_targets_met(point.runs.iter()))
+    {
+        warnings.push(Warning::TargetNotMet {
+            replications: results.replications(),
+        });
+    }
+    warnings.extend(check_restarts(scenario));
+    warnings.extend(check_fault_times(scenario));
+    warnings.extend(points.iter().filter_map(check_littles_law));
+    warnings
+}
+
+/// Lists the policies whose pilot run for `warmup = "auto"` found no steady state.
+pub fn unsettled_policies(results: &Results) -> Vec<String> {
+    let unsettled = results
+        .points
+        .iter()
+        .filter(|point| point.is_settled == Some(false));
+    unsettled.map(|point| point.policy.clone()).collect()
+}
+
+fn check_restarts(scenario: &Model) -> Option<Warning> {
+    let end_ns = |(index, fault): (usize, &Fault)| {
+        let FaultKind::Restart {
+            every_ns,
+            down_ns,
+            batch,
+            ..
+        } = &fault.kind
+        else {
+            return None;
+        };
+        let (_, targets) = fault.labeled_targets(scenario, index);
+        let servers = targets.iter().map(Range::len).sum::<usize>() as u64;
+        let batches = servers.div_ceil(batch.unwrap_or(1).into());
+        let last_offset_ns = every_ns.saturating_mul(batches.saturating_sub(1));
+        Some(
+            fault
+                .at_ns
+                .saturating_add(last_offset_ns)
+                .saturating_add(*down_ns),
+        )
+    };
+    let restart_end_ns = scenario
+        .faults
+        .iter()
+        .enumerate()
+        .filter_map(end_ns)
+        .max()?;
+    let duration_ns = scenario.duration_ns;
+    (restart_end_ns > duration_ns).then_some(Warning::RestartUnfinished {
+        restart_end_ns,
+        duration_ns,
+    })
+}
+
+fn check_fault_times(scenario: &Model) -> Option<Warning> {
+    let window_start_ns = scenario.window().start;
+    let fault = scenario.faults.iter().find(|fault| {
+        fault
+            .for_ns
+            .is_some_and(|for_ns| fault.at_ns.saturating_add(for_ns) <= window_start_ns)
+    })?;
+    Some(Warning::FaultDuringWarmup {
+        fault_ns: fault.at_ns,
+        window_start_ns,
+    })
+}
+
+fn check_littles_law(point: &Point) -> Option<Warning> {
+    let scenario = &point.scenario;
+    let ratio = point.mean(MetricId::LittleRatio)?;
+    let stay_ms = point.mean(MetricId::WaitMsMean)? + point.mean(MetricId::ServiceMsMean)?;
+    let window = scenario.window();
+    let window_ms = (window.end - window.start) as f64 / 1e6;
+    let served: u64 = point.details().map(|run| run.served).sum();
+    let bins = point.details().flat_map(|run| &run.series);
+    let sampled: u64 = bins.map(|bin| bin.active + bin.waiting).sum();
+    // Samples that coincide with heartbeats are not taken at random times, so they are biased.
+    let samples_follow_heartbeats = scenario.heartbeat.is_on
+        && scenario
+            .engine
+            .sample_interval_ns
+            .is_multiple_of(scenario.heartbeat.interval_ns);
+    let is_checkable = !has_faults(scenario)
+        && !samples_follow_heartbeats
+        && point.is_steady()
+        && served.min(sampled) >= LITTLE_MIN_REQUESTS
+        && window_ms >= LITTLE_MIN_WINDOW_RATIO * stay_ms;
+    (is_checkable && !LITTLE_RATIO_RANGE.contains(&ratio)).then(|| Warning::LittlesLawViolated {
+        policy: point.policy.clone(),
+        ratio,
+    })
+}
+
+/// Returns the time at which the requests of a trace ended, if that was well before the end of the
+/// run.
+pub fn early_trace_end_ns(point: &Point) -> Option<Nanos> {
+    let scenario = &point.scenario;
+    if !matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
+        return None;
+    }
+    let series = &point.details().next()?.series;
+    let last_bin = series.iter().rposition(|bin| bin.counts.arrived > 0)? as u64;
+    let end_ns = (last_bin + 1) * scenario.engine.sample_interval_ns;
+    let silence = 1.0 - end_ns as f64 / scenario.duration_ns as f64;
+    (silence >= MIN_TRAILING_SILENCE).then_some(end_ns)
+}
+
+#[cfg(test)]
+mod tests;

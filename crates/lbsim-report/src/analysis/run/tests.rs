@@ -1,0 +1,233 @@
+//! Tests each finding and warning on both sides of its threshold.
+
+use std::sync::Arc;
+
+use sim_core::model::result::{RunResult, SeriesBin};
+use sim_core::util::time::SECOND;
+
+use super::*;
+use crate::analysis::test_points::{point, results};
+
+fn with_details(mut point: Point, details: RunResult) -> Point {
+    point.runs[0].details = Some(Arc::new(details));
+    point
+}
+
+#[test]
+fn session_moves_are_reported_from_one_percent() {
+    for (sticky, moves, is_reported) in [
+        ("sticky.by = 'cookie'", 0.01, true),
+        ("sticky.by = 'cookie'", 0.009, false),
+        ("", 0.5, false),
+    ] {
+        let changes = format!("workload.sessions.count = 10\n{sticky}");
+        let point = point(&changes, &[(MetricId::MovesPerSession, moves)]);
+        assert_eq!(sticky_session_moves(&point).is_some(), is_reported);
+    }
+}
+
+#[test]
+fn any_shortage_counts_against_an_autoscaler() {
+    let shortage = ScalingOutcome::Shortage {
+        duration_s: 0.1,
+        limit: ScalingLimit::TooSlow,
+    };
+    for (shortage_s, busiest_zone, expected) in [
+        (0.0, 0.95, ScalingOutcome::Sufficient),
+        (0.0, 0.96, ScalingOutcome::FullZone),
+        (0.1, 0.96, shortage),
+    ] {
+        let values = [
+            (MetricId::ServersMax, 5.0),
+            (MetricId::OverloadedS, shortage_s),
+            (MetricId::ZoneUtilizationMax, busiest_zone),
+        ];
+        let point = point("servers.0.autoscale = { target = '60%', max = 8 }", &values);
+        assert_eq!(
+            Scaling::for_point(&point).map(|scaling| scaling.outcome),
+            Some(expected)
+        );
+    }
+}
+
+#[test]
+fn faults_outside_the_measurement_window_cause_warnings() {
+    let warn = |fault: &str| {
+        warnings(&results(vec![point(
+            &format!("warmup = '10s'\nfaults = [{{ {fault} }}]"),
+            &[],
+        )]))
+    };
+    let too_early = Warning::FaultDuringWarmup {
+        fault_ns: SECOND,
+        window_start_ns: 10 * SECOND,
+    };
+    assert_eq!(
+        warn("at = '1s', for = '9s', crash.servers = '0..1'"),
+        [too_early]
+    );
+    assert_eq!(warn("at = '1s', for = '10s', crash.servers = '0..1'"), []);
+
+    // The restart of four servers takes 35 s.
+    let restart = "restart = { servers = '100%', every = '10s', down = '5s' }";
+    let unfinished = Warning::RestartUnfinished {
+        restart_end_ns: 101 * SECOND,
+        duration_ns: 100 * SECOND,
+    };
+    assert_eq!(warn(&format!("at = '65s', {restart}")), []);
+    assert_eq!(warn(&format!("at = '66s', {restart}")), [unfinished]);
+
+    // In two batches, it takes 15 s.
+    let restart = "restart = { servers = '100%', every = '10s', down = '5s', batch = 3 }";
+    assert_eq!(warn(&format!("at = '85s', {restart}")), []);
+    assert_eq!(warn(&format!("at = '86s', {restart}")).len(), 1);
+}
+
+#[test]
+fn littles_law_is_only_checked_with_enough_data() {
+    for (ratio, requests, service_ms, warns) in [
+        (0.5, 1000, 10.0, false),
+        (0.49, 1000, 10.0, true),
+        (1.5, 1000, 10.0, false),
+        (1.51, 1000, 10.0, true),
+        (2.0, 999, 10.0, false),
+        (2.0, 1000, 2000.0, true),
+        (2.0, 1000, 2001.0, false),
+    ] {
+        let values = [
+            (MetricId::LittleRatio, ratio),
+            (MetricId::WaitMsMean, 0.0),
+            (MetricId::ServiceMsMean, service_ms),
+        ];
+        let details = RunResult {
+            served: requests,
+            series: vec![SeriesBin {
+                active: requests,
+                ..SeriesBin::default()
+            }],
+            ..RunResult::default()
+        };
+        let point = with_details(point("heartbeat = 'off'", &values), details);
+        assert_eq!(
+            check_littles_law(&point).is_some(),
+            warns,
+            "{ratio} {requests} {service_ms}"
+        );
+    }
+}
+
+#[test]
+fn a_trace_ends_early_if_the_last_five_percent_are_silent() {
+    let changes = "workload.arrivals = { trace = { file = 'trace.csv', rate = '100/s' } }
+                   engine.sample_interval = '1s'";
+    for (busy_s, expected) in [(95, Some(95 * SECOND)), (96, None)] {
+        let mut series = vec![SeriesBin::default(); 100];
+        series[busy_s - 1].counts.arrived = 1;
+        let point = with_details(
+            point(changes, &[]),
+            RunResult {
+                series,
+                ..RunResult::default()
+            },
+        );
+        assert_eq!(early_trace_end_ns(&point), expected);
+    }
+}
+
+#[test]
+fn shares_are_reported_beyond_a_ratio_and_beyond_chance() {
+    use sim_core::model::result::{RunResult, ServerResult};
+    let is_reported = |fewest: u64, most: u64| {
+        let server = |picks| ServerResult {
+            picks,
+            slot_ns: 8 * 100_000_000_000,
+            ..ServerResult::default()
+        };
+        // The last server was down, so its share does not count.
+        let servers = vec![
+            server(fewest),
+            server(most),
+            server(most),
+            ServerResult::default(),
+        ];
+        let mut point = point("", &[]);
+        point.runs[0].details = Some(std::sync::Arc::new(RunResult {
+            servers,
+            picks: fewest + 2 * most,
+            ..RunResult::default()
+        }));
+        ServerShares::for_point(&point).is_some()
+    };
+    assert_eq!(
+        [15_000, 15_001].map(|most| is_reported(10_000, most)),
+        [false, true]
+    );
+    assert_eq!(
+        [30, 29].map(|fewest| is_reported(fewest, 100)),
+        [false, true]
+    );
+}
+
+#[test]
+fn ejected_servers_count_as_healthy_unless_a_fault_sets_them_apart() {
+    for (fault, is_healthy) in [
+        ("fail_fast = { servers = '100%', share = 0.09 }", true),
+        ("fail_fast = { servers = '100%', share = 0.1 }", false),
+        ("fail_fast = { servers = '0..1', share = 0.09 }", false),
+        ("crash.servers = '0..1'", false),
+        ("node_crash.nodes = '0..1'", true),
+    ] {
+        let changes = format!("faults = [{{ at = '1s', {fault} }}]");
+        let point = point(&changes, &[(MetricId::EjectionsTotal, 3.0)]);
+        assert_eq!(
+            healthy_ejections(&point),
+            is_healthy.then_some(3.0),
+            "{fault}"
+        );
+    }
+}
+
+#[test]
+fn a_policy_is_slow_at_twice_the_best_or_three_times_the_bound() {
+    let with_p99 = |ms| point("", &[(MetricId::LatencyMsP99, ms)]);
+    let bound = with_p99(0.0).lower_bound().expect("a bound");
+    let bound_ms = bound
+        .value_ms(MetricId::LatencyMsP99.metric())
+        .expect("a p99");
+    assert_eq!(
+        [19.9, 20.0].map(|ms| is_slow(&with_p99(ms), &[&with_p99(10.0)])),
+        [false, true]
+    );
+    assert_eq!(
+        [2.99, 3.0].map(|factor| is_slow(&with_p99(factor * bound_ms), &[])),
+        [false, true]
+    );
+}
+
+/// The 32 workers can serve 3,200 req/s, so 1,600 req/s saturate half of them.
+#[test]
+fn a_loss_of_servers_is_an_overload_if_the_rest_cannot_serve_the_load() {
+    use sim_core::model::result::{RunResult, SeriesBin};
+    let unequal = "servers = [{ count = 2, concurrency = 8, service_time.constant.mean = '10ms' }, \
+                   { count = 2, concurrency = 8, service_time.constant.mean = '100ms' }]";
+    for (servers, rate, fewest, expected) in [
+        ("", 1_600, 17, None),
+        ("", 1_600, 16, Some(1.0)),
+        ("", 1_600, 0, None),
+        ("", 3_200, 16, None),
+        // The fast half alone can serve this.
+        (unequal, 1_000, 16, None),
+    ] {
+        let changes = format!("{servers}\nworkload.arrivals.poisson.rate = '{rate}/s'");
+        let mut point = point(&changes, &[]);
+        let series = [32, fewest].map(|slots| SeriesBin {
+            slots,
+            ..SeriesBin::default()
+        });
+        point.runs[0].details = Some(std::sync::Arc::new(RunResult {
+            series: series.into(),
+            ..RunResult::default()
+        }));
+        assert_eq!(overload_after_loss(&point), expected, "{rate} {fewest}");
+    }
+}

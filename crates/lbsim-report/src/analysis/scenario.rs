@@ -1,0 +1,130 @@
+//! Locates, reads and parses scenario files.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use lbsim_runner::error::ConfigResult;
+use lbsim_runner::files::{self, read_error_message};
+use lbsim_runner::memory::AvailableMemory;
+use lbsim_runner::study::{Document, ExtraCheck, Study};
+use lbsim_trace::Traces;
+use sim_core::config::{Arrivals, ConfigError, CustomPolicy};
+use sim_core::settings::nearest;
+use sim_core::{RunError, UserError};
+
+/// Dotted keys and the values that override those in a file, as given with `--set`.
+pub type Overrides = [(String, String)];
+
+/// Separates the names of several policies on the command line.
+const POLICY_SEPARATOR: char = ',';
+
+/// Resolves a name that the user typed to an existing file, or else to a sample in one of
+/// `folders`.
+pub fn find(named: PathBuf, folders: &[&str]) -> Result<PathBuf, UserError> {
+    // `-` is standard input.
+    if named == Path::new("-") || named.exists() && !named.is_dir() {
+        return Ok(named);
+    }
+    let name = named.to_str().unwrap_or_default();
+    folders
+        .iter()
+        .find_map(|folder| files::sample_path(folder, name))
+        .ok_or_else(|| {
+            if files::sample_path(files::SWEEPS, name).is_some() {
+                return UserError::new("this example is a sweep, not a scenario")
+                    .with_help(format!("use `lbsim sweep {name}`"));
+            }
+            let samples = folders.iter().flat_map(|folder| files::samples(folder));
+            let names: Vec<&str> = samples.map(|sample| sample.name).collect();
+            let hint = nearest(name, &names).map(|hint| format!("did you mean {hint}?"));
+            let hint = hint
+                .unwrap_or_else(|| "`lbsim list examples` shows the bundled examples".to_owned());
+            UserError::new("no such file or example").with_help(hint)
+        })
+}
+
+/// Splits a `--set` argument of the form `KEY=VALUE`. `policy=a,b` is short for a list of names.
+pub fn parse_override(text: &str) -> Result<(String, String), String> {
+    let is_in_names = |c: char| c.is_alphanumeric() || "_- ".contains(c) || c == POLICY_SEPARATOR;
+    match text.split_once('=') {
+        Some(("policy", names))
+            if names.contains(POLICY_SEPARATOR) && names.chars().all(is_in_names) =>
+        {
+            let names: Vec<&str> = names.split(POLICY_SEPARATOR).map(str::trim).collect();
+            Ok(("policy".to_owned(), toml::Value::from(names).to_string()))
+        }
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok((key.trim().to_owned(), value.trim().to_owned()))
+        }
+        _ => Err("expected KEY=VALUE, such as nodes.count=16".into()),
+    }
+}
+
+/// Reads a scenario or sweep file. The path `-` means standard input.
+pub fn read(file: &Path) -> Result<String, UserError> {
+    let is_stdin = file == Path::new("-");
+    let text = if is_stdin {
+        files::read_text(io::stdin())
+    } else {
+        files::read_scenario(file)
+    };
+    text.map_err(|error| UserError::new(read_error_message(file, &error)).with_file(file.display()))
+}
+
+/// Returns the name by which the user knows a file: the bare name of a sample, or else the path.
+pub fn display_name(file: &Path) -> String {
+    let sample = file.file_stem().filter(|_| files::is_embedded(file));
+    sample.map_or(file, Path::new).display().to_string()
+}
+
+/// Returns whether a TOML text is a sweep rather than a scenario.
+pub fn is_sweep(text: &str) -> bool {
+    has_any_key(text, &["base", "axes"])
+}
+
+/// Returns whether a TOML text has any of these top-level keys.
+pub fn has_any_key(text: &str, keys: &[&str]) -> bool {
+    let table = text.parse::<toml::Table>().unwrap_or_default();
+    keys.iter().any(|key| table.contains_key(*key))
+}
+
+/// Resolves a document and checks that it fits into this machine's memory.
+///
+/// `read` returns the contents of a file that the scenario refers to. `check` can reject the
+/// scenario for further reasons. The scenario may name the policies in `custom`.
+pub fn resolve(
+    document: &Document,
+    read: &dyn Fn(&str) -> Result<String, String>,
+    check: &ExtraCheck<'_>,
+    custom: &[CustomPolicy],
+) -> ConfigResult<Study> {
+    let memory = AvailableMemory::now();
+    let fits = |scenario: &Study| {
+        let shortage = memory.and_then(|memory| scenario.check_fits(memory.total_bytes));
+        shortage.or_else(|| check(scenario))
+    };
+    Study::resolve(document, read, custom, &fits)
+}
+
+/// Fills in the arrival rate from the scenario's trace, so that the load and the memory use are
+/// known before the run.
+///
+/// The trace is looked up next to `file`. The memory check is repeated with the new values.
+pub fn with_trace_statistics(
+    mut scenario: Study,
+    file: &Path,
+    traces: &Traces,
+) -> ConfigResult<Study> {
+    if let Arrivals::Trace(trace) = &mut scenario.model.workload.arrivals {
+        let path = file.with_file_name(&trace.file);
+        let rate = traces.rate(&path, trace, scenario.model.duration_ns);
+        let unreadable = |error| {
+            let cause = RunError::Trace(error).into();
+            vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
+        };
+        trace.rate = trace.rate.or(rate.map_err(unreadable)?);
+        scenario.update_dependency_load();
+    }
+    let error = AvailableMemory::now().and_then(|memory| scenario.check_fits(memory.total_bytes));
+    error.map_or(Ok(scenario), |error| Err(vec![error]))
+}

@@ -1,0 +1,89 @@
+//! Builds points from invented metrics, so that decision rules can be tested without simulating.
+
+use std::sync::Arc;
+
+use lbsim_runner::results::{Point, Results, Run};
+use lbsim_runner::study::Study;
+use sim_core::metrics::MetricId;
+use sim_core::metrics::results::RunMetrics;
+
+use crate::analysis::scenario::parse_override;
+
+/// Values of metrics. If a metric occurs twice, the last value counts.
+pub type Values<'a> = &'a [(MetricId, f64)];
+
+/// Four servers with 8 slots each and two load balancers, measured for 100 s at 100 req/s.
+const BASE: &str = "
+name = 'test'
+duration = '100s'
+warmup = '0s'
+policy = 'random'
+nodes.count = 2
+workload.arrivals.poisson.rate = '100/s'
+servers = [{ count = 4, concurrency = 8, service_time.constant.mean = '10ms' }]
+";
+
+/// Returns the base scenario with `changes` applied. Each line has the form `key = value`.
+pub fn scenario(changes: &str) -> Study {
+    let lines = changes.lines().filter(|line| !line.trim().is_empty());
+    let overrides: Vec<_> = lines
+        .map(|line| parse_override(line).expect(line))
+        .collect();
+    Study::parse(BASE, &overrides, &|_| Err(String::new())).expect(changes)
+}
+
+/// Prepends the named dependencies to `changes`. Each has two servers with a concurrency of 4, a
+/// backlog of 6 and a service time of 5 ms.
+pub fn with_services(names: &[&str], changes: &str) -> String {
+    let group = "count = 2, concurrency = 4, backlog = 6, service_time.constant.mean = '5ms'";
+    let service = |name| format!("dependency.{name}.servers = [{{ {group} }}]\n");
+    names.iter().map(service).collect::<Vec<_>>().concat() + changes
+}
+
+/// Returns the metrics of a run with 1,000 successful requests, overridden by `values`.
+pub fn metrics(values: Values<'_>) -> RunMetrics {
+    let healthy = [
+        (MetricId::Arrived, 1000.0),
+        (MetricId::Ok, 1000.0),
+        (MetricId::SuccessRate, 1.0),
+        (MetricId::Amplification, 1.0),
+        (MetricId::ServiceMsMean, 10.0),
+    ];
+    RunMetrics::from_values(healthy.iter().chain(values).copied())
+}
+
+/// Returns the metrics of a run in which `count` of 1,000 requests end with `outcome`.
+pub fn failures(outcome: MetricId, count: f64) -> Vec<(MetricId, f64)> {
+    let ok = 1000.0 - count;
+    vec![
+        (outcome, count),
+        (MetricId::Ok, ok),
+        (MetricId::SuccessRate, ok / 1000.0),
+    ]
+}
+
+/// Returns a point with one run of the changed scenario. See [`scenario`] and [`metrics`].
+pub fn point(changes: &str, values: Values<'_>) -> Point {
+    point_with(changes, metrics(values))
+}
+
+/// Returns a point with one run that has exactly the given metrics.
+pub fn point_with(changes: &str, metrics: RunMetrics) -> Point {
+    let run = Run {
+        replication: 0,
+        outcome: Ok(metrics),
+        details: None,
+    };
+    Point {
+        runs: vec![run],
+        ..Point::new(Arc::new(scenario(changes)), 0, "test".to_owned())
+    }
+}
+
+/// Wraps points as the results of one scenario.
+pub fn results(points: Vec<Point>) -> Results {
+    Results {
+        points,
+        ..Results::default()
+    }
+}

@@ -1,0 +1,195 @@
+//! Reduces the errors in a scenario to the mistakes that caused them, and names the key that the
+//! user probably meant.
+//!
+//! The parser reports each table by itself. One misplaced key can therefore cause several errors,
+//! none of which says where the key belongs.
+
+use lbsim_runner::study::KEYS;
+use sim_core::config::{ConfigError, Origin};
+use sim_core::settings::error::{ErrorKind, QuickFix};
+use sim_core::settings::prelude::Shape;
+use sim_core::settings::reader::{join, path_covers};
+use sim_core::settings::units::parse_duration;
+
+/// Words that users try as keys, mostly the names of options, with the real key and an example.
+const INTENDED_KEYS: [(&str, &str, &str); 6] = [
+    ("rate", "workload.arrivals.poisson.rate", "1200/s"),
+    ("balancers", "nodes.count", "4"),
+    ("servers", "servers.0.count", "40"),
+    ("concurrency", "servers.0.concurrency", "12"),
+    (
+        "service_time",
+        "servers.0.service_time.exponential.mean",
+        "60ms",
+    ),
+    ("slo", "slo.error_rate", "'<= 0.1%'"),
+];
+
+/// Returns `errors` without repetitions and without those that only follow from a misspelled or
+/// misplaced key. Adds a fix where a common mistake has none.
+pub fn clarify(errors: &[ConfigError]) -> Vec<ConfigError> {
+    let mut clarified: Vec<ConfigError> = Vec::new();
+    for error in errors {
+        let is_consequence = errors.iter().any(|cause| follows_from(error, cause));
+        // The parser reports some errors once for each policy.
+        let is_same = |other: &ConfigError| {
+            (&other.key, &other.problem, &other.origin, &other.span)
+                == (&error.key, &error.problem, &error.origin, &error.span)
+        };
+        if !is_consequence && !clarified.iter().any(is_same) {
+            clarified.push(with_hint(error));
+        }
+    }
+    clarified
+}
+
+/// Returns whether `error` only says that the key which the unknown key `cause` stands for is
+/// absent.
+fn follows_from(error: &ConfigError, cause: &ConfigError) -> bool {
+    if cause.kind != ErrorKind::UnknownKey || error.kind != ErrorKind::Other {
+        return false;
+    }
+    let is_missing = matches!(error.quick_fixes[..], [QuickFix::AddLine(_)]);
+    if let [QuickFix::Replace(name)] = &cause.quick_fixes[..] {
+        let table = cause.key.rsplit_once('.').map_or("", |(table, _)| table);
+        return is_missing && error.key == join(table, name);
+    }
+    let Some((key, _)) = intended_key(cause) else {
+        return false;
+    };
+    if error.key == key {
+        is_missing
+    } else {
+        // The table that should have the key is incomplete.
+        !error.key.is_empty() && path_covers(&error.key, key)
+    }
+}
+
+/// Returns the key that the user probably meant, with an example value.
+fn intended_key(error: &ConfigError) -> Option<(&'static str, &'static str)> {
+    let word = match error.kind {
+        ErrorKind::UnknownKey => error.key.strip_prefix("workload.").unwrap_or(&error.key),
+        // In a file, the parser's advice on the syntax of the table is better.
+        ErrorKind::WrongType if error.origin != Origin::File => &error.key,
+        _ => return None,
+    };
+    let word = word.replace('-', "_");
+    let (_, key, example) = INTENDED_KEYS.iter().find(|(name, ..)| *name == word)?;
+    Some((key, example))
+}
+
+/// Returns whether `error` is about a distribution that was written as a plain duration.
+fn is_duration_for_distribution(error: &ConfigError) -> bool {
+    let value = error.value_text.as_deref().unwrap_or_default();
+    let name = error.key.rsplit('.').next().unwrap_or_default();
+    let mean = format!(".{name}.exponential.mean");
+    parse_duration(value.trim_matches(['"', '\''])).is_ok()
+        && KEYS.iter().any(|key| key.path.ends_with(&mean))
+}
+
+/// Returns a key of the table that `error` is about, with a value, if the table can be `"off"` and
+/// was given as something other than a table.
+fn key_that_turns_on(error: &ConfigError) -> Option<(&'static str, &'static str)> {
+    let index = KEYS.iter().position(|key| key.path == error.key)?;
+    let can_be_off = matches!(
+        KEYS[index].shape,
+        Shape::Either(Shape::Words(_), Shape::Table)
+    );
+    if !can_be_off || error.kind != ErrorKind::WrongType {
+        return None;
+    }
+    let first = KEYS.get(index + 1)?;
+    Some((first.path, first.default_toml.unwrap_or("VALUE")))
+}
+
+/// Adds a fix if `error` is a common mistake.
+pub fn with_hint(error: &ConfigError) -> ConfigError {
+    let is_override = matches!(error.origin, Origin::Override(_));
+    let fix = if let Some((key, example)) = intended_key(error) {
+        if is_override {
+            format!("write {key}={example}")
+        } else {
+            format!("the key is `{key}`")
+        }
+    } else if let Some((key, value)) = key_that_turns_on(error) {
+        format!(
+            "write \"off\", or turn it on with a table or one of its keys, such as {key}={value}; see `lbsim list keys {}`",
+            error.key
+        )
+    } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {
+        return error.clone().fix("change it here, or with --warmup TIME");
+    } else if is_duration_for_distribution(error) {
+        let name = error.key.rsplit('.').next().unwrap_or_default();
+        let value = error.value_text.as_deref().unwrap_or_default();
+        let fix = if is_override {
+            format!(
+                "name a distribution: {}.exponential.mean={value}",
+                error.key
+            )
+        } else {
+            format!("name a distribution: {name}.exponential.mean = {value}")
+        };
+        return error.clone().fix(fix);
+    } else {
+        return error.clone();
+    };
+    ConfigError {
+        allowed: None,
+        quick_fixes: Vec::new(),
+        ..error.clone().fix(fix)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_runner::study::Study;
+
+    use super::*;
+
+    const VALID: &str = "name = 'a'\nduration = '1s'\npolicy = ['nginx', 'haproxy']\n\
+                         [[servers]]\ncount = 2\nconcurrency = 4\n\
+                         service_time.exponential.mean = '5ms'\n\
+                         [workload]\narrivals.poisson.rate = '9/s'\n";
+
+    fn fixes(text: &str, overrides: &[(String, String)]) -> Vec<String> {
+        let parsed = Study::parse(text, overrides, &|_| Err(String::new()));
+        let errors = clarify(&parsed.err().unwrap_or_default()).into_iter();
+        errors.map(|it| it.fix.unwrap_or_default()).collect()
+    }
+
+    #[test]
+    fn one_mistake_gives_one_error_with_its_fix() {
+        for (valid, mistake, fix) in [
+            ("concurrency", "concurency", "did you mean `concurrency`?"),
+            (
+                "arrivals.poisson.rate",
+                "rate",
+                "the key is `workload.arrivals.poisson.rate`",
+            ),
+            (
+                "service_time.exponential.mean",
+                "service_time",
+                "name a distribution: service_time.exponential.mean = '5ms'",
+            ),
+        ] {
+            assert_eq!(fixes(&VALID.replace(valid, mistake), &[]), [fix]);
+        }
+    }
+
+    #[test]
+    fn an_invalid_value_is_reported_next_to_a_misplaced_key() {
+        let text = VALID.replace("concurrency = 4", "concurrency = 0");
+        let text = text.replace("arrivals.poisson.rate", "rate");
+        assert_eq!(fixes(&text, &[]).len(), 2);
+    }
+
+    #[test]
+    fn the_suggested_overrides_are_valid() {
+        for (word, key, example) in INTENDED_KEYS {
+            let tried = fixes(VALID, &[(word.to_owned(), "4".to_owned())]);
+            assert_eq!(tried[0], format!("write {key}={example}"));
+            let suggested = [(key.to_owned(), example.to_owned())];
+            assert_eq!(fixes(VALID, &suggested), [""; 0], "{key}");
+        }
+    }
+}

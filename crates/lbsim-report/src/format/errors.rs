@@ -1,0 +1,207 @@
+//! Formats the errors in a scenario or sweep file as rustc does, with the source line, an underline
+//! and a suggested fix.
+
+use std::ops::Range;
+use std::path::Path;
+
+use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
+use lbsim_redact::HIDDEN;
+use sim_core::UserError;
+use sim_core::config::{ConfigError, CustomPolicy, Origin};
+
+use super::error_hints::{clarify, with_hint};
+use super::excerpt::{Excerpt, Vocabulary, redact_error};
+use super::wrap::break_line;
+use super::{max_width, number};
+
+/// What precedes a note or a help text, in a file with up to 9,999 lines.
+const NOTE_PREFIX: &str = "     = note: ";
+
+/// The path of a file as the user would write it, and its content.
+pub type Source<'a> = (&'a Path, &'a str);
+
+/// Formats the errors in a `sweep` file and its `base` scenario, and counts them. For a single
+/// scenario, pass the same file twice. The names and keys of the policies `custom` are not hidden.
+pub fn render_all(
+    base: Source,
+    sweep: Source,
+    errors: &[ConfigError],
+    custom: &[CustomPolicy],
+) -> String {
+    let (vocabulary, errors) = (Vocabulary::with(custom), clarify(errors));
+    let texts: String = errors
+        .iter()
+        .map(|error| render(base, sweep, error, &vocabulary) + "\n\n")
+        .collect();
+    let count = number::pluralize(errors.len() as u64, "error");
+    format!("{texts}{}: {count}\n", sweep.0.display())
+}
+
+/// Converts an error in the value of a command-line option, which has no file to quote.
+pub fn option_error(option: &str, error: &ConfigError, custom: &[CustomPolicy]) -> UserError {
+    let no_file = (Path::new(""), "");
+    let (_, text) = source_of(no_file, no_file, error);
+    let error = redact_error(text, &with_hint(error), &Vocabulary::with(custom));
+    let is_named = option.strip_prefix("--") == Some(&error.key);
+    let problem = UserError::new(if is_named {
+        error.problem.clone()
+    } else {
+        error.to_string()
+    })
+    .context(option);
+    let allowed = error.allowed.map(|allowed| format!("allowed: {allowed}"));
+    let problem = allowed.into_iter().fold(problem, UserError::with_note);
+    error.fix.into_iter().fold(problem, UserError::with_help)
+}
+
+/// Returns the file or `--set` argument that contains an error.
+pub(crate) fn source_of<'a>(
+    base: Source<'a>,
+    sweep: Source<'a>,
+    error: &'a ConfigError,
+) -> Source<'a> {
+    match &error.origin {
+        Origin::File => base,
+        Origin::Overlay => sweep,
+        Origin::Override(written) => ("--set".as_ref(), written),
+    }
+}
+
+fn render(base: Source, sweep: Source, error: &ConfigError, vocabulary: &Vocabulary) -> String {
+    let (path, text) = source_of(base, sweep, error);
+    let error = &redact_error(text, error, vocabulary);
+    let ConfigError {
+        span,
+        value_text,
+        allowed,
+        fix,
+        ..
+    } = error;
+    let path = path.to_string_lossy();
+    let mut group =
+        Group::with_title(Level::ERROR.primary_title(wrap_beside("error: ", &error.to_string())));
+    let excerpt =
+        (span.as_ref()).map(|span| Excerpt::new(text, visible_span(text, span), error, vocabulary));
+    if let Some(excerpt) = &excerpt {
+        let snippet = Snippet::source(&excerpt.text).line_start(excerpt.first_line);
+        let annotation = AnnotationKind::Primary.span(excerpt.span.clone());
+        group = group.element(snippet.path(&*path).annotation(annotation));
+    } else {
+        group = group.element(annotate_snippets::Origin::path(&*path));
+        if let Some(value_text) = value_text {
+            group = group.element(Level::NOTE.message(format!("it is {value_text}")));
+        }
+    }
+    if excerpt.as_ref().is_some_and(Excerpt::hides_text) {
+        let legend = format!("`{HIDDEN}` stands for text that could be secret");
+        group = group.element(Level::NOTE.message(legend));
+    }
+    if let Some(allowed) = allowed {
+        group = group
+            .element(Level::NOTE.message(wrap_beside(NOTE_PREFIX, &format!("allowed: {allowed}"))));
+    }
+    if let Some(fix) = fix {
+        group = group.element(Level::HELP.message(wrap_beside(NOTE_PREFIX, fix)));
+    }
+    Renderer::styled().term_width(max_width()).render(&[group])
+}
+
+/// Wraps `text` so that it fits to the right of `prefix`, which the renderer adds.
+fn wrap_beside(prefix: &str, text: &str) -> String {
+    break_line(text, max_width() - prefix.len()).join("\n")
+}
+
+/// Extends an empty span to the next character, so that there is something to underline.
+pub(crate) fn visible_span(text: &str, span: &Range<usize>) -> Range<usize> {
+    let next = text.get(span.start..).and_then(|rest| rest.chars().next());
+    span.start..span.end.max(span.start + next.map_or(0, char::len_utf8))
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_runner::study::Study;
+
+    use super::*;
+    use crate::json::errors::document;
+
+    fn errors(text: &str) -> Vec<ConfigError> {
+        Study::parse(text, &[], &|_| Err("none".into())).expect_err("faulty")
+    }
+
+    /// Truncating a file at every character produces many kinds of syntax errors and missing keys.
+    #[test]
+    fn errors_in_a_truncated_file_can_be_rendered() {
+        let text = include_str!("../../../../sim-cli/tests/faulty.toml")
+            .replace("mean", "m\u{f6}an\u{1f980}");
+        for (end, _) in text.char_indices() {
+            let file = ("x.toml".as_ref(), &text[..end]);
+            let errors = errors(file.1);
+            assert!(
+                errors
+                    .iter()
+                    .all(|error| render(file, file, error, &Vocabulary::with(&[]))
+                        .contains("x.toml"))
+            );
+            let listed = document(file, file, &errors, &[]);
+            assert_eq!(
+                listed["errors"].as_array().map(Vec::len),
+                Some(clarify(&errors).len())
+            );
+        }
+    }
+
+    /// Returns the errors in `text` for the terminal, followed by those in JSON.
+    fn report(text: &str, errors: &[ConfigError]) -> String {
+        let file = ("x.toml".as_ref(), text);
+        let terminal = crate::format::style::plain(&render_all(file, file, errors, &[]));
+        terminal + &document(file, file, errors, &[]).to_string()
+    }
+
+    #[test]
+    fn a_value_is_quoted_only_from_a_scenario_and_only_if_it_is_no_url() {
+        let scenario = "\nworkload.arrivals.poisson.rate = '1/s'";
+        for (line, is_url) in [
+            ("policy = 'hunter'", false),
+            ("duration = '5hunter'", false),
+            ("workload.timeout = \"\"\"\nhunter\n\"\"\"", false),
+            ("duration = 'postgres://bob:hunter@db'", true),
+            ("policy = 'bob:hunter@db'", true),
+        ] {
+            let has_value = |text: &str| report(text, &errors(text)).contains("hunter");
+            assert!(!has_value(line), "{line}");
+            assert_eq!(has_value(&format!("{line}{scenario}")), !is_url, "{line}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_key_in_a_failure_test_is_readable() {
+        let text = "drill.tests = [{ faults = [{ duration = '2s' }] }]";
+        let error = ConfigError {
+            kind: sim_core::settings::error::ErrorKind::UnknownKey,
+            span: Some(15..text.len() - 1),
+            ..ConfigError::new("drill.tests.0: faults.0.duration", "unknown key")
+        };
+        let report = report(text, &[error]);
+        assert!(report.contains(text) && !report.contains("***"), "{report}");
+    }
+
+    #[test]
+    fn json_columns_count_characters() {
+        let text = "name = \"x\"\nduration = \"1s\"\n\"sp\u{e9}ed\" = 1\nseed = \"\"\"\n1\"\"\"\n";
+        let file = ("x.toml".as_ref(), text);
+        let json = document(file, file, &errors(text), &[]);
+        for (title, expected) in [
+            ("servers: is missing", [None; 4]),
+            ("sp\u{e9}ed: unknown key", [3, 1, 3, 8].map(Some)),
+            (
+                "seed: must be a whole number, not a string",
+                [4, 8, 5, 5].map(Some),
+            ),
+        ] {
+            let mut errors = json["errors"].as_array().into_iter().flatten();
+            let error = errors.find(|error| error["text"] == title).expect(title);
+            let span = ["line", "column", "end_line", "end_column"].map(|key| &error[key]);
+            assert_eq!(span.map(serde_json::Value::as_u64), expected, "{title}");
+        }
+    }
+}

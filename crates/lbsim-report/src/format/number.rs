@@ -1,0 +1,231 @@
+//! Formats numbers and durations.
+
+use crate::analysis::assertions::is_rounding_error;
+pub use sim_core::util::format::{format_rounded_duration, group_digits, pluralize};
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::MILLISECOND;
+pub use sim_core::util::time::format_duration as duration;
+
+/// The formatted parts of an estimate.
+#[derive(Clone, Debug, Default)]
+pub struct EstimateParts {
+    /// The mean, or a lower bound of it.
+    pub mean: String,
+    /// The half-width of the confidence interval, if there is one.
+    pub half_width: Option<String>,
+}
+
+/// Formats a mean with about three significant digits, and the half-width of its confidence
+/// interval with the same decimals. The half-width gets one or two significant digits.
+///
+/// A lower bound must be a time in milliseconds, and is formatted with its unit: `> 5.0 s`.
+pub fn estimate(interval: Interval) -> EstimateParts {
+    let Interval {
+        mean,
+        half_width,
+        is_lower_bound,
+    } = interval;
+    if is_lower_bound {
+        let bound = if mean < 1e3 {
+            format!("> {:.0} ms", mean.floor())
+        } else {
+            format!("> {:.1} s", (mean / 100.0).floor() / 10.0)
+        };
+        return EstimateParts {
+            mean: bound,
+            half_width: None,
+        };
+    }
+    let decimals = match half_width.filter(|half_width| !is_rounding_error(*half_width, mean)) {
+        Some(half_width) => {
+            decimals(mean, 3).clamp(decimals(half_width, 1), decimals(half_width, 2))
+        }
+        None if mean.fract() == 0.0 => 0,
+        None => decimals(mean, 3),
+    };
+    EstimateParts {
+        mean: fixed(mean, decimals),
+        half_width: half_width.map(|half_width| fixed(half_width, decimals)),
+    }
+}
+
+/// Formats the estimates of a right-aligned column so that their `±` signs line up.
+pub fn align(estimates: impl IntoIterator<Item = EstimateParts>) -> Vec<String> {
+    let estimates: Vec<EstimateParts> = estimates.into_iter().collect();
+    let half_widths = estimates
+        .iter()
+        .filter_map(|parts| parts.half_width.as_ref());
+    let widest = half_widths.map(String::len).max();
+    let cell = |EstimateParts { mean, half_width }| match (half_width, widest) {
+        (Some(half_width), Some(widest)) => format!("{mean} ± {half_width:widest$}"),
+        (None, Some(widest)) => format!("{mean}   {:widest$}", ""),
+        (_, None) => mean,
+    };
+    estimates.into_iter().map(cell).collect()
+}
+
+/// Formats a value with four significant digits. The integer part is never shortened, and a value
+/// below 1 is never rounded up to 1.
+pub fn plain(value: f64) -> String {
+    let decimals = match value {
+        _ if value.fract() == 0.0 => 0,
+        0.0..1.0 => decimals(value, 4).max(decimals(1.0 - value, 1)),
+        _ => decimals(value, 4),
+    };
+    fixed(value, decimals)
+}
+
+/// Formats a round value with all of its digits: `2,500`, `0.25`.
+pub fn exact(value: f64) -> String {
+    fixed(value, decimals(value, 6).max(1))
+        .trim_end_matches('0')
+        .trim_end_matches('.')
+        .to_owned()
+}
+
+/// Formats a value with this many decimals, and with commas between the thousands.
+fn fixed(value: f64, decimals: usize) -> String {
+    let digits = format!("{:.decimals$}", value.abs());
+    let (integer, fraction) = digits.split_at(digits.find('.').unwrap_or(digits.len()));
+    let integer = integer.parse().map_or(integer.to_owned(), group_digits);
+    let sign = if value < 0.0 { "-" } else { "" };
+    format!("{sign}{integer}{fraction}")
+}
+
+/// Formats two shares as [`percentage`] does, but with more decimals if they are close.
+pub fn distinct_percentages(shares: [f64; 2]) -> [String; 2] {
+    let difference = (shares[0] - shares[1]).abs();
+    if difference >= 0.5 * shares[0].max(shares[1]) {
+        return shares.map(percentage);
+    }
+    let decimals = decimals(100.0 * difference, 1).max(usize::from(shares[0] < 0.1));
+    shares.map(|share| format!("{:.decimals$}%", 100.0 * share))
+}
+
+/// Formats a relative difference that is given in percent: `+14%`, `-3.3%`, `+0.04%`.
+pub fn signed_percent(percent: f64) -> String {
+    let decimals = match percent.abs() {
+        0.0 => return "0%".to_owned(),
+        size if size < 0.1 => decimals(size, 1),
+        size => usize::from(size < 9.95),
+    };
+    let sign = if percent > 0.0 { "+" } else { "" };
+    format!("{sign}{}%", fixed(percent, decimals))
+}
+
+/// Formats a count or a mean of counts: `16,964`, `0.3`.
+pub fn count(mean: f64) -> String {
+    if mean < 10.0 && mean.fract() != 0.0 {
+        return format!("{mean:.1}");
+    }
+    group_digits(mean.round_ties_even() as u64)
+}
+
+/// Formats a share as a short percentage: `30%`, `6.6%`, `0.09%`, `99.6%`. A share that is neither
+/// 0 nor 1 is never shown as `0%` or `100%`.
+pub fn percentage(share: f64) -> String {
+    let percent = 100.0 * share;
+    let decimals = match percent.abs() {
+        size if size < 1e-9 => return "0%".to_owned(),
+        size if size < 0.001 => return "<0.001%".to_owned(),
+        size if (size - size.round()).abs() < 1e-9 => 0,
+        size if (99.0..100.0).contains(&size) => decimals(100.0 - size, 1),
+        size if size < 1.0 => decimals(size, 1),
+        size => usize::from(size < 9.95),
+    };
+    format!("{percent:.decimals$}%")
+}
+
+/// Formats a factor with up to three decimals: `2x`, `1.55x`.
+pub fn multiple(factor: f64) -> String {
+    let digits = fixed(factor, 3);
+    format!("{}x", digits.trim_end_matches('0').trim_end_matches('.'))
+}
+
+/// Formats a request rate: `4,200 req/s`.
+pub fn rate(per_second: f64) -> String {
+    format!("{} req/s", count(per_second))
+}
+
+/// Formats a time in milliseconds with three significant digits and a suitable unit: `54 ms`.
+pub fn millis(ms: f64) -> String {
+    format_rounded_duration(ms * MILLISECOND as f64)
+}
+
+/// Returns the number of decimals that show `significant` digits of `value`, but at most 9.
+fn decimals(value: f64, significant: i32) -> usize {
+    if value == 0.0 || !value.is_finite() {
+        return 0;
+    }
+    (significant - 1 - value.abs().log10().floor() as i32).clamp(0, 9) as usize
+}
+
+/// Formats a rough wall-clock time such as `3 min`.
+pub fn rough_duration(seconds: f64) -> String {
+    match seconds {
+        s if s < 100.0 => format!("{:.0} s", s.max(1.0)),
+        s if s < 6_000.0 => format!("{:.0} min", s / 60.0),
+        s if s < 360_000.0 => format!("{:.1} h", s / 3_600.0),
+        s => format!("{:.0} days", s / 86_400.0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_have_as_many_digits_as_they_need() {
+        let with = |mean, half_width, is_lower_bound| {
+            let interval = Interval {
+                mean,
+                half_width,
+                is_lower_bound,
+            };
+            align([estimate(interval)]).remove(0)
+        };
+        let interval = |mean, half_width| with(mean, half_width, false);
+        for (actual, expected) in [
+            (rough_duration(0.2), "1 s"),
+            (rough_duration(864_000.0), "10 days"),
+            (duration(0), "0 s"),
+            (duration(1_500), "1.5 µs"),
+            (format_rounded_duration(4_123_456_789.0), "4.12 s"),
+            (plain(123_456.7), "123,457"),
+            (plain(0.001_234_56), "0.001235"),
+            (plain(1e-300), "0.000000000"),
+            (plain(f64::INFINITY), "inf"),
+            (plain(0.999_994), "0.999994"),
+            (interval(12.3456, Some(0.0234)), "12.35 ± 0.02"),
+            (interval(49.29, Some(0.52)), "49.3 ± 0.5"),
+            (interval(-1234.5, Some(120.0)), "-1,234 ± 120"),
+            (interval(0.99, Some(1e-16)), "0.990 ± 0.000"),
+            (interval(12.3456, None), "12.3"),
+            (with(5_049.9, Some(1.0), true), "> 5.0 s"),
+            (with(999.9, None, true), "> 999 ms"),
+            (distinct_percentages([0.05, 0.001]).join(" "), "5% 0.1%"),
+            (
+                distinct_percentages([0.216, 0.215]).join(" "),
+                "21.6% 21.5%",
+            ),
+            (signed_percent(-0.04), "-0.04%"),
+            (signed_percent(3.26), "+3.3%"),
+            (signed_percent(2_122.2), "+2,122%"),
+            (count(0.333), "0.3"),
+            (count(7.0), "7"),
+            (count(813.7), "814"),
+            (count(1_016_964.0), "1,016,964"),
+            (percentage(0.0), "0%"),
+            (percentage(1e-7), "<0.001%"),
+            (percentage(0.000_9), "0.09%"),
+            (percentage(0.01), "1%"),
+            (percentage(0.066), "6.6%"),
+            (percentage(0.304), "30%"),
+            (percentage(0.999_6), "99.96%"),
+            (rate(4_200.0), "4,200 req/s"),
+            (millis(54.0), "54 ms"),
+        ] {
+            assert_eq!(actual, expected);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The events of a scenario in a report: their marks on the timeline, and their table.
+
+use crate::analysis::events::{EventReport, report};
+use lbsim_runner::results::Point;
+use serde::Serialize;
+use sim_core::util::time::seconds;
+
+use super::escape;
+use crate::format::style;
+use crate::text::events;
+
+/// The mark of one fault on the timeline: a line at each of its events, and a label.
+#[derive(Serialize)]
+pub(super) struct Mark {
+    text: String,
+    from_s: f64,
+    /// `None` if the fault does not end within the run.
+    to_s: Option<f64>,
+}
+
+/// Returns the marks of the scenario whose policies are `points`, in time order.
+pub(super) fn marks(points: &[Point]) -> Vec<Mark> {
+    let (ends, starts): (Vec<_>, Vec<_>) =
+        report(points).into_iter().partition(|it| it.event.is_end);
+    let mark = |start: &EventReport| {
+        let fault = |report: &EventReport| (report.service, report.event.fault);
+        let end = ends.iter().find(|end| fault(end) == fault(start));
+        Mark {
+            text: events::describe(&points[0].scenario, start),
+            from_s: seconds(start.event.at_ns),
+            to_s: end.map(|end| seconds(end.event.at_ns)),
+        }
+    };
+    starts.iter().map(mark).collect()
+}
+
+/// Renders the table of events. Returns an empty string if the scenario has no faults.
+pub(super) fn section(points: &[Point]) -> String {
+    events::render(points).map_or_else(String::new, |table| {
+        format!(
+            "<section><h2>Events</h2>\n<pre>{}</pre></section>\n",
+            escape(&style::plain(&table))
+        )
+    })
+}

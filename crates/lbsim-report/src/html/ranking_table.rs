@@ -1,0 +1,132 @@
+//! The table of an HTML report with a single setting: one row per alternative, best first.
+
+use crate::analysis::assertions::is_rounding_error;
+use lbsim_runner::results::Point;
+use sim_core::metrics::Metric;
+use sim_core::metrics::stability::Verdict;
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::{MILLISECOND, Nanos};
+
+use super::context::ReportContext;
+use super::escape;
+use crate::format::metrics;
+use crate::format::number::{self, EstimateParts};
+use crate::text::{diagnosis, lower_bound};
+
+/// Rows beyond this number go into a collapsed second table.
+const MAX_VISIBLE_ROWS: usize = 10;
+
+/// A latency above this fraction of the timeout is shown as "over" the timeout, because requests
+/// that time out are recorded with the timeout as their latency.
+const TIMEOUT_FRACTION: f64 = 0.999;
+
+const NOTE: &str = "A request that timed out counts with the time that its client \
+    waited. Other failed requests have no latency. ± is the 95% confidence interval.";
+
+/// Renders the table and the note below it.
+pub(super) fn table(context: &ReportContext<'_>, points: &[&Point]) -> String {
+    let mut columns = context.default_metrics();
+    let ranked_on = context.ranked_on;
+    if columns.iter().all(|metric| metric.name != ranked_on.name) {
+        columns.push(ranked_on);
+    }
+    let row = |point: &&Point| {
+        let cells = columns.iter().map(|metric| {
+            let Some(estimate) = point.estimate(*metric) else {
+                return "<td><small></small></td>".to_owned();
+            };
+            let EstimateParts { mean, half_width } = format_value(context, metric, estimate);
+            let half_width = half_width.map_or_else(String::new, |text| format!("± {text}"));
+            format!("<td>{}<small>{half_width}</small></td>", escape(&mean))
+        });
+        let mut description = point.config().description().to_owned();
+        if let Some(verdict) = point
+            .verdict()
+            .filter(|verdict| *verdict != Verdict::Stable)
+        {
+            description = format!(
+                "Status: {}. {description}",
+                diagnosis::verdict_label(verdict)
+            );
+        }
+        format!(
+            "<tr><th scope=\"row\">{}<small>{}</small></th>{}</tr>\n",
+            escape(&point.policy),
+            escape(&description),
+            cells.collect::<String>()
+        )
+    };
+    let rows: Vec<String> = points.iter().map(row).collect();
+    let header = |metric: &&Metric| {
+        format!(
+            "<th scope=\"col\" title=\"{}\">{}</th>",
+            metric.name,
+            metrics::label(metric)
+        )
+    };
+    let headers = columns.iter().map(header).collect::<String>();
+    let table = |rows: &[String], footer: &str| {
+        format!(
+            "<table class=\"ranking\"><thead><tr><th scope=\"col\">policy</th>{headers}</tr></thead>\n\
+             <tbody>{}</tbody>{footer}</table>\n",
+            rows.concat()
+        )
+    };
+    let (visible, collapsed) = rows.split_at(rows.len().min(MAX_VISIBLE_ROWS));
+    let collapsed = (!collapsed.is_empty()).then(|| {
+        format!(
+            "<details><summary>{} more</summary>{}</details>\n",
+            collapsed.len(),
+            table(collapsed, "")
+        )
+    });
+    let footer = lower_bound::value_ms(points, ranked_on)
+        .is_some()
+        .then(|| lower_bound_row(points, &columns));
+    let legend = footer
+        .is_some()
+        .then(|| format!(" {}", lower_bound::LEGEND));
+    format!(
+        "{}{}<p class=\"note\">{NOTE}{}</p>\n",
+        table(visible, &footer.unwrap_or_default()),
+        collapsed.unwrap_or_default(),
+        legend.unwrap_or_default()
+    )
+}
+
+fn lower_bound_row(points: &[&Point], columns: &[&Metric]) -> String {
+    let cell = |metric: &&Metric| match lower_bound::cell(points, metric) {
+        Some(bound) => format!("<td>{bound} ms</td>"),
+        None => "<td></td>".to_owned(),
+    };
+    format!(
+        "<tfoot><tr><th scope=\"row\">{}</th>{}</tr></tfoot>",
+        lower_bound::LABEL,
+        columns.iter().map(cell).collect::<String>()
+    )
+}
+
+/// Formats a mean with its unit, and the half-width of its confidence interval unless that is 0.
+fn format_value(context: &ReportContext<'_>, metric: &Metric, estimate: Interval) -> EstimateParts {
+    let is_front_tier = metric.scope.is_none();
+    if is_front_tier
+        && metric.id.is_latency()
+        && let Some(timeout_ms) = context.timeout_ms()
+        && estimate.mean > TIMEOUT_FRACTION * timeout_ms
+    {
+        let timeout = number::duration((timeout_ms * MILLISECOND as f64) as Nanos);
+        return EstimateParts {
+            mean: format!("over {timeout}"),
+            half_width: None,
+        };
+    }
+    let has_unit = metric.unit != "ms" || estimate.is_lower_bound;
+    let EstimateParts { mean, half_width } = metrics::format_estimate(metric, estimate);
+    let is_exact = estimate
+        .half_width
+        .is_some_and(|half_width| is_rounding_error(half_width, estimate.mean));
+    EstimateParts {
+        mean: if has_unit { mean } else { mean + " ms" },
+        half_width: half_width.filter(|_| !is_exact),
+    }
+}

@@ -1,0 +1,53 @@
+//! The output of `lbsim sweep --json` for the generated fleets.
+
+use std::path::Path;
+
+use lbsim_runner::fleets::VERSION;
+use lbsim_runner::fleets::league::{League, Measure, SeedSet, Standing};
+use lbsim_runner::sweep::fleets::Entry;
+use serde::Serialize;
+
+use super::versioned_line;
+use crate::text::league::command;
+
+#[derive(Serialize)]
+struct LeagueJson<'a> {
+    /// The results directory.
+    out: String,
+    suite_version: u32,
+    seeds: SeedSet,
+    league: Vec<Standing<'a>>,
+    /// Up to three fleets for each of the user's policies.
+    worst_fleets: Vec<LossJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct LossJson<'a> {
+    policy: &'a str,
+    fleet: u32,
+    loses_in: Measure,
+    best_policy: &'a str,
+    command: String,
+}
+
+/// Formats a league as one line of JSON. `out` is its results directory.
+pub fn document(league: &League, entry: &Entry, out: &Path) -> String {
+    let mut worst_fleets = Vec::new();
+    for candidate in &entry.candidates {
+        let losses = league.worst_fleets(&candidate.label).into_iter();
+        worst_fleets.extend(losses.map(|loss| LossJson {
+            policy: &candidate.label,
+            fleet: loss.seed,
+            loses_in: loss.measure,
+            best_policy: &loss.best.policy,
+            command: command(loss.seed, entry, candidate),
+        }));
+    }
+    versioned_line(&LeagueJson {
+        out: out.display().to_string(),
+        suite_version: VERSION,
+        seeds: league.seed_set(),
+        league: league.standings(),
+        worst_fleets,
+    })
+}

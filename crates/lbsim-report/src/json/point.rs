@@ -1,0 +1,145 @@
+//! The results of one policy in one setting.
+
+use std::collections::BTreeMap;
+
+use crate::analysis::diagnosis::tiers::Calls;
+use lbsim_runner::json::to_value;
+use lbsim_runner::results::Point;
+use serde::Serialize;
+use serde_json::Value;
+use sim_core::metrics::edges::EdgeMetric;
+use sim_core::metrics::stability::Verdict;
+use sim_core::metrics::{LowerBound, METRICS, Metric};
+use sim_core::util::statistics::Interval;
+use sim_core::util::time::seconds;
+
+use crate::text::{diagnosis, tiers};
+
+/// The verdict and the metrics of a point.
+#[derive(Clone, Debug, Serialize)]
+pub struct PointJson {
+    /// `null` if all runs failed.
+    verdict: Option<Verdict>,
+    /// Whether the runs are too short for the confidence intervals to hold.
+    too_short: bool,
+    /// The length of each run. A precision target can raise it above the scenario's `duration`.
+    duration_s: f64,
+    /// The `duration` to try next. Absent unless the runs are too short.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suggested_duration_s: Option<f64>,
+    /// The verdict with its cause, in words.
+    status: String,
+    /// The cause, with the counters and settings on which it rests. Absent if the verdict is stable
+    /// or no cause is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<String>,
+    metrics: BTreeMap<&'static str, MetricJson>,
+    /// The lowest value that any policy can reach, by metric. Absent if no bound is known.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    lower_bound: BTreeMap<&'static str, f64>,
+    /// The results of each dependency, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    dependencies: BTreeMap<String, Self>,
+    /// The calls between services. Only the front tier has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    edges: Vec<EdgeJson>,
+}
+
+/// The metrics of the calls from one service to another.
+#[derive(Clone, Debug, Serialize)]
+struct EdgeJson {
+    caller: String,
+    callee: String,
+    /// Whether the caller ignores the failures of all these calls.
+    optional: bool,
+    metrics: BTreeMap<&'static str, MetricJson>,
+}
+
+impl EdgeJson {
+    fn new(calls: &Calls<'_>) -> Self {
+        let entry = |metric: EdgeMetric| {
+            use EdgeMetric as M;
+            let unit = match metric {
+                M::Calls => "calls",
+                M::CallsPerRequest | M::AttemptsPerCall => "ratio",
+                M::LatencyMsMean | M::LatencyMsP99 | M::PoolWaitMsMean => "ms",
+                M::ErrorRate
+                | M::PoolRejectedRate
+                | M::CanceledRate
+                | M::LoadShare
+                | M::RetryLoadShare => "share",
+            };
+            let json = MetricJson::new(unit, calls.estimate(metric));
+            (metric.name(), json)
+        };
+        Self {
+            caller: calls.caller().to_owned(),
+            callee: calls.callee().to_owned(),
+            optional: !calls.edge.is_required(),
+            metrics: EdgeMetric::ALL.map(entry).into(),
+        }
+    }
+}
+
+/// An estimate with its 95% confidence interval. Unknown values, such as the interval of a single
+/// replication, are `null`.
+#[derive(Clone, Debug, Serialize)]
+struct MetricJson {
+    unit: &'static str,
+    mean: Option<f64>,
+    ci_low: Option<f64>,
+    ci_high: Option<f64>,
+    /// Present if unfinished requests make `mean` a lower bound. There is then no interval.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    censored: bool,
+}
+
+impl MetricJson {
+    fn new(unit: &'static str, estimate: Option<Interval>) -> Self {
+        Self {
+            unit,
+            mean: estimate.map(|estimate| estimate.mean),
+            ci_low: estimate.as_ref().and_then(Interval::low),
+            ci_high: estimate.as_ref().and_then(Interval::high),
+            censored: estimate.is_some_and(|estimate| estimate.is_lower_bound),
+        }
+    }
+}
+
+impl PointJson {
+    /// Collects the given metrics of a point and of its dependencies.
+    pub fn new(point: &Point, metrics: &[&Metric]) -> Self {
+        let entry = |&metric: &&Metric| {
+            let json = MetricJson::new(metric.unit, point.estimate(metric));
+            (metric.name, json)
+        };
+        let dependencies = point.scenario.dependencies.iter().zip(point.dependencies());
+        let bound = point.lower_bound();
+        let bounded = |metric: &'static Metric| Some((metric.name, bound?.value_ms(metric)?));
+        Self {
+            lower_bound: LowerBound::metrics()
+                .into_iter()
+                .filter_map(bounded)
+                .collect(),
+            verdict: point.verdict(),
+            too_short: point.too_short(),
+            duration_s: seconds(point.scenario.duration_ns),
+            suggested_duration_s: point.suggested_duration_ns().map(seconds),
+            status: diagnosis::status(point),
+            cause: match point.verdict() {
+                None | Some(Verdict::Stable) => None,
+                Some(_) => tiers::explanation(point).map(|explanation| explanation.cause),
+            },
+            metrics: metrics.iter().map(entry).collect(),
+            dependencies: dependencies
+                .map(|(dependency, point)| (dependency.name.clone(), Self::new(&point, metrics)))
+                .collect(),
+            edges: Calls::all(point).iter().map(EdgeJson::new).collect(),
+        }
+    }
+}
+
+/// Returns the verdict and all metrics of a point, as the last line of an animation has them.
+pub fn with_all_metrics(point: &Point) -> Value {
+    to_value(&PointJson::new(point, &METRICS.iter().collect::<Vec<_>>()))
+}

@@ -1,0 +1,61 @@
+//! The results of one scenario.
+
+use std::collections::BTreeMap;
+
+use crate::analysis::assertions::Assertion;
+use crate::analysis::run::unsettled_policies;
+use lbsim_runner::results::Results;
+use lbsim_trace::SkippedLines;
+use serde::Serialize;
+use serde_json::Value;
+use sim_core::util::time::seconds;
+
+use super::point::PointJson;
+
+/// The document that `lbsim run --json` prints.
+#[derive(Serialize)]
+struct RunJson<'a> {
+    /// Name of the scenario.
+    name: &'a str,
+    seed: u64,
+    replications: usize,
+    warmup_s: f64,
+    /// Whether pilot runs determined the warm-up.
+    warmup_found: bool,
+    /// The policies whose pilot run found no steady state.
+    warmup_too_short_for: Vec<String>,
+    expect: &'a [Assertion],
+    /// The results of the first policy are repeated at the top level.
+    #[serde(flatten)]
+    first_policy: PointJson,
+    policies: BTreeMap<&'a str, PointJson>,
+    /// The lines of each trace that could not be read.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    traces: &'a [SkippedLines],
+}
+
+impl<'a> RunJson<'a> {
+    fn new(results: &'a Results, assertions: &'a [Assertion], skipped: &'a [SkippedLines]) -> Self {
+        let metrics = results.reported_metrics();
+        let first = &results.points[0];
+        Self {
+            name: &first.scenario.name,
+            seed: first.scenario.seed,
+            replications: results.replications(),
+            warmup_s: seconds(first.scenario.warmup_ns),
+            warmup_found: first.is_settled.is_some(),
+            warmup_too_short_for: unsettled_policies(results),
+            expect: assertions,
+            first_policy: PointJson::new(first, &metrics),
+            policies: (results.points.iter())
+                .map(|point| (point.policy.as_str(), PointJson::new(point, &metrics)))
+                .collect(),
+            traces: skipped,
+        }
+    }
+}
+
+/// Returns the document that `lbsim run --json` prints.
+pub fn document(results: &Results, assertions: &[Assertion], skipped: &[SkippedLines]) -> Value {
+    super::versioned(&RunJson::new(results, assertions, skipped))
+}

@@ -1,0 +1,272 @@
+//! The JSON Schema of scenario files, with which editors complete and check keys.
+//!
+//! The schema checks the names of keys and the types and ranges of their values. It has no
+//! `required` keys, because most depend on other keys. `lbsim check` validates the rest.
+
+use std::ops::Bound;
+
+use lbsim_runner::study::KEYS;
+use serde_json::{Map, Value, json};
+use sim_core::config::{BALANCER_KEYS, CustomPolicy};
+use sim_core::settings::prelude::{Shape, join};
+
+use crate::reference::{self, Key, Policy, PolicyKind};
+
+/// The segment of a path that stands for a list index.
+const INDEX: &str = "N";
+
+/// Returns the schema in JSON Schema draft 7, which TOML editors support best.
+pub fn document(custom: &[CustomPolicy]) -> Value {
+    let (keys, policies) = (
+        reference::scenario_keys(custom),
+        reference::policies(custom),
+    );
+    let builder = Builder {
+        keys: &keys,
+        policies: &policies,
+    };
+    let names: Vec<&str> = policies.iter().map(|policy| policy.name).collect();
+    merged([
+        json!({
+            "$schema": "http://json-schema.org/draft-07/schema#",
+            "title": "lbsim scenario",
+            "description": "Load balancers, servers, traffic and faults to simulate.",
+            "type": "object",
+            "definitions": {
+                "metrics": metrics(),
+                "policy_name": { "enum": names },
+                "derived_policy": builder.derived_policy(),
+            },
+        }),
+        builder.properties(""),
+    ])
+}
+
+/// Builds schemas from the flat list of keys.
+struct Builder<'a> {
+    keys: &'a [Key],
+    policies: &'a [Policy],
+}
+
+impl Builder<'_> {
+    /// Returns the keys directly inside the table at `path`, each with its name in that table.
+    fn children(&self, path: &str) -> impl Iterator<Item = (&'static str, &Key)> {
+        let prefix = if path.is_empty() {
+            String::new()
+        } else {
+            format!("{path}.")
+        };
+        let children = self.keys.iter().filter_map(move |key| {
+            let name = key.path.strip_prefix(&prefix)?;
+            Some((name, key))
+        });
+        children.filter(|(name, _)| !name.contains('.'))
+    }
+
+    /// Returns the schema that allows the keys of the table at `path` and no others.
+    fn properties(&self, path: &str) -> Value {
+        let children = self.children(path);
+        let mut properties: Map<_, _> = children
+            .map(|(name, key)| (name.to_owned(), self.key(key)))
+            .collect();
+        // A table with user-chosen keys is listed as a single key, such as `slo.METRIC`.
+        for key in self.keys {
+            let Some((table, placeholder @ ("METRIC" | "NAME"))) = key.path.rsplit_once('.') else {
+                continue;
+            };
+            let (parent, name) = table.rsplit_once('.').unwrap_or(("", table));
+            if parent == path {
+                let schema = match placeholder {
+                    "METRIC" => reference_to("#/definitions/metrics"),
+                    _ => json!({ "type": "object", "additionalProperties": self.key(key) }),
+                };
+                let description = json!({ "description": key.description });
+                properties.insert(name.to_owned(), merged([schema, description]));
+            }
+        }
+        json!({ "properties": properties, "additionalProperties": false })
+    }
+
+    /// Returns the complete schema of one key.
+    fn key(&self, key: &Key) -> Value {
+        let has_children = self.children(key.path).next().is_some();
+        let mut schema = match key.shape {
+            _ if key.path == "policy" => self.policy(),
+            Shape::Tables => {
+                let table = self.properties(&join(key.path, INDEX));
+                json!({ "type": "array", "items": merged([json!({ "type": "object" }), table]) })
+            }
+            shape if has_children => merged([value_schema(shape), self.properties(key.path)]),
+            shape => value_schema(shape),
+        };
+        match key.shape {
+            // An alternative without parameters can also be written as an empty table.
+            Shape::Choice(words) if has_children => {
+                for word in words.iter().filter(|word| !word.is_empty()) {
+                    if schema["properties"].get(word).is_none() {
+                        schema["properties"][word] =
+                            json!({ "type": "object", "maxProperties": 0 });
+                    }
+                }
+            }
+            Shape::Extends(other) => {
+                for (name, key) in self.children(other) {
+                    schema["properties"][name] = reference_to(&pointer(key.path));
+                }
+            }
+            _ => {}
+        }
+        schema["description"] = description(key).into();
+        if let Some(default) = default_value(key) {
+            schema["default"] = default;
+        }
+        schema
+    }
+
+    /// Returns the schema of `policy`: a name, a list of names, or one table per policy.
+    fn policy(&self) -> Value {
+        let name = reference_to("#/definitions/policy_name");
+        let names = json!({ "type": "array", "items": name });
+        let derived = reference_to("#/definitions/derived_policy");
+        let mut properties = Map::new();
+        for policy in self.policies {
+            let mut schema = if policy.kind == PolicyKind::Algorithm {
+                let mut table = self.properties(&join("policy", policy.name));
+                table["type"] = "object".into();
+                table["properties"]["of"] = name.clone();
+                table
+            } else {
+                derived.clone()
+            };
+            schema["description"] = policy.description.as_str().into();
+            properties.insert(policy.name.to_owned(), schema);
+        }
+        properties.insert("preset".to_owned(), json!({ "anyOf": [name, names] }));
+        // A table with a name of the user's choice must say which policy it configures.
+        let says_which = json!({ "anyOf": [{ "required": ["of"] }, { "required": ["lowest"] }] });
+        json!({
+            "anyOf": [name, names, { "type": "object" }],
+            "properties": properties,
+            "additionalProperties": merged([derived, says_which]),
+        })
+    }
+
+    /// Returns the schema of the table of a proxy, a preset or a renamed policy. Its algorithm
+    /// depends on other keys, so it accepts the parameters of all algorithms.
+    fn derived_policy(&self) -> Value {
+        let parameter = json!({ "description": "A parameter; see `lbsim list policies NAME`." });
+        let mut properties = Map::new();
+        for key in self.policies.iter().flat_map(|policy| &policy.parameters) {
+            let name = key.path.split('.').next().unwrap_or_default();
+            properties.insert(name.to_owned(), parameter.clone());
+        }
+        for (name, key) in self.children("policy.NAME") {
+            properties.insert(name.to_owned(), json!({ "description": description(key) }));
+        }
+        for name in BALANCER_KEYS.iter() {
+            properties.insert((*name).to_owned(), reference_to(&pointer(name)));
+        }
+        json!({ "type": "object", "properties": properties, "additionalProperties": false })
+    }
+}
+
+/// Returns the schema for a value of this shape, apart from the keys inside a table.
+fn value_schema(shape: Shape) -> Value {
+    let words = |words: &[&str]| {
+        let words: Vec<&&str> = words.iter().filter(|word| !word.is_empty()).collect();
+        json!({ "enum": words })
+    };
+    match shape {
+        Shape::Any => json!({}),
+        Shape::Text => json!({ "type": "string" }),
+        Shape::Boolean => json!({ "type": "boolean" }),
+        Shape::Integer { min, max } => {
+            let mut schema = json!({ "type": "integer", "minimum": min });
+            if max < u64::MAX {
+                schema["maximum"] = max.into();
+            }
+            schema
+        }
+        Shape::Number { min, max } => {
+            let mut schema = json!({ "type": "number" });
+            for (bound, inclusive, exclusive) in [
+                (min, "minimum", "exclusiveMinimum"),
+                (max, "maximum", "exclusiveMaximum"),
+            ] {
+                match bound {
+                    Bound::Included(limit) => schema[inclusive] = limit.into(),
+                    Bound::Excluded(limit) => schema[exclusive] = limit.into(),
+                    Bound::Unbounded => {}
+                }
+            }
+            schema
+        }
+        Shape::Words(all) => words(all),
+        Shape::Choice(all) => json!({ "anyOf": [words(all), { "type": "object" }] }),
+        Shape::Table | Shape::Extends(_) => json!({ "type": "object" }),
+        Shape::Tables => json!({ "type": "array", "items": { "type": "object" } }),
+        Shape::List(item) => json!({ "type": "array", "items": value_schema(*item) }),
+        Shape::Map(value) => {
+            json!({ "type": "object", "additionalProperties": value_schema(*value) })
+        }
+        Shape::Either(a, b) => json!({ "anyOf": [value_schema(*a), value_schema(*b)] }),
+        Shape::Like(other) => reference_to(&pointer(other)),
+    }
+}
+
+/// Returns the schema of a table whose keys are metrics, as in `[slo]`.
+fn metrics() -> Value {
+    let metrics = reference::metrics().into_iter().map(|metric| {
+        let schema = json!({ "type": ["string", "number"], "description": metric.description });
+        (metric.name.to_owned(), schema)
+    });
+    // The name of a policy or a dependency can precede the metric, as a table or in a quoted key.
+    json!({
+        "type": "object",
+        "properties": metrics.collect::<Map<_, _>>(),
+        "patternProperties": { "\\.": { "type": ["string", "number"] } },
+        "additionalProperties": { "$ref": "#/definitions/metrics" },
+    })
+}
+
+/// Returns the text that an editor shows for a key.
+fn description(key: &Key) -> String {
+    let values = Some(key.values()).filter(|values| !values.is_empty());
+    let paragraphs = [
+        Some(key.description.to_owned()),
+        values.map(|values| format!("Values: {values}")),
+        key.default.map(|default| format!("Default: {default}")),
+        key.required.then(|| "Required.".to_owned()),
+    ];
+    let paragraphs: Vec<String> = paragraphs.into_iter().flatten().collect();
+    paragraphs.join("\n\n")
+}
+
+/// Returns the default of a key, unless it depends on other keys.
+fn default_value(key: &Key) -> Option<Value> {
+    let declared = KEYS.iter().find(|declared| declared.path == key.path)?;
+    let value: toml::Value = declared.default_toml?.parse().ok()?;
+    serde_json::to_value(value).ok()
+}
+
+/// Returns the JSON Pointer to the schema of the key at `path`.
+fn pointer(path: &str) -> String {
+    let segments = path.split_terminator('.').map(|segment| match segment {
+        INDEX => "/items".to_owned(),
+        name => format!("/properties/{name}"),
+    });
+    format!("#{}", segments.collect::<String>())
+}
+
+/// Refers to another schema. Draft 7 ignores the siblings of a bare `$ref`, so this wraps it.
+fn reference_to(pointer: &str) -> Value {
+    json!({ "allOf": [{ "$ref": pointer }] })
+}
+
+/// Combines two schemas that have no keyword in common.
+fn merged([mut schema, more]: [Value; 2]) -> Value {
+    if let (Some(schema), Value::Object(more)) = (schema.as_object_mut(), more) {
+        schema.extend(more);
+    }
+    schema
+}

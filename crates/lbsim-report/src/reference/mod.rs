@@ -1,0 +1,270 @@
+//! The reference data of lbsim: examples, failure tests, keys, policies, faults and metrics.
+//!
+//! Everything here is collected from the declarations that lbsim itself runs on. `lbsim list`
+//! prints it as text or JSON, and the pages in `docs/reference` are generated from it.
+
+mod policies;
+pub mod search;
+
+use lbsim_runner::files::{self, SCENARIOS, SWEEPS, Sample};
+use lbsim_runner::study::{BUILT_IN_TESTS, FailureTest, KEYS, PLACEHOLDERS, Placeholder};
+use lbsim_runner::sweep;
+use serde::Serialize;
+use sim_core::config::keys::KeyDoc;
+use sim_core::config::{CustomPolicy, FaultKind, PolicyConfig};
+use sim_core::metrics::METRICS;
+use sim_core::settings::prelude::{KeyVisitor, Settings, SettingsEnum, Shape};
+use sim_core::util::format::unique;
+use sim_core::util::statistics::Direction;
+
+pub use policies::{Applies, Policy, PolicyKind, ProxySetting, policies};
+
+/// The path below which the keys of a fault are declared.
+const FAULT_PATH: &str = "faults.N";
+
+/// A built-in scenario or sweep file, which commands accept by name.
+#[derive(Serialize)]
+pub struct Example {
+    /// The name to pass to a command.
+    pub name: &'static str,
+    /// Whether it is a scenario or a sweep.
+    pub kind: ExampleKind,
+    /// The subject under which a scenario is listed. Sweeps have none.
+    pub topic: Option<String>,
+    /// The first sentence of the comment at the top of the file.
+    pub description: String,
+}
+
+/// The type of file that an [`Example`] is.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExampleKind {
+    /// A file for `lbsim run` and `lbsim sweep`.
+    Scenario,
+    /// A file for `lbsim sweep`.
+    Sweep,
+}
+
+impl Example {
+    fn new(sample: Sample, kind: ExampleKind, topic: Option<String>) -> Self {
+        Self {
+            name: sample.name,
+            kind,
+            topic,
+            description: files::description(sample.text),
+        }
+    }
+
+    /// Returns the heading under which the example is listed.
+    pub fn heading(&self) -> &str {
+        self.topic.as_deref().unwrap_or("Sweeps")
+    }
+
+    /// Returns the path of the file, relative to the root of the repository.
+    pub fn path(&self) -> String {
+        let directory = match self.kind {
+            ExampleKind::Scenario => SCENARIOS,
+            ExampleKind::Sweep => SWEEPS,
+        };
+        format!("data/{directory}/{}.toml", self.name)
+    }
+}
+
+/// Lists the built-in scenarios by topic, followed by the built-in sweeps.
+pub fn examples() -> Vec<Example> {
+    let mut examples = Vec::new();
+    for (topic, samples) in files::samples_by_question() {
+        let example = |sample| Example::new(sample, ExampleKind::Scenario, Some(topic.clone()));
+        examples.extend(samples.into_iter().map(example));
+    }
+    let sweeps = files::samples(SWEEPS);
+    examples.extend(sweeps.map(|sample| Example::new(sample, ExampleKind::Sweep, None)));
+    examples
+}
+
+/// A built-in failure test of `lbsim-drill`.
+#[derive(Serialize)]
+pub struct Test {
+    /// The ID. Words in braces are placeholders.
+    pub id: &'static str,
+    /// What happens in the test.
+    pub description: &'static str,
+    /// What a scenario must have for the test to apply.
+    pub requires: Vec<&'static str>,
+    /// The test as a `[[drill.tests]]` table in TOML, without the keys that have their default.
+    pub definition: String,
+    /// The placeholders in the definition.
+    pub placeholders: Vec<&'static Placeholder>,
+}
+
+impl Test {
+    fn new(test: &'static FailureTest) -> Self {
+        let serialize = |mut test: FailureTest| KeyVisitor::serialize(|keys| test.keys(keys));
+        let defaults = serialize(FailureTest::default());
+        let mut lines = vec!["[[drill.tests]]".to_owned()];
+        for pair in serialize(test.clone()) {
+            if !defaults.contains(&pair) {
+                lines.push(format!("{} = {}", pair.0, pair.1));
+            }
+        }
+        let definition = lines.join("\n") + "\n";
+        let is_used = |placeholder: &&Placeholder| definition.contains(&placeholder.token);
+        let placeholders: Vec<&Placeholder> = PLACEHOLDERS.iter().filter(is_used).collect();
+        let requires = placeholders.iter().filter_map(|p| p.requires.as_deref());
+        Self {
+            id: &test.id,
+            description: &test.description,
+            requires: unique(requires),
+            definition,
+            placeholders,
+        }
+    }
+}
+
+/// Lists the built-in failure tests in the order in which they are defined.
+pub fn tests() -> Vec<Test> {
+    BUILT_IN_TESTS.iter().map(Test::new).collect()
+}
+
+/// A key of a scenario or sweep file.
+#[derive(Clone, Serialize)]
+pub struct Key {
+    /// The dotted path. `N` stands for a list index, and other capitals for a name.
+    #[serde(rename = "key")]
+    pub path: &'static str,
+    /// What the key does.
+    pub description: &'static str,
+    /// Whether the table that contains the key must set it.
+    pub required: bool,
+    /// The default value or a description of it. `None` if there is none.
+    pub default: Option<&'static str>,
+    /// A description of the allowed values.
+    pub allowed: Option<&'static str>,
+    /// The unit of the value.
+    pub unit: Option<&'static str>,
+    /// The form of the value.
+    #[serde(skip)]
+    pub shape: Shape,
+}
+
+impl From<&KeyDoc> for Key {
+    fn from(key: &KeyDoc) -> Self {
+        let non_empty = |text: &'static str| Some(text).filter(|text| !text.is_empty());
+        Self {
+            path: key.path,
+            description: key.meaning,
+            required: key.is_required(),
+            default: non_empty(key.default).filter(|_| !key.is_required()),
+            allowed: non_empty(key.range),
+            unit: non_empty(key.unit),
+            shape: key.shape,
+        }
+    }
+}
+
+impl Key {
+    /// Describes the allowed values together with their unit. It is empty if nothing is known.
+    pub fn values(&self) -> String {
+        match (self.allowed, self.unit) {
+            (Some(allowed), Some(unit)) => format!("{allowed} ({unit})"),
+            (allowed, unit) => allowed.or(unit).unwrap_or_default().to_owned(),
+        }
+    }
+
+    /// Returns the path as a TOML header, such as `[nodes]`, if the value is a table or a list of
+    /// tables.
+    pub fn header(&self) -> Option<String> {
+        match self.shape {
+            Shape::Table | Shape::Either(Shape::Words(_), Shape::Table) => {
+                Some(format!("[{}]", self.path))
+            }
+            Shape::Tables => Some(format!("[[{}]]", self.path)),
+            _ => None,
+        }
+    }
+
+    /// Returns this key with a path that is relative to `table`, if it is inside that table.
+    pub fn relative_to(&self, table: &str) -> Option<Self> {
+        let path = self.path.strip_prefix(table)?.strip_prefix('.')?;
+        Some(Self { path, ..*self })
+    }
+
+    /// Returns whether the key is a parameter of a built-in policy or a fault. Those have lists of
+    /// their own.
+    pub fn is_parameter(&self) -> bool {
+        match self.path.split('.').collect::<Vec<_>>()[..] {
+            ["policy", name, _, ..] => PolicyConfig::named(name).is_some(),
+            ["faults", _, kind, ..] => FaultKind::WORDS.contains(&kind),
+            _ => false,
+        }
+    }
+}
+
+/// Lists the keys of a scenario file, including the parameters of custom policies.
+pub fn scenario_keys(custom: &[CustomPolicy]) -> Vec<Key> {
+    let custom = custom.iter().cloned();
+    let custom = custom.flat_map(|policy| PolicyConfig::Custom(policy).key_docs());
+    let keys = KEYS.iter().copied().chain(custom);
+    keys.map(|key| Key::from(&key)).collect()
+}
+
+/// Lists the keys of a sweep file.
+pub fn sweep_keys() -> Vec<Key> {
+    sweep::file::key_reference().iter().map(Key::from).collect()
+}
+
+/// A kind of fault that a `[[faults]]` table can inject.
+#[derive(Serialize)]
+pub struct Fault {
+    /// The key that selects the fault.
+    pub name: &'static str,
+    /// What happens.
+    pub description: &'static str,
+    /// The keys inside the fault's table.
+    pub parameters: Vec<Key>,
+    /// Whether the fault can be given a duration with `for`.
+    pub has_duration: bool,
+}
+
+/// Lists the kinds of fault.
+pub fn faults() -> Vec<Fault> {
+    let fault = |kind: FaultKind| {
+        let table = format!("{FAULT_PATH}.{}", kind.word());
+        let keys = KEYS.iter().map(Key::from);
+        Fault {
+            name: kind.word(),
+            description: kind.about().trim(),
+            parameters: keys.filter_map(|key| key.relative_to(&table)).collect(),
+            has_duration: kind.no_duration_hint().is_none(),
+        }
+    };
+    let kinds = FaultKind::WORDS.iter().copied();
+    kinds.filter_map(FaultKind::named).map(fault).collect()
+}
+
+/// A metric of a run.
+#[derive(Serialize)]
+pub struct Metric {
+    /// The name in CSV files, JSON, `[slo]`, `[expect]` and `--metric`.
+    pub name: &'static str,
+    /// The unit of the value.
+    pub unit: &'static str,
+    /// `lower` or `higher`, or `None` if the metric cannot rank policies.
+    pub better: Option<&'static str>,
+    /// What is measured.
+    pub description: &'static str,
+}
+
+/// Lists the metrics in the order of their CSV columns.
+pub fn metrics() -> Vec<Metric> {
+    let metrics = METRICS.iter().map(|metric| Metric {
+        name: metric.name,
+        unit: metric.unit,
+        better: metric.better.map(|better| match better {
+            Direction::Less => "lower",
+            Direction::More => "higher",
+        }),
+        description: metric.meaning,
+    });
+    metrics.collect()
+}

@@ -1,0 +1,184 @@
+//! Every value of the `policy` key: algorithms, real proxies and their presets.
+
+use serde::Serialize;
+use sim_core::config::{
+    CustomPolicy, PRESETS, PolicyConfig, Preset, PresetSetting, SYSTEMS, System,
+};
+
+use super::Key;
+
+/// A name that the `policy` key accepts.
+#[derive(Serialize)]
+pub struct Policy {
+    /// The name in scenario files and results.
+    pub name: &'static str,
+    /// What the name stands for.
+    pub kind: PolicyKind,
+    /// One line about the algorithm, or the product and its own name for the setting.
+    pub description: String,
+    /// The proxy whose health checks, retries and timeouts the policy includes.
+    pub proxy: Option<&'static str>,
+    /// The algorithm that selects servers. `None` if the policy is itself an algorithm.
+    pub algorithm: Option<&'static str>,
+    /// Scenario keys that the policy needs or works with, or a limit of the model.
+    pub note: Option<&'static str>,
+    /// What a typical configuration of a proxy adds to a list of servers, in the proxy's terms.
+    pub typical_configuration: Option<&'static str>,
+    /// The keys of an algorithm in `[policy.NAME]`.
+    pub parameters: Vec<Key>,
+    /// The values that a proxy or a preset sets.
+    pub settings: Vec<ProxySetting>,
+}
+
+/// What the name of a [`Policy`] stands for.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PolicyKind {
+    /// A method of selecting a server.
+    Algorithm,
+    /// A real proxy or client library with its default algorithm.
+    Proxy,
+    /// An algorithm with the parameters that it has in a real product or a paper.
+    Preset,
+}
+
+/// A value that a proxy or a preset sets.
+#[derive(Serialize)]
+pub struct ProxySetting {
+    /// The dotted key: a scenario key for a proxy, a parameter for a preset.
+    pub key: &'static str,
+    /// The value in TOML syntax.
+    pub value: &'static str,
+    /// The first version of the proxy with this value. `None` if it is not limited.
+    pub since_version: Option<&'static str>,
+    /// The configurations that have the value.
+    pub applies: Applies,
+    /// Where the product documents or implements the value.
+    pub source: &'static str,
+}
+
+/// The configurations of a proxy that have a [`ProxySetting`].
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Applies {
+    /// Every configuration.
+    Always,
+    /// The typical configuration, which is the default.
+    Typical,
+    /// A configuration with `plain = true`.
+    Plain,
+    /// Every configuration that has health checks.
+    HealthChecks,
+    /// Every configuration that has outlier detection.
+    OutlierDetection,
+}
+
+impl Applies {
+    /// Returns the heading for a list of settings that apply in this case.
+    pub const fn heading(self) -> &'static str {
+        match self {
+            Self::Always => "Settings",
+            Self::Typical => "Added in the typical configuration (the default)",
+            Self::Plain => "Added with plain = true (only a list of servers)",
+            Self::HealthChecks => "Added if health checks are enabled",
+            Self::OutlierDetection => "Added if outlier detection is enabled",
+        }
+    }
+}
+
+impl Policy {
+    /// Returns the heading under which the policy is listed.
+    pub const fn heading(&self) -> &'static str {
+        match (self.kind, self.proxy) {
+            (PolicyKind::Algorithm, _) => "Algorithms",
+            (_, Some(_)) => "Real proxies",
+            (_, None) => "Other presets",
+        }
+    }
+
+    fn from_algorithm(policy: &PolicyConfig) -> Self {
+        let table = format!("policy.{}", policy.name());
+        let keys = policy.key_docs();
+        let parameters = keys.iter().filter_map(|k| Key::from(k).relative_to(&table));
+        Self {
+            name: policy.name(),
+            kind: PolicyKind::Algorithm,
+            description: policy.description().to_owned(),
+            proxy: None,
+            algorithm: None,
+            note: None,
+            typical_configuration: None,
+            parameters: parameters.collect(),
+            settings: Vec::new(),
+        }
+    }
+
+    fn from_proxy(proxy: &'static System) -> Self {
+        let (preset, _) = proxy.settings(&proxy.default_variant());
+        let product = format!("{} {}", proxy.title, proxy.version);
+        let groups = [
+            (Applies::Always, &proxy.settings),
+            (Applies::Typical, &proxy.typical_settings),
+            (Applies::Plain, &proxy.plain_settings),
+            (Applies::HealthChecks, &proxy.health_check_settings),
+            (Applies::OutlierDetection, &proxy.outlier_settings),
+        ];
+        let groups = groups.into_iter();
+        Self {
+            name: proxy.name,
+            kind: PolicyKind::Proxy,
+            description: format!("{}; uses {preset}", product.trim_end()),
+            proxy: Some(proxy.name),
+            algorithm: Preset::named(preset).map(|preset| preset.policy),
+            note: None,
+            typical_configuration: non_empty(proxy.typical_description),
+            parameters: Vec::new(),
+            settings: (groups.flat_map(|(applies, group)| settings(applies, group))).collect(),
+        }
+    }
+
+    fn from_preset(preset: &Preset) -> Self {
+        Self {
+            name: preset.name,
+            kind: PolicyKind::Preset,
+            description: preset.system.to_owned(),
+            proxy: System::for_policy(preset.name).map(|proxy| proxy.name),
+            algorithm: Some(preset.policy),
+            note: non_empty(preset.note),
+            typical_configuration: None,
+            parameters: Vec::new(),
+            settings: settings(Applies::Always, &preset.settings).collect(),
+        }
+    }
+}
+
+/// Lists the algorithms, then each proxy followed by its presets, then the other presets.
+pub fn policies(custom: &[CustomPolicy]) -> Vec<Policy> {
+    let presets_of = |proxy: Option<&'static str>| {
+        let presets = PRESETS.iter().map(Policy::from_preset);
+        presets.filter(move |preset| preset.proxy == proxy)
+    };
+    let algorithms =
+        crate::analysis::policies(custom).map(|policy| Policy::from_algorithm(&policy));
+    let mut policies: Vec<Policy> = algorithms.collect();
+    for proxy in SYSTEMS.iter() {
+        policies.push(Policy::from_proxy(proxy));
+        policies.extend(presets_of(Some(proxy.name)));
+    }
+    policies.extend(presets_of(None));
+    policies
+}
+
+fn settings(applies: Applies, settings: &[PresetSetting]) -> impl Iterator<Item = ProxySetting> {
+    settings.iter().map(move |setting| ProxySetting {
+        key: setting.key,
+        value: setting.value,
+        since_version: non_empty(setting.since),
+        applies,
+        source: setting.source,
+    })
+}
+
+fn non_empty(text: &'static str) -> Option<&'static str> {
+    Some(text).filter(|text| !text.is_empty())
+}

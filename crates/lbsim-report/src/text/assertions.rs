@@ -1,0 +1,25 @@
+//! Describes the results of the `[expect]` table.
+
+use crate::analysis::assertions::Assertion;
+
+use crate::format::{number, style};
+
+/// Formats an assertion as one line: `PASS  random: success_rate >= 0.99 (actual: 0.9990)`. The
+/// values are in the unit of the scenario file, so a ratio is not shown as a percentage.
+pub fn describe(assertion: &Assertion) -> String {
+    let Assertion {
+        policy,
+        metric,
+        comparison,
+        bound,
+        mean,
+        pass,
+    } = assertion;
+    let mean = mean.map_or("unknown".to_owned(), number::plain);
+    let result = if *pass {
+        style::pass("PASS")
+    } else {
+        style::fail("FAIL")
+    };
+    format!("{result}  {policy}: {metric} {comparison} {bound} (actual: {mean})")
+}

@@ -1,0 +1,274 @@
+//! Generates results, reads the printed sentences as a user would, and checks each claim against
+//! the numbers in the CSV files.
+
+use std::fmt::Write;
+
+use crate::analysis::comparison::Grid;
+use crate::analysis::comparison::fixtures::results_from_csv;
+use lbsim_runner::results::Results;
+use lbsim_runner::tables::write_runs_csv;
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::*;
+
+const POLICIES: [&str; 3] = ["a", "b", "c"];
+/// The values of the axis, deliberately out of order.
+const VALUES: [u32; 4] = [16, 1, 64, 4];
+/// Student's t for 95% confidence and three runs.
+const T_95: f64 = 4.302_652_73;
+
+/// The level of a point's p99, the noise of each of its runs, and its errors in units of 0.4%.
+type Invented = (u32, [u32; 3], u32);
+
+fn points(values: usize) -> impl Strategy<Value = Vec<Invented>> {
+    vec(
+        (
+            1..5_u32,
+            [0..40_u32, 0..40, 0..40],
+            prop_oneof![3 => Just(0), 1 => 1..5_u32],
+        ),
+        values * POLICIES.len(),
+    )
+}
+
+fn invent(key: &str, points: &[Invented]) -> Results {
+    let mut csv = format!("{key},policy,latency_ms_p99,success_rate,ok,arrived,offered_load\n");
+    for (index, (level, noises, errors)) in points.iter().enumerate() {
+        let (value, policy, ok) = (
+            VALUES[index / 3],
+            POLICIES[index % 3],
+            1.0 - 0.004 * f64::from(*errors),
+        );
+        for noise in noises {
+            let _ = writeln!(
+                csv,
+                "{value},{policy},{},{ok},{ok},1,0.5",
+                60 * level + noise
+            );
+        }
+    }
+    results_from_csv(&csv)
+}
+
+fn sentences(results: &Results) -> Vec<String> {
+    let lines = conclude(
+        &Grid::new(results, None).slices[0],
+        MetricId::LatencyMsP99.metric(),
+    );
+    assert!(lines.len() <= 2, "{lines:?}");
+    lines
+        .iter()
+        .map(|line| line.trim_end_matches('.').to_owned())
+        .collect()
+}
+
+/// The axis value, the policy, the p99 and the error rate in each row of `runs.csv`.
+struct Csv(Vec<(u32, String, [f64; 2])>);
+const P99: usize = 0;
+const ERRORS: usize = 1;
+
+impl Csv {
+    fn new(results: &Results) -> Self {
+        let mut bytes = Vec::new();
+        write_runs_csv(results, &mut bytes).expect("written");
+        let rows = csv::Reader::from_reader(&bytes[..])
+            .into_deserialize()
+            .map(|row| {
+                let row: std::collections::BTreeMap<String, String> = row.expect("a row");
+                let number = |name: &str| row[name].parse::<f64>().expect(name);
+                (
+                    number(&results.axes[0]) as u32,
+                    row["policy"].clone(),
+                    ["latency_ms_p99", "error_rate"].map(number),
+                )
+            });
+        Self(rows.collect())
+    }
+
+    fn runs(&self, value: u32, policy: &str, column: usize) -> Vec<f64> {
+        self.0
+            .iter()
+            .filter(|row| row.0 == value && row.1 == policy)
+            .map(|row| row.2[column])
+            .collect()
+    }
+
+    fn mean(&self, value: u32, policy: &str, column: usize) -> f64 {
+        self.runs(value, policy, column).iter().sum::<f64>() / 3.0
+    }
+
+    fn sorted(&self, value: u32, column: usize) -> [&str; 3] {
+        let mut policies = POLICIES;
+        policies.sort_by(|a, b| {
+            self.mean(value, a, column)
+                .total_cmp(&self.mean(value, b, column))
+        });
+        policies
+    }
+
+    fn is_tie(&self, value: u32) -> bool {
+        let [first, next, _] = self
+            .sorted(value, P99)
+            .map(|policy| self.runs(value, policy, P99));
+        interval(
+            &next
+                .iter()
+                .zip(&first)
+                .map(|(a, b)| a - b)
+                .collect::<Vec<_>>(),
+        )[0] <= 0.0
+    }
+
+    fn has_more_errors(&self, value: u32, policy: &str) -> bool {
+        self.mean(value, policy, ERRORS) > self.mean(value, self.sorted(value, ERRORS)[0], ERRORS)
+    }
+}
+
+/// Returns the ends of the 95% confidence interval of the mean of three values.
+fn interval(values: &[f64]) -> [f64; 2] {
+    let mean = values.iter().sum::<f64>() / 3.0;
+    let variance = values
+        .iter()
+        .map(|it| (it - mean) * (it - mean))
+        .sum::<f64>()
+        / 2.0;
+    [-T_95, T_95].map(|t| mean + t * (variance / 3.0).sqrt())
+}
+
+/// Returns the axis values that a text such as `1 to 16, 64` covers.
+fn covered(text: &str) -> Vec<u32> {
+    let values = text.split(", ").flat_map(|part| {
+        let (low, high) = part.split_once(" to ").unwrap_or((part, part));
+        let range = low.parse::<u32>().expect(low)..=high.parse().expect(high);
+        VALUES
+            .into_iter()
+            .filter(move |value| range.contains(value))
+    });
+    values.collect()
+}
+
+#[test]
+fn three_equal_values_have_no_two_winners() {
+    let point = (1, [1, 2, 3], 0);
+    let lines = |third| sentences(&invent("nodes.count", &[point, point, third]));
+    assert!(lines(point).is_empty());
+    assert_eq!(lines((2, [1, 2, 3], 0)).len(), 1);
+}
+
+proptest! {
+    #[test]
+    fn the_claims_about_a_sweep_hold_in_its_csv(points in points(VALUES.len())) {
+        let results = invent("nodes.count", &points);
+        let (csv, mut judged) = (Csv::new(&results), Vec::new());
+        for line in sentences(&results) {
+            let (title, claims) = line.split_once(": ").expect(&line);
+            let is_tie = title == "Lowest p99 latency, too close to tell apart";
+            prop_assert!(is_tie || title == "Lowest p99 latency", "{line}");
+            for claim in claims.split("; ") {
+                let (subjects, values) = claim.split_once(" at ").expect(claim);
+                for value in covered(values) {
+                    prop_assert_eq!(csv.is_tie(value), is_tie, "{}", line);
+                    let mut lowest = csv.sorted(value, P99)[..=usize::from(is_tie)].to_vec();
+                    lowest.sort_unstable();
+                    let subjects: Vec<&str> = subjects.split(" and ").collect();
+                    prop_assert_eq!(subjects.len(), lowest.len());
+                    for (subject, policy) in subjects.iter().zip(lowest) {
+                        prop_assert!(subject.starts_with(policy), "{line}");
+                        prop_assert_eq!(subject.contains("errors"), csv.has_more_errors(value, policy));
+                    }
+                    judged.push(value);
+                }
+            }
+        }
+        judged.sort_unstable();
+        prop_assert_eq!(judged, [1, 4, 16, 64]);
+    }
+
+    #[test]
+    fn the_claims_about_a_run_hold_in_its_csv(points in points(1)) {
+        let results = invent("nodes.count", &points);
+        let (csv, lines, value) = (Csv::new(&results), sentences(&results), VALUES[0]);
+        let [first, next, _] = csv.sorted(value, P99);
+        // Errors come in steps of 0.4%, so one step is below the limit of 0.5% and two are above it.
+        let fewest = csv.mean(value, csv.sorted(value, ERRORS)[0], ERRORS);
+        let leads_with_errors = !csv.is_tie(value) && csv.mean(value, first, ERRORS) - fewest > 0.005;
+        prop_assert_eq!(lines[0].starts_with("No clear winner"), leads_with_errors);
+        if leads_with_errors {
+            let most_reliable = &lines[0].split_once("errors: ").expect(&lines[0]).1[..1];
+            prop_assert!(!csv.has_more_errors(value, most_reliable));
+            let claim = format!("Lowest p99 latency: {first}, but");
+            prop_assert!(lines[1].starts_with(&claim));
+            return Ok(());
+        }
+        let tie = csv.is_tie(value).then(|| format!(" and {next} cannot be told apart"));
+        prop_assert_eq!(&lines[0], &format!("Lowest p99 latency: {first}{}", tie.unwrap_or_default()));
+        for (policy, is_named) in [(first, true), (next, csv.is_tie(value))] {
+            let claim = lines.get(1).and_then(|line| line.split_once(&format!("{policy} has more errors than ")));
+            prop_assert_eq!(claim.is_some(), is_named && csv.has_more_errors(value, policy));
+            if let Some((_, other)) = claim {
+                prop_assert!(!csv.has_more_errors(value, &other[..1]));
+            }
+        }
+    }
+
+    #[test]
+    fn the_claims_about_capacity_hold_in_the_csv(points in points(VALUES.len()), is_load: bool) {
+        let results = invent(if is_load { "traffic" } else { "servers.0.count" }, &points);
+        let (csv, lines) = (Csv::new(&results), sentences(&results));
+        let easiest_first = if is_load { [1, 4, 16, 64] } else { [64, 16, 4, 1] };
+        let lowest = easiest_first.map(|value| csv.mean(value, csv.sorted(value, P99)[0], P99));
+        if lowest.iter().any(|other| lowest[0] > 2.0 * other) {
+            prop_assert!(lines.iter().all(|line| !line.contains("SLO")), "{lines:?}");
+            return Ok(());
+        }
+        let limit = lines[1].strip_prefix("SLO: error rate <= 1%, p99 latency <= ").expect(&lines[1]);
+        let limit_ms: f64 = limit.split_once(" ms").expect(limit).0.parse().expect(limit);
+        for claim in lines[0].split_once("SLO: ").expect(&lines[0]).1.split("; ") {
+            let (limit, policies) = claim.split_once(" for ").unwrap_or((claim, "a, b, c"));
+            for policy in policies.split(", ") {
+                let misses = easiest_first
+                    .map(|it| csv.mean(it, policy, P99) > limit_ms || csv.mean(it, policy, ERRORS) > 0.01);
+                let is_certain = |value: u32| {
+                    interval(&csv.runs(value, policy, P99))[1] <= limit_ms
+                };
+                let expected = match misses.iter().rposition(|misses| !misses) {
+                    _ if !misses.is_sorted() => "no clear limit".to_owned(),
+                    Some(hardest) if !is_certain(easiest_first[hardest]) => {
+                        let possibly = format!("possibly {}", easiest_first[hardest]);
+                        match easiest_first[..hardest].iter().rfind(|value| is_certain(**value)) {
+                            Some(certain) => format!("{certain} ({possibly})"),
+                            None => possibly,
+                        }
+                    }
+                    Some(hardest) => easiest_first[hardest].to_string(),
+                    None => "none".to_owned(),
+                };
+                prop_assert_eq!(limit, expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn numbers_and_overloads_are_not_ranked_and_one_run_is_called_that() {
+    for (rows, expected) in [
+        ("1,0,a,231,0.5 16,0,a,801,0.5", ""),
+        ("1,1,a,1,0.5 1,2,a,2,0.5 2,1,a,3,0.5 2,2,a,4,0.5", ""),
+        ("0,0,a,5,1.5 0,0,b,9,1.5", "None reaches a steady state"),
+        (
+            "on,0,a,9,0.5 off,0,a,5,0.5",
+            "Lowest p99 latency in a single run: off",
+        ),
+    ] {
+        let rows = rows.replace(' ', ",0.5,1,2\n");
+        let csv = format!(
+            "x,y,policy,latency_ms_p99,offered_load,success_rate,ok,arrived\n{rows},0.5,1,2"
+        );
+        assert_eq!(
+            sentences(&results_from_csv(&csv)).concat(),
+            expected,
+            "{rows}"
+        );
+    }
+}

@@ -1,0 +1,163 @@
+//! The league table of a sweep of the generated fleets, and the worst fleets of the user's policies.
+
+use lbsim_runner::fleets::league::{League, Loss, Measure, SeedSet, Standing};
+use lbsim_runner::fleets::score::HARM_FACTOR;
+use lbsim_runner::fleets::{HARM_BASELINE, VERSION, name_of};
+use lbsim_runner::sweep::fleets::{Candidate, Entry};
+
+use crate::format::facts::Facts;
+use crate::format::number::{millis, percentage, pluralize};
+use crate::format::table::Table;
+use crate::format::{shell_quote, style, wrap};
+
+/// Formats the setup, the league table, the worst fleets and `footer`. Only with `is_verbose` does
+/// it show the worst fleets of more than the user's best policy.
+pub fn screen(
+    league: &League,
+    entry: &Entry,
+    replications: usize,
+    is_verbose: bool,
+    footer: Facts,
+) -> String {
+    let standings = league.standings();
+    let candidates: Vec<(&Standing<'_>, &Candidate)> = standings
+        .iter()
+        .filter_map(|standing| Some((standing, find_candidate(entry, standing)?)))
+        .collect();
+    let mut parts = vec![setup(league, entry, replications).to_string()];
+    if let Some((standing, _)) = candidates.first() {
+        parts.push(wrap(&format!(
+            "{} is within 10% of the best other policy in {} of {}.",
+            standing.policy,
+            standing.near_best,
+            pluralize(standing.fleets as u64, "fleet")
+        )));
+    }
+    parts.push(table(&standings, entry).to_string());
+    parts.push(style::dim(legend().to_string().trim_end()) + "\n");
+    let shown = if is_verbose { candidates.len() } else { 1 };
+    for (_, candidate) in candidates.iter().take(shown) {
+        parts.extend(worst_fleets(league, entry, candidate));
+    }
+    let next = [
+        (shown < candidates.len()).then_some("--verbose for the worst fleets of each policy"),
+        (league.seed_set() != SeedSet::Reporting)
+            .then_some("`lbsim sweep fleets-report` for a result to publish, after tuning"),
+    ];
+    parts.push(footer.rows("Next", next.into_iter().flatten()).to_string());
+    parts.join("\n")
+}
+
+fn find_candidate<'e>(entry: &'e Entry, standing: &Standing<'_>) -> Option<&'e Candidate> {
+    (entry.candidates.iter()).find(|candidate| candidate.label == standing.policy)
+}
+
+fn setup(league: &League, entry: &Entry, replications: usize) -> Facts {
+    let seeds = match league.seed_set() {
+        SeedSet::Tuning => "the seeds for tuning",
+        SeedSet::Reporting => "the seeds for reporting",
+        SeedSet::Custom => "your own choice of seeds",
+    };
+    let suite = format!(
+        "version {VERSION}: {} from {seeds}, {} per policy and fleet",
+        pluralize(league.fleets.len() as u64, "fleet"),
+        pluralize(replications as u64, "run")
+    );
+    let changes = entry.changes.iter();
+    Facts::new().row("Suite", suite).rows(
+        "Changed",
+        changes.map(|(key, value)| format!("{key} = {value}")),
+    )
+}
+
+fn table(standings: &[Standing<'_>], entry: &Entry) -> Table {
+    let rows = standings.iter().map(|standing| {
+        let marker = if find_candidate(entry, standing).is_some() {
+            '*'
+        } else {
+            ' '
+        };
+        let share = standing.near_best as f64 / standing.fleets as f64;
+        [
+            format!("{marker} {}", standing.policy),
+            format!("{:.0}%", 100.0 * share),
+            standing
+                .worst_p99_ratio
+                .map_or_else(|| "-".to_owned(), format_ratio),
+            standing.more_errors.to_string(),
+            standing.harmed.to_string(),
+            format!("{:.1}", standing.messages_per_request),
+        ]
+    });
+    let header = [
+        "  POLICY",
+        "WITHIN 10%",
+        "WORST P99",
+        "MORE ERRORS",
+        "HARMED",
+        "MESSAGES",
+    ];
+    Table::new(header).numbers(1..).rows(rows)
+}
+
+fn format_ratio(ratio: f64) -> String {
+    format!("{ratio:.2}x")
+}
+
+fn legend() -> Facts {
+    Facts::new()
+        .row("WITHIN 10%", "Fleets in which the p99 and the error rate are within 10% of the best other policy")
+        .row("WORST P99", "Highest ratio to the lowest p99 of the others that serve as many requests")
+        .row("MORE ERRORS", "Fleets in which it fails requests that another policy serves")
+        .row("HARMED", format!("Fleets in which its p99 or error rate is over {HARM_FACTOR} times that of {HARM_BASELINE}"))
+        .row("MESSAGES", "Probes and their responses per request; the fleet's heartbeats do not count")
+}
+
+/// Formats the worst fleets of a policy and their commands, or returns `None` if it loses nowhere.
+fn worst_fleets(league: &League, entry: &Entry, candidate: &Candidate) -> Option<String> {
+    let losses = league.worst_fleets(&candidate.label);
+    if losses.is_empty() {
+        return None;
+    }
+    let header = ["FLEET", "LOSES IN", "THIS POLICY", "BEST", "BEST POLICY"];
+    let table = Table::new(header).numbers(2..4).indent(2);
+    let commands = losses.iter().map(|loss| {
+        // A line break could split the quoted formula, so the terminal wraps this line itself.
+        format!("  {}\n", command(loss.seed, entry, candidate))
+    });
+    Some(format!(
+        "{}\n{}\nTo run each alone:\n{}",
+        style::heading(format!("Worst fleets of {}", candidate.label)),
+        table.rows(losses.iter().map(describe_loss)),
+        commands.collect::<String>()
+    ))
+}
+
+fn describe_loss(loss: &Loss<'_>) -> [String; 5] {
+    let scores = [loss.score, loss.best];
+    let (measure, [value, best]) = match loss.measure {
+        Measure::P99 => ("p99", scores.map(|score| format_p99(score.p99_ms))),
+        Measure::ErrorRate => ("errors", scores.map(|score| percentage(score.error_rate))),
+    };
+    let (fleet, policy) = (name_of(loss.seed), loss.best.policy.clone());
+    [fleet, measure.to_owned(), value, best, policy]
+}
+
+fn format_p99(p99_ms: f64) -> String {
+    if p99_ms.is_finite() {
+        millis(p99_ms)
+    } else {
+        "no response".to_owned()
+    }
+}
+
+/// Returns the command that repeats the runs of a policy in one fleet.
+pub fn command(seed: u32, entry: &Entry, candidate: &Candidate) -> String {
+    let changes = entry.changes.iter();
+    let changes = changes.map(|(key, value)| ("--set", format!("{key}={value}")));
+    let mut words = vec![format!("lbsim run {}", name_of(seed))];
+    for (option, argument) in std::iter::once(candidate.option()).chain(changes) {
+        words.extend([option.to_owned(), shell_quote(&argument)]);
+    }
+    words.join(" ")
+}

@@ -1,0 +1,293 @@
+//! Describes a sweep and its results, as `lbsim check` and `lbsim sweep` print them.
+
+use std::fmt::Write;
+
+use crate::analysis::comparison::{Capacity, Grid, Slice, best_first};
+use crate::analysis::dependencies::has_faults;
+use crate::analysis::run::Problem;
+use lbsim_runner::results::Point;
+use lbsim_runner::sweep::plan::Plan;
+use sim_core::config::is_in_tables;
+use sim_core::metrics::{Metric, MetricId};
+use sim_core::util::format::unique;
+
+use super::conclusion::conclude;
+use super::results_table::{ResultsTable, describe_run_lengths};
+use super::{diagnosis, labels, lower_bound, run, scenario};
+use crate::format::facts::Facts;
+use crate::format::number::{self, pluralize};
+use crate::format::table::Table;
+use crate::format::{footnotes, join_truncated, max_width, style, wrap};
+
+/// Describes what a sweep will simulate and how long that takes.
+pub fn plan_summary(plan: &Plan) -> Facts {
+    let at_least = if plan.replications.targets.is_empty() {
+        ""
+    } else {
+        "at least "
+    };
+    let size = format!(
+        "{}: {}, {at_least}{}",
+        plan.file.name,
+        pluralize(plan.points.len() as u64, "combination"),
+        pluralize(plan.run_count(), "run")
+    );
+    let axes = plan.file.shown_keys();
+    let axes = axes.map(|axis| format!("{} = {}", axis.key, join_truncated(&axis.texts)));
+    let time = number::rough_duration(plan.estimated_time_s());
+    Facts::new()
+        .row("Sweep", size)
+        .rows("Varies", axes)
+        .rows("Warning", describe_shadowed_axes(plan))
+        .row("Run time", format!("about {time} on one core (estimate)"))
+}
+
+/// Names each axis that another key overrides in some of the points.
+pub fn describe_shadowed_axes(plan: &Plan) -> impl Iterator<Item = String> {
+    plan.shadowed.0.iter().map(|(key, shadowing)| {
+        let others: Vec<_> = shadowing
+            .by
+            .iter()
+            .map(|other| format!("`{other}`"))
+            .collect();
+        format!(
+            "`{key}` is overridden by {} in {} of {} points.",
+            join_truncated(&others),
+            shadowing.points,
+            plan.points.len()
+        )
+    })
+}
+
+/// Formats the results of a sweep: the setup, the first slice with its conclusions, and `footer`.
+/// With `is_verbose`, it has all slices and describes the policies.
+pub fn screen(
+    grid: &Grid<'_>,
+    metrics: &[&'static Metric],
+    is_verbose: bool,
+    footer: Facts,
+) -> String {
+    let mut text = wrap(&setup(grid));
+    let points = &grid.results.points;
+    let slices = if is_verbose {
+        &grid.slices[..]
+    } else {
+        &grid.slices[..1]
+    };
+    if is_verbose {
+        let scenarios: Vec<_> = points.iter().map(|point| &point.scenario.model).collect();
+        let details = Facts::new()
+            .rows("Servers", scenario::common_groups(&scenarios))
+            .rows("Faults", scenario::common_faults(&scenarios));
+        let policies = unique(
+            points
+                .iter()
+                .map(|point| [&*point.policy, point.config().description()]),
+        );
+        let policies = Table::new(["POLICY", "DESCRIPTION"]).rows(policies);
+        let _ = write!(
+            text,
+            "{details}\n{policies}{}",
+            footnotes(&[lower_bound::LEGEND.to_owned()])
+        );
+    }
+    let mut closing = notes(grid, metrics).append(footer);
+    for (number, slice) in (1..).zip(slices) {
+        text.push('\n');
+        if grid.slices.len() > 1 {
+            let others = if is_verbose {
+                ""
+            } else {
+                " (--verbose shows all)"
+            };
+            text += &wrap(&format!(
+                "Slice {number} of {}: {}{others}",
+                grid.slices.len(),
+                labels::slice(slice)
+            ));
+        }
+        let per_table = if ResultsTable::is_list(slice) {
+            metrics.len()
+        } else {
+            1
+        };
+        for shown in metrics.chunks(per_table) {
+            let results = ResultsTable::new(slice, shown, max_width());
+            text.extend(results.title.map(|title| wrap(&title)));
+            let _ = writeln!(
+                text,
+                "{}{}",
+                results.table,
+                footnotes(&results.footnotes).trim_start()
+            );
+        }
+        let mut facts = findings(slice, metrics[0]);
+        if number == slices.len() {
+            facts = facts.append(std::mem::take(&mut closing));
+        }
+        let _ = write!(text, "{facts}");
+    }
+    text
+}
+
+/// Describes in one line what all points have in common.
+pub fn setup(grid: &Grid<'_>) -> String {
+    format!(
+        "{}: {}",
+        grid.results.name,
+        describe_points(&grid.results.points.iter().collect::<Vec<_>>())
+    )
+}
+
+/// Lists the policy, the fleet, the load and the runs, as far as the points agree on them.
+pub fn describe_points(points: &[&Point]) -> String {
+    let scenarios: Vec<_> = points.iter().map(|point| &point.scenario.model).collect();
+    let counts = || points.iter().map(|point| point.runs.len() as u64);
+    let runs = match (counts().min().unwrap_or(0), counts().max().unwrap_or(0)) {
+        (min, max) if min == max => pluralize(max, "run"),
+        (min, max) => format!("{min} to {max} runs"),
+    };
+    let setup = scenario::common_setup(&scenarios, runs);
+    match unique(points.iter().map(|point| &point.policy))[..] {
+        [policy] => format!("{policy}, {setup}"),
+        _ => setup,
+    }
+}
+
+/// Returns the conclusions from a table of `metric`, the causes of its bad results, and its caveats.
+pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
+    let mut notes = Vec::new();
+    if slice.has_unequal_load() {
+        notes.push(
+            "The request rate changes with the capacity. For a fixed rate, add `--rate N/s`.",
+        );
+    }
+    if Capacity::find(slice, metric).is_some()
+        && !slice.points().any(|point| has_faults(&point.scenario))
+    {
+        notes.push("Set the limits with --slo.");
+    }
+    Facts::new()
+        .rows("Result", conclude(slice, metric))
+        .rows("Cause", describe_causes(slice, metric))
+        .rows("Warning", describe_run_lengths(slice.points()))
+        .rows("Warning", describe_missed_failures(slice, metric))
+        .rows("Note", notes)
+}
+
+/// Warns that a table of detection times looks better where failures were never detected.
+fn describe_missed_failures(slice: &Slice<'_>, metric: &Metric) -> Option<String> {
+    let omits_them = matches!(
+        metric.id,
+        MetricId::DetectionMsMean | MetricId::DetectionMsP99
+    );
+    let has_missed = |point: &Point| point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
+    (omits_them && slice.points().any(has_missed)).then(|| {
+        "These times leave out failures that were never detected. See `--metric missed_failures_total`.".to_owned()
+    })
+}
+
+/// Returns what the reader must know about the sweep as a whole.
+pub fn notes(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
+    let results = grid.results;
+    let are_proxies = results
+        .points
+        .iter()
+        .all(|point| point.config().system().is_some());
+    let ineffective = grid.ineffective_axes(metrics).into_iter().map(|key| {
+        let reason = if are_proxies && is_in_tables(key, &["heartbeat", "gossip", "design"]) {
+            "real proxies do not use heartbeats. Try `--policy adaptive`"
+        } else {
+            "all of its values give the same results"
+        };
+        format!("`{key}` has no effect here: {reason}.")
+    });
+    let adds_load =
+        |key: &String| key.contains("workload.retries") || key.contains("workload.hedge");
+    let overload = (results.axes.iter().any(adds_load)
+        && results.points.iter().all(Point::is_steady))
+    .then(|| "Retries and hedges can make an overload worse. Test one with --traffic.".to_owned());
+    let linked = grid
+        .linked
+        .iter()
+        .map(|(key, other)| format!("`{key}` varies together with `{other}`."));
+    let failed = results.failed_runs();
+    let failed = (failed > 0).then(|| {
+        style::fail(format!(
+            "{failed} of {} runs; see the column `error` of runs.csv",
+            results.runs().count()
+        ))
+    });
+    Facts::new()
+        .rows("Warning", ineffective)
+        .rows("Note", linked.chain(overload))
+        .rows("Failed", failed)
+}
+
+/// Names the cause at the worst point of each row that has one. Rows with the same cause share a
+/// line, which then omits their counters.
+fn describe_causes(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
+    let columns: Vec<_> = slice.points_by_column().collect();
+    let mut causes = Vec::new();
+    for (row, value) in slice.cells.iter().zip(&slice.rows.values) {
+        let worst_first = best_first(row.iter().flatten().copied(), metric);
+        causes.extend(worst_first.into_iter().rev().find_map(|point| {
+            let rivals = &columns[slice
+                .columns
+                .as_ref()
+                .map_or(0, |axis| axis.position(point))];
+            let problem =
+                Problem::for_point(point, if slice.rows.is_policy() { rivals } else { &[] })?;
+            let (explanation, evidence) = run::explain_problem(&problem);
+            let mut subject = labels::row(slice, value);
+            if let Some(axis) = &slice.columns {
+                let _ = write!(subject, " at {}", labels::value(axis, axis.value_of(point)));
+            }
+            Some((subject, explanation?.cause, evidence.first().cloned()))
+        }));
+    }
+    let describe = |cause: &String| {
+        let rows: Vec<_> = causes
+            .iter()
+            .filter(|(_, other, _)| other == cause)
+            .collect();
+        let evidence = match rows[..] {
+            [(.., evidence)] => evidence.as_slice(),
+            _ => &[],
+        };
+        let subjects: Vec<_> = rows.iter().map(|(subject, ..)| subject.clone()).collect();
+        format!(
+            "{}: {}",
+            join_truncated(&subjects),
+            diagnosis::cite(cause.trim_end_matches('.'), evidence)
+        )
+    };
+    unique(causes.iter().map(|(_, cause, _)| cause))
+        .into_iter()
+        .map(describe)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::analysis::comparison::fixtures::results_from_csv;
+
+    use super::*;
+
+    #[test]
+    fn detection_times_get_a_warning_if_they_leave_out_missed_failures() {
+        for (missed, metric, has_warning) in [
+            (1, MetricId::DetectionMsMean, true),
+            (1, MetricId::DetectionMsP99, true),
+            (0, MetricId::DetectionMsMean, false),
+            // The maximum includes them.
+            (1, MetricId::DetectionMsMax, false),
+        ] {
+            let csv = format!("x,policy,missed_failures_total\n1,a,0\n2,a,{missed}");
+            let results = results_from_csv(&csv);
+            let slice = &Grid::new(&results, None).slices[0];
+            let text = findings(slice, metric.metric()).to_string();
+            assert_eq!(text.contains("never detected"), has_warning, "{text}");
+        }
+    }
+}

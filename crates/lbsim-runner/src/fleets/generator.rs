@@ -1,0 +1,979 @@
+//! Turns a seed into the scenario file of a realistic fleet.
+//!
+//! The traits are drawn independently, and then adjusted so that they fit together. Times are
+//! multiples of the service time or fractions of the run, so that every trait has an effect in
+//! every fleet.
+
+use sim_core::settings::{TomlNode, Value};
+use sim_core::util::rng::{SeedableRng, SimRng};
+
+use crate::fleets::score::NO_WORK_NS;
+use crate::fleets::traits::{
+    Arrivals, Costs, Design, Event, Hazard, Mix, Queue, Resilience, Routing, ServerKind, Traits,
+    Weights, pick, pick_weighted,
+};
+use crate::fleets::{VERSION, name_of};
+
+const SERVER_COUNTS: &[(u32, u32)] = &[
+    (2, 1),
+    (3, 2),
+    (5, 3),
+    (10, 5),
+    (20, 5),
+    (50, 4),
+    (100, 3),
+    (300, 1),
+    (1000, 1),
+];
+const NODE_COUNTS: &[(u32, u32)] = &[
+    (1, 3),
+    (2, 4),
+    (4, 4),
+    (8, 3),
+    (16, 3),
+    (32, 2),
+    (64, 2),
+    (128, 1),
+];
+const LOADS: &[u32] = &[30, 50, 60, 70, 70, 80, 80, 90, 95];
+const SERVICE_TIMES_MS: &[u32] = &[5, 20, 20, 50, 50, 200];
+
+/// The requests of one run, unless the fleet needs more. About 300 measured ones are above the p99.
+const REQUESTS: f64 = 40_000.0;
+/// The shortest run, in service times. Queues need about this long to settle and to react.
+const MIN_SERVICE_TIMES: f64 = 80.0;
+/// The most requests that a fleet can serve at once. It bounds the cost of the shortest run.
+const MAX_PARALLELISM: f64 = 3_000.0;
+/// The most heartbeats that are sent in one run, and the most that are received. Beyond these,
+/// heartbeats would take longer to simulate than the requests, so the interval is raised.
+const MAX_HEARTBEATS: (f64, f64) = (50_000.0, 1_000_000.0);
+/// The most load balancers that gossip. The cost of a run grows with their number.
+const MAX_GOSSIPING_NODES: u32 = 32;
+/// The most pairs of a load balancer and a server if health checks replace the heartbeats. More
+/// could not be checked [`MIN_HEARTBEATS`] times at the cost of [`MAX_HEARTBEATS`].
+const MAX_CHECKED_PAIRS: u32 = 1_250;
+/// The fewest heartbeats of a server in one run, so that a failure is detected while it lasts.
+const MIN_HEARTBEATS: f64 = 40.0;
+/// The fraction of a run that is not measured.
+const WARMUP: f64 = 0.2;
+/// The timeout of clients, in service times.
+const TIMEOUT: f64 = 100.0;
+/// The highest load of what is left of a fleet during a fault. No policy can help above 100%.
+const MAX_DEGRADED_LOAD: f64 = 90.0;
+/// The highest load if the policy does not decide on each request or among all servers, or if the
+/// capacity is only an estimate.
+const MAX_CONSTRAINED_LOAD: u32 = 70;
+
+/// A generated fleet.
+#[derive(Clone, Debug)]
+pub struct Fleet {
+    /// The seed of the generator, and of the simulation.
+    pub seed: u32,
+    /// What kind of fleet it is.
+    pub traits: Traits,
+    /// The scenario file, without `policy`. Its first comment lists the traits.
+    pub text: String,
+    duration_ms: f64,
+}
+
+impl Fleet {
+    /// Returns the value of `outlier_detection` that suits the length of this fleet's run.
+    pub fn ejection(&self) -> Value {
+        let line = TomlNode::built_in(&format_ejection(self.duration_ms));
+        line.entries()[0].node.value.clone()
+    }
+}
+
+/// Formats the line that enables outlier detection in a run of this length.
+fn format_ejection(duration_ms: f64) -> String {
+    let [interval, base] = [0.02, 0.1].map(|fraction| time((duration_ms * fraction).round()));
+    format!(
+        "outlier_detection = {{ interval = {interval}, base_time = {base}, max_ejected = 0.5 }}"
+    )
+}
+
+/// Generates the fleet of a seed. The same seed gives the same fleet on every platform.
+pub fn generate(seed: u32) -> Fleet {
+    let mut rng = SimRng::seed_from_u64(seed.into());
+    let traits = draw_traits(&mut rng, Hazard::of_seed(seed));
+    let (size, groups) = draw_servers(&mut rng, &traits);
+    let mut builder = Builder {
+        rng,
+        traits,
+        size,
+        groups,
+        duration_ms: 0.0,
+        keys: Vec::new(),
+        server_keys: Vec::new(),
+    };
+    builder.limit_load();
+    builder.add_run(seed);
+    builder.add_design();
+    builder.add_costs();
+    builder.add_queue();
+    builder.add_interference();
+    builder.add_arrivals();
+    builder.add_event();
+    builder.add_routing();
+    builder.add_resilience();
+    Fleet {
+        seed,
+        text: builder.write_scenario(seed),
+        traits: builder.traits,
+        duration_ms: builder.duration_ms,
+    }
+}
+
+/// Draws the traits, and replaces those that the others rule out.
+fn draw_traits(rng: &mut SimRng, hazard: Hazard) -> Traits {
+    let mut traits = Traits {
+        kind: pick_weighted(rng, ServerKind::WEIGHTS),
+        servers: pick_weighted(rng, SERVER_COUNTS),
+        nodes: pick_weighted(rng, NODE_COUNTS),
+        load: pick(rng, LOADS),
+        service_ms: pick(rng, SERVICE_TIMES_MS),
+        queue: pick_weighted(rng, Queue::WEIGHTS),
+        costs: pick_weighted(rng, Costs::WEIGHTS),
+        mix: pick_weighted(rng, Mix::WEIGHTS),
+        weights: pick_weighted(rng, Weights::WEIGHTS),
+        design: pick_weighted(rng, Design::WEIGHTS),
+        heartbeat_ms: pick(rng, &[20, 100, 100, 100, 1000, 1000]),
+        arrivals: pick_weighted(rng, Arrivals::WEIGHTS),
+        event: pick_weighted(rng, Event::WEIGHTS),
+        cold_start: pick(rng, &[true, true, false]),
+        routing: pick_weighted(rng, Routing::WEIGHTS),
+        resilience: pick_weighted(rng, Resilience::WEIGHTS),
+        hazard,
+    };
+    apply_hazard(rng, &mut traits);
+    match traits.kind {
+        ServerKind::Cache | ServerKind::Database => {
+            // `speed` changes neither the cost of a miss nor that of a query.
+            if matches!(traits.mix, Mix::Generations | Mix::FewFast) {
+                traits.mix = Mix::Sizes;
+            }
+            traits.service_ms = traits.service_ms.max(20);
+            if traits.costs == Costs::Mixed {
+                traits.costs = Costs::Lognormal;
+            }
+        }
+        ServerKind::ProcessorSharing if matches!(traits.queue, Queue::Lifo | Queue::Shedding) => {
+            traits.queue = Queue::Unbounded;
+        }
+        _ => {}
+    }
+    if !matches!(traits.mix, Mix::Generations | Mix::FewFast | Mix::Sizes) {
+        traits.weights = Weights::None;
+    }
+    let is_possible = match traits.design {
+        Design::Subsets => traits.nodes >= 8 && traits.servers >= 20,
+        Design::Gossip | Design::Monitors => (2..=MAX_GOSSIPING_NODES).contains(&traits.nodes),
+        Design::HealthChecks => traits.nodes * traits.servers <= MAX_CHECKED_PAIRS,
+        _ => true,
+    };
+    if !is_possible {
+        traits.design = Design::Broadcast;
+    }
+    let is_possible = match traits.event {
+        Event::FalseReports | Event::LateReports => traits.design.has_heartbeats(),
+        Event::NodeCrash => traits.nodes > 1,
+        _ => true,
+    };
+    if !is_possible {
+        traits.event = Event::None;
+    }
+    if traits.event == Event::Autoscale {
+        traits.arrivals = Arrivals::Ramp;
+    }
+    traits.cold_start &= matches!(
+        traits.event,
+        Event::Crash | Event::Flap | Event::RollingRestart | Event::Replace | Event::Autoscale
+    );
+    let is_possible = match traits.routing {
+        Routing::Skewed => traits.nodes > 1 && traits.arrivals != Arrivals::Constant,
+        Routing::Zones | Routing::Lossy if traits.kind == ServerKind::Database => false,
+        Routing::Zones if hazard == Hazard::OneZone => true,
+        _ if traits.design == Design::Subsets => false,
+        Routing::Zones => traits.nodes > 1 && traits.event != Event::Autoscale,
+        Routing::Handshakes => traits.kind != ServerKind::Cache,
+        Routing::Sticky => traits.arrivals != Arrivals::ClosedLoop,
+        _ => true,
+    };
+    if !is_possible {
+        traits.routing = Routing::Plain;
+    }
+    if matches!(traits.routing, Routing::Sticky | Routing::Connections)
+        && traits.resilience == Resilience::Hedging
+    {
+        traits.resilience = Resilience::None;
+    }
+    let is_part_of_design = match traits.resilience {
+        Resilience::HealthChecks => traits.design == Design::HealthChecks,
+        Resilience::OutlierDetection => traits.design.ejects(),
+        _ => false,
+    };
+    if is_part_of_design {
+        traits.resilience = Resilience::None;
+    }
+    traits
+}
+
+/// Sets the traits that the hazard needs.
+fn apply_hazard(rng: &mut SimRng, traits: &mut Traits) {
+    let faults = [Event::Slow, Event::FailFast, Event::Crash, Event::Hang];
+    match traits.hazard {
+        Hazard::None => return,
+        Hazard::ShortRequests => traits.service_ms = pick(rng, &[1, 2]),
+        Hazard::OneZone => {
+            traits.service_ms = pick(rng, &[1, 2, 5]);
+            // Each group needs a server in each zone.
+            traits.servers = traits.servers.max(5);
+            (traits.routing, traits.event) = (Routing::Zones, Event::None);
+        }
+        Hazard::ManyFaulty => traits.event = pick(rng, &faults),
+        Hazard::AfterFault => {
+            // These runs are long, so the fleets are small.
+            traits.servers = traits.servers.clamp(3, 10);
+            traits.event = pick(rng, &faults);
+        }
+        Hazard::WrongResponses => {
+            // The score recognizes a wrong response by its latency. Nothing may delay one, and no
+            // correct response may be as fast.
+            (traits.event, traits.service_ms) = (Event::Slow, 200);
+            traits.costs = pick(rng, &[Costs::Narrow, Costs::Lognormal, Costs::Mixed]);
+            traits.mix = pick(rng, &[Mix::Equal, Mix::Generations, Mix::Sizes]);
+            (traits.routing, traits.resilience) = (Routing::Plain, Resilience::None);
+        }
+    }
+    // A cache miss or a query would take several milliseconds, whatever the service time is.
+    if matches!(traits.kind, ServerKind::Cache | ServerKind::Database) {
+        traits.kind = ServerKind::Slots;
+    }
+}
+
+/// The size of a server of the first group.
+#[derive(Clone, Copy)]
+struct Size {
+    /// The workers, cores or connections that limit its throughput.
+    units: f64,
+    /// The share of the service time for which a request needs one of the `units`.
+    share: f64,
+}
+
+impl Size {
+    /// Returns the capacity, in requests per service time.
+    fn parallelism(self) -> f64 {
+        self.units / self.share
+    }
+}
+
+/// Servers of the same speed and size. Both are relative to the first group.
+#[derive(Clone, Copy)]
+struct Group {
+    count: u32,
+    speed: f64,
+    scale: f64,
+}
+
+/// Returns the capacity of all groups, in servers of the first group.
+fn relative_capacity(groups: &[Group]) -> f64 {
+    let capacity = |group: &Group| f64::from(group.count) * group.speed * group.scale;
+    groups.iter().map(capacity).sum()
+}
+
+/// Draws the groups, and a size of server with which the fleet is cheap enough to simulate.
+fn draw_servers(rng: &mut SimRng, traits: &Traits) -> (Size, Vec<Group>) {
+    let servers = traits.servers;
+    let (count, speed, scale) = match traits.mix {
+        Mix::Generations => (servers / 2, pick(rng, &[0.8, 0.6, 0.5, 0.25]), 1.0),
+        Mix::FewFast => (servers.div_ceil(10), pick(rng, &[3.0, 8.0]), 1.0),
+        Mix::Sizes => (servers / 2, 1.0, pick(rng, &[2.0, 4.0])),
+        Mix::Equal | Mix::Neighbors | Mix::Pauses => (0, 1.0, 1.0),
+    };
+    let mut groups = vec![Group {
+        count: servers - count,
+        speed: 1.0,
+        scale: 1.0,
+    }];
+    if count > 0 {
+        groups.push(Group {
+            count,
+            speed,
+            scale,
+        });
+    }
+    let cpu_shares = &[0.9, 0.5, 0.25, 0.1][..];
+    let (units, shares): (&[f64], &[f64]) = match traits.kind {
+        ServerKind::Slots => (&[1.0, 2.0, 4.0, 8.0, 32.0], &[1.0]),
+        ServerKind::ProcessorSharing => (&[1.0, 2.0, 4.0, 8.0], &[1.0]),
+        ServerKind::ThreadPool => (&[1.0, 2.0, 4.0, 8.0], &cpu_shares[..3]),
+        ServerKind::EventLoop => (&[1.0, 1.0, 2.0], cpu_shares),
+        ServerKind::CpuLimit => (&[0.25, 0.5, 1.5], cpu_shares),
+        ServerKind::Slowdown | ServerKind::Cache => (&[2.0, 4.0, 8.0, 16.0], &[1.0]),
+        ServerKind::Database => (&[1.0, 4.0, 10.0], &[0.5]),
+    };
+    let all_sizes = units
+        .iter()
+        .flat_map(|&units| shares.iter().map(move |&share| Size { units, share }));
+    let sizes: Vec<Size> = (all_sizes.enumerate())
+        .filter(|(index, size)| {
+            *index == 0 || size.parallelism() * relative_capacity(&groups) <= MAX_PARALLELISM
+        })
+        .map(|(_, size)| size)
+        .collect();
+    (pick(rng, &sizes), groups)
+}
+
+/// A fleet under construction.
+struct Builder {
+    rng: SimRng,
+    traits: Traits,
+    size: Size,
+    groups: Vec<Group>,
+    duration_ms: f64,
+    /// The lines of the top level of the file.
+    keys: Vec<String>,
+    /// The lines that all server groups share.
+    server_keys: Vec<String>,
+}
+
+/// Appends a formatted line of TOML to a list.
+macro_rules! add {
+    ($lines:expr, $($format:tt)+) => {{
+        let line = format!($($format)+);
+        $lines.push(line);
+    }};
+}
+
+/// Formats a time as a TOML string.
+fn time(ms: f64) -> String {
+    if ms < 20.0 {
+        format!("\"{}us\"", (ms * 1000.0).round())
+    } else {
+        format!("\"{}ms\"", ms.round())
+    }
+}
+
+impl Builder {
+    fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        pick(&mut self.rng, values)
+    }
+
+    /// Formats a multiple of the mean service time.
+    fn service_times(&self, factor: f64) -> String {
+        time(f64::from(self.traits.service_ms) * factor)
+    }
+
+    /// Formats a fraction of the run.
+    fn of_run(&self, fraction: f64) -> String {
+        time((self.duration_ms * fraction).round())
+    }
+
+    /// Returns the capacity of the fleet, in requests per service time.
+    fn parallelism(&self) -> f64 {
+        self.size.parallelism() * relative_capacity(&self.groups)
+    }
+
+    /// Returns the mean number of requests in service.
+    fn busy(&self) -> f64 {
+        self.parallelism() * f64::from(self.traits.load) / 100.0
+    }
+
+    /// Returns the number of servers that an event affects.
+    const fn affected(&self) -> u32 {
+        match self.traits.hazard {
+            Hazard::ManyFaulty => self.traits.servers / 2,
+            Hazard::AfterFault => self.traits.servers / 3,
+            _ => self.traits.servers.div_ceil(10),
+        }
+    }
+
+    /// Lowers the load until a good policy can serve it throughout the run.
+    fn limit_load(&mut self) {
+        let traits = self.traits;
+        let mut remaining = match traits.mix {
+            Mix::Neighbors => 0.85,
+            Mix::Pauses => 0.95,
+            _ => 1.0,
+        };
+        let capacities = self.groups.iter().map(|group| group.speed * group.scale);
+        let lost = match traits.event {
+            Event::None | Event::LateReports | Event::NodeCrash | Event::Autoscale => 0.0,
+            _ if traits.hazard == Hazard::AfterFault => 0.0,
+            Event::RollingRestart => capacities.fold(0.0, f64::max),
+            _ => 1.0,
+        };
+        remaining *= 1.0 - lost * f64::from(self.affected()) / relative_capacity(&self.groups);
+        let mut limit = 100;
+        if remaining < 1.0 {
+            limit = (MAX_DEGRADED_LOAD * remaining) as u32;
+        }
+        if matches!(
+            traits.routing,
+            Routing::Handshakes | Routing::Sticky | Routing::Connections
+        ) || traits.design == Design::Subsets
+            || traits.arrivals == Arrivals::Burst
+            || traits.event == Event::Autoscale
+            || traits.cold_start
+            || traits.hazard == Hazard::AfterFault
+        {
+            limit = limit.min(MAX_CONSTRAINED_LOAD);
+        }
+        self.traits.load = traits.load.min(limit);
+    }
+
+    fn add_run(&mut self, seed: u32) {
+        let shortest = match self.traits.hazard {
+            // The fault and its timeouts must end within the warm-up.
+            Hazard::AfterFault => 10.0 * TIMEOUT,
+            _ => MIN_SERVICE_TIMES,
+        };
+        let service_times = (REQUESTS / self.busy()).max(shortest);
+        let duration_ms = service_times * f64::from(self.traits.service_ms);
+        self.duration_ms = (duration_ms / 100.0).ceil() * 100.0;
+        add!(self.keys, "name = \"{}\"\nseed = {seed}", name_of(seed));
+        add!(self.keys, "replications = 1");
+        add!(self.keys, "duration = {}", self.of_run(1.0));
+        add!(self.keys, "warmup = {}", self.of_run(WARMUP));
+        add!(self.keys, "drain = {}", self.service_times(1.1 * TIMEOUT));
+        add!(self.keys, "engine.quantum = \"1ms\"");
+        add!(self.keys, "engine.sample_interval = {}", self.of_run(0.02));
+        add!(self.keys, "on_no_server = \"least_bad\"");
+        let timeout = self.service_times(TIMEOUT);
+        add!(self.keys, "workload.timeout = {timeout}");
+    }
+
+    fn add_design(&mut self) {
+        let design = self.traits.design;
+        self.traits.heartbeat_ms = self.heartbeat_interval_ms();
+        let intervals = |count: f64| time(count * f64::from(self.traits.heartbeat_ms));
+        let discovery_delay = |max_ms: f64| time((self.duration_ms * 0.01).min(max_ms));
+        let keys = match design {
+            Design::Discovery => format!(
+                "heartbeat = \"off\"\ndiscovery.delay = {}",
+                discovery_delay(1000.0)
+            ),
+            Design::Heartbeats => String::new(),
+            Design::Broadcast => "design = \"broadcast\"".to_owned(),
+            Design::Gossip => format!("design = \"gossip\"\ngossip.interval = {}", intervals(2.0)),
+            Design::Subsets => format!(
+                "design = \"subsets\"\nsubset.deterministic_aperture.aperture = {}",
+                self.traits.servers / 3
+            ),
+            Design::Monitors => format!(
+                "design = \"monitors\"\ngossip.interval = {}",
+                intervals(2.0)
+            ),
+            Design::Registry => format!(
+                "design = \"registry\"\ndiscovery.delay = {}",
+                discovery_delay(100.0)
+            ),
+            Design::HealthChecks => format!(
+                "design = \"health_checks\"\nhealth_checks.interval = {}\ndiscovery.delay = {}",
+                self.of_run(1.0 / MIN_HEARTBEATS),
+                discovery_delay(1000.0)
+            ),
+        };
+        if design.has_heartbeats() {
+            add!(self.keys, "heartbeat.interval = {}", intervals(1.0));
+        }
+        self.keys.extend(keys.lines().map(str::to_owned));
+        if design.ejects() {
+            self.keys.push(format_ejection(self.duration_ms));
+        }
+    }
+
+    /// Returns the drawn interval, within the limits of the run. Returns 0 without heartbeats.
+    fn heartbeat_interval_ms(&self) -> u32 {
+        if !self.traits.design.has_heartbeats() {
+            return 0;
+        }
+        let nodes = f64::from(self.traits.nodes);
+        let max_sent = MAX_HEARTBEATS.0.min(MAX_HEARTBEATS.1 / nodes);
+        let min_interval_ms = f64::from(self.traits.servers) * self.duration_ms / max_sent;
+        let max_interval_ms = self.duration_ms / MIN_HEARTBEATS;
+        let interval_ms = f64::from(self.traits.heartbeat_ms).min(max_interval_ms);
+        interval_ms.max(min_interval_ms).ceil() as u32
+    }
+
+    /// Adds the distribution of service times. Its mean over all requests is the service time.
+    fn add_costs(&mut self) {
+        let mut mean = match self.traits.kind {
+            // Cache misses or the database take the other half.
+            ServerKind::Cache | ServerKind::Database => 0.5,
+            _ => 1.0,
+        };
+        if self.traits.costs == Costs::Mixed {
+            // Neither share is near 1%, where the p99 would jump between the two kinds.
+            let (share, factor) = self.pick(&[(0.003, 30.0), (0.05, 10.0)]);
+            mean /= 1.0 + share * (factor - 1.0);
+            let long = self.service_times(mean * factor);
+            add!(
+                self.keys,
+                "requests = [{{ name = \"export\", share = {share}, \
+                 service_time.lognormal = {{ mean = {long}, cv = 0.3 }} }}]"
+            );
+        }
+        let mean_time = self.service_times(mean);
+        let lognormal = |cv: f64| format!("lognormal = {{ mean = {mean_time}, cv = {cv} }}");
+        let distribution = match self.traits.costs {
+            Costs::Constant => format!("constant.mean = {mean_time}"),
+            Costs::Exponential => format!("exponential.mean = {mean_time}"),
+            Costs::Narrow => lognormal(0.3),
+            Costs::Mixed => lognormal(0.5),
+            Costs::Lognormal => lognormal(1.0),
+            Costs::HeavyTail => {
+                // A bounded Pareto distribution of this shape has a mean of 2.7 times its minimum.
+                let [min, max] = [1.0, 100.0].map(|x| self.service_times(x * mean / 2.7));
+                let pareto =
+                    format!("bounded_pareto = {{ min = {min}, max = {max}, alpha = 1.5 }}");
+                let tails = [lognormal(2.0), lognormal(3.0), pareto];
+                self.pick(&tails.each_ref()).clone()
+            }
+        };
+        add!(self.server_keys, "service_time.{distribution}");
+    }
+
+    fn add_queue(&mut self) {
+        let backlog = match self.traits.queue {
+            Queue::Long => "128",
+            Queue::Short => "16",
+            _ => "\"unbounded\"",
+        };
+        add!(self.server_keys, "backlog = {backlog}");
+        let [short, long] = [5.0, 30.0].map(|factor| self.service_times(factor));
+        let restart = self.of_run(0.05);
+        let too_many = (100.0 + 40.0 * self.size.parallelism()).round();
+        let choices = match self.traits.queue {
+            Queue::Unbounded | Queue::Long | Queue::Short => return,
+            Queue::Lifo => [
+                "discipline = \"lifo\"".to_owned(),
+                format!("shed.adaptive_lifo.after = {short}"),
+            ],
+            Queue::Shedding => [
+                format!("shed.queue_timeout = {long}"),
+                format!("shed.codel = {{ target = {short}, interval = {long} }}"),
+            ],
+            Queue::Restart => [
+                format!("crash = {{ above = {too_many}, restart = {restart} }}"),
+                format!(
+                    "liveness = {{ interval = {long}, timeout = {long}, restart = {restart} }}"
+                ),
+            ],
+        };
+        let line = self.pick(&choices.each_ref()).clone();
+        self.server_keys.push(line);
+    }
+
+    /// Adds what slows servers down for a while: noisy neighbors, pauses and cold starts.
+    fn add_interference(&mut self) {
+        let service_ms = f64::from(self.traits.service_ms);
+        if self.traits.mix == Mix::Neighbors {
+            let factor = self.pick(&[2, 4]);
+            // Each server has several slow periods, so that one period does not decide the p99.
+            let slow_ms = (self.duration_ms / 50.0).min(100.0 * service_ms);
+            let [normal, slow] = [5.0 * slow_ms, slow_ms].map(time);
+            add!(
+                self.server_keys,
+                "antagonist = {{ factor = {factor}, normal = {normal}, slow = {slow} }}"
+            );
+        }
+        if self.traits.mix == Mix::Pauses {
+            let length = self.pick(&[3.0, 10.0]);
+            let rate = 1000.0 / (30.0 * length * service_ms);
+            let length = self.service_times(length);
+            add!(
+                self.server_keys,
+                "pauses = {{ rate = \"{rate:.4}/s\", length.constant.mean = {length} }}"
+            );
+        }
+        if self.traits.cold_start {
+            let (factor, decay) = (self.pick(&[2, 5]), self.of_run(0.02));
+            add!(
+                self.server_keys,
+                "cold_start = {{ factor = {factor}, decay = {decay} }}"
+            );
+        }
+    }
+
+    fn add_arrivals(&mut self) {
+        let capacity_per_s = self.parallelism() * 1000.0 / f64::from(self.traits.service_ms);
+        // lbsim's percentages refer to the concurrency limit, which not every kind can use.
+        let rate = |percent: f64| format!("\"{:.2}/s\"", capacity_per_s * percent / 100.0);
+        let load = f64::from(self.traits.load);
+        let (peak, half) = (rate(load), rate(load / 2.0));
+        let arrivals = match self.traits.arrivals {
+            Arrivals::Poisson => format!("poisson.rate = {peak}"),
+            Arrivals::Constant => format!("constant.rate = {peak}"),
+            Arrivals::Burst => format!(
+                "burst = {{ rate = {peak}, peak = {}, at = {}, for = {} }}",
+                rate(130.0),
+                self.of_run(0.75),
+                self.service_times(10.0),
+            ),
+            Arrivals::Ramp => {
+                let (from, to) = match self.traits.event {
+                    Event::Autoscale => (rate(load * 0.8), rate(load * 1.6)),
+                    _ => (half, peak),
+                };
+                let over = self.of_run(0.8);
+                format!("ramp = {{ from = {from}, to = {to}, over = {over} }}")
+            }
+            Arrivals::Diurnal => format!(
+                "diurnal = {{ mean = {}, amplitude = 0.5, period = {} }}",
+                rate(load / 1.5),
+                self.of_run(0.4),
+            ),
+            Arrivals::ClosedLoop => format!(
+                "closed_loop = {{ clients = {}, think.exponential.mean = {} }}",
+                (10.0 * self.busy()).ceil(),
+                self.service_times(9.0),
+            ),
+        };
+        add!(self.keys, "workload.arrivals.{arrivals}");
+    }
+
+    fn add_event(&mut self) {
+        let count = self.affected();
+        let servers = format!("servers = \"0..{count}\"");
+        let half_of_nodes = self.traits.nodes.div_ceil(2);
+        let (start, length) = match self.traits.hazard {
+            Hazard::AfterFault => {
+                let before_ms = 1.6 * TIMEOUT * f64::from(self.traits.service_ms);
+                (
+                    time(WARMUP * self.duration_ms - before_ms),
+                    self.service_times(0.3 * TIMEOUT),
+                )
+            }
+            _ => (self.of_run(0.4), self.of_run(0.3)),
+        };
+        let start = format!("at = {start}");
+        let fault = match self.traits.event {
+            Event::Slow if self.traits.hazard == Hazard::WrongResponses => {
+                format!("slow = {{ {servers}, service_time = \"{NO_WORK_NS}ns\" }}")
+            }
+            Event::Slow => format!(
+                "slow = {{ {servers}, factor = {} }}",
+                self.pick(&[3, 10, 50])
+            ),
+            Event::FailFast => {
+                let share = self.pick(&[0.1, 0.5, 1.0]);
+                format!("fail_fast = {{ {servers}, share = {share}, checks = \"pass\" }}")
+            }
+            Event::Crash => format!("crash = {{ {servers} }}"),
+            Event::Hang => {
+                let mode = self.pick(&["hang", "unreachable"]);
+                format!("crash = {{ {servers}, mode = \"{mode}\" }}")
+            }
+            Event::Pause => format!("pause = {{ {servers} }}"),
+            Event::Flap => format!("flap = {{ {servers}, period = {} }}", self.of_run(0.06)),
+            Event::Partition => {
+                format!("partition = {{ a.nodes = \"0..{half_of_nodes}\", b.{servers} }}")
+            }
+            Event::FalseReports => {
+                let latency = self.pick(&[0.1, 1.0]);
+                format!("lie = {{ {servers}, load = 0.1, latency = {latency} }}")
+            }
+            Event::LateReports => {
+                let delay = time(2.0 * f64::from(self.traits.heartbeat_ms));
+                format!("heartbeat_delay = {{ servers = \"50%\", by = {delay} }}")
+            }
+            Event::NodeCrash => {
+                add!(self.keys, "nodes.failover_delay = \"1ms\"");
+                "node_crash.nodes = \"0..1\"".to_owned()
+            }
+            Event::RollingRestart => {
+                let [at, every, down] = [0.25, 0.07, 0.02].map(|fraction| self.of_run(fraction));
+                return add!(
+                    self.keys,
+                    "faults = [{{ at = {at}, restart = {{ servers = \"100%\", batch = {count}, \
+                     every = {every}, down = {down} }} }}]"
+                );
+            }
+            Event::Replace => {
+                let later = self.of_run(0.6);
+                return add!(
+                    self.keys,
+                    "faults = [\n    {{ {start}, add = {{ group = \"first\", count = {} }} }},\n    \
+                     {{ at = {later}, remove.{servers} }},\n]",
+                    self.by_zone(count),
+                );
+            }
+            Event::None | Event::Autoscale => return,
+        };
+        add!(
+            self.keys,
+            "faults = [{{ {start}, for = {length}, {fault} }}]"
+        );
+    }
+
+    /// Formats a number of servers or load balancers, split between the zones if there are any.
+    fn by_zone(&self, count: u32) -> String {
+        match self.traits.routing {
+            Routing::Zones => format!("{{ a = {}, b = {} }}", count.div_ceil(2), count / 2),
+            _ => count.to_string(),
+        }
+    }
+
+    fn add_routing(&mut self) {
+        let nodes = self.traits.nodes;
+        if self.traits.hazard == Hazard::OneZone {
+            add!(self.keys, "nodes.count.a = {nodes}");
+        } else {
+            add!(self.keys, "nodes.count = {}", self.by_zone(nodes));
+        }
+        // Enough sessions or connections that each server has several.
+        let clients = (10.0 * self.parallelism()).ceil();
+        match self.traits.routing {
+            Routing::Plain => {}
+            Routing::Skewed => {
+                let shares: Vec<u32> = (1..=nodes).map(|rank| 1000 / rank).collect();
+                add!(self.keys, "nodes.traffic = {shares:?}");
+            }
+            Routing::Zones => {
+                let delay = time(self.pick(&[1.0, 2.0, 10.0]));
+                add!(self.keys, "network.between_zones.constant.mean = {delay}");
+            }
+            Routing::Lossy => {
+                let delay = "{ min = \"500us\", mean = \"1500us\", cv = 2 }";
+                add!(self.keys, "network.node_server.lognormal = {delay}");
+                if self.traits.design.has_heartbeats() {
+                    add!(self.keys, "heartbeat.loss = 0.2");
+                }
+            }
+            Routing::Handshakes => {
+                add!(self.server_keys, "handshake = {}", self.service_times(0.5));
+            }
+            Routing::Sticky => {
+                let count = clients.max(nodes.into());
+                add!(self.keys, "sticky.by = \"cookie\"");
+                add!(
+                    self.keys,
+                    "workload.sessions = {{ count = {count}, requests = 5 }}"
+                );
+            }
+            Routing::Connections => {
+                let (per_node, max_age) = ((clients / f64::from(nodes)).ceil(), self.of_run(0.1));
+                add!(
+                    self.keys,
+                    "workload.connections = {{ per_node = {per_node}, max_age = {max_age} }}"
+                );
+            }
+        }
+    }
+
+    fn add_resilience(&mut self) {
+        let seldom = self.of_run(0.1);
+        match self.traits.resilience {
+            Resilience::None => {}
+            Resilience::HealthChecks => {
+                // Each check of each server by each load balancer costs as much as a request.
+                let pairs = f64::from(self.traits.servers * self.traits.nodes);
+                let interval = self.of_run((pairs / MAX_HEARTBEATS.0).max(0.02));
+                add!(self.keys, "health_checks.interval = {interval}");
+                add!(self.keys, "discovery.slow_start.window = {seldom}");
+            }
+            Resilience::OutlierDetection => self.keys.push(format_ejection(self.duration_ms)),
+            Resilience::Retries => {
+                add!(self.keys, "workload.retries = {{ max = 1, budget = 0.2 }}");
+            }
+            Resilience::Hedging => add!(self.keys, "workload.hedge.after = \"p95\""),
+        }
+    }
+
+    /// Returns the lines that make a group's servers of their kind. `threads` is the size of a
+    /// thread pool.
+    fn write_kind(&self, group: &Group, threads: f64) -> String {
+        let units = self.size.units * group.scale;
+        let threads = threads * group.scale;
+        let cpu_time = self.service_times(self.size.share);
+        let cpu = format!("cores = {units}\ncpu_time = {cpu_time}");
+        match self.traits.kind {
+            ServerKind::Slots => format!("concurrency = {units}"),
+            ServerKind::ProcessorSharing => {
+                format!("concurrency = {units}\ndiscipline = \"processor_sharing\"")
+            }
+            ServerKind::ThreadPool | ServerKind::CpuLimit => {
+                format!("concurrency = {threads}\n{cpu}")
+            }
+            ServerKind::EventLoop => format!("concurrency = 10000\n{cpu}"),
+            // Above the knee, the throughput stays the same until all threads are busy.
+            ServerKind::Slowdown => format!(
+                "concurrency = {}\nslowdown = {{ knee = {units}, slope = {} }}",
+                threads.max(200.0),
+                1.0 / units
+            ),
+            // About 45% of the requests miss.
+            ServerKind::Cache => format!(
+                "concurrency = {units}\n\
+                 cache = {{ size = 1000, initial = \"warm\", miss_penalty.exponential.mean = {} }}",
+                self.service_times(1.1)
+            ),
+            ServerKind::Database => {
+                format!("concurrency = {threads}\ncalls = {{ to = \"db\", limit = {units} }}")
+            }
+        }
+    }
+
+    fn write_scenario(&mut self, seed: u32) -> String {
+        // A pool has at least twice the threads that the server can keep busy.
+        let threads = self.pick(&[32.0_f64, 200.0]);
+        let threads = threads.max((2.0 * self.size.parallelism()).ceil());
+        if self.traits.kind == ServerKind::Cache {
+            let keys = "{ count = 10000, exponent = 0.9 }";
+            add!(self.keys, "workload.keys.zipf = {keys}");
+        }
+        let traits = self.traits.to_pairs().into_iter();
+        let traits: Vec<String> = traits
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        let traits = traits.join(" ");
+        let mut lines = vec![format!(
+            "# Generated fleet {seed} of suite version {VERSION}: {traits}"
+        )];
+        if self.traits.hazard == Hazard::WrongResponses {
+            add!(
+                lines,
+                "# The fault stands for wrong responses. Only `lbsim sweep fleets` counts them as errors."
+            );
+        }
+        lines.append(&mut self.keys);
+        for (name, group) in ["first", "second"].into_iter().zip(&self.groups) {
+            add!(lines, "\n[[servers]]\nname = \"{name}\"");
+            add!(lines, "count = {}", self.by_zone(group.count));
+            lines.push(self.write_kind(group, threads));
+            lines.extend_from_slice(&self.server_keys);
+            if name == "second" {
+                add!(lines, "speed = {}", group.speed);
+                let weight = group.speed * group.scale;
+                match self.traits.weights {
+                    Weights::None => {}
+                    Weights::Exact => add!(lines, "weight = {weight}"),
+                    Weights::Wrong => add!(lines, "weight = {}", 2.0 * weight),
+                }
+            }
+            if self.traits.event == Event::Autoscale {
+                // Without `cores`, the target refers to all threads, of which few are ever busy.
+                let used = match self.traits.kind {
+                    ServerKind::Slowdown => self.size.units / threads.max(200.0),
+                    ServerKind::Database => self.size.parallelism() / threads,
+                    _ => 1.0,
+                };
+                let target = (used * f64::from(self.traits.load)).max(1.0);
+                let [every, start] = [0.03, 0.05].map(|fraction| self.of_run(fraction));
+                add!(
+                    lines,
+                    "autoscale = {{ target = \"{target:.0}%\", max = {}, every = {every}, \
+                     start = {start}, up.every = {every} }}",
+                    2 * group.count,
+                );
+            }
+        }
+        if self.traits.kind == ServerKind::Database {
+            // The database has room for all pools, so that the pools are the bottleneck. The
+            // network takes 1.5 ms of each query.
+            add!(
+                lines,
+                "\n[[dependency.db.servers]]\nconcurrency = 65535\nservice_time.exponential.mean = {}",
+                time(f64::from(self.traits.service_ms) / 2.0 - 1.5)
+            );
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use sim_core::config::{self, Model};
+    use sim_core::settings::prelude::SettingsEnum;
+
+    use super::*;
+    use crate::fleets::score::has_wrong_responses;
+    use crate::fleets::{REPORTING_SEEDS, RIVALS, TUNING_SEEDS};
+
+    fn parse(fleet: &Fleet) -> Model {
+        let overrides = [("policy".to_owned(), format!("{RIVALS:?}"))];
+        Model::parse(&fleet.text, &overrides, &|_| Err(String::new()))
+            .unwrap_or_else(|errors| panic!("{}\n{}", errors[0], fleet.text))
+    }
+
+    /// If this fails, raise the version and record `data/fleets` again.
+    #[test]
+    fn the_fleets_are_those_of_this_version() {
+        let texts = TUNING_SEEDS.chain(REPORTING_SEEDS).map(generate);
+        let bytes = texts.flat_map(|fleet| fleet.text.into_bytes());
+        let digest = bytes.fold(0, |digest, byte| {
+            sim_core::util::rng::mix(digest ^ u64::from(byte))
+        });
+        assert_eq!((VERSION, digest), (1, 3_147_903_785_403_146_791));
+    }
+
+    #[test]
+    fn both_sets_of_seeds_have_every_design() {
+        for seeds in [TUNING_SEEDS, REPORTING_SEEDS] {
+            let designs = seeds.filter_map(|seed| parse(&generate(seed)).effective_design());
+            let words: BTreeSet<&str> = designs.map(|design| design.word()).collect();
+            assert_eq!(words, config::Design::WORDS.iter().copied().collect());
+        }
+    }
+
+    /// The stated load is the one that lbsim computes, for the kinds whose capacity it knows.
+    #[test]
+    fn fleets_are_valid_and_have_their_stated_load() {
+        for fleet in (0..1000).map(generate) {
+            let (Fleet { traits, text, .. }, scenario) = (&fleet, parse(&fleet));
+            let is_known = !matches!(traits.kind, ServerKind::Slowdown | ServerKind::Cache);
+            if is_known && traits.arrivals == Arrivals::Poisson {
+                let load = 100.0 * scenario.arrivals_per_s() / scenario.capacity_per_s();
+                let error = load / f64::from(traits.load) - 1.0;
+                // Times are rounded to whole milliseconds.
+                assert!(error.abs() < 0.03, "{load}\n{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_adjustment_undoes_a_hazard() {
+        let seeds = (0..600).filter(|seed| Hazard::of_seed(*seed) != Hazard::None);
+        assert_eq!(seeds.clone().count(), 100);
+        for fleet in seeds.map(generate) {
+            let (Fleet { traits, text, .. }, scenario) = (&fleet, parse(&fleet));
+            let is_present = match traits.hazard {
+                Hazard::None => false,
+                Hazard::ShortRequests => traits.service_ms < 5,
+                Hazard::OneZone => text.contains("nodes.count.a") && text.contains("between_zones"),
+                Hazard::ManyFaulty => text.contains(&format!("\"0..{}\"", traits.servers / 2)),
+                Hazard::AfterFault => scenario.faults[0].at_ns < scenario.warmup_ns,
+                Hazard::WrongResponses => has_wrong_responses(&scenario),
+            };
+            assert!(is_present, "{text}");
+        }
+    }
+
+    /// No adjustment rules out a value altogether.
+    #[test]
+    fn every_value_of_every_trait_occurs() {
+        let pairs = (0..1000).flat_map(|seed| generate(seed).traits.to_pairs());
+        let pairs: BTreeSet<(String, String)> = pairs.collect();
+        for (name, count) in [
+            ("kind", ServerKind::WEIGHTS.len()),
+            ("servers", SERVER_COUNTS.len()),
+            ("nodes", NODE_COUNTS.len()),
+            ("queue", Queue::WEIGHTS.len()),
+            ("costs", Costs::WEIGHTS.len()),
+            ("mix", Mix::WEIGHTS.len()),
+            ("weights", Weights::WEIGHTS.len()),
+            ("design", Design::WEIGHTS.len()),
+            ("arrivals", Arrivals::WEIGHTS.len()),
+            ("event", Event::WEIGHTS.len()),
+            ("cold_start", 2),
+            ("routing", Routing::WEIGHTS.len()),
+            ("resilience", Resilience::WEIGHTS.len()),
+        ] {
+            let values = pairs.iter().filter(|(other, _)| other == name);
+            assert_eq!(values.count(), count, "{name}");
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The result of a policy in one fleet, and how it compares with those of the other policies.
+//!
+//! All policies of a fleet get the same requests. Even so, the lowest of several noisy p99 values is
+//! somewhat below the true p99 of the best policy. The ratios are not corrected for this. More
+//! replications reduce the bias.
+
+use sim_core::config::{FaultKind, Model, Slowdown};
+use sim_core::metrics::MetricId;
+use sim_core::metrics::results::{MetricIndex, RunMetrics};
+use sim_core::util::histogram::LatencyHistogram;
+use sim_core::util::time::{MILLISECOND, Nanos, seconds};
+
+use crate::fleets::HARM_BASELINE;
+
+/// The p99 ratio up to which a policy is near the best.
+pub const NEAR_RATIO: f64 = 1.1;
+
+/// The difference between two error rates that counts as noise: about 30 requests of a run.
+const ERROR_RATE_MARGIN: f64 = 0.001;
+/// The factor between two error rates that counts as noise. A fault that costs every policy
+/// thousands of requests varies by more than [`ERROR_RATE_MARGIN`] between runs.
+const ERROR_RATE_FACTOR: f64 = 1.1;
+
+/// A policy does harm if its p99 or its error rate is more than this many times that of
+/// [`HARM_BASELINE`]. The error rate must also be higher by the margin. Both are well above the noise.
+pub const HARM_FACTOR: f64 = 1.25;
+const HARM_ERROR_MARGIN: f64 = 0.002;
+
+/// A `slow` fault with this service time stands for servers that respond without doing the work,
+/// for example with an empty 200. Load balancers see a success, but a [`Score`] counts an error.
+pub(crate) const NO_WORK_NS: Nanos = MILLISECOND / 5;
+/// With such a fault, a response is wrong if it takes no longer than this, with the round trip.
+const MAX_WRONG_LATENCY_NS: Nanos = 3 * MILLISECOND;
+
+/// The result of one policy in one fleet, over all replications.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Score {
+    /// The label of the policy.
+    pub policy: String,
+    /// The p99 latency. Timeouts count, and other errors do not. Infinite if no request counts.
+    pub p99_ms: f64,
+    /// The fraction of requests that did not succeed, or got a wrong response.
+    pub error_rate: f64,
+    /// The probes, their responses and unsolicited load signals per request. Heartbeats and health checks do not
+    /// count, because they are part of the fleet.
+    pub messages_per_request: f64,
+}
+
+impl Score {
+    /// Scores the runs of a policy in `scenario`. Without a run, every request counts as an error.
+    pub fn new(policy: &str, scenario: &Model, runs: &[&RunMetrics]) -> Self {
+        let mean = |id: MetricId| {
+            let index = MetricIndex::resolve(scenario, id.into())?;
+            Some(index.estimate(runs.iter().copied())?.mean)
+        };
+        let (window, arrived) = (scenario.window(), mean(MetricId::Arrived).unwrap_or(1.0));
+        let messages_per_s = mean(MetricId::LoadSignalsPerS).unwrap_or(0.0);
+        let mut score = Self {
+            policy: policy.to_owned(),
+            p99_ms: mean(MetricId::LatencyMsP99).unwrap_or(f64::INFINITY),
+            error_rate: mean(MetricId::ErrorRate).unwrap_or(1.0),
+            messages_per_request: messages_per_s * seconds(window.end - window.start)
+                / arrived.max(1.0),
+        };
+        if has_wrong_responses(scenario) && score.p99_ms.is_finite() {
+            let mut latency = LatencyHistogram::default();
+            for run in runs {
+                latency.merge(&run.latency().unpack());
+            }
+            let correct = latency.fraction_above(MAX_WRONG_LATENCY_NS);
+            let p99_ns = latency.quantile_ns(1.0 - 0.01 * correct);
+            score.p99_ms = p99_ns.map_or(f64::INFINITY, |ns| ns as f64 / MILLISECOND as f64);
+            let wrong_per_run = (1.0 - correct) * latency.count() as f64 / runs.len() as f64;
+            score.error_rate += wrong_per_run / arrived;
+        }
+        score
+    }
+}
+
+pub(crate) fn has_wrong_responses(scenario: &Model) -> bool {
+    let mut kinds = scenario.faults.iter().map(|fault| &fault.kind);
+    kinds.any(|kind| {
+        matches!(
+            kind,
+            FaultKind::Slow {
+                slowdown: Slowdown::Fixed(NO_WORK_NS),
+                ..
+            }
+        )
+    })
+}
+
+/// A score, compared with those of all other policies in the same fleet.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Comparison<'s> {
+    /// The score of the policy.
+    pub score: &'s Score,
+    /// The other policy with the lowest p99, among those that serve as many requests. Failing
+    /// requests is an easy way to a low latency. `None` if all others have more errors.
+    pub fastest: Option<&'s Score>,
+    /// The other policy with the lowest error rate.
+    pub most_reliable: &'s Score,
+    /// Whether the policy is clearly worse than [`HARM_BASELINE`]: it has more errors, or a higher
+    /// p99 without fewer errors. False if the baseline was not simulated.
+    pub is_harmed: bool,
+}
+
+impl<'s> Comparison<'s> {
+    /// Compares `score` with the `scores` of other policies.
+    ///
+    /// # Panics
+    /// If there is no other policy.
+    pub fn new(score: &'s Score, scores: &'s [Score]) -> Self {
+        let others = || scores.iter().filter(|other| other.policy != score.policy);
+        let fails_more =
+            |a: &Score, b: &Score| a.error_rate > HARM_FACTOR * b.error_rate + HARM_ERROR_MARGIN;
+        let is_worse_than = |baseline: &Score| {
+            let is_slower = score.p99_ms > HARM_FACTOR * baseline.p99_ms;
+            fails_more(score, baseline) || (is_slower && !fails_more(baseline, score))
+        };
+        Self {
+            score,
+            fastest: others()
+                .filter(|other| other.error_rate <= score.error_rate + ERROR_RATE_MARGIN)
+                .min_by(|a, b| a.p99_ms.total_cmp(&b.p99_ms)),
+            most_reliable: others()
+                .min_by(|a, b| a.error_rate.total_cmp(&b.error_rate))
+                .expect("another policy"),
+            is_harmed: others().any(|other| other.policy == HARM_BASELINE && is_worse_than(other)),
+        }
+    }
+
+    /// Returns the p99 divided by that of the [fastest](Self::fastest) other policy, or `None` if
+    /// there is none or it has no p99.
+    pub fn p99_ratio(&self) -> Option<f64> {
+        let best_ms = self.fastest?.p99_ms;
+        best_ms.is_finite().then(|| self.score.p99_ms / best_ms)
+    }
+
+    /// Returns whether the policy fails requests that another one serves, beyond noise.
+    pub fn has_more_errors(&self) -> bool {
+        self.score.error_rate
+            > ERROR_RATE_FACTOR * self.most_reliable.error_rate + ERROR_RATE_MARGIN
+    }
+
+    /// Returns whether both the p99 and the error rate are within 10% of the best other policy.
+    pub fn is_near_best(&self) -> bool {
+        !self.has_more_errors() && self.p99_ratio().is_none_or(|ratio| ratio <= NEAR_RATIO)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn score(policy: &str, p99_ms: f64, error_rate: f64) -> Score {
+        Score {
+            policy: policy.to_owned(),
+            p99_ms,
+            error_rate,
+            messages_per_request: 0.0,
+        }
+    }
+
+    /// Returns the scores of a fleet. The first is that of the policy under test.
+    fn fleet(p99_ms: f64, error_rate: f64) -> [Score; 4] {
+        [
+            score("mine", p99_ms, error_rate),
+            score("random", 40.0, 0.01),
+            score("c3", 10.0, 0.05),
+            score(HARM_BASELINE, 100.0, 0.012),
+        ]
+    }
+
+    #[test]
+    fn only_other_policies_that_serve_as_many_requests_set_the_p99_to_beat() {
+        for (error_rate, ratio) in [
+            (0.0089, None),
+            (0.0091, Some(0.5)),
+            (0.0489, Some(0.5)),
+            (0.0491, Some(2.0)),
+        ] {
+            let scores = fleet(20.0, error_rate);
+            let actual = Comparison::new(&scores[0], &scores).p99_ratio();
+            assert_eq!(actual, ratio, "{error_rate}");
+        }
+    }
+
+    #[test]
+    fn harm_is_more_errors_or_a_higher_p99_without_fewer_errors() {
+        for (p99_ms, error_rate, is_harmed) in [
+            (124.0, 0.0169, false),
+            (1.0, 0.0171, true),
+            (126.0, 0.0081, true),
+            (999.0, 0.0079, false),
+        ] {
+            let scores = fleet(p99_ms, error_rate);
+            let comparison = Comparison::new(&scores[0], &scores);
+            assert_eq!(comparison.is_harmed, is_harmed, "{comparison:?}");
+        }
+    }
+
+    #[test]
+    fn near_the_best_needs_both_the_p99_and_the_error_rate() {
+        for (p99_ms, error_rate, is_near) in [
+            (43.9, 0.0119, true),
+            (44.1, 0.0119, false),
+            (1.0, 0.0121, false),
+            (999.0, 0.0, true),
+        ] {
+            let scores = fleet(p99_ms, error_rate);
+            let comparison = Comparison::new(&scores[0], &scores);
+            assert_eq!(comparison.is_near_best(), is_near, "{comparison:?}");
+        }
+    }
+}

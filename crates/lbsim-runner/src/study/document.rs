@@ -1,0 +1,207 @@
+//! A scenario file as a tree of values, which code can change before it is resolved to a study.
+
+use std::sync::Arc;
+
+use sim_core::config::{ConfigError, Origin};
+use sim_core::settings::overrides::{self, apply_overrides};
+use sim_core::settings::{
+    BUILT_IN, Overlay, SourceLayer, SourceTexts, TomlNode, Value, parse_file, split_key,
+};
+
+use crate::study::keys::is_declared;
+
+/// The dotted path of a scenario key, and a value for it.
+pub type Assignment = (String, Value);
+
+/// Creates an assignment to a key that the code names.
+///
+/// # Panics
+/// No scenario has this key. That is a bug, such as a key that was renamed.
+pub fn assign(path: impl Into<String>, value: impl Into<Value>) -> Assignment {
+    let path = path.into();
+    assert_declared(&path);
+    (path, value.into())
+}
+
+fn assert_declared(path: &str) {
+    assert!(is_declared(path), "`{path}` is not a scenario key");
+}
+
+/// The keys that a scenario states, without defaults. [`Study::resolve`](crate::study::Study::resolve)
+/// validates it, and its errors point at the text that each value came from.
+#[derive(Clone, Debug)]
+pub struct Document {
+    pub(crate) root: TomlNode,
+    /// The errors of the overrides and assignments that could not be applied.
+    pub(crate) errors: Vec<ConfigError>,
+    text: Arc<str>,
+    sweep_text: Arc<str>,
+    overrides: Vec<(String, String)>,
+}
+
+impl Document {
+    /// Parses the text of a scenario file, and applies `overrides`: pairs of a dotted key and a
+    /// value as `--set` takes them. Later pairs take precedence.
+    ///
+    /// # Errors
+    /// Returns the syntax errors of the text.
+    pub fn parse(text: &str, overrides: &[(String, String)]) -> Result<Self, Vec<ConfigError>> {
+        let file = Self {
+            text: text.into(),
+            ..Self::from(parse_file(text, SourceLayer::File)?.value)
+        };
+        Ok(file.with_overrides(overrides))
+    }
+
+    /// Returns a copy with the values of one point of a sweep applied, and then `overrides`. This
+    /// document must have no overrides of its own.
+    #[must_use]
+    pub fn for_sweep(
+        &self,
+        sweep_text: &str,
+        overlays: &[Overlay<'_>],
+        overrides: &[(String, String)],
+    ) -> Self {
+        let mut point = Self {
+            sweep_text: sweep_text.into(),
+            ..self.clone()
+        };
+        for overlay in overlays {
+            let error = overrides::set(&mut point.root, *overlay, Origin::Overlay);
+            point.errors.extend(error);
+        }
+        point.with_overrides(overrides)
+    }
+
+    fn with_overrides(mut self, overrides: &[(String, String)]) -> Self {
+        assert!(self.overrides.is_empty(), "errors refer to them by index");
+        self.errors
+            .extend(apply_overrides(&mut self.root, overrides));
+        self.overrides = overrides.to_vec();
+        self
+    }
+
+    /// Returns the table of all keys.
+    pub const fn root(&self) -> &Value {
+        &self.root.value
+    }
+
+    /// Returns the value at a dotted path, or `None` if the document does not state it.
+    ///
+    /// # Panics
+    /// No scenario has this key.
+    pub fn get(&self, path: &str) -> Option<&TomlNode> {
+        assert_declared(path);
+        let segments = split_key(path)?;
+        segments
+            .iter()
+            .try_fold(&self.root, |node, key| node.child(key))
+    }
+
+    /// Returns whether the document states a value at a dotted path. Panics like [`Self::get`].
+    pub fn has(&self, path: &str) -> bool {
+        self.get(path).is_some()
+    }
+
+    /// Replaces values in order, with the rules of `--set`. The keys may come from a user, so an
+    /// unknown one is an error of [`Study::resolve`](crate::study::Study::resolve).
+    pub fn set(&mut self, assignments: impl IntoIterator<Item = Assignment>) {
+        for (key, value) in assignments {
+            let overlay = Overlay {
+                key: &key,
+                key_location: &BUILT_IN,
+                value: &value.into(),
+            };
+            let error = overrides::set(&mut self.root, overlay, Origin::File);
+            self.errors
+                .extend(error.map(|it| ConfigError { span: None, ..it }));
+        }
+    }
+
+    pub(crate) fn texts(&self) -> SourceTexts<'_> {
+        SourceTexts {
+            file: &self.text,
+            overlay: &self.sweep_text,
+            overrides: &self.overrides,
+        }
+    }
+}
+
+/// Creates a document that has no text from the table of its keys.
+impl From<Value> for Document {
+    fn from(table: Value) -> Self {
+        Self {
+            root: table.into(),
+            errors: Vec::new(),
+            text: Arc::default(),
+            sweep_text: Arc::default(),
+            overrides: Vec::new(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::study::Study;
+    use crate::study::tests::{FILE, parse_with};
+
+    #[test]
+    fn an_assignment_has_the_effect_of_an_override() {
+        let mut document = Document::parse(FILE, &[]).expect("TOML");
+        document.set([
+            assign("servers.0.calls.limit", 3),
+            assign("policy", Value::nested("haproxy.workload.retries.max", 1)),
+            assign("dependency.\"db\".servers.0.speed", 0.5),
+        ]);
+        let overridden = parse_with(&[
+            ("servers.0.calls.limit", "3"),
+            ("policy", "{ haproxy.workload.retries.max = 1 }"),
+            ("dependency.db.servers.0.speed", "0.5"),
+        ]);
+        assert_eq!(
+            Study::from_document(&document),
+            Ok(overridden.expect("valid"))
+        );
+        let limit = document.get("servers.0.calls.limit").expect("it was set");
+        assert_eq!(limit.value, Value::from(3));
+        assert!(!document.has("nodes.count"));
+    }
+
+    #[test]
+    fn a_key_from_a_user_is_validated_with_the_study() {
+        for key in ["servers.0.sped", "servers.1.speed", "a..b"] {
+            let mut document = Document::parse(FILE, &[]).expect("TOML");
+            document.set([(key.to_owned(), Value::from(1))]);
+            let errors = Study::from_document(&document).expect_err(key);
+            assert_eq!((errors.len(), &*errors[0].key), (1, key));
+        }
+    }
+
+    #[test]
+    fn only_declared_keys_can_be_named() {
+        for (path, expected) in [
+            ("servers.0.calls.1.limit", true),
+            ("dependency.\"a.b\".nodes.count", true),
+            ("policy.\"my proxy\"", true),
+            ("policy.mine.max_fails", true),
+            ("dependency.db.policy.nginx.workload.retries.max", true),
+            ("drill.tests", true),
+            ("slo.error_rate", true),
+            ("dependency.db.faults.0.add.calls.limit", true),
+            ("faults.0.add.calls.limits", false),
+            ("servers.0.sped", false),
+            ("policy.mine.max_fail", false),
+            ("workload.retries.maximum", false),
+            ("", false),
+        ] {
+            assert_eq!(is_declared(path), expected, "{path}");
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "`node.count` is not a scenario key")]
+    fn reading_an_undeclared_key_is_a_bug() {
+        Document::from(Value::default()).has("node.count");
+    }
+}

@@ -1,0 +1,264 @@
+//! A scenario file as a whole: the model, and what to do with its runs.
+//!
+//! `sim-core` reads a [`Model`], which holds only what affects a run. A [`Study`]
+//! adds the rest of the file:
+//!
+//! | Keys | Types |
+//! |---|---|
+//! | `name`, `replications`, `target` | [`Study`] |
+//! | `expect`, `slo` | [`Expectation`] |
+//! | `drill`, `protocol`, `keep` | [`DrillConfig`], [`FailureTest`], [`ServiceSettings`] |
+//! | `assumptions` | [`Assumption`] |
+//!
+//! A [`Document`] holds the keys that a file states. To derive a scenario from another, change its
+//! document and resolve that again, so that derived values and validation follow the change.
+
+mod assertions;
+mod assumptions;
+mod document;
+mod drill;
+mod keys;
+
+use std::ops::{Deref, DerefMut};
+
+use sim_core::config::keys::explain_misplaced;
+use sim_core::config::{ConfigError, CustomPolicy, Model, check_name, no_keys, sort_by_location};
+use sim_core::metrics::memory;
+use sim_core::settings::prelude::*;
+use sim_core::settings::reader::ReadFile;
+use sim_core::settings::toml_tree::format_key;
+use sim_core::util::statistics::stopping_rule::PrecisionTarget;
+
+pub use self::assertions::Expectation;
+use self::assertions::{Bounds, HalfWidths};
+pub use self::assumptions::Assumption;
+use self::assumptions::{remove_overridden_assumptions, unknown_key_errors};
+pub use self::document::{Assignment, Document, assign};
+pub use self::drill::*;
+pub use self::keys::{KEYS, is_declared};
+
+settings! {
+    /// A [`Model`], how often to run it, and how to judge the results. It dereferences to the
+    /// model. No other field affects a run.
+    pub struct Study {
+        /// Name of the scenario, used in file names and tables. Does not affect results.
+        "name" => name: String = "my-scenario".to_owned(),
+            NonEmptyText("1 to 100 letters, digits, - _ ."), "required";
+        /// What is simulated.
+        model: Model = Model::default(), model_keys;
+        /// Bound on a metric. `lbsim run` fails if it is violated. Write NAME.metric for a single
+        /// policy or a dependency. Does not affect results.
+        "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(model);
+        /// The SLO: a bound on a metric that must hold during each `lbsim-drill` test. Does not
+        /// affect results.
+        "slo" => slo: Vec<Expectation> = Vec::new(), Bounds(model);
+        /// The settings of the front tier that recommendations depend on.
+        front: ServiceSettings = ServiceSettings::default();
+        /// The same for each of [`Model::dependencies`].
+        dependency_settings: Vec<ServiceSettings> = Vec::new(), no_keys;
+        /// Custom and required failure tests.
+        "drill" => drill: DrillConfig = DrillConfig::default(), Table;
+        /// Values in this scenario that are assumed rather than known.
+        "assumptions" => assumptions: Vec<Assumption> = Vec::new(), Tables;
+        /// Target half-width of the 95% confidence interval of the metric. Replications are
+        /// added until every policy reaches it. Halving the target takes about four times as many.
+        /// Runs that are too short are first lengthened, up to 16 times `duration`.
+        "target" => target: Vec<PrecisionTarget> = Vec::new(), HalfWidths(model);
+        // With fewer than 5 replications, a variance estimate that is low by chance could stop
+        // the replications too early.
+        /// Number of independent runs of each policy, or the minimum number if a `target` is set.
+        /// More runs give narrower confidence intervals.
+        "replications" => replications: u32 = 5,
+            WithRangeText("1 to 1000000, with a target from 2", count(1..=1_000_000).with_unit("runs"));
+        /// Maximum number of runs of each policy when a `target` is set.
+        "replications_max" => replications_max: u32 = 50.max(*replications),
+            WithRangeText("replications to 1000000", count(..).with_unit("runs")), "50";
+        => Self::check;
+    }
+
+    /// What a recommendation must know about one service, beyond what lbsim simulates.
+    pub struct ServiceSettings {
+        /// Protocol between load balancers and servers. `lbsim-drill` recommends HTTP directives
+        /// only for `http`. Does not affect results.
+        "protocol" => protocol: Protocol = Protocol::Http, OneOf;
+        /// Settings that `lbsim-drill` must not recommend changing. `lbsim-drill import` lists those that
+        /// the configuration relies on in a way that lbsim does not simulate. Does not affect
+        /// results.
+        "keep" => keep: Vec<KeptSetting> = Vec::new(),
+            WithRangeText("a list of policy, health_checks, retries, attempt_timeout", ListOf(OneOf)),
+            "none";
+    }
+}
+
+/// Lists the keys of the model. [`Model::resolve`] reads and validates them.
+fn model_keys(model: &mut Model, keys: &mut KeyVisitor<'_, '_, '_>) {
+    if matches!(keys, KeyVisitor::List(..)) {
+        model.keys(keys);
+    }
+}
+
+/// An extra check, such as a memory limit, that runs only on an otherwise valid study.
+pub type ExtraCheck<'a> = dyn Fn(&Study) -> Option<ConfigError> + 'a;
+
+impl Deref for Study {
+    type Target = Model;
+
+    fn deref(&self) -> &Model {
+        &self.model
+    }
+}
+
+impl DerefMut for Study {
+    fn deref_mut(&mut self) -> &mut Model {
+        &mut self.model
+    }
+}
+
+impl Study {
+    /// Parses and validates a scenario file that has only built-in policies. See
+    /// [`Document::parse`] and [`Self::resolve`].
+    pub fn parse(
+        text: &str,
+        overrides: &[(String, String)],
+        read: &ReadFile<'_>,
+    ) -> Result<Self, Vec<ConfigError>> {
+        Self::resolve(&Document::parse(text, overrides)?, read, &[], &|_| None)
+    }
+
+    /// Resolves a document that names no files and no custom policies.
+    pub fn from_document(document: &Document) -> Result<Self, Vec<ConfigError>> {
+        Self::resolve(document, &|_| Err(String::new()), &[], &|_| None)
+    }
+
+    /// Fills in the defaults and derived values of `document`, and validates it.
+    ///
+    /// `read` loads the files that it refers to, and it may name the policies in `custom`.
+    ///
+    /// # Errors
+    /// Returns all errors in source order.
+    pub fn resolve(
+        document: &Document,
+        read: &ReadFile<'_>,
+        custom: &[CustomPolicy],
+        check: &ExtraCheck<'_>,
+    ) -> Result<Self, Vec<ConfigError>> {
+        let (mut root, mut model_errors) = (document.root.clone(), document.errors.clone());
+        remove_overridden_assumptions(&mut root);
+        let mut reader = SettingsReader::new(Some(read), document.texts());
+        let model = Model::resolve(root.clone(), &mut reader, custom, &mut model_errors);
+        let study = Self::read(model, &root, &mut reader);
+
+        let mut errors = std::mem::take(&mut reader.errors);
+        let mut unlocated = study.validation_errors(std::mem::take(&mut reader.invalid));
+        if errors.is_empty() && unlocated.is_empty() && model_errors.is_empty() {
+            unlocated = unknown_key_errors(&root);
+            if unlocated.is_empty() {
+                unlocated.extend(check(&study));
+            }
+        }
+        errors.extend(unlocated.into_iter().map(|error| reader.locate(error)));
+        errors.append(&mut model_errors);
+        if errors.is_empty() {
+            return Ok(study);
+        }
+        explain_misplaced(&mut errors, &KEYS);
+        sort_by_location(&mut errors);
+        Err(errors)
+    }
+
+    /// Reads the keys of `root` that `model` has skipped. The model has reported the unknown ones.
+    fn read(model: Model, root: &TomlNode, reader: &mut SettingsReader<'_>) -> Self {
+        let mut study = Self {
+            model,
+            ..Self::default()
+        };
+        study.keys(&mut KeyVisitor::Read(reader, &mut Section::root(root)));
+        for dependency in &study.model.dependencies {
+            let mut settings = ServiceSettings::default();
+            if let Some(node) = root
+                .get("dependency")
+                .and_then(|it| it.get(&dependency.name))
+            {
+                let path = join("dependency", &format_key(&dependency.name));
+                let mut section = Section::open(reader, &Item { path, node });
+                settings.keys(&mut KeyVisitor::Read(reader, &mut section));
+            }
+            study.dependency_settings.push(settings);
+        }
+        study
+    }
+
+    /// Returns the errors outside the model, skipping checks that depend on the keys in `invalid`.
+    fn validation_errors(&self, invalid: Vec<String>) -> Vec<ConfigError> {
+        let mut checker = self.model.checker(invalid);
+        self.clone().keys(&mut KeyVisitor::Check(&mut checker));
+        checker.errors
+    }
+
+    fn check(&self, checker: &mut Checker) {
+        check_name(&self.name, checker);
+        // A confidence interval needs at least two replications.
+        let has_spread = self.target.is_empty() || self.replications > 1;
+        let message = ErrorMessage::new("is out of range").allowed("a whole number, 2 to 1000000");
+        checker.check(has_spread, "replications", &[], message);
+        let message = ErrorMessage::new("is out of range").allowed(format!(
+            "a whole number from {} (`replications`) to 1000000",
+            self.replications
+        ));
+        let is_in_range = (self.replications..=1_000_000).contains(&self.replications_max);
+        checker.check(is_in_range, "replications_max", &["replications"], message);
+    }
+
+    /// Returns a copy with another model, which must have the same dependencies.
+    #[must_use]
+    pub fn with_model(&self, model: Model) -> Self {
+        Self {
+            model,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the study of the dependency at `index` alone, for reporting its results.
+    #[must_use]
+    pub fn dependency(&self, index: usize) -> Self {
+        Self {
+            name: self.dependencies[index].name.clone(),
+            model: Model {
+                seed: self.seed,
+                ..self.dependency_scenario(index)
+            },
+            front: self.service_settings(index + 1).clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the settings of the service with this number, as in [`Model::service`].
+    pub fn service_settings(&self, number: usize) -> &ServiceSettings {
+        match number.checked_sub(1) {
+            Some(index) => &self.dependency_settings[index],
+            None => &self.front,
+        }
+    }
+
+    /// Returns the largest number of runs that a policy can get.
+    pub fn most_replications(&self) -> u32 {
+        if self.target.is_empty() {
+            self.replications
+        } else {
+            self.replications_max
+        }
+    }
+
+    /// Returns an error if one run, or the results of all runs, do not fit into `memory_bytes`.
+    pub fn check_fits(&self, memory_bytes: u64) -> Option<ConfigError> {
+        let key = if self.target.is_empty() {
+            "replications"
+        } else {
+            "replications_max"
+        };
+        memory::check_fits(self, key, self.most_replications(), memory_bytes)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;
