@@ -53,6 +53,7 @@ const LAYERS: [(&str, &[&[&str]]); 4] = [
 const DRILL_LAYERS: (&str, &[&[&str]]) = (
     "drill/src/analysis/",
     &[
+        &["scenario"],
         &[
             "change",
             "graph",

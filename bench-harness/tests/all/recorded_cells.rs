@@ -42,6 +42,7 @@ const LISTED_DEVIATION_PERCENT: f64 = 1.0;
 
 /// One cell of a calibration file.
 #[derive(Clone, Copy)]
+#[allow(dead_code, reason = "only a `RealProxy` reads it")]
 pub struct Cell<'a> {
     /// The whole calibration file.
     pub file: &'a toml::Table,

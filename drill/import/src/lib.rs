@@ -186,7 +186,7 @@ impl Assumption {
 /// The result of an import: a scenario, and what the user should know about it.
 #[derive(Clone, Debug, Default)]
 pub struct ImportedScenario {
-    /// The scenario as a TOML table, with assumed values but without the `[[assumptions]]` list.
+    /// The scenario as a TOML table, with assumed values but without the `[[drill.assumptions]]` list.
     pub settings: Table,
     /// What was read from the files, one sentence each.
     pub notes: Vec<Diagnostic>,
@@ -460,7 +460,7 @@ impl ImportedScenario {
     }
 
     /// Formats the scenario as a TOML file. The notes and warnings are comments at the top, and the
-    /// `[[assumptions]]` come last.
+    /// `[[drill.assumptions]]` come last.
     pub fn to_toml(&self) -> String {
         let mut settings = self.explicit_settings();
         let row = |AssumedValue {
@@ -471,7 +471,7 @@ impl ImportedScenario {
         };
         let rows: Vec<Table> = self.assumed_values().into_iter().map(row).collect();
         if !rows.is_empty() {
-            settings.insert("assumptions".to_owned(), rows.into());
+            set(&mut settings, "drill.assumptions", rows);
         }
         let notes = self.notes.iter().map(|note| format!("# {note}\n"));
         let warnings = self

@@ -9,8 +9,8 @@ use toml::{Table, Value};
 const FIRST_KEYS: [&str; 7] = [
     "name", "duration", "warmup", "servers", "count", "key", "value",
 ];
-/// The key that comes last.
-const LAST_KEY: &str = "assumptions";
+/// The path of the assumptions. Each of its keys comes last in its table.
+const ASSUMPTIONS: [&str; 2] = ["drill", "assumptions"];
 /// The column, counted from 0, at which trailing comments start.
 const COMMENT_COLUMN: usize = 48;
 /// Trailing comments, by the name of the section and the start of the key.
@@ -63,7 +63,10 @@ fn write_section(text: &mut String, path: &[&str], item_header: Option<String>, 
     let mut entries = Vec::from_iter(table);
     entries.sort_by_key(|(key, _)| {
         let position = FIRST_KEYS.iter().position(|first| first == key);
-        (*key == LAST_KEY, position.unwrap_or(FIRST_KEYS.len()))
+        (
+            ASSUMPTIONS.contains(&key.as_str()),
+            position.unwrap_or(FIRST_KEYS.len()),
+        )
     });
     let (sections, values): (Vec<_>, Vec<_>) = entries
         .into_iter()
@@ -78,7 +81,7 @@ fn write_section(text: &mut String, path: &[&str], item_header: Option<String>, 
     }
     for (key, value) in sections {
         let path = [path, &[key.as_str()]].concat();
-        if path == [LAST_KEY] {
+        if path == ASSUMPTIONS {
             text.push_str(
                 "\n# Values that lbsim had to assume. An entry stops applying when you change its key above.",
             );

@@ -52,7 +52,8 @@ pub fn assert_import(
         assert_eq!(at(settings, key), value, "{key}\n{settings}");
     }
     let mut file: Table = imported.to_toml().parse().expect("TOML");
-    file.remove("assumptions");
+    take(&mut file, "drill.assumptions");
+    file.retain(|key, value| key != "drill" || *value != Table::new().into());
     assert_eq!(
         file,
         imported.explicit_settings(),

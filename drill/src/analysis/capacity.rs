@@ -4,8 +4,8 @@
 //! progress)`. A request that waits in a queue is not in progress. An import stores both terms in
 //! the scenario, as the CPU time and the service time of a request, so the estimate follows an edit.
 
+use super::scenario::Scenario;
 use lbsim_report::analysis::dependencies::is_proxy;
-use lbsim_runner::study::Study;
 use sim_core::config::{Bottleneck, Model};
 
 /// The limit at which an [`Estimate`] assumes that the servers saturate.
@@ -46,7 +46,7 @@ pub enum NoEstimate {
 }
 
 /// Estimates the traffic at which the servers of `scenario` saturate.
-pub fn estimate(scenario: &Study) -> Result<Estimate, NoEstimate> {
+pub fn estimate(scenario: &Scenario) -> Result<Estimate, NoEstimate> {
     if !scenario.load_assumptions().is_empty() {
         return Err(NoEstimate::LoadAssumed);
     }

@@ -1,10 +1,11 @@
 //! A change to the configuration of the load balancers: what the user writes, and the scenario
 //! settings that follow from it.
 
+use super::scenario::FailureTest;
 use lbsim_import::SourceFile;
 use lbsim_import::proxy::ConfigFiles;
 use lbsim_redact::AllowList;
-use lbsim_runner::study::{Assignment, FailureTest};
+use lbsim_runner::study::Assignment;
 use serde::Serialize;
 use sim_core::settings::Value;
 

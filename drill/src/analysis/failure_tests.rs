@@ -9,10 +9,12 @@
 
 use std::collections::BTreeMap;
 
+use super::scenario::Scenario;
+use super::scenario::{BUILT_IN_TESTS, FailureTest, Protocol, Verdict};
 use lbsim_import::proxy::ROLLOUT_TEST_ID;
 use lbsim_report::analysis::dependencies::is_proxy;
 use lbsim_runner::error::ConfigResult;
-use lbsim_runner::study::{BUILT_IN_TESTS, FailureTest, Protocol, Study, Verdict};
+use lbsim_runner::study::Study;
 use sim_core::config::{ConfigError, Edge, FaultKind, Model, Origin, SystemId, ZoneRule};
 use sim_core::model::failure::FailureKind;
 use sim_core::model::key_popularity::Popularity;
@@ -139,7 +141,7 @@ fn is_total_outage(template: &FailureTest) -> bool {
 }
 
 /// Makes `test` pass or fail if the user requires it, or if it is the fleet's rollout.
-fn with_verdict(front: &Study, mut test: FailureTest) -> FailureTest {
+fn with_verdict(front: &Scenario, mut test: FailureTest) -> FailureTest {
     if front.drill.required.contains(&test.id) || test.id == ROLLOUT_TEST_ID {
         test.verdict = Verdict::PassFail;
     }
@@ -278,7 +280,7 @@ fn corresponding_tier(
 }
 
 /// Returns the custom test with this ID. It replaces the built-in test with the same ID.
-fn custom_test(front: &Study, id: &str) -> Option<FailureTest> {
+fn custom_test(front: &Scenario, id: &str) -> Option<FailureTest> {
     let test = front.drill.tests.iter().find(|test| test.id == id)?;
     Some(with_verdict(front, test.clone()))
 }
@@ -449,7 +451,7 @@ fn traffic_by_zone(tier: &Model) -> BTreeMap<String, f64> {
 }
 
 /// Returns the values of the template variables for a tier. They are described in
-/// [`PLACEHOLDERS`](lbsim_runner::study::PLACEHOLDERS).
+/// [`PLACEHOLDERS`](crate::analysis::scenario::PLACEHOLDERS).
 fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
     let front = &builder.base;
     let base = front.service(tier);
@@ -546,7 +548,7 @@ fn variables(builder: &ScenarioBuilder<'_>, tier: usize) -> Vec<Variable> {
 }
 
 /// Returns the variables of the tests in which servers return errors.
-fn status_variables(front: &Study, tier: usize) -> [Variable; 3] {
+fn status_variables(front: &Scenario, tier: usize) -> [Variable; 3] {
     let base = front.service(tier);
     let is_http = front.service_settings(tier).protocol == Protocol::Http;
     let sees_status = is_http || reacts_to_errors(base);
@@ -669,26 +671,26 @@ mod tests {
         ];
         for (id, settings, applies) in [
             ("server-5xx-gray", &[][..], true),
-            ("server-5xx-gray", &[("protocol", "other")], false),
+            ("server-5xx-gray", &[("drill.protocol", "other")], false),
             (
                 "server-5xx",
-                &[("protocol", "other"), ("policy", "nginx")],
+                &[("drill.protocol", "other"), ("policy", "nginx")],
                 false,
             ),
             (
                 "all-5xx-2pct",
-                &[("protocol", "other"), ("policy", "nginx")],
+                &[("drill.protocol", "other"), ("policy", "nginx")],
                 false,
             ),
             (
                 "bad-url",
-                &[("protocol", "other"), ("policy", "nginx")],
+                &[("drill.protocol", "other"), ("policy", "nginx")],
                 false,
             ),
             (
                 "server-5xx",
                 &[
-                    ("protocol", "other"),
+                    ("drill.protocol", "other"),
                     ("policy", "istio"),
                     ("outlier_detection.max_ejected", "0.3"),
                 ],

@@ -2,8 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
+use super::scenario::FailureTest;
+use super::scenario::Scenario;
 use lbsim_runner::results::{Point, Results, Run};
-use lbsim_runner::study::{Document, FailureTest, Study};
+use lbsim_runner::study::{Document, Study};
 use sim_core::config::Model;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::results::RunMetrics;
@@ -55,7 +57,7 @@ pub const RATE: &str = "workload.arrivals.poisson.rate";
 pub const AUTOSCALER: (&str, &str) = ("servers.0.autoscale", "{ target = '70%', max = 20 }");
 /// An override that marks the concurrency of the servers as assumed.
 pub const ASSUMED_CONCURRENCY: (&str, &str) = (
-    "assumptions",
+    "drill.assumptions",
     "[{ key = 'servers.0.concurrency', value = 10, hint = 'How many?' }]",
 );
 
@@ -70,8 +72,8 @@ pub fn document(settings: &Settings<'_>) -> Document {
 }
 
 /// Returns the test fleet with `settings`.
-pub fn scenario(settings: &Settings<'_>) -> Study {
-    Study::from_document(&document(settings)).expect("the test fleet is valid")
+pub fn scenario(settings: &Settings<'_>) -> Scenario {
+    Scenario::from_document(&document(settings)).expect("the test fleet is valid")
 }
 
 /// Passes a builder for the test fleet with `settings` to `work`.
@@ -115,7 +117,7 @@ pub fn invented_report(target: &DrillTarget<'_>, error_rates: &[(&str, f64)]) ->
     let result = |test: &FailureTest| {
         let listed = error_rates.iter().find(|(id, _)| *id == test.id);
         let mut current = with_errors(listed.map_or(0.0, |(_, rate)| *rate));
-        current.point.scenario = Arc::new(target.builder.base.clone());
+        current.point.scenario = Arc::new(target.builder.base.study.clone());
         TestResult {
             test: test.clone(),
             ..test_result(current)
@@ -172,7 +174,7 @@ impl Metrics {
 
     /// Returns a point with this single run, for the test fleet with `settings`.
     pub fn point_in(self, settings: &Settings<'_>) -> Point {
-        point(scenario(settings), &[self])
+        point(scenario(settings).study, &[self])
     }
 
     fn figures(&self) -> RunMetrics {

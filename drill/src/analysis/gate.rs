@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
+use super::scenario::{FailureTest, Verdict};
 use lbsim_import::proxy::Difference;
-use lbsim_runner::study::{FailureTest, Verdict};
 use serde::Serialize;
 
 use super::error::DrillError;

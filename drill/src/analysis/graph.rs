@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
+use super::scenario::FailureTest;
 use lbsim_report::analysis::dependencies::is_proxy;
-use lbsim_runner::study::FailureTest;
 use sim_core::config::{Model, ServerGroup};
 use sim_core::util::time::Nanos;
 

@@ -4,7 +4,8 @@
 //! Each search narrows the interval between the highest level that passed and the lowest that
 //! failed, by simulating a few evenly spaced levels per round.
 
-use lbsim_runner::study::{FailureTest, Study};
+use super::scenario::FailureTest;
+use super::scenario::Scenario;
 use serde::Serialize;
 use sim_core::config::Model;
 use sim_core::settings::Value;
@@ -60,7 +61,7 @@ pub struct StressAxis {
 impl StressAxis {
     /// Returns the axes that apply to `scenario`. There are none if its utilization is only
     /// assumed.
-    pub(super) fn all(scenario: &Study) -> Vec<Self> {
+    pub(super) fn all(scenario: &Scenario) -> Vec<Self> {
         if !scenario.load_assumptions().is_empty() {
             return Vec::new();
         }

@@ -96,7 +96,7 @@ fn tree_edge<'e>(front: &Model, edges: &'e [Edge], tier: usize) -> Option<&'e Ed
 
 #[cfg(test)]
 mod tests {
-    use lbsim_runner::study::BUILT_IN_TESTS;
+    use crate::analysis::scenario::BUILT_IN_TESTS;
 
     use super::*;
     use crate::analysis::fixtures::{SHOP, invented_report, with_scenario};

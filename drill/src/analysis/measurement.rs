@@ -1,11 +1,11 @@
 //! The result of one configuration in one failure test, and the tolerances for comparing two
 //! results.
 
+use super::scenario::{FailureTest, Verdict};
 use lbsim_import::proxy::ROLLOUT_TEST_ID;
 use lbsim_report::analysis::diagnosis::{Cause, Diagnosis};
 use lbsim_report::analysis::run::overload_after_loss;
 use lbsim_runner::results::Point;
-use lbsim_runner::study::{FailureTest, Verdict};
 use serde::{Serialize, Serializer};
 use sim_core::util::time::{Nanos, SECOND};
 

@@ -41,6 +41,7 @@ mod regression;
 mod report;
 mod rules;
 mod runner;
+pub mod scenario;
 mod scenario_builder;
 mod sensitivity;
 mod slo;

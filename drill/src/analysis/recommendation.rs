@@ -1,7 +1,7 @@
 //! The one change that a drill recommends, with the tests that it improves and those that it makes
 //! worse.
 
-use lbsim_runner::study::Verdict;
+use super::scenario::Verdict;
 use serde::Serialize;
 
 use super::change::Change;

@@ -2,8 +2,8 @@
 //!
 //! `lbsim-drill --against` fails on these.
 
+use super::scenario::{FailureTest, Verdict};
 use lbsim_report::analysis::dependencies::is_optional;
-use lbsim_runner::study::{FailureTest, Verdict};
 use serde::Serialize;
 use sim_core::config::{Edge, FaultKind, HealthChecks};
 use sim_core::metrics::MetricId;

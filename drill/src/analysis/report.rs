@@ -1,8 +1,8 @@
 //! The result of a drill.
 
+use super::scenario::{FailureTest, Verdict};
 use lbsim_import::Location;
 use lbsim_report::analysis::diagnosis::ProblemKind;
-use lbsim_runner::study::{FailureTest, Verdict};
 use serde::Serialize;
 use sim_core::util::format::unique;
 

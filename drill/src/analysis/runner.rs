@@ -1,7 +1,7 @@
 //! Simulates tests with changes, evaluates the results, and decides how many replications to run.
 
+use super::scenario::{FailureTest, Verdict};
 use lbsim_runner::results::Point;
-use lbsim_runner::study::{FailureTest, Verdict};
 
 use super::change::Change;
 use super::error::DrillError;

@@ -6,8 +6,10 @@
 //! A run has three phases: a warm-up, the test's faults, and a recovery period. The measurement
 //! covers the last two, or only the recovery period if the test says `measure = "recovery"`.
 
+use super::scenario::FailureTest;
+use super::scenario::Scenario;
 use lbsim_runner::error::ConfigResult;
-use lbsim_runner::study::{Assignment, Document, FailureTest, Study, assign};
+use lbsim_runner::study::{Assignment, Document, Study, assign};
 use sim_core::config::{
     Arrivals, BALANCER_KEYS, ConfigError, FRONT, FaultKind, MIN_DEFAULT_DRAIN_NS, Model,
     SHARED_KEYS, SystemId, is_in_tables,
@@ -50,7 +52,7 @@ pub type ReadScenario<'a> = dyn Fn(&Document) -> ConfigResult<Study> + 'a;
 #[derive(Clone)]
 pub struct ScenarioBuilder<'a> {
     /// The user's scenario, with the user's overrides.
-    pub base: Study,
+    pub base: Scenario,
     /// The proxy that the current policy models, or `None` for a generic policy.
     pub system: Option<SystemId>,
     /// The current configuration: the first policy of the scenario, with nothing changed.
@@ -72,12 +74,12 @@ pub struct ScenarioBuilder<'a> {
 impl<'a> ScenarioBuilder<'a> {
     /// Resolves the user's document with `read`.
     pub(super) fn new(stated: Document, read: &'a ReadScenario<'a>) -> ConfigResult<Self> {
-        let mut base = read(&stated)?;
+        let mut base = Scenario::new(read(&stated)?, &stated)?;
         let warm_caches = warm_cache_overrides(&base);
         if !warm_caches.is_empty() {
             let mut warm = stated.clone();
             warm.set(warm_caches.clone());
-            base = read(&warm)?;
+            base = Scenario::new(read(&warm)?, &warm)?;
         }
         if let Arrivals::Trace(trace) = &base.workload.arrivals
             && trace.scale_service_time.total_cmp(&1.0).is_ne()
@@ -129,8 +131,8 @@ impl<'a> ScenarioBuilder<'a> {
     /// Creates an unnamed test of the default duration. `traffic` multiplies the request rate.
     pub(super) fn new_test(&self, faults: Vec<Value>, traffic: f64) -> FailureTest {
         self.fit_duration(FailureTest {
-            faults,
             traffic,
+            faults,
             ..FailureTest::baseline(DEFAULT_TEST_NS)
         })
     }

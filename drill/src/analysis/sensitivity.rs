@@ -4,7 +4,8 @@
 //! Some assumptions have a plausible alternative. The tests are run again with it, to find those
 //! that become a problem or cease to be one.
 
-use lbsim_runner::study::{Assignment, Verdict, assign};
+use super::scenario::Verdict;
+use lbsim_runner::study::{Assignment, assign};
 use serde::Serialize;
 use sim_core::config::fault_schedule::CrashMode;
 use sim_core::config::{Arrivals, Fault, FaultKind, Model, SystemId};
@@ -183,7 +184,13 @@ fn has_replays(measurement: &Measurement) -> bool {
 
 /// Returns whether the scenario states `key`, and not as an assumption of the import.
 fn is_from_user(builder: &ScenarioBuilder<'_>, key: &str) -> bool {
-    builder.stated.has(key) && builder.base.assumptions.iter().all(|it| it.key != key)
+    builder.stated.has(key)
+        && builder
+            .base
+            .drill
+            .assumptions
+            .iter()
+            .all(|it| it.key != key)
 }
 
 /// Returns the assumed fraction of idempotent requests, if the user has not stated it and the

@@ -2,9 +2,11 @@
 
 use std::error::Error;
 
+use super::scenario::Scenario;
+use super::scenario::{FailureTest, Verdict};
 use lbsim_runner::error::ConfigResult;
 use lbsim_runner::results::{Point, Results};
-use lbsim_runner::study::{Document, FailureTest, Study, Verdict};
+use lbsim_runner::study::{Document, Study};
 use sim_core::config::ConfigError;
 use sim_core::settings::did_you_mean;
 use sim_core::util::time::{Nanos, SECOND};
@@ -190,7 +192,7 @@ impl<'a> DrillTarget<'a> {
 }
 
 /// Checks that each entry of `drill.ignore` is the ID of a rule.
-fn validate_ignored_rules(scenario: &Study) -> ConfigResult<()> {
+fn validate_ignored_rules(scenario: &Scenario) -> ConfigResult<()> {
     let mut listed = scenario.drill.ignored.iter();
     let Some(unknown) = listed.find(|id| RuleId::parse(id).is_none()) else {
         return Ok(());

@@ -24,14 +24,17 @@ enum Topic {
     Tests,
     /// The rules by which a drill recommends a change
     Rules,
+    /// The keys of the table `drill` in a scenario file
+    Keys,
 }
 
 /// Runs `lbsim-drill list`.
 pub fn list(args: &ListArgs) -> Result<ExitCode, CliError> {
     let (topic, selection) = (&name_of(&args.topic), &args.selection);
     let text = match args.topic {
-        Topic::Tests => selection.format(lbsim_report::reference::tests(), "lbsim-drill", topic),
+        Topic::Tests => selection.format(text::reference::tests(), "lbsim-drill", topic),
         Topic::Rules => selection.format(text::rules::rules(), "lbsim-drill", topic),
+        Topic::Keys => selection.format(text::reference::keys(), "lbsim-drill", topic),
     };
     print(&text.ok_or_else(|| selection.no_match_error("lbsim-drill", topic))?)
 }

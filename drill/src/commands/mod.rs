@@ -36,7 +36,7 @@ enum Command {
     Import(import::ImportArgs),
     /// Repeat a failure test on a local copy of your proxy, with emulated servers
     Verify(verify::VerifyArgs),
-    /// List the failure tests, the rules or the keys of [drill]
+    /// List the failure tests, the rules or the keys of the drill
     List(list::ListArgs),
 }
 

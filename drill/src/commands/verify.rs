@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 
+use crate::analysis::scenario::FailureTest;
 use crate::analysis::{self, Change, DrillReport, DrillTarget, TestResult, UserConfig, p99_ms};
 use crate::text;
 use crate::verification::{
@@ -24,7 +25,7 @@ use lbsim_report::json::versioned_line;
 use lbsim_runner::execute::Progress;
 use lbsim_runner::results::Point;
 use lbsim_runner::simulate::RunCache;
-use lbsim_runner::study::{Assignment, FailureTest, Study, assign};
+use lbsim_runner::study::{Assignment, Study, assign};
 use lbsim_verify::{
     Experiment, Proxy, ProxyKind, RunError, SourceConfig, Trial, TrialResult, Void, check_baseline,
     check_supported, check_timing, system, version,

@@ -101,7 +101,7 @@ impl CurveJson {
             level: probe.level,
             result: MeasurementJson::new(
                 &probe.measurement,
-                lbsim_runner::study::Verdict::PassFail,
+                crate::analysis::scenario::Verdict::PassFail,
             ),
         });
         Self {

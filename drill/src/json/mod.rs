@@ -7,11 +7,11 @@ mod headroom;
 pub mod import;
 mod matrix;
 
+use crate::analysis::scenario::Verdict;
 use lbsim_import::ImportedScenario;
 use lbsim_import::proxy::ChangedLine;
 use lbsim_report::format::style::plain;
 use lbsim_runner::results::Run;
-use lbsim_runner::study::Verdict;
 use schemars::JsonSchema;
 use serde::Serialize;
 use sim_core::metrics::MetricId;

@@ -1,8 +1,8 @@
 //! Describes the findings of a drill: the edit of each, its gain, its price and its question.
 
+use crate::analysis::scenario::Verdict;
 use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::percentage;
-use lbsim_runner::study::Verdict;
 use sim_core::util::format::unique;
 
 use super::format::p99;

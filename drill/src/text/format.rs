@@ -1,7 +1,8 @@
 //! Formats the numbers and names that all parts of a drill's output use.
 
+use crate::analysis::scenario::FailureTest;
 use lbsim_report::format::number::{distinct_percentages, millis, percentage, pluralize};
-use lbsim_runner::study::{Expectation, FailureTest};
+use lbsim_runner::study::Expectation;
 use sim_core::metrics::{MetricId, MetricRef};
 use sim_core::util::time::{Nanos, seconds};
 

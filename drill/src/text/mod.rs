@@ -15,6 +15,7 @@ pub mod import;
 pub mod markdown;
 pub mod matrix;
 pub mod recommendation;
+pub mod reference;
 pub mod regression;
 pub mod rules;
 pub mod sections;

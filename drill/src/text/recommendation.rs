@@ -1,8 +1,8 @@
 //! The summary of a drill: one recommendation, what it changes, and what it leaves.
 
+use crate::analysis::scenario::Verdict;
 use lbsim_report::format::facts::Facts;
 use lbsim_report::format::number::pluralize;
-use lbsim_runner::study::Verdict;
 use sim_core::util::format::{join_truncated, unique};
 
 use super::Detail;

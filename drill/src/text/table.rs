@@ -2,9 +2,9 @@
 
 use std::fmt::{self, Display};
 
+use crate::analysis::scenario::Verdict;
 use lbsim_report::format::table::Table;
 use lbsim_report::format::{style, wrap};
-use lbsim_runner::study::Verdict;
 
 use super::format::{error_rate, id_or_description, p99, rate_near_limit, whole_seconds};
 use crate::analysis::{DrillReport, Measurement, Outcome, Slo, Symptom, TestId};

@@ -100,7 +100,7 @@ fn an_nginx_configuration_in_several_files_is_imported_and_patched_as_one() {
         let scenario = import(&sandbox, &format!("{files} {LOAD}"));
         let mut settings: toml::Table = scenario.parse().expect("TOML");
         // Their hints name the files.
-        settings.remove("assumptions");
+        settings.remove("drill");
         settings
     };
     let joined = settings("joined.conf");

@@ -37,7 +37,7 @@ id = "two-5xx"
 description = "2 servers return errors instantly"
 faults = [{ fail_fast = { servers = "3..5" } }]
 
-[[assumptions]]
+[[drill.assumptions]]
 key = "nodes.count"
 value = { a = 1 }
 hint = "How many load balancers?"
@@ -362,7 +362,7 @@ fn a_configuration_must_match_the_scenario_that_it_accompanies() {
         ),
         ("shop.toml web-shop", ["both scenarios", "--against"]),
     ] {
-        let (code, _, stderr) = crate::sandbox::lbsim(&folder, &format!("{files}"));
+        let (code, _, stderr) = crate::sandbox::lbsim(&folder, files);
         assert_ne!(code, 0, "{files}");
         assert_contains(&stderr, &parts);
     }

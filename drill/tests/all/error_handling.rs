@@ -17,7 +17,7 @@ use toml::{Table, Value};
 
 use crate::accuracy_page::{PAGE, assert_quoted};
 use crate::real::{self, REAL};
-use crate::recorded_cells::parse_scenario;
+use crate::recorded_cells::{Cell, parse_scenario};
 
 /// The measured columns of a recording. Each is a percentage of the requests.
 const METRICS: [&str; 3] = ["failed_percent", "extra_percent", "duplicate_percent"];
@@ -131,7 +131,7 @@ fn check_recording(file: &Table, recording: &Recording) -> Option<String> {
     let test = &file["tests"][&recording.test];
     let repeated = REAL.is_some().then(|| {
         let fleet = parse_scenario(file["scenario"].as_str().expect("a text"), &[test]);
-        let cell = real::Cell {
+        let cell = Cell {
             file,
             settings: cell,
             label: &label,

@@ -77,7 +77,7 @@ fn a_fix_passes_the_gate_with_any_seed() {
     apply_diff(&sandbox, "Caddyfile", &sandbox.read("fix.patch"));
     for seed in [1, 11] {
         let arguments = format!("Caddyfile --against old.Caddyfile {LOAD} --set seed={seed}");
-        let (code, output, errors) = sandbox.lbsim(&format!("{arguments}"));
+        let (code, output, errors) = sandbox.lbsim(&arguments);
         assert_eq!(code, 0, "{output}{errors}");
     }
 }

@@ -184,7 +184,7 @@ fn parse_traffic(text: &str) -> Result<OptionAxis, String> {
     }
     Ok(OptionAxis {
         option: "--traffic".to_owned(),
-        ..OptionAxis::by(TRAFFIC, &sim_core::util::format::unique(labels))
+        ..OptionAxis::by(TRAFFIC, &sim_core::util::format::unique(labels.into_iter()))
     })
 }
 

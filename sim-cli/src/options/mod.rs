@@ -34,7 +34,7 @@ pub struct Options {
     /// The limits of `--slo`.
     pub(crate) slo: Option<Slo>,
     /// The keys and values of `--set`.
-    pub(crate) set: Vec<(String, String)>,
+    pub set: Vec<(String, String)>,
 }
 
 /// The value that an option gives to a scenario key.

@@ -22,24 +22,18 @@ use crate::util::time::{Nanos, SECOND};
 /// Maximum number of `[[servers]]` groups. Some metrics search the groups once per server.
 const MAX_GROUPS: usize = 65_536;
 
-/// Top-level keys that say what to do with the runs of a scenario. The crate `lbsim-runner` reads
-/// them, and a model skips them, so that this crate can simulate any scenario file.
-pub const STUDY_KEYS: [&str; 11] = [
+/// Top-level keys that say what to do with the runs of a scenario. A model skips them, so that this
+/// crate can simulate any scenario file. The table `drill` belongs to the program `lbsim-drill`, and
+/// the crate `lbsim-runner` reads the others.
+pub const STUDY_KEYS: [&str; 7] = [
     "name",
     "target",
     "replications",
     "replications_max",
     "expect",
     "slo",
-    "protocol",
-    "keep",
     "drill",
-    "evidence",
-    "assumptions",
 ];
-
-/// Those of [`STUDY_KEYS`] that each dependency can set as well.
-pub const SERVICE_STUDY_KEYS: [&str; 2] = ["protocol", "keep"];
 
 /// The keys that the error for an unknown top-level key lists first.
 const FIRST_KEYS: &str = "name duration warmup drain seed target replications replications_max";

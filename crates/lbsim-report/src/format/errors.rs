@@ -174,18 +174,6 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_in_a_failure_test_is_readable() {
-        let text = "drill.tests = [{ faults = [{ duration = '2s' }] }]";
-        let error = ConfigError {
-            kind: sim_core::settings::error::ErrorKind::UnknownKey,
-            span: Some(15..text.len() - 1),
-            ..ConfigError::new("drill.tests.0: faults.0.duration", "unknown key")
-        };
-        let report = report(text, &[error]);
-        assert!(report.contains(text) && !report.contains("***"), "{report}");
-    }
-
-    #[test]
     fn json_columns_count_characters() {
         let text = "name = \"x\"\nduration = \"1s\"\n\"sp\u{e9}ed\" = 1\nseed = \"\"\"\n1\"\"\"\n";
         let file = ("x.toml".as_ref(), text);

@@ -14,6 +14,7 @@ mod wrap;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+pub use excerpt::declare_keys;
 use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
 pub(crate) use wrap::break_line;

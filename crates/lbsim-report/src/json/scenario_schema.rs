@@ -26,6 +26,11 @@ pub fn document(custom: &[CustomPolicy]) -> Value {
         policies: &policies,
     };
     let names: Vec<&str> = policies.iter().map(|policy| policy.name).collect();
+    let mut top_level = builder.properties("");
+    top_level["properties"]["drill"] = json!({
+        "description": "The settings of `lbsim-drill`, which `lbsim` skips.",
+        "type": "object",
+    });
     merged([
         json!({
             "$schema": "http://json-schema.org/draft-07/schema#",
@@ -38,7 +43,7 @@ pub fn document(custom: &[CustomPolicy]) -> Value {
                 "derived_policy": builder.derived_policy(),
             },
         }),
-        builder.properties(""),
+        top_level,
     ])
 }
 

@@ -1,4 +1,4 @@
-//! The reference data of lbsim: examples, failure tests, keys, policies, faults and metrics.
+//! The reference data of lbsim: examples, keys, policies, faults and metrics.
 //!
 //! Everything here is collected from the declarations that lbsim itself runs on. `lbsim list`
 //! prints it as text or JSON, and the pages in `docs/reference` are generated from it.
@@ -7,14 +7,13 @@ mod policies;
 pub mod search;
 
 use lbsim_runner::files::{self, SCENARIOS, SWEEPS, Sample};
-use lbsim_runner::study::{BUILT_IN_TESTS, FailureTest, KEYS, PLACEHOLDERS, Placeholder};
+use lbsim_runner::study::KEYS;
 use lbsim_runner::sweep;
 use serde::Serialize;
 use sim_core::config::keys::KeyDoc;
 use sim_core::config::{CustomPolicy, FaultKind, PolicyConfig};
 use sim_core::metrics::METRICS;
-use sim_core::settings::prelude::{KeyVisitor, Settings, SettingsEnum, Shape};
-use sim_core::util::format::unique;
+use sim_core::settings::prelude::{SettingsEnum, Shape};
 use sim_core::util::statistics::Direction;
 
 pub use policies::{Applies, Policy, PolicyKind, ProxySetting, policies};
@@ -80,50 +79,6 @@ pub fn examples() -> Vec<Example> {
     let sweeps = files::samples(SWEEPS);
     examples.extend(sweeps.map(|sample| Example::new(sample, ExampleKind::Sweep, None)));
     examples
-}
-
-/// A built-in failure test of `lbsim-drill`.
-#[derive(Serialize)]
-pub struct Test {
-    /// The ID. Words in braces are placeholders.
-    pub id: &'static str,
-    /// What happens in the test.
-    pub description: &'static str,
-    /// What a scenario must have for the test to apply.
-    pub requires: Vec<&'static str>,
-    /// The test as a `[[drill.tests]]` table in TOML, without the keys that have their default.
-    pub definition: String,
-    /// The placeholders in the definition.
-    pub placeholders: Vec<&'static Placeholder>,
-}
-
-impl Test {
-    fn new(test: &'static FailureTest) -> Self {
-        let serialize = |mut test: FailureTest| KeyVisitor::serialize(|keys| test.keys(keys));
-        let defaults = serialize(FailureTest::default());
-        let mut lines = vec!["[[drill.tests]]".to_owned()];
-        for pair in serialize(test.clone()) {
-            if !defaults.contains(&pair) {
-                lines.push(format!("{} = {}", pair.0, pair.1));
-            }
-        }
-        let definition = lines.join("\n") + "\n";
-        let is_used = |placeholder: &&Placeholder| definition.contains(&placeholder.token);
-        let placeholders: Vec<&Placeholder> = PLACEHOLDERS.iter().filter(is_used).collect();
-        let requires = placeholders.iter().filter_map(|p| p.requires.as_deref());
-        Self {
-            id: &test.id,
-            description: &test.description,
-            requires: unique(requires),
-            definition,
-            placeholders,
-        }
-    }
-}
-
-/// Lists the built-in failure tests in the order in which they are defined.
-pub fn tests() -> Vec<Test> {
-    BUILT_IN_TESTS.iter().map(Test::new).collect()
 }
 
 /// A key of a scenario or sweep file.

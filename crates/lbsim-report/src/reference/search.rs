@@ -2,7 +2,7 @@
 
 use sim_core::settings::overrides::split_without_entry_index;
 
-use super::{Example, Fault, Key, Metric, Policy, Test};
+use super::{Example, Fault, Key, Metric, Policy};
 
 /// An entry of a reference list.
 pub trait Entry {
@@ -27,14 +27,7 @@ macro_rules! entries {
         })+
     };
 }
-entries!(
-    Example.name,
-    Test.id,
-    Key.path,
-    Policy.name,
-    Fault.name,
-    Metric.name
-);
+entries!(Example.name, Key.path, Policy.name, Fault.name, Metric.name);
 
 /// Returns the entries whose name contains `word`, ignoring case. If there are none, returns those
 /// whose description contains it.

@@ -11,7 +11,7 @@ use crate::format::facts::Facts;
 use crate::format::table::Table;
 use crate::format::{style, wrap, wrap_after};
 use crate::reference::search::Entry;
-use crate::reference::{Example, Fault, Key, Metric, Policy, PolicyKind, ProxySetting, Test};
+use crate::reference::{Example, Fault, Key, Metric, Policy, PolicyKind, ProxySetting};
 
 /// The indentation of the text below a name.
 const INDENT: &str = "    ";
@@ -138,30 +138,6 @@ impl Listed for Example {
     fn matches(entries: &[Self]) -> String {
         let row = |example: &Self| [format!("  {}", example.name), example.description.clone()];
         grouped(entries, Self::heading, row).to_string()
-    }
-}
-
-impl Listed for Test {
-    fn overview(entries: &[Self]) -> String {
-        let notes = "`lbsim-drill` runs the tests that apply to a scenario, and fills in the words \
-                     in braces.\n`lbsim-drill list tests ID` shows the definition of a test.";
-        format!("{}\n{}", Self::matches(entries), wrap(notes))
-    }
-
-    fn matches(entries: &[Self]) -> String {
-        let row =
-            |test: &Self| [test.id, test.description, &test.requires.join(", ")].map(str::to_owned);
-        let table = Table::new(["ID", "DESCRIPTION", "REQUIRES"]);
-        table.rows(entries.iter().map(row)).to_string()
-    }
-
-    fn details(&self) -> Option<String> {
-        let mut facts = Facts::new().row("Requires", self.requires.join(", "));
-        for placeholder in &self.placeholders {
-            facts.push(&placeholder.token, &placeholder.meaning);
-        }
-        let gap = if facts.is_empty() { "" } else { "\n" };
-        Some(format!("{}{gap}{facts}", self.definition))
     }
 }
 

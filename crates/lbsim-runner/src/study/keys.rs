@@ -15,7 +15,7 @@ pub static KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Study>);
 /// Returns whether a scenario can have a key with the segments of a path such as `servers.0.speed`.
 ///
 /// Any path is accepted below a key whose children are not listed in [`KEYS`].
-pub(crate) fn is_known_key(segments: &[&str]) -> bool {
+fn is_known_key(segments: &[&str]) -> bool {
     let kept = (0..segments.len()).filter(|&depth| !is_entry_index(segments, depth));
     let parts: Vec<&str> = kept.map(|depth| segments[depth]).collect();
     let parts = match &parts[..] {
@@ -55,8 +55,8 @@ pub fn is_declared(path: &str) -> bool {
             is_known_key(key) || POLICIES.iter().any(has_key)
         }
         ["faults", _, "add", key @ ..] if is_known_key(&[&["servers", "0"], key].concat()) => true,
-        // The keys of these tables are names of metrics.
-        ["target" | "expect" | "slo", ..] => true,
+        // Another program declares the keys of `drill`. Those of the others are names of metrics.
+        ["drill" | "target" | "expect" | "slo", ..] => true,
         _ => is_known_key(in_service),
     }
 }

@@ -7,34 +7,28 @@
 //! |---|---|
 //! | `name`, `replications`, `target` | [`Study`] |
 //! | `expect`, `slo` | [`Expectation`] |
-//! | `drill`, `protocol`, `keep` | [`DrillConfig`], [`FailureTest`], [`ServiceSettings`] |
-//! | `assumptions` | [`Assumption`] |
+//!
+//! It skips the table `[drill]`, which belongs to the program `lbsim-drill`.
 //!
 //! A [`Document`] holds the keys that a file states. To derive a scenario from another, change its
 //! document and resolve that again, so that derived values and validation follow the change.
 
 mod assertions;
-mod assumptions;
 mod document;
-mod drill;
 mod keys;
 
 use std::ops::{Deref, DerefMut};
 
 use sim_core::config::keys::explain_misplaced;
-use sim_core::config::{ConfigError, CustomPolicy, Model, check_name, no_keys, sort_by_location};
+use sim_core::config::{ConfigError, CustomPolicy, Model, check_name, sort_by_location};
 use sim_core::metrics::memory;
 use sim_core::settings::prelude::*;
 use sim_core::settings::reader::ReadFile;
-use sim_core::settings::toml_tree::format_key;
 use sim_core::util::statistics::stopping_rule::PrecisionTarget;
 
 pub use self::assertions::Expectation;
 use self::assertions::{Bounds, HalfWidths};
-pub use self::assumptions::Assumption;
-use self::assumptions::{remove_overridden_assumptions, unknown_key_errors};
 pub use self::document::{Assignment, Document, assign};
-pub use self::drill::*;
 pub use self::keys::{KEYS, is_declared};
 
 settings! {
@@ -49,17 +43,9 @@ settings! {
         /// Bound on a metric. `lbsim run` fails if it is violated. Write NAME.metric for a single
         /// policy or a dependency. Does not affect results.
         "expect" => expect: Vec<Expectation> = Vec::new(), Bounds(model);
-        /// The SLO: a bound on a metric that must hold during each `lbsim-drill` test. Does not
-        /// affect results.
+        /// The SLO: a bound on a metric. A sweep marks the points that miss it. Does not affect
+        /// results.
         "slo" => slo: Vec<Expectation> = Vec::new(), Bounds(model);
-        /// The settings of the front tier that recommendations depend on.
-        front: ServiceSettings = ServiceSettings::default();
-        /// The same for each of [`Model::dependencies`].
-        dependency_settings: Vec<ServiceSettings> = Vec::new(), no_keys;
-        /// Custom and required failure tests.
-        "drill" => drill: DrillConfig = DrillConfig::default(), Table;
-        /// Values in this scenario that are assumed rather than known.
-        "assumptions" => assumptions: Vec<Assumption> = Vec::new(), Tables;
         /// Target half-width of the 95% confidence interval of the metric. Replications are
         /// added until every policy reaches it. Halving the target takes about four times as many.
         /// Runs that are too short are first lengthened, up to 16 times `duration`.
@@ -74,19 +60,6 @@ settings! {
         "replications_max" => replications_max: u32 = 50.max(*replications),
             WithRangeText("replications to 1000000", count(..).with_unit("runs")), "50";
         => Self::check;
-    }
-
-    /// What a recommendation must know about one service, beyond what lbsim simulates.
-    pub struct ServiceSettings {
-        /// Protocol between load balancers and servers. `lbsim-drill` recommends HTTP directives
-        /// only for `http`. Does not affect results.
-        "protocol" => protocol: Protocol = Protocol::Http, OneOf;
-        /// Settings that `lbsim-drill` must not recommend changing. `lbsim-drill import` lists those that
-        /// the configuration relies on in a way that lbsim does not simulate. Does not affect
-        /// results.
-        "keep" => keep: Vec<KeptSetting> = Vec::new(),
-            WithRangeText("a list of policy, health_checks, retries, attempt_timeout", ListOf(OneOf)),
-            "none";
     }
 }
 
@@ -142,19 +115,15 @@ impl Study {
         custom: &[CustomPolicy],
         check: &ExtraCheck<'_>,
     ) -> Result<Self, Vec<ConfigError>> {
-        let (mut root, mut model_errors) = (document.root.clone(), document.errors.clone());
-        remove_overridden_assumptions(&mut root);
+        let (root, mut model_errors) = (&document.root, document.errors.clone());
         let mut reader = SettingsReader::new(Some(read), document.texts());
         let model = Model::resolve(root.clone(), &mut reader, custom, &mut model_errors);
-        let study = Self::read(model, &root, &mut reader);
+        let study = Self::read(model, root, &mut reader);
 
         let mut errors = std::mem::take(&mut reader.errors);
         let mut unlocated = study.validation_errors(std::mem::take(&mut reader.invalid));
         if errors.is_empty() && unlocated.is_empty() && model_errors.is_empty() {
-            unlocated = unknown_key_errors(&root);
-            if unlocated.is_empty() {
-                unlocated.extend(check(&study));
-            }
+            unlocated.extend(check(&study));
         }
         errors.extend(unlocated.into_iter().map(|error| reader.locate(error)));
         errors.append(&mut model_errors);
@@ -173,18 +142,6 @@ impl Study {
             ..Self::default()
         };
         study.keys(&mut KeyVisitor::Read(reader, &mut Section::root(root)));
-        for dependency in &study.model.dependencies {
-            let mut settings = ServiceSettings::default();
-            if let Some(node) = root
-                .get("dependency")
-                .and_then(|it| it.get(&dependency.name))
-            {
-                let path = join("dependency", &format_key(&dependency.name));
-                let mut section = Section::open(reader, &Item { path, node });
-                settings.keys(&mut KeyVisitor::Read(reader, &mut section));
-            }
-            study.dependency_settings.push(settings);
-        }
         study
     }
 
@@ -209,6 +166,34 @@ impl Study {
         checker.check(is_in_range, "replications_max", &["replications"], message);
     }
 
+    /// Reads and validates keys that a study skips. `document` is the one that gave this study, and
+    /// `T` declares the keys from its top level. `check` runs if they are otherwise valid.
+    ///
+    /// # Errors
+    /// Returns all errors in source order.
+    pub fn read_skipped<T: Settings + Default>(
+        &self,
+        document: &Document,
+        check: impl Fn(&T) -> Vec<ConfigError>,
+    ) -> Result<T, Vec<ConfigError>> {
+        let (mut settings, root) = (T::default(), &document.root);
+        let mut reader = SettingsReader::new(None, document.texts());
+        settings.keys(&mut KeyVisitor::Read(&mut reader, &mut Section::root(root)));
+        let mut checker = self.model.checker(std::mem::take(&mut reader.invalid));
+        settings.keys(&mut KeyVisitor::Check(&mut checker));
+        let (mut errors, mut unlocated) = (std::mem::take(&mut reader.errors), checker.errors);
+        if errors.is_empty() && unlocated.is_empty() {
+            unlocated = check(&settings);
+        }
+        errors.extend(unlocated.into_iter().map(|error| reader.locate(error)));
+        if errors.is_empty() {
+            return Ok(settings);
+        }
+        explain_misplaced(&mut errors, &KEYS);
+        sort_by_location(&mut errors);
+        Err(errors)
+    }
+
     /// Returns a copy with another model, which must have the same dependencies.
     #[must_use]
     pub fn with_model(&self, model: Model) -> Self {
@@ -227,16 +212,7 @@ impl Study {
                 seed: self.seed,
                 ..self.dependency_scenario(index)
             },
-            front: self.service_settings(index + 1).clone(),
             ..Self::default()
-        }
-    }
-
-    /// Returns the settings of the service with this number, as in [`Model::service`].
-    pub fn service_settings(&self, number: usize) -> &ServiceSettings {
-        match number.checked_sub(1) {
-            Some(index) => &self.dependency_settings[index],
-            None => &self.front,
         }
     }
 

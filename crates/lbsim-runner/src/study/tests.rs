@@ -1,6 +1,6 @@
 //! Tests of the keys that a study adds to its model.
 
-use sim_core::config::{SERVICE_STUDY_KEYS, STUDY_KEYS};
+use sim_core::config::STUDY_KEYS;
 use sim_core::util::statistics::stopping_rule::HalfWidth;
 
 use super::*;
@@ -18,18 +18,17 @@ pub(crate) fn parse_with(overrides: &[(&str, &str)]) -> Result<Study, Vec<Config
     Study::parse(FILE, &overrides, &|_| Err(String::new()))
 }
 
-/// A key that the model skips and the study does not read would be dropped silently.
+/// A key that the model skips and no program reads would be dropped silently.
 #[test]
 fn a_study_reads_exactly_the_keys_that_a_model_skips() {
     let model_keys = keys_of::<Model>();
     let mut added = keys_of::<Study>();
     added.retain(|key| !model_keys.contains(key));
     let mut skipped = STUDY_KEYS.to_vec();
-    skipped.retain(|key| *key != "evidence");
+    skipped.retain(|key| *key != "drill");
     added.sort_unstable();
     skipped.sort_unstable();
     assert_eq!(added, skipped);
-    assert_eq!(keys_of::<ServiceSettings>(), SERVICE_STUDY_KEYS);
 }
 
 #[test]
@@ -40,9 +39,7 @@ fn the_keys_of_a_study_leave_its_model_unchanged() {
         ("replications", "200"),
         ("expect.two_choices.ok", "<5"),
         ("slo.error_rate", "<= 2%"),
-        ("keep", "['policy']"),
-        ("dependency.db.protocol", "other"),
-        ("drill.health_check_path", "/up"),
+        ("drill.anything", "1"),
     ])
     .expect("valid");
     assert_eq!(study.model, parse_with(&[]).expect("valid").model);
@@ -51,9 +48,6 @@ fn the_keys_of_a_study_leave_its_model_unchanged() {
     assert_eq!(study.target[1].metric, "db.ok");
     assert_eq!(study.most_replications(), 200);
     assert_eq!(study.expect[0].policy.as_deref(), Some("two_choices"));
-    assert_eq!(study.service_settings(0).keep, [KeptSetting::Policy]);
-    assert_eq!(study.service_settings(0).protocol, Protocol::Http);
-    assert_eq!(study.dependency(0).front.protocol, Protocol::Other);
 }
 
 #[test]
@@ -73,7 +67,6 @@ fn an_invalid_value_gives_one_located_error() {
         ("expect.success_rate", ">= -1%", "between 0% and 100%"),
         ("slo.error_rate", "<= 5", "<= 5%"),
         ("slo.error_rate", "<= 150%", "between 0% and 100%"),
-        ("dependency.db.protocol", "htp", "did you mean"),
         (
             "dependency.db.replications",
             "2",

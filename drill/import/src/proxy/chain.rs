@@ -248,6 +248,12 @@ fn move_to_top_level(dependency: &mut Table, top_level: &mut Table, name: &str) 
     if !all.is_empty() {
         set(top_level, "drill.tests", all);
     }
+    if let Some(Value::Table(settings)) = dependency.remove("drill")
+        && !settings.is_empty()
+    {
+        let by_name = Table::from_iter([(name.to_owned(), settings.into())]);
+        set(top_level, "drill.dependency", by_name);
+    }
     for key in ["workload.sessions", "nodes"] {
         remove(dependency, key);
     }

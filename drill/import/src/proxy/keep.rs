@@ -2,14 +2,29 @@
 //!
 //! A configuration can rely on behavior that lbsim does not simulate, such as client affinity or a
 //! health check that is switched off. The failure tests cannot show the impact of changing it, so
-//! the import lists the setting under the scenario key `keep`.
+//! the import lists the setting under the scenario key `drill.keep`.
 
 use lbsim_redact::host;
-use lbsim_runner::study::KeptSetting;
 use sim_core::config::SystemId;
+use sim_core::settings::prelude::settings;
 
 use super::{Directive, ServerEntry, Upstream, strip_directive};
 use crate::Location;
+
+settings! {
+    /// A part of the load balancer configuration that a recommendation must not change.
+    #[derive(Copy, Eq)]
+    pub enum KeptSetting {
+        /// The load-balancing policy.
+        "policy" => Policy;
+        /// Active health checks.
+        "health_checks" => HealthChecks;
+        /// The retry policy.
+        "retries" => Retries;
+        /// The timeout of a single attempt.
+        "attempt_timeout" => AttemptTimeout;
+    }
+}
 
 /// A directive that protects some settings from recommendations.
 pub struct Reliance {

@@ -42,6 +42,7 @@ pub use facts::{PodFacts, Rollout, UpstreamFacts};
 pub use files::ConfigFiles;
 pub use format::Format;
 pub use include::{GLOB_OPTIONS, Include, IncludeLoader};
+pub use keep::KeptSetting;
 pub use kubernetes::{DataPlane, ROLLOUT_TEST_ID};
 pub use nginx::NginxStatements;
 pub use routes::BackendId;
@@ -210,7 +211,7 @@ impl NotHttp {
         match self {
             Self::NoHttpMode => {
                 "the backend has no `mode http`, so HAProxy forwards TCP and no HTTP directive is \
-                 recommended. If another file sets the mode, set `protocol=http`"
+                 recommended. If another file sets the mode, set `drill.protocol=http`"
             }
             Self::OtherProtocol => {
                 "the proxy does not forward plain HTTP to these servers, so no HTTP directive is \
@@ -218,7 +219,7 @@ impl NotHttp {
             }
             Self::NoEvidence => {
                 "no probe, port or route shows that the pods speak HTTP, so no HTTP setting is \
-                 recommended. If they do, set `protocol=http`"
+                 recommended. If they do, set `drill.protocol=http`"
             }
         }
     }

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use crate::proxy::KeptSetting;
 use lbsim_redact::host;
-use lbsim_runner::study::KeptSetting;
 use sim_core::UserError;
 use sim_core::config::{
     BALANCER_KEYS, Preset, PresetSetting, SHARED_KEYS, System, SystemId, SystemVariant,
@@ -312,7 +312,7 @@ impl Upstream {
         let mut settings: Table = ASSUMED_SETTINGS.parse().expect("TOML");
         settings.insert("name".to_owned(), sanitize_name(name).into());
         if let Some(reason) = self.not_http {
-            settings.insert("protocol".to_owned(), "other".into());
+            set(&mut settings, "drill.protocol", "other");
             warnings.push(Diagnostic::at(
                 DiagnosticKind::Limitation,
                 location,
@@ -338,7 +338,7 @@ impl Upstream {
             ));
         }
         if !keep.is_empty() {
-            settings.insert("keep".to_owned(), Vec::from_iter(keep).into());
+            set(&mut settings, "drill.keep", Vec::from_iter(keep));
         }
         let mut final_settings = server_settings(&servers, &shared_effects);
         settings.insert(

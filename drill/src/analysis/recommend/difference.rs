@@ -4,7 +4,9 @@
 //! overrides. The effect of an edit is therefore the difference between the imports of the
 //! configuration before and after it, and only that difference is applied.
 
-use lbsim_runner::study::{Assignment, Document, FailureTest, Study, assign};
+use crate::analysis::scenario::FailureTest;
+use crate::analysis::scenario::Scenario;
+use lbsim_runner::study::{Assignment, Document, assign};
 use sim_core::config::{BALANCER_KEYS, Model, PolicyConfig};
 use sim_core::settings::{Entry, Value};
 
@@ -51,7 +53,7 @@ impl Explicit {
 
 impl<'a> TierSettings<'a> {
     /// Starts from the tier `number` of `front`.
-    pub fn new(front: &'a Study, number: usize, stated_policy: &'a Value) -> Self {
+    pub fn new(front: &'a Scenario, number: usize, stated_policy: &'a Value) -> Self {
         Self {
             current: front.service(number),
             current_tests: if number == 0 { &front.drill.tests } else { &[] },
@@ -103,7 +105,7 @@ impl<'a> TierSettings<'a> {
     /// the edit regroups the servers.
     ///
     /// The number of load balancers stays, so that the tests which crash one can be compared.
-    pub fn apply_difference(&mut self, before: &Study, after: &Study) -> Option<()> {
+    pub fn apply_difference(&mut self, before: &Scenario, after: &Scenario) -> Option<()> {
         let [current, old, new] = [self.current, &before.model, &after.model].map(Explicit::new);
         if before.policies[0].kind() != after.policies[0].kind() {
             self.select_policy(after.policies[0].kind());

@@ -101,7 +101,7 @@ impl<'a> Fleet<'a> {
     pub fn unedited(&self) -> Draft {
         Draft {
             change: self.builder.current.clone(),
-            scenario: self.builder.base.clone(),
+            scenario: self.builder.base.study.clone(),
             files: self.config.map(|config| config.files.clone()),
             tiers: BTreeMap::new(),
         }
@@ -123,7 +123,7 @@ impl<'a> Fleet<'a> {
             number,
             front: &self.builder.base,
             scenario: draft.scenario.service(number),
-            settings: draft.scenario.service_settings(number),
+            settings: self.builder.base.service_settings(number),
             proxy: source.proxy,
             has_pods: source.has_pods,
             facts: edited.unwrap_or(&source.facts),

@@ -4,11 +4,11 @@ use lbsim_import::proxy::{
     Action, ConfigFiles, Edit, EditError, NginxStatements, Upstream, import_upstream,
 };
 use lbsim_import::settings::to_document;
-use lbsim_runner::study::Study;
 use sim_core::config::Model;
 
 use crate::analysis::change::Directive;
 use crate::analysis::rules::Proxy;
+use crate::analysis::scenario::Scenario;
 use crate::analysis::scenario_builder::system_of;
 use crate::analysis::user_config::UserConfig;
 
@@ -18,7 +18,7 @@ pub struct TierConfig {
     /// Whether the tier is the proxy in front of the selected upstream.
     is_front_of_upstream: bool,
     /// The scenario that the unedited files give.
-    pub imported: Study,
+    pub imported: Scenario,
 }
 
 impl TierConfig {
@@ -97,7 +97,7 @@ impl TierConfig {
     }
 
     /// Returns the scenario that an edited copy of the files gives.
-    pub fn import(&self, files: &ConfigFiles) -> Option<Study> {
+    pub fn import(&self, files: &ConfigFiles) -> Option<Scenario> {
         import(self.upstream(files)?)
     }
 
@@ -125,7 +125,7 @@ pub fn to_directive(edit: &Edit, proxy: Proxy, config: Option<&TierConfig>) -> D
     }
 }
 
-fn import(upstream: &Upstream) -> Option<Study> {
+fn import(upstream: &Upstream) -> Option<Scenario> {
     let imported = import_upstream(std::slice::from_ref(upstream), None).ok()?;
-    Study::from_document(&to_document(&imported.settings)).ok()
+    Scenario::from_document(&to_document(&imported.settings)).ok()
 }

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use lbsim_runner::study::KeptSetting;
+use lbsim_import::proxy::KeptSetting;
 use sim_core::config::{Model, Retries};
 use sim_core::model::failure::FailureKind;
 use sim_core::util::time::Nanos;
@@ -117,7 +117,7 @@ mod tests {
     /// Returns the hazards of adding `change` to the test fleet with `current`.
     fn hazards(current: Settings<'_>, change: Settings<'_>) -> Vec<Hazard> {
         let (before, after) = (scenario(current), scenario(&[current, change].concat()));
-        find_hazards(&before, &after, &before.front.keep)
+        find_hazards(&before, &after, &before.drill.front.keep)
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         ];
         for (kept, _) in changes {
             for (changed, change) in changes {
-                let hazards = hazards(&[("keep", &format!("['{kept}']"))], change);
+                let hazards = hazards(&[("drill.keep", &format!("['{kept}']"))], change);
                 assert_eq!(
                     hazards.len(),
                     usize::from(kept == changed),

@@ -81,7 +81,7 @@ fn check(tier: &Tier<'_>) -> Option<Proposal> {
 /// Returns `None` if the latency cannot be estimated.
 fn derive_timeout_ns(tier: &Tier<'_>) -> Option<Nanos> {
     // The estimate uses the configured service times, not those of a trace.
-    let mut front = tier.front.clone();
+    let mut front = tier.front.study.clone();
     front.workload.arrivals = Arrivals::Nothing;
     let quantile = if is_optional(tier.front, tier.number) {
         OPTIONAL_QUANTILE

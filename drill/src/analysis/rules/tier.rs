@@ -1,8 +1,10 @@
 //! What a rule sees of a fleet.
 
+use crate::analysis::scenario::Scenario;
+use crate::analysis::scenario::{Protocol, ServiceSettings};
+use lbsim_import::proxy::KeptSetting;
 use lbsim_import::proxy::UpstreamFacts;
 use lbsim_report::analysis::dependencies::is_proxy;
-use lbsim_runner::study::{KeptSetting, Protocol, ServiceSettings, Study};
 use sim_core::config::{
     Avoid, HealthChecks, Model, NextCheck, Retries, ServerGroup, SystemId, is_older,
 };
@@ -23,7 +25,7 @@ pub struct Tier<'a> {
     /// The number of the tier, which is 0 for the front tier.
     pub number: usize,
     /// The scenario of the whole fleet, as the user gave it.
-    pub front: &'a Study,
+    pub front: &'a Scenario,
     /// The scenario of this tier, with the edits of the earlier rules.
     pub scenario: &'a Model,
     /// The protocol and the kept settings of this tier, with the edits of the earlier rules.

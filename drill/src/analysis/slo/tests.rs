@@ -199,7 +199,7 @@ fn unavoidable_errors_widen_the_inconclusive_range() {
 fn several_runs_are_inconclusive_if_their_interval_contains_the_bound() {
     for (p99s_ms, expected) in [([189.0, 190.0, 191.0], false), ([60.0, 120.0, 180.0], true)] {
         let runs = p99s_ms.map(|p99_ms| Metrics::new(0.0, p99_ms));
-        let measurement = default_slo().evaluate(point(scenario(&[]), &runs));
+        let measurement = default_slo().evaluate(point(scenario(&[]).study, &runs));
         assert_eq!(measurement.is_inconclusive, expected, "{p99s_ms:?}");
     }
 }

@@ -3,20 +3,21 @@
 mod json_fields;
 
 use lbsim_drill::analysis::Rule;
+use lbsim_drill::analysis::scenario::PLACEHOLDERS;
 use lbsim_drill::json::{DrillJson, RegressionJson};
+use lbsim_drill::text::reference;
 use lbsim_drill::verification::Verification;
-use lbsim_report::reference;
-use lbsim_runner::study::PLACEHOLDERS;
 
 use self::json_fields::JsonFields;
 use crate::markdown::{code, code_block, heading, table};
-use crate::reference_page::{assert_page, command_help};
+use crate::reference_page::{assert_page, command_help, key_table};
 
 #[test]
 fn the_reference_is_up_to_date() {
     for (name, generated) in [
         ("cli", command_help(lbsim_drill::command())),
         ("json", json()),
+        ("keys", key_table(reference::keys().iter())),
         ("rules", rules()),
         ("tests", tests()),
     ] {

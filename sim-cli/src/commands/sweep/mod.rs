@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use lbsim_report::analysis::comparison::{CapacityAxis, Grid};
+use lbsim_report::analysis::comparison::Grid;
 use lbsim_report::analysis::scenario;
 use lbsim_report::error::{CliError, EXIT_INTERNAL};
 use lbsim_report::format::facts::Facts;
@@ -18,7 +18,6 @@ use lbsim_runner::results::Results;
 use lbsim_runner::results_dir;
 use lbsim_runner::simulate::Task;
 use lbsim_runner::sweep::file::POLICY;
-use lbsim_runner::sweep::plan::Plan;
 use lbsim_runner::sweep::replications::Shard;
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, TraceConfig};
@@ -70,7 +69,6 @@ pub fn sweep(args: &SweepArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     }
     let requested = shared.metrics(&plan.specs[0].scenario)?;
     check_column_key(shared, plan.file.shown_keys().map(|axis| &axis.key))?;
-    check_load_is_known(&plan)?;
     if plan.entry.is_some() {
         league::check_options(shared)?;
     }
@@ -242,33 +240,6 @@ fn check_column_key<'k>(
         }
         _ => Ok(()),
     }
-}
-
-/// Rejects a sweep of server counts or traffic levels if the utilization of the servers is only an
-/// assumption. The outcome would depend entirely on that assumption.
-fn check_load_is_known(plan: &Plan) -> Result<(), UserError> {
-    let assumptions = plan.specs[0].scenario.load_assumptions();
-    let axis = plan
-        .file
-        .keys()
-        .find(|axis| CapacityAxis::from_key(&axis.key).is_some());
-    let (Some(axis), false) = (axis, assumptions.is_empty()) else {
-        return Ok(());
-    };
-    let mut error = UserError::new(format!(
-        "cannot compare `{}`, because the load of the servers is only assumed",
-        axis.key
-    ));
-    for assumption in assumptions {
-        error = error
-            .with_note(format!("assumed {assumption}"))
-            .with_help(assumption.hint.clone())
-            .with_help(format!(
-                "give the real value with --set {}=VALUE",
-                assumption.key
-            ));
-    }
-    Err(error)
 }
 
 fn parse_shard(text: &str) -> Result<Shard, String> {

@@ -82,7 +82,7 @@ fn misspelled_keys_and_wrong_values_are_invalid() {
         "policy.haproxy.health_checks.fal = 1",
         "slo.eror_rate = '<= 0.01'",
         "faults = [{ add.cont = 1 }]",
-        "drill.tests = [{ faults = [{ crsh.servers = '10%' }] }]",
+        "drill = 1",
     ] {
         assert!(validate(text).is_err(), "{text}");
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::call_order;
 use crate::config::balancer::proxy_profiles::{self, is_in_tables};
 use crate::config::faults::{Fault, FaultKind};
-use crate::config::scenario::{Model, SERVICE_STUDY_KEYS, STUDY_KEYS, check_name};
+use crate::config::scenario::{Model, STUDY_KEYS, check_name};
 use crate::config::traffic::load::lookahead_ns;
 use crate::config::traffic::requests::ALL_PPM;
 use crate::config::{CustomPolicy, PolicyConfig};
@@ -272,8 +272,7 @@ fn tables(root: &TomlNode, reader: &mut SettingsReader<'_>) -> Option<Vec<Entry>
             problem: "cannot be set per dependency".into(),
             fix: "move it out of [dependency.NAME] to the top level of the file".into(),
         };
-        let mut keys = [&INHERITED_KEYS[..], &STUDY_KEYS, &["dependency"]].concat();
-        keys.retain(|key| !SERVICE_STUDY_KEYS.contains(key));
+        let keys = [&INHERITED_KEYS[..], &STUDY_KEYS, &["dependency"]].concat();
         remove_forbidden_keys(reader, &path, node, &keys, &rejection);
         if let Some(workload) = node.entry_mut("workload") {
             let rejection = Rejection {

@@ -1,6 +1,5 @@
 //! The changes that a diagnosis can suggest, and the settings under which each is worth suggesting.
 
-use lbsim_runner::study::Protocol;
 use serde::Serialize;
 use sim_core::config::{Avoid, FaultKind, PolicyConfig, ZoneRule};
 use sim_core::metrics::MetricId;
@@ -132,7 +131,6 @@ impl Remedy {
         let (scenario, policy) = (run.scenario, run.policy());
         let (health, attempts) = (&run.balancer.health, &run.balancer.attempts);
         let retries = &attempts.retries;
-        let is_http = scenario.front.protocol == Protocol::Http;
         let is_set = |key| run.setting(key).is_some();
         let has_headroom = || run.nominal_load() < MAX_SAFE_LOAD * (1.0 - run.broken_share());
         let scaling_limit = || {
@@ -176,9 +174,7 @@ impl Remedy {
             Self::DisableCapacityGate => is_set("capacity_gate"),
 
             Self::Retry(kind) => {
-                // Any other protocol shows a failure only if no connection is established.
-                (is_http || *kind == FailureKind::Refused)
-                    && (retries.max == 0 || !retries.on.contains(kind))
+                (retries.max == 0 || !retries.on.contains(kind))
                     && scenario.planned_count() > 1
                     && has_headroom()
             }
@@ -209,17 +205,14 @@ impl Remedy {
 
             Self::AddHealthChecks => health.health_checks.is_none() && !run.balancer.has_heartbeats,
             Self::CheckWithRequests => {
-                is_http && (health.health_checks).is_some_and(|checks| checks.are_connect_only())
+                (health.health_checks).is_some_and(|checks| checks.are_connect_only())
             }
             Self::ShortenHealthChecks | Self::RelaxHealthChecks => {
                 (health.health_checks).is_some_and(|checks| checks.max_detection_ns().is_some())
             }
             Self::RelaxLivenessProbe => is_set("servers.N.liveness"),
             Self::AddOutlierDetection => {
-                is_http
-                    && health.outlier_detection.is_none()
-                    && !is_set("max_fails")
-                    && has_headroom()
+                health.outlier_detection.is_none() && !is_set("max_fails") && has_headroom()
             }
             Self::RaiseEjectionLimit => {
                 (health.outlier_detection).is_some_and(|it| it.max_ejected < 1.0) && has_headroom()

@@ -18,8 +18,8 @@ use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::error::{ErrorKind, QuickFix};
 
 use scan::{Role, scan};
-pub use vocabulary::Vocabulary;
 use vocabulary::is_quantity_with_unit;
+pub use vocabulary::{Vocabulary, declare_keys};
 
 const QUOTES: [char; 2] = ['"', '\''];
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use lbsim_redact::AllowList;
 use sim_core::config::CustomPolicy;
@@ -27,6 +27,15 @@ const MAX_SHORT_WORD_LETTERS: usize = 4;
 const UNITS: [&str; 12] = [
     "ns", "us", "ms", "s", "sec", "m", "min", "h", "d", "x", "req", "rps",
 ];
+
+/// See [`declare_keys`].
+static PROGRAM_KEYS: OnceLock<Vec<Key>> = OnceLock::new();
+
+/// Declares the keys of a table that `lbsim` skips and this program reads, so that excerpts show
+/// them. Call it once, before any error is formatted.
+pub fn declare_keys(keys: Vec<Key>) {
+    assert!(PROGRAM_KEYS.set(keys).is_ok(), "keys are declared once");
+}
 
 /// The keys, policies, metrics and fixed values of scenario and sweep files.
 #[derive(Clone)]
@@ -74,6 +83,9 @@ impl Vocabulary {
             .flatten()
         {
             vocabulary.add(&[], &key);
+        }
+        for key in PROGRAM_KEYS.get().into_iter().flatten() {
+            vocabulary.add(&[], key);
         }
         for policy in reference::policies(custom) {
             vocabulary.words.allow(policy.name);

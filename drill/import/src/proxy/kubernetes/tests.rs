@@ -1,5 +1,6 @@
 //! Tests of the choice of the data plane, of edits, and that every valid manifest imports.
 
+use crate::settings::at;
 use lbsim_runner::study::Study;
 use proptest::prelude::*;
 
@@ -355,8 +356,8 @@ fn non_idempotent_retries_on_any_ingress_are_kept() {
                      nginx.ingress.kubernetes.io/proxy-next-upstream: timeout non_idempotent\nspec:";
     let web = ingress("nginx");
     let pay = web.replace("name: web\nspec:", annotated);
-    assert!(!import(&manifests("", &[&web])).contains_key("keep"));
-    assert!(import(&manifests("", &[&web, &pay])).contains_key("keep"));
+    assert!(at(&import(&manifests("", &[&web])), "drill.keep").is_none());
+    assert!(at(&import(&manifests("", &[&web, &pay])), "drill.keep").is_some());
 }
 
 /// Generates values of an `int32` field from `min`, with emphasis on small ones and the limit.

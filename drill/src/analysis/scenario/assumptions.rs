@@ -1,21 +1,20 @@
-//! The `[[assumptions]]` tables: values that are assumed rather than known. `lbsim-drill import` writes
+//! The `[[drill.assumptions]]` tables: values that are assumed rather than known. `lbsim-drill import` writes
 //! them when its input leaves a setting open.
 
 use std::fmt;
 
-use sim_core::settings::error::ConfigError;
+use lbsim_runner::study::is_declared;
+use sim_core::settings::SourceLayer;
 use sim_core::settings::prelude::*;
-use sim_core::settings::toml_tree;
 
-use crate::study::Study;
-use crate::study::drill::any_value;
-use crate::study::keys::is_known_key;
+use super::Scenario;
+use super::table::any_value;
 
 settings! {
     /// A scenario key whose value is assumed.
     pub struct Assumption {
         /// Key whose value is assumed. Changing it in the file or setting it with `--set` removes
-        /// the assumption. Does not affect results.
+        /// the assumption.
         "key" => key: String = "servers.0.concurrency".to_owned(),
             NonEmptyText("a key of the scenario"), "required";
         /// The assumed value.
@@ -32,54 +31,21 @@ impl fmt::Display for Assumption {
     }
 }
 
-/// Removes the assumptions that the user has overridden: those whose key has a different value or
-/// was set outside the file. Those with an unknown key stay, so that they are reported.
-pub(crate) fn remove_overridden_assumptions(root: &mut TomlNode) {
-    let is_still_assumed = |row: &TomlNode| {
-        let (Some(key), Some(value)) = (row.get("key"), row.get("value")) else {
-            return true;
-        };
-        let Value::Text(key) = &key.value else {
-            return true;
-        };
-        let Some(actual) = root.at(key) else {
-            return !is_known_key(&key.split('.').collect::<Vec<_>>());
-        };
-        actual.location.layer == toml_tree::SourceLayer::File && actual.value == value.value
-    };
-    let Some(Value::List(rows)) = root.get("assumptions").map(|rows| &rows.value) else {
-        return;
-    };
-    let remaining = rows
-        .iter()
-        .filter(|row| is_still_assumed(row))
-        .cloned()
-        .collect();
-    root.entry_mut("assumptions")
-        .expect("the key was found above")
-        .node
-        .value = Value::List(remaining);
+impl Assumption {
+    /// Returns whether the scenario file with the keys `root` still has the assumed value. A value
+    /// from the command line is known, even if it is the same.
+    pub(super) fn is_in_effect(&self, root: &Value) -> bool {
+        let actual = root.at(&self.key);
+        actual.is_some_and(|it| it.location.layer == SourceLayer::File && it.value == self.value)
+    }
+
+    /// Returns whether the key is one that a scenario can have. The user may have removed it.
+    pub(super) fn has_known_key(&self, root: &Value) -> bool {
+        root.has(&self.key) || is_declared(&self.key)
+    }
 }
 
-/// Returns an error for each assumption whose key is not in the file. Call it after
-/// [`remove_overridden_assumptions`].
-pub(crate) fn unknown_key_errors(root: &TomlNode) -> Vec<ConfigError> {
-    let Some(Value::List(rows)) = root.get("assumptions").map(|rows| &rows.value) else {
-        return Vec::new();
-    };
-    let is_unknown = |row: &TomlNode| {
-        row.get("key")
-            .is_some_and(|key| matches!(&key.value, Value::Text(key) if !root.has(key)))
-    };
-    let unknown = rows.iter().enumerate().filter(|(_, row)| is_unknown(row));
-    let error = |(index, _)| {
-        ConfigError::new(format!("assumptions.{index}.key"), "is not a scenario key")
-            .fix("correct the key or remove the assumption; `lbsim list keys` shows all keys")
-    };
-    unknown.map(error).collect()
-}
-
-impl Study {
+impl Scenario {
     /// Returns the assumptions that affect server utilization, without consecutive duplicates of a
     /// hint. The capacity cannot be determined while there are any.
     pub fn load_assumptions(&self) -> Vec<&Assumption> {
@@ -90,7 +56,7 @@ impl Study {
             parts.iter().any(|part| key.contains(part)) && key.rsplit('.').next() != Some("cores")
         };
         let mut assumptions: Vec<&Assumption> =
-            self.assumptions.iter().filter(affects_load).collect();
+            self.drill.assumptions.iter().filter(affects_load).collect();
         assumptions.dedup_by(|a, b| a.hint == b.hint);
         assumptions
     }
@@ -98,7 +64,14 @@ impl Study {
 
 #[cfg(test)]
 mod tests {
+    use lbsim_runner::error::ConfigResult;
+    use lbsim_runner::study::Document;
+
     use super::*;
+
+    fn parse(text: &str, overrides: &[(String, String)]) -> ConfigResult<Scenario> {
+        Scenario::from_document(&Document::parse(text, overrides)?)
+    }
 
     #[test]
     fn an_assumption_with_an_unknown_key_is_an_error() {
@@ -116,11 +89,15 @@ mod tests {
             let text = format!(
                 "name = 'x'\nduration = '1s'\nworkload.arrivals.poisson.rate = '60%'\n\
                  servers = [{{ concurrency = 16, service_time.exponential.mean = '50ms' }}]\n\
-                 assumptions = [{{ key = '{key}', value = 16, hint = 'How many?' }}]"
+                 drill.assumptions = [{{ key = '{key}', value = 16, hint = 'How many?' }}]"
             );
-            let errors = Study::parse(&text, &[], &|_| Err(String::new())).err();
+            let errors = parse(&text, &[]).err();
             let keys: Vec<String> = errors.into_iter().flatten().map(|e| e.key).collect();
-            let expected = if is_known { "" } else { "assumptions.0.key" };
+            let expected = if is_known {
+                ""
+            } else {
+                "drill.assumptions.0.key"
+            };
             assert_eq!(keys.concat(), expected, "{key}");
         }
     }
@@ -130,7 +107,7 @@ mod tests {
         let file = "name = 'x'\nduration = '1s'\nworkload.arrivals.poisson.rate = '60%'\n\
                     [[servers]]\nconcurrency = 16\nservice_time.exponential.mean = '50ms'\n";
         let assumption = |key: &str, value: &str| {
-            format!("[[assumptions]]\nkey = '{key}'\nvalue = {value}\nhint = '{key}?'\n")
+            format!("[[drill.assumptions]]\nkey = '{key}'\nvalue = {value}\nhint = '{key}?'\n")
         };
         let assumptions = [
             assumption("servers.0.concurrency", "16"),
@@ -142,7 +119,7 @@ mod tests {
             let owned = overrides
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()));
-            let scenario = Study::parse(text, &owned.collect::<Vec<_>>(), &|_| Err(String::new()));
+            let scenario = parse(text, &owned.collect::<Vec<_>>());
             let scenario = scenario.expect("valid");
             scenario
                 .load_assumptions()

@@ -2,40 +2,58 @@
 
 use std::sync::LazyLock;
 
+use lbsim_import::proxy::KeptSetting;
+use lbsim_runner::study::Assignment;
 use serde::{Deserialize, Serialize};
 use sim_core::config::FaultKind;
 use sim_core::settings::prelude::*;
 use sim_core::settings::tables::built_in;
 use sim_core::util::time::{Nanos, SECOND};
 
-use crate::study::document::Assignment;
+use super::assumptions::Assumption;
 
 settings! {
-    /// Custom and required failure tests.
+    /// The keys of a scenario that only the drill reads.
     pub struct DrillConfig {
         /// IDs of the failure tests that must meet the SLO. `lbsim-drill` fails if one does not.
-        /// Does not affect results.
         "required" => required: Vec<String> = Vec::new(),
             WithRangeText("[\"server-crash\"], test IDs", ListOf(NonEmptyText("a test ID")));
         /// IDs of the failure tests that may get worse, and of the rules that may newly apply.
         /// `lbsim-drill --against` reports them and does not fail. Use it to record a deliberate
-        /// trade. Does not affect results.
+        /// trade.
         "accept" => accepted: Vec<String> = Vec::new(),
             WithRangeText("[\"server-5xx\"], test or rule IDs", ListOf(NonEmptyText("an ID")));
-        /// IDs of the rules that `lbsim-drill` does not apply. See `lbsim-drill list rules`. Does not
-        /// affect results.
+        /// IDs of the rules that `lbsim-drill` does not apply. See `lbsim-drill list rules`.
         "ignore" => ignored: Vec<String> = Vec::new(),
             WithRangeText("[\"two-choices\"], rule IDs", ListOf(NonEmptyText("a rule ID")));
-        /// The `Host` header of a new health check in HAProxy or Envoy. Does not affect results.
+        /// The `Host` header of a new health check in HAProxy or Envoy.
         "health_check_host" => health_check_host: Option<String> = None,
             optional(NonEmptyText("a host name such as shop.example.com")), "unknown";
         /// A URL path that returns 200 on every healthy server. Without it, `lbsim-drill` does not
-        /// patch in an HTTP health check. Does not affect results.
+        /// patch in an HTTP health check.
         "health_check_path" => health_check_path: Option<String> = None,
             optional(NonEmptyText("a path such as /healthz")), "unknown";
         /// Custom tests. One with the ID of a built-in test replaces it.
         "tests" => tests: Vec<FailureTest> = Vec::new(), Tables;
+        /// The settings of the front tier.
+        front: ServiceSettings = ServiceSettings::default();
+        /// `protocol` and `keep` of a dependency, by its name.
+        "dependency" => dependencies: Vec<(String, ServiceSettings)> = Vec::new(), ByDependency;
+        /// Values in this scenario that are assumed rather than known.
+        "assumptions" => assumptions: Vec<Assumption> = Vec::new(), Tables;
         => Self::check;
+    }
+
+    /// What a recommendation must know about one service, beyond what lbsim simulates.
+    pub struct ServiceSettings {
+        /// Protocol between load balancers and servers. `lbsim-drill` recommends HTTP directives
+        /// only for `http`.
+        "protocol" => protocol: Protocol = Protocol::Http, OneOf;
+        /// Settings that `lbsim-drill` must not recommend changing. `lbsim-drill import` lists those that
+        /// the configuration relies on in a way that lbsim does not simulate.
+        "keep" => keep: Vec<KeptSetting> = Vec::new(),
+            WithRangeText("a list of policy, health_checks, retries, attempt_timeout", ListOf(OneOf)),
+            "none";
     }
 
     /// A failure test: faults and settings that are applied to a scenario for a limited time.
@@ -57,7 +75,7 @@ settings! {
         "verdict" => verdict: Verdict = Verdict::Outcome,
             Words(&[("outcome", Verdict::Outcome), ("pass_fail", Verdict::PassFail), ("none", Verdict::None)]);
         /// Factor applied to the request rate during the test. For sustained load, use `lbsim
-        /// compare fleet.toml --traffic 1.5x,2x`.
+        /// sweep fleet.toml --traffic 1.5x,2x`.
         "traffic" => traffic: f64 = 1.0, above(0.0).to(1e3);
         /// Dependency whose servers the faults affect.
         "dependency" => dependency: Option<String> = None,
@@ -79,19 +97,6 @@ settings! {
         /// Any other protocol, such as plain TCP, FastCGI or gRPC, or HTTP that the load balancers
         /// do not parse.
         "other" => Other;
-    }
-
-    /// A part of the load balancer configuration that a recommendation must not change.
-    #[derive(Copy, Eq)]
-    pub enum KeptSetting {
-        /// The load-balancing policy.
-        "policy" => Policy;
-        /// Active health checks.
-        "health_checks" => HealthChecks;
-        /// The retry policy.
-        "retries" => Retries;
-        /// The timeout of a single attempt.
-        "attempt_timeout" => AttemptTimeout;
     }
 }
 
@@ -172,6 +177,33 @@ pub static BUILT_IN_TESTS: LazyLock<Vec<FailureTest>> = LazyLock::new(|| {
         .expect("the built-in failure tests are valid")
 });
 
+/// A table with one table of [`ServiceSettings`] per dependency.
+struct ByDependency;
+
+impl ValueType<Vec<(String, ServiceSettings)>> for ByDependency {
+    fn read(
+        &self,
+        reader: &mut SettingsReader<'_>,
+        item: &Item<'_>,
+    ) -> Option<Vec<(String, ServiceSettings)>> {
+        if !matches!(item.node.value, Value::Table(_)) {
+            let fix = "for example, dependency.database.protocol = \"other\"";
+            reader.reject_type(item, "a table").fix = Some(fix.to_owned());
+            return None;
+        }
+        ByName(Table).read(reader, item)
+    }
+
+    fn write(&self, value: &mut Vec<(String, ServiceSettings)>) -> Option<Value> {
+        ByName(Table).write(value)
+    }
+
+    fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
+        let table = KeyDoc::table(join(key.path, "NAME").leak(), key.meaning);
+        ValueType::<ServiceSettings>::list(&Table, table, keys);
+    }
+}
+
 /// Text that may be empty, and is then left out of a written scenario.
 const DESCRIPTION: CustomType<String> = CustomType {
     unit: "",
@@ -226,7 +258,7 @@ fn read_faults(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Vec<V
 
 /// Returns a value type that keeps any value. The value is validated when it is applied to a
 /// scenario.
-pub(crate) fn any_value(range_text: &'static str) -> impl ValueType<Value> {
+pub(super) fn any_value(range_text: &'static str) -> impl ValueType<Value> {
     let kind = CustomType {
         unit: "",
         range_text,
@@ -238,15 +270,14 @@ pub(crate) fn any_value(range_text: &'static str) -> impl ValueType<Value> {
 
 #[cfg(test)]
 mod tests {
-    use crate::study::tests::parse_with;
+    use crate::analysis::fixtures::scenario;
 
     /// A group named `restart` must not be mistaken for a `restart` fault.
     #[test]
     fn kinds_lists_only_the_faults_of_a_test() {
         let faults = "[{ slow = { servers = 'restart', factor = 2 } }]";
         let test = format!("[{{ id = 'x', faults = {faults} }}]");
-        let scenario = parse_with(&[("servers.0.name", "restart"), ("drill.tests", &test)]);
-        let scenario = scenario.expect("valid");
+        let scenario = scenario(&[("servers.0.name", "restart"), ("drill.tests", &test)]);
         let kinds: Vec<&str> = scenario.drill.tests[0]
             .kinds()
             .map(|kind| kind.name())
