@@ -2,10 +2,10 @@
 
 import _thread
 import contextlib
-import io
 import json
 import os
 import pickle
+import re
 import signal
 import subprocess
 import sys
@@ -29,7 +29,7 @@ def message(call, *arguments, **named):
 
 # The binary and the module agree for every type of setting. Half of the ten servers crash, which
 # violates the scenario's assertions, but results are still returned.
-crash = os.path.join(os.path.dirname(__file__), "../../sim-core/tests/scenarios/quickstart.toml")
+crash = Path(__file__).resolve().parents[2] / "sim-core/tests/scenarios/quickstart.toml"
 changes = ["--set=replications=1", "--set=servers.0.count=10", "--set=policy={random={},two_choices={choices=3}}"]
 completed = subprocess.run([lbsim.PROGRAM, "run", crash, "--json", *changes], stdout=subprocess.PIPE)
 assert completed.returncode == 1, completed
@@ -45,49 +45,34 @@ assert lbsim.run(crash, settings, columns=["too_short", "latency_ms_p95", "hedge
 # The binary's error becomes the exception's message.
 assert "did you mean `replications`?" in message(lbsim.sweep, "quickstart", {"replicatons": 1})
 
-assert "such as 0.45" in message(lbsim.fleet, "haproxy.cfg", rate=100, utilization=45)
-
 sandbox = tempfile.TemporaryDirectory()
 os.chdir(sandbox.name)
 os.environ["TMPDIR"] = tempfile.tempdir = sandbox.name
 
 # An error has its position and its fix.
-Path("empty.cfg").write_text("\nbackend a\n  server a x disabled\n")
+Path("typo.toml").write_text(crash.read_text().replace("\nreplications", "\nreplicatons"))
 try:
-    lbsim.fleet("empty.cfg")
-    raise AssertionError("a backend without servers is accepted")
+    lbsim.run("typo.toml")
+    raise AssertionError("a misspelled key is accepted")
 except lbsim.Error as error:
-    assert (error.file, error.line) == ("empty.cfg", 2) and "add servers" in error.fix, error.errors
-os.remove("empty.cfg")
-Path("haproxy.cfg").write_text("backend app\n  mode http\n  balance leastconn\n" + "".join(f"  server s{n} 10.0.0.{n}:80 check\n" for n in range(40)))
-
-# A drill prints its summary, and its table is displayed without truncation.
-with contextlib.redirect_stdout(io.StringIO()) as printed:
-    selected = ["server-5xx", "server-5xx-gray", "restart-undrained"]
-    tests = lbsim.drill("haproxy.cfg", {"workload.idempotent": 1}, rate=400, utilization=0.8, test=selected, decisions=["two-choices"])
-assert sorted(tests["test"]) == sorted(["baseline", *selected]), tests
-assert tests["test"][0] in printed.getvalue(), printed.getvalue()
-assert tests.columns[:3] == ["test", "result", "error_rate"] and tests.width == 7, tests
-assert tests["result"][0] == "keeps_failing" and tests["error_rate"][0] > 2 * tests["error_rate_with_change"][0], tests
-assert all(name in repr(tests) for name in tests["test"]), tests
-assert pickle.loads(pickle.dumps(tests)).equals(tests)
-animation = tests.animation()
-assert animation._repr_html_().count("&lt;script type=&quot;text/plain&quot;&gt;") == 1 and "<main>" in animation.report
-
-# Without a recommendation, there are no columns for it.
-tests = lbsim.drill("haproxy.cfg", {"drill.ignore": ["retry-connect", "connect-timeout", "health-check", "two-choices"]}, rate=20, utilization=0.45, test="baseline", columns="all")
-assert "outcome_s" in tests.columns and "result_with_change" not in tests.columns, tests
+    line = Path("typo.toml").read_text().splitlines()[error.line - 1]
+    assert error.file == "typo.toml" and line.startswith("replicatons") and "`replications`" in error.fix, error.errors
+os.remove("typo.toml")
 
 # Scenarios are dictionaries. `SimpleNamespace` imitates NumPy values, which have `tolist`.
-fleet = lbsim.fleet("haproxy.cfg", rate=SimpleNamespace(tolist=lambda: 20), utilization=0.45)
-assert fleet["servers"][0]["count"] == 40 and "# assumed" in repr(fleet), fleet
-fewer = {**fleet, "servers": [{**fleet["servers"][0], "count": SimpleNamespace(tolist=lambda: 3)}]}
-changes = lbsim.drill(fewer, against=fleet, test="server-crash")
-assert changes["blocks"].any() and changes.width == 7, changes
-table = lbsim.run(fleet, {"replications": 1}, policy={"haproxy": {}, "my \U0001f600": {"lowest": "active"}})
-assert table["policy"].to_list() == ["haproxy", "my \U0001f600"] and table.width == 7 and "latency_ms_p99" in table.columns, table
-assert "&lt;script type=&quot;text/plain&quot;&gt;" in table.animation()._repr_html_()
-fleet = lbsim.fleet(servers=4, concurrency=2, service_time="10ms", rate=100, policy="nginx")
+fleet = lbsim.fleet(servers=40, concurrency=2, service_time="10ms", rate=SimpleNamespace(tolist=lambda: 20), policy="nginx")
+assert fleet["servers"][0]["count"] == 40 and re.search(r"^servers\.0\.count += 40$", repr(fleet), re.MULTILINE), fleet
+fleet["servers"][0]["count"] = SimpleNamespace(tolist=lambda: 3)
+names = ["haproxy", "my \U0001f600 policy, whose name has more than 30 characters"]
+table = lbsim.run(fleet, {"replications": 1}, policy={names[0]: {}, names[1]: {"lowest": "active"}})
+assert table["policy"].to_list() == names and table.width == 7 and "latency_ms_p99" in table.columns, table
+
+# A table is displayed without truncation, and can be pickled and animated.
+assert names[1] in repr(table), table
+assert pickle.loads(pickle.dumps(table)).equals(table)
+animation = table.animation()
+assert animation._repr_html_().count("&lt;script type=&quot;text/plain&quot;&gt;") == 1 and "<main>" in animation.report
+
 assert "\n1 | nodes.cuont = 2\n" in message(lbsim.run, {"nodes.cuont": 2, **fleet})
 table = lbsim.sweep("quickstart", {"replications": 1, "duration": "100ms", "warmup": "0s"})
 assert table.columns[:2] == ["heartbeat.interval", "policy"] and table.width == 7, table
@@ -99,18 +84,18 @@ threading.Timer(0.3, _thread.interrupt_main).start()
 signal.signal(signal.SIGINT, signal.default_int_handler)
 started = time.monotonic()
 with contextlib.suppress(KeyboardInterrupt):
-    lbsim.drill("haproxy.cfg", rate=100_000, utilization=0.45)
+    lbsim.run(servers=1000, concurrency=4, service_time="10ms", rate=100_000, duration="1000s")
     sys.exit("it was not interrupted")
-assert time.monotonic() - started < 5 and os.listdir() == ["haproxy.cfg"], os.listdir()
+assert time.monotonic() - started < 5 and not os.listdir(), os.listdir()
 with contextlib.suppress(ChildProcessError):
     assert os.waitpid(-1, os.WNOHANG)[0], "the program still runs"
 
 # Neither the binary nor its files outlive a killed Python, even if a forked child does. That child
 # ends with its standard input.
-os.mkfifo("slow.log")
+os.mkfifo("slow.toml")
 script = """
 import os, threading, lbsim
-thread = threading.Thread(target=lbsim.fleet, args=["slow.log"])
+thread = threading.Thread(target=lbsim.run, args=["slow.toml"])
 thread.start()
 input()
 if os.fork() == 0:
@@ -120,7 +105,7 @@ if os.fork() == 0:
 thread.join()
 """
 python = subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
-with open("slow.log", "wb", buffering=0) as fifo, contextlib.suppress(BrokenPipeError):
+with open("slow.toml", "wb", buffering=0) as fifo, contextlib.suppress(BrokenPipeError):
     python.stdin.write(b"\n")
     assert python.stdout.readline() == b"forked\n"
     python.kill()
@@ -129,7 +114,7 @@ with open("slow.log", "wb", buffering=0) as fifo, contextlib.suppress(BrokenPipe
         time.sleep(0.01)
     sys.exit("the program still runs")
 deadline = time.monotonic() + 10
-while len(os.listdir()) > 2:
+while len(os.listdir()) > 1:
     assert time.monotonic() < deadline, os.listdir()
     time.sleep(0.01)
 python.stdin.close()

@@ -4,10 +4,10 @@ Each function runs the `lbsim` binary. An interrupt stops it.
 
     import lbsim
 
-    tests = lbsim.drill("haproxy.cfg", rate=1200, utilization=0.45)
-    tests.animation()
+    results = lbsim.run("herd", policy=["random", "two_choices"])
+    results.animation()
 
-    fleet = lbsim.fleet("haproxy.cfg", rate=1200, utilization=0.45)
+    fleet = lbsim.fleet(servers=40, concurrency=12, service_time="60ms", rate=4200)
     fleet["servers"][0]["count"] = 30
     fleet["policy"]["mine"] = {"lowest": "(active + 1) * latency_ms"}
     lbsim.run(fleet)
@@ -64,80 +64,15 @@ class Error(RuntimeError):
         self.file, self.line, self.fix = first.get("file"), first.get("line"), first.get("fix")
 
 
-def drill(*files, settings={}, policy=None, against=None, decisions=None, columns=None, **arguments):
-    """Simulates the failure tests and prints a summary. Returns one row per test, worst first.
+def fleet(**arguments):
+    """Returns a scenario as a dictionary, which you can edit and pass to `run` or `sweep`.
 
-    files       a scenario, or a proxy configuration and access logs; the latter take `rate`,
-                `utilization` and the other arguments of `fleet`
-    against     the scenario or configuration before a change; the rows are then the tests that
-                got worse or better
-    test        the ID of the only failure test to run, or a list of IDs
-    decisions   the IDs of the decisions to add to the patch, as in `lbsim-drill list rules`
-    patch       a file to which the fixes and these decisions are written, for `patch -p0`
-
-    The other arguments are those of `run`. Columns:
-
-    test            the ID of the test, as in `lbsim-drill list tests`
-    result          `within_slo`, `ends` or `keeps_failing`
-    error_rate      the fraction of requests that failed, from 0 to 1
-    latency_ms_p99  99th percentile latency in milliseconds
-
-    The suffix `_with_change` marks the results with the recommendation. With `against`, the
-    suffixes are `_old` and `_new`, and `blocks` is true if the test makes `lbsim-drill --against`
-    fail. `columns="all"` adds the description and the other results, such as the seconds after
-    which a fault ends (`outcome_s`).
-
-    `table.animation()` plays the worst problem, and `table.animation(1)` the next one.
+    The arguments are the options of `lbsim new`:
+    `fleet(servers=40, concurrency=12, service_time="60ms", rate=4200)`.
     """
-    if len(files) > 1 and isinstance(files[-1], dict):
-        *files, settings = files
-    options = _options({**arguments, "with": decisions}) + _override_options(settings, policy)
-    _data_frame_library()
-    with _temporary_directory() as folder:
-        page, old = Path(folder, "page.html"), Path(folder, "against.toml")
-        if isinstance(against, dict):
-            old.write_text(_to_toml_document(against), encoding="utf-8")
-            against = old
-        options += ["--html", page] if against is None else ["--against", against]
-        result = json.loads(_call("drill", files, "--json", *options))
-        report = against is None and page.read_text(encoding="utf-8")
-    print(result["text"].replace(str(old), "the old scenario").replace("standard input", "the scenario").rstrip())
-    if report:
-        rows = [_test_row(test, _configurations(test)) for test in result["tests"]]
-        suffixes, first_columns = ["", "_with_change"], ["test"]
-    else:
-        tests = [{**test, "backend": backend["name"]} for backend in result["backends"] for test in backend["tests"]]
-        changed = [test for test in tests if test["blocks"] or test["regression"] or test["trend"] in ("worse", "better")]
-        sides = lambda test: [("_old", test["old"]), ("_new", test["new"])]
-        rows = [{**_test_row(test, sides(test)), "trend": test["trend"], "blocks": test["blocks"], "backend": test["backend"]} for test in changed]
-        suffixes, first_columns = ["_old", "_new"], ["backend"] * (len(result["backends"]) > 1) + ["test", "blocks", "result_new"]
-    metrics = ["result"] * bool(report) + ["error_rate", "latency_ms_p99"]
-    default_columns = first_columns + [metric + suffix for suffix in suffixes for metric in metrics]
-    text = io.StringIO()
-    writer = csv.DictWriter(text, _column_names(rows) or default_columns)
-    writer.writeheader()
-    writer.writerows(rows)
-    return _table(text.getvalue(), dict.fromkeys(default_columns), columns, report and (lambda number=0: Animation(report, number)))
-
-
-def fleet(*files, **arguments):
-    """Returns a scenario as a dictionary, which you can edit and pass to `drill` or `run`.
-
-    files       access logs and a proxy configuration, as for `lbsim-drill import`; requests from logs are
-                written to a file in the current directory
-    rate        requests per second, if there is no log
-    utilization mean CPU utilization of the servers, from 0 to 1
-    concurrency workers or threads per server; with `utilization`, the tighter limit decides
-
-    Without files, the arguments are those of `lbsim new`:
-    `fleet(servers=40, concurrency=12, service_time="60ms", rate=4200)`. Every other option of these
-    two commands, such as `backend` or `policy`, is accepted as a keyword argument.
-    """
-    if files:
-        return Scenario(tomllib.loads(_call("import", files, *_options(arguments))))
     with _temporary_directory() as folder:
         file = Path(folder, "fleet.toml")
-        _call("new", [file], *_options(arguments))
+        _call("new", file, *_options(arguments))
         return Scenario(tomllib.loads(file.read_text(encoding="utf-8")))
 
 
@@ -161,14 +96,14 @@ def run(scenario=None, settings={}, out=None, *, policy=None, columns=None, **ar
     `refusing`, `backlogged` or `overloaded`. `table.animation()` animates the best and the worst policy
     side by side.
     """
-    changes = _override_options(settings, policy) + _list_options(arguments)
+    changes = _override_options(settings, policy) + _options(arguments)
     # Copy the dictionary, because the caller may modify it before calling `animation`.
     scenario = tomllib.loads(_to_toml_document(scenario)) if isinstance(scenario, dict) else scenario
 
     def animation():
         with _temporary_directory() as folder:
             page = Path(folder, "page.html")
-            _call("run", [scenario], "--quiet", "--html", page, *changes)
+            _call("run", scenario, "--quiet", "--html", page, *changes)
             return Animation(page.read_text(encoding="utf-8"))
 
     points, _ = _simulate("run", scenario, changes + _metric_options(columns), out)
@@ -186,7 +121,7 @@ def sweep(sweep=None, settings={}, out=None, *, by={}, policy=None, columns=None
     The other arguments are those of `run`, and a list is an axis: `balancers=[1, 4, 16]`. The
     columns are the keys that vary and the sweep's metrics.
     """
-    changes = _override_options(settings, policy) + _list_options(arguments)
+    changes = _override_options(settings, policy) + _options(arguments)
     for key, values in by.items():
         changes.append(f"--by={key}={values if isinstance(values, str) else ','.join(map(_to_toml_value, values))}")
     points, axes = _simulate("sweep", sweep, changes + _metric_options(columns), out)
@@ -202,24 +137,20 @@ class Scenario(dict):
     """A scenario dictionary that prints as one dotted key per line."""
 
     def __repr__(self):
-        assumed = {assumption["key"]: assumption["value"] for assumption in self.get("assumptions", [])}
-        rows = list(_flatten({key: value for key, value in self.items() if key != "assumptions"}, lists=True))
+        rows = list(_flatten(self, lists=True))
         width = max((len(key) for key, _ in rows), default=0)
-        mark = lambda key, value: "  # assumed" if assumed.get(key) == _to_python(value) else ""
-        return "\n".join(f"{key:{width}} = {_to_toml_value(value)}{mark(key, value)}" for key, value in rows)
+        return "\n".join(f"{key:{width}} = {_to_toml_value(value)}" for key, value in rows)
 
 
 class Animation:
     """An animation that plays in a notebook. `report` holds the complete HTML report."""
 
-    def __init__(self, report, number=0):
+    def __init__(self, report):
         self.report = report
         start, body, end = re.split("</?main>", report, maxsplit=2)
         animations = [part for part in re.findall("<section.*?</section>", body, re.DOTALL) if '<script type="text/plain">' in part]
-        if number >= max(len(animations), 1):
-            raise IndexError(f"animation({number}): the report has only {len(animations)}")
         # If there is no animation, show the report, which explains why.
-        self._page = f"{start}<main>{animations[number] if animations else body}</main>{end}"
+        self._page = f"{start}<main>{animations[0] if animations else body}</main>{end}"
 
     def __repr__(self):
         return "An animation for notebooks. Elsewhere, write its `report` to an HTML file and open that."
@@ -236,7 +167,7 @@ def _simulate(command, file, changes, out):
     _data_frame_library()
     with _temporary_directory() as temporary:
         folder = Path(out or temporary)
-        _call(command, [file], "--out", folder, *changes)
+        _call(command, file, "--out", folder, *changes)
         manifest = json.loads((folder / "manifest.json").read_bytes())
         return (folder / "points.csv").read_text(encoding="utf-8"), manifest.get("axes", [])
 
@@ -318,14 +249,16 @@ def _follow(process, file):
     yield from (pending + file.read()).decode(errors="replace").splitlines(keepends=True)
 
 
-def _call(command, files, *options):
+def _call(command, file, *options):
     """Runs a command and returns its stdout. Forwards progress to stderr and raises errors."""
-    errors, files = [], [file for file in files if file is not None]
+    errors, is_dictionary = [], isinstance(file, dict)
     with _temporary_directory() as folder:
         input_file, output, log, error_file = (Path(folder, name) for name in ["given", "output", "log", "error"])
         # A dictionary is passed on stdin, so that its paths resolve from the current directory.
-        input_file.write_text("".join(_to_toml_document(file) for file in files if isinstance(file, dict)), encoding="utf-8")
-        command_line = [PROGRAM, command, *options, "--", *("-" if isinstance(file, dict) else file for file in files)]
+        input_file.write_text(_to_toml_document(file) if is_dictionary else "", encoding="utf-8")
+        command_line = [PROGRAM, command, *options]
+        if file is not None:
+            command_line += ["--", "-" if is_dictionary else file]
         # Redirect temporary files here, because a killed process does not remove them.
         environment = {**os.environ, "TMPDIR": folder, "TMP": folder, "NO_COLOR": "1", "LBSIM_ERROR_FILE": str(error_file)}
         with input_file.open() as stdin, output.open("w") as stdout, log.open("w") as stderr, log.open("rb") as reader:
@@ -335,7 +268,7 @@ def _call(command, files, *options):
                         errors.append(line)
                     else:
                         print(line, end="", file=sys.stderr, flush=True)
-        # Exit code 1 means that a test failed, which the results show.
+        # Exit code 1 means that an expectation failed, which the results show.
         if errors or process.returncode not in (0, 1):
             message = "".join(errors).removeprefix("error: ").rstrip()
             details = json.loads(error_file.read_bytes())["json"]["errors"] if error_file.exists() else []
@@ -344,27 +277,18 @@ def _call(command, files, *options):
 
 
 def _options(arguments):
-    """Converts keyword arguments to command-line options."""
-    arguments = {name: _to_python(value) for name, value in arguments.items() if value is not None}
-    if "utilization" in arguments:
-        utilization = arguments["utilization"]
-        if isinstance(utilization, str) or not 0 < utilization <= 1:
-            raise ValueError(f"utilization must be a number from 0 to 1, such as 0.45, not {utilization!r}")
-        arguments["utilization"] = f"{100 * utilization:g}%"
-    if isinstance(arguments.get("rate"), (int, float)):
-        arguments["rate"] = f"{arguments['rate']}/s"
-    option = lambda name, value: f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}")
-    as_list = lambda value: value if isinstance(value, list) else [value]
-    return [option(name, item) for name, value in arguments.items() for item in as_list(value) if item is not False]
-
-
-def _list_options(arguments):
-    """Like `_options`, but a list becomes one option whose values are separated by commas."""
+    """Converts keyword arguments to command-line options. The values of a list are separated by commas."""
     options = []
     for name, value in arguments.items():
-        each = _options({name: value}) if isinstance(value, str) or not hasattr(value, "__iter__") else [_options({name: item})[0] for item in value]
-        if each:
-            options.append(",".join([each[0], *(option.partition("=")[2] for option in each[1:])]))
+        value, option = _to_python(value), f"--{name.replace('_', '-')}"
+        if value is True:
+            options.append(option)
+        elif value is not None and value is not False:
+            is_list = hasattr(value, "__iter__") and not isinstance(value, str)
+            items = map(_to_python, value) if is_list else [value]
+            texts = [f"{item}/s" if name == "rate" and isinstance(item, (int, float)) else str(item) for item in items]
+            if texts:
+                options.append(f"{option}={','.join(texts)}")
     return options
 
 
@@ -372,7 +296,7 @@ def _metric_options(columns):
     """Requests the metrics among `columns`, because lbsim leaves out unusual percentiles and unused features."""
     if columns is None or isinstance(columns, str) and columns == "all":
         return []
-    known = {metric["name"] for metric in json.loads(_call("list", [], "metrics", "--json"))["metrics"]}
+    known = {metric["name"] for metric in json.loads(_call("list", None, "metrics", "--json"))["metrics"]}
     names = dict.fromkeys(re.sub("_(ci_low|ci_high|censored)$", "", name) for name in ([columns] if isinstance(columns, str) else columns))
     return [f"--metric={name}" for name in names if name in known or re.search(r"latency_ms_p\d+$", name)]
 
@@ -380,26 +304,6 @@ def _metric_options(columns):
 def _override_options(settings, policy):
     settings = settings if policy is None else {"policy": policy, **settings}
     return [f"--set={key}={_to_toml_value(value)}" for key, value in settings.items()]
-
-
-def _configurations(test):
-    """Yields the column suffix and the results of each configuration in a test of a drill."""
-    yield "", test["current"]
-    yield "_with_change", test["with_change"]
-
-
-def _test_row(test, configurations):
-    """Returns the row of a test. `configurations` has pairs of a column suffix and results."""
-    metrics = {}
-    for suffix, results in configurations:
-        if results:
-            results = {"result": results["outcome"], **results}
-            metrics.update({name + suffix: value for name, value in results.items()})
-    return {"test": test["id"], "description": test["description"], **metrics}
-
-
-def _column_names(rows):
-    return list(dict.fromkeys(name for row in rows for name in row))
 
 
 def _data_frame_library():
@@ -413,7 +317,7 @@ def _table(text, default_columns, columns, animation):
     """Parses CSV into a data frame. `default_columns` is ordered by importance."""
     library, rows = _data_frame_library(), list(csv.DictReader(io.StringIO(text)))
     if columns is None:
-        columns = [name for name in default_columns if not rows or any(row.get(name) for row in rows)][:_MAX_COLUMNS]
+        columns = [name for name in default_columns if any(row.get(name) for row in rows)][:_MAX_COLUMNS]
     is_polars = library.__name__ == "polars"
     table = library.read_csv(io.StringIO(text), **({"infer_schema_length": None} if is_polars else {}))
     if not (isinstance(columns, str) and columns == "all"):
