@@ -1,6 +1,8 @@
 //! The integration tests of `lbsim-drill`. They form one binary, so that only one has to be linked.
 
 mod applications;
+#[cfg(unix)]
+mod browser;
 mod commands;
 mod config_files;
 mod drill;
@@ -22,6 +24,10 @@ mod secrets;
 
 #[path = "../../../bench-harness/tests/all/accuracy_page.rs"]
 mod accuracy_page;
+#[cfg(unix)]
+#[path = "../../../sim-cli/tests/support/chromium.rs"]
+#[allow(dead_code, reason = "the tests of the simulator use the rest")]
+mod chromium;
 #[path = "../../../sim-cli/tests/support/command_cases.rs"]
 mod command_cases;
 #[path = "../../../sim-cli/tests/support/documented_commands.rs"]

@@ -30,6 +30,9 @@ mod tables;
 mod trace;
 mod ui;
 
+#[cfg(unix)]
+#[path = "../support/chromium.rs"]
+mod chromium;
 #[path = "../support/command_cases.rs"]
 mod command_cases;
 #[path = "../support/documented_commands.rs"]

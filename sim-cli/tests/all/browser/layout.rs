@@ -1,21 +1,11 @@
 //! Tests what a reader can see and reach on a laptop and on a phone.
 
-use std::path::Path;
 use std::process::Command;
 
 use serde_json::json;
 
-use super::{Browser, HANGS, LAPTOP, LBSIM, PHONE, SCENARIO, SWEEP, open};
-
-/// Where `cargo xtask browser` installs axe-core.
-const AXE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../target/tools/axe/node_modules/axe-core/axe.min.js"
-);
-
-/// JavaScript that waits until the page has been drawn, and defines `box(element)`.
-const DRAWN: &str = "window.box = element => element.getBoundingClientRect();
-    new Promise(resolve => requestAnimationFrame(() => requestAnimationFrame(resolve))).then(() => new Promise(requestAnimationFrame))";
+use super::{HANGS, LBSIM, SCENARIO, SWEEP, open};
+use crate::chromium::{Browser, DRAWN, LAPTOP, PHONE};
 
 #[test]
 #[ignore = "needs chromium"]
@@ -69,7 +59,6 @@ fn the_labels_of_faults_and_the_counter_of_stuck_requests_are_not_cut_off() {
 #[test]
 #[ignore = "needs chromium, and axe-core from `cargo xtask browser`"]
 fn reports_pass_axe_core() {
-    let axe = std::fs::read_to_string(Path::new(AXE)).expect("`cargo xtask browser` installs it");
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name);
     let hangs = SCENARIO.replace("[policy.round_robin]\n[policy.two_choices]\n", HANGS);
@@ -77,34 +66,11 @@ fn reports_pass_axe_core() {
     std::fs::write(path("twelve.toml"), SCENARIO).expect("written");
     std::fs::write(path("sweep.toml"), SWEEP).expect("written");
     let mut page = Browser::start(&path("profile"));
-    for arguments in [
-        "run hangs.toml",
-        "sweep sweep.toml --out out",
-        "drill web-shop --rate 100/s --test server-5xx --test server-5xx-gray",
-    ] {
+    for arguments in ["run hangs.toml", "sweep sweep.toml --out out"] {
         let mut command = Command::new(LBSIM);
         command.current_dir(&folder).args(arguments.split(' '));
         let output = command.arg("--html=report.html").output().expect("lbsim");
         assert!(output.status.success(), "{arguments}");
-        let url = format!("file://{}", path("report.html").display());
-        page.call("Page.navigate", json!({ "url": url }));
-        page.wait("document.readyState === 'complete'");
-        page.run(&axe);
-        page.run(
-            "for (const details of document.querySelectorAll('details')) details.open = true;
-            document.querySelector('.stage')?.scrollIntoView()",
-        );
-        page.wait("!document.querySelector('.stage') || document.querySelector('.side')");
-        for (size, scheme) in [(LAPTOP, "light"), (PHONE, "dark")] {
-            page.resize(size);
-            let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
-            page.call(
-                "Emulation.setEmulatedMedia",
-                json!({ "features": features }),
-            );
-            page.run(DRAWN);
-            let violations = "axe.run().then(({ violations }) => violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`))";
-            assert_eq!(page.run(violations), json!([]), "{arguments}, {scheme}");
-        }
+        page.assert_accessible(&path("report.html"), arguments);
     }
 }

@@ -1,18 +1,17 @@
-//! Tests the page of `lbsim ui` and HTML reports in a real Chromium, through its DevTools protocol.
+//! Tests the page of `lbsim ui` and HTML reports in a real Chromium.
 
 mod layout;
 mod site;
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
+use crate::chromium::{Browser, PHONE, Process};
+
 const LBSIM: &str = env!("CARGO_BIN_EXE_lbsim");
-/// The width and the height of a page, in CSS pixels.
-const PHONE: [u32; 2] = [360, 760];
-const LAPTOP: [u32; 2] = [1280, 650];
 const SCENARIO: &str = r#"
 name = "twelve"
 duration = "10s"
@@ -63,163 +62,6 @@ servers.0.concurrency = [2, 2, 3]
 /// JavaScript helpers that count elements and read their text.
 const TEXTS: &str = "const all = selector => [...document.querySelectorAll(selector)];
     const count = selector => all(selector).length, texts = selector => all(selector).map(element => element.textContent);";
-
-/// A child process that is killed when this value is dropped.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// A browser with one page. Protocol messages are JSON, each terminated by a zero byte.
-struct Browser {
-    _process: Process,
-    requests: ChildStdin,
-    responses: BufReader<ChildStdout>,
-    session: Value,
-    last_id: u64,
-    /// The page's console messages and uncaught errors.
-    console: Vec<String>,
-}
-
-impl Browser {
-    fn start(profile: &Path) -> Self {
-        // With `--remote-debugging-pipe`, Chromium reads from descriptor 3 and writes to 4.
-        let mut child = Command::new("sh")
-            .args([
-                "-c",
-                r#"exec chromium "$@" 3<&0 4>&1"#,
-                "sh",
-                "--headless=new",
-                "--no-sandbox",
-            ])
-            .args([
-                "--disable-gpu",
-                "--disable-background-networking",
-                "--disable-component-update",
-            ])
-            .args([
-                "--no-first-run",
-                "--remote-debugging-pipe",
-                "--window-size=1440,900",
-            ])
-            // Chromium looks up Google's hosts even without background networking.
-            .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
-            .arg("--no-proxy-server")
-            .arg(format!("--user-data-dir={}", profile.display()))
-            .arg("about:blank")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("chromium");
-        let requests = child.stdin.take().expect("piped");
-        let responses = BufReader::new(child.stdout.take().expect("piped"));
-        let session = Value::Null;
-        let process = Process(child);
-        let mut browser = Self {
-            _process: process,
-            requests,
-            responses,
-            session,
-            last_id: 0,
-            console: vec![],
-        };
-        let targets = browser.call("Target.getTargets", json!({}));
-        let all = targets["targetInfos"].as_array().expect("targets");
-        let page = all
-            .iter()
-            .find(|target| target["type"] == "page")
-            .expect("a page");
-        let attach = json!({ "targetId": page["targetId"], "flatten": true });
-        browser.session = browser.call("Target.attachToTarget", attach)["sessionId"].take();
-        browser.call("Runtime.enable", json!({}));
-        browser.call("Log.enable", json!({}));
-        browser
-    }
-
-    /// Calls a protocol method and returns its result. Records console messages that arrive first.
-    fn call(&mut self, method: &str, params: Value) -> Value {
-        self.last_id += 1;
-        let mut request = json!({ "id": self.last_id, "method": method, "params": params });
-        if !self.session.is_null() {
-            request["sessionId"] = self.session.clone();
-        }
-        write!(self.requests, "{request}\0").expect("the browser runs");
-        loop {
-            let mut bytes = Vec::new();
-            self.responses
-                .read_until(0, &mut bytes)
-                .expect("the browser runs");
-            bytes.pop();
-            let mut response: Value = serde_json::from_slice(&bytes).expect("JSON");
-            if response["id"] == self.last_id {
-                assert!(
-                    response["error"].is_null(),
-                    "{method}: {}",
-                    response["error"]
-                );
-                return response["result"].take();
-            }
-            let params = response["params"].take();
-            match response["method"].as_str() {
-                Some("Runtime.exceptionThrown" | "Runtime.consoleAPICalled") => {
-                    self.console.push(params.to_string());
-                }
-                // Network errors are ignored, because Chromium logs every rejected scenario as one.
-                Some("Log.entryAdded") if params["entry"]["source"] != "network" => {
-                    self.console.push(params.to_string());
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Evaluates JavaScript in the page and returns its value. Panics if it throws.
-    fn run(&mut self, code: &str) -> Value {
-        let params = json!({ "expression": code, "awaitPromise": true, "returnByValue": true });
-        let mut response = self.call("Runtime.evaluate", params);
-        let failure = &response["exceptionDetails"];
-        assert!(
-            failure.is_null(),
-            "{code}: {failure}\n{}",
-            self.console.join("\n")
-        );
-        response["result"]["value"].take()
-    }
-
-    /// Waits up to a minute for a JavaScript expression to be truthy, and returns its value.
-    fn wait(&mut self, expression: &str) -> Value {
-        self.run(&format!(
-            "(async () => {{
-                for (let tries = 0; tries < 3000; tries++) {{
-                    const value = {expression};
-                    if (value) return value;
-                    await new Promise(resolve => setTimeout(resolve, 20));
-                }}
-                throw 'it stays false';
-            }})()"
-        ))
-    }
-
-    /// Sets the size of the page, in CSS pixels.
-    fn resize(&mut self, [width, height]: [u32; 2]) {
-        let size =
-            json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
-        self.call("Emulation.setDeviceMetricsOverride", size);
-    }
-
-    /// Sends a pair of input events, such as key down and key up.
-    fn send(&mut self, method: &str, kinds: [&str; 2], mut event: Value) {
-        for kind in kinds {
-            event["type"] = kind.into();
-            self.call(method, event.clone());
-        }
-    }
-}
 
 #[track_caller]
 fn has(text: &Value, part: &str) {
