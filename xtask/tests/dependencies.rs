@@ -21,10 +21,17 @@ const COMMANDS: [(&str, &str); 8] = [
     ),
 ];
 
+/// Returns a Cargo command in the root of the workspace, which selects the default members.
+fn cargo() -> Command {
+    let mut command = Command::new(env!("CARGO"));
+    command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    command
+}
+
 /// Returns the lists of features of each package, by `NAME vVERSION`. A package has two lists if a
 /// macro uses it with other features than the program.
 fn resolve(arguments: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let output = Command::new(env!("CARGO"))
+    let output = cargo()
         .args([
             "tree",
             "--locked",
@@ -97,7 +104,7 @@ fn the_adaptive_library_has_one_dependency() {
 /// Also covers the simulator's tests, and a new crate that is not yet a default member.
 #[test]
 fn the_simulator_does_not_depend_on_the_drill() {
-    let output = Command::new(env!("CARGO"))
+    let output = cargo()
         .args(["metadata", "--no-deps", "--format-version=1"])
         .output();
     let metadata: Value =

@@ -162,7 +162,7 @@ pub fn follow(path: &Path, program: &Program, compares_output: bool) -> usize {
 fn steps_are_found_in_code_blocks_and_tables() {
     let page = "```toml\n# a.toml\nseed = 1\n```\n\n```toml\n# Not a file.\n```\n\n\
                 | Run | `lbsim list keys` | `cargo bench` |\n\n\
-                ```console\n$ lbsim-drill list keys > b.toml  # comment\n\
+                ```console\n$ lbsim list keys > b.toml  # comment\n\
                 $ lbsim run b.toml\n```\n\n```text\nResult\n```\n";
     let run = |arguments, excerpt| Step::Run { arguments, excerpt };
     let expected = [

@@ -18,8 +18,8 @@ use crate::{ImportOptions, Input, Inputs, StatedServiceTime};
 
 /// The folders with whole configurations, relative to this crate.
 const FOLDERS: [&str; 3] = [
-    "../lbsim-drill/src/analysis/recommend/cases",
-    "../lbsim-drill/src/analysis/recommend/fleets",
+    "../src/analysis/recommend/cases",
+    "../src/analysis/recommend/fleets",
     "../tests/gate",
 ];
 

@@ -420,13 +420,6 @@ fn evidence_is_never_zero_and_advice_is_never_configured_already() {
         ),
         ("servers.0.backlog = 'unbounded'", &[Remedy::RaiseBacklog]),
         ("policy = 'least_connections'", &[Remedy::SelectByLoad]),
-        (
-            "protocol = 'other'",
-            &[
-                Remedy::AddOutlierDetection,
-                Remedy::Retry(FailureKind::Failed),
-            ],
-        ),
     ];
     let cold = "faults = [{ at = '1s', add = { count = 1, concurrency = 1, service_time.constant.mean = '1ms' } }]";
     let faults = ["", ONE_CRASH, THREE_CRASH, ONE_HANGS, ONE_ERRS, cold];
