@@ -228,7 +228,7 @@ pub fn error_rate(point: &Point) -> f64 {
 /// Only error responses are counted separately for them. They are assumed to have their share of
 /// all other failures, so that a rejection or a timeout that becomes an error response is no rise.
 fn non_idempotent_error_rate(point: &Point) -> Option<f64> {
-    let error_responses = point.mean(MetricId::Failed)? / point.mean(MetricId::Arrived)?;
+    let error_responses = point.mean(MetricId::ErrorResponses)? / point.mean(MetricId::Arrived)?;
     let other_failures = (error_rate(point) - error_responses).max(0.0);
     Some((point.mean(MetricId::NonIdempotentFailedRate)? + other_failures).min(1.0))
 }

@@ -204,7 +204,7 @@ impl Model {
         custom: &[CustomPolicy],
     ) -> Result<Self, Vec<ConfigError>> {
         let mut root = parse_file(text, toml_tree::SourceLayer::File)?;
-        let mut errors = apply_overrides(&mut root, overrides);
+        let mut errors = apply_overrides(&mut root, overrides, &MODEL_KEYS);
         let texts = SourceTexts {
             file: text,
             overlay: "",
@@ -292,6 +292,7 @@ impl Model {
         scenario.keys(&mut KeyVisitor::Read(reader, &mut section));
         section.allow(STUDY_KEYS.into_iter());
         section.close(reader);
+        fill_start_times(&mut scenario);
         expand_surges(&mut scenario);
         let nodes = scenario.nodes.count;
         scenario.membership = scenario

@@ -146,8 +146,20 @@ fn list_variant(variant: &mut dyn SettingsEnum, path: &str, keys: &mut Vec<KeyDo
     match keys.get_mut(first) {
         Some(entry) if entry.path == table.path => entry.meaning = table.meaning,
         Some(_) => keys.insert(first, table),
-        None => {}
+        None => return,
     }
+    keys[first].alternatives = variant.words();
+}
+
+/// Visits an enum whose variant names are keys of the current table. If the table has none of them,
+/// `value` keeps its default.
+pub(crate) fn or_default<T: SettingsEnum>(value: &mut T, keys: &mut KeyVisitor<'_, '_, '_>) {
+    if let KeyVisitor::Read(_, section) = keys
+        && !value.words().iter().any(|word| section.has(word))
+    {
+        return section.allow(value.words().iter().copied());
+    }
+    keys.one_of(value);
 }
 
 impl KeyVisitor<'_, '_, '_> {

@@ -3,6 +3,8 @@
 
 use super::error::{ConfigError, Origin};
 use super::reader::join;
+use super::schema::KeyDoc;
+use super::shape::Shape;
 use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value, parse_override};
 
 /// Maximum number of segments in an override's key.
@@ -66,14 +68,14 @@ pub(crate) fn format_override(key: &str, value: &str) -> String {
 }
 
 /// Applies pairs of a dotted key and a value in TOML syntax to the tree, in order. Returns an error
-/// for each pair that cannot be applied.
-pub fn apply_overrides(root: &mut TomlNode, overrides: &[(String, String)]) -> Vec<ConfigError> {
+/// for each pair that cannot be applied. `keys` is the reference of all keys.
+pub fn apply_overrides(root: &mut TomlNode, overrides: &[(String, String)], keys: &[KeyDoc]) -> Vec<ConfigError> {
     let numbered = overrides.iter().enumerate();
-    let errors = numbered.filter_map(|(index, (key, value))| apply(root, index, key, value));
+    let errors = numbered.filter_map(|(index, (key, value))| apply(root, index, key, value, keys));
     errors.collect()
 }
 
-fn apply(root: &mut TomlNode, index: usize, key: &str, value: &str) -> Option<ConfigError> {
+fn apply(root: &mut TomlNode, index: usize, key: &str, value: &str, keys: &[KeyDoc]) -> Option<ConfigError> {
     let layer = SourceLayer::Override(index);
     let key_location = &Location {
         layer,
@@ -89,6 +91,7 @@ fn apply(root: &mut TomlNode, index: usize, key: &str, value: &str) -> Option<Co
                 value: &node,
             },
             origin,
+            keys,
         ),
         Err(problem) => {
             let span = Some(start..start + value.len());
@@ -187,12 +190,70 @@ fn override_policies(old: &TomlNode, new: TomlNode) -> TomlNode {
     }
 }
 
+/// A place in the reference of keys, which follows a path through a scenario.
+struct Listed<'k> {
+    keys: &'k [KeyDoc],
+    /// The path under which the reference lists the keys of the current table.
+    path: String,
+}
+
+impl Listed<'_> {
+    fn shape(&self) -> Option<Shape> {
+        let key = self.keys.iter().find(|key| key.path == self.path)?;
+        Some(key.shape)
+    }
+
+    /// Moves to the key or index `segment`.
+    fn enter(&mut self, segment: &str) {
+        let is_policy = self.path == "policy.NAME";
+        self.path = match self.shape() {
+            _ if ["policy", "dependency"].contains(&&*self.path) => join(&self.path, "NAME"),
+            // The table of a real proxy has top-level keys.
+            _ if is_policy => segment.to_owned(),
+            Some(Shape::Tables) => join(&self.path, "N"),
+            Some(Shape::Extends(other)) => join(other, segment),
+            _ => join(&self.path, segment),
+        };
+        if let Some(Shape::Like(other) | Shape::Either(_, &Shape::Like(other))) = self.shape() {
+            other.clone_into(&mut self.path);
+        }
+    }
+
+    /// Returns the keys that exclude `key` from the current table, and `key` itself if there are any.
+    fn alternatives(&self, key: &str) -> &'static [&'static str] {
+        let is_sibling = |other: &&KeyDoc| {
+            let table = other.path.rsplit_once('.').map_or("", |(table, _)| table);
+            table == self.path && other.alternatives.contains(&key)
+        };
+        let sibling = self.keys.iter().find(is_sibling);
+        sibling.map_or(&[], |sibling| sibling.alternatives)
+    }
+}
+
+/// Explains that the list at `segments[..depth]`, which has `length` elements, has none for the next
+/// segment.
+fn explain_index(mut error: ConfigError, segments: &[String], depth: usize, length: usize) -> ConfigError {
+    let (list, segment) = (segments[..depth].join("."), &segments[depth]);
+    let (index, rest) = match segment.parse::<usize>() {
+        Ok(_) => (length, depth + 1),
+        Err(_) => (0, depth + usize::from(segment == "*")),
+    };
+    error.problem = format!("`{list}` has no element `{segment}`");
+    let key = join(&format!("{list}.{index}"), &segments[rest..].join("."));
+    error
+        .allowed(format!("an index up to {length}, which adds an element"))
+        .fix(format!("write {key}"))
+}
+
 /// Stores the overlay's value at its key. Returns an error if the key is malformed or a list index
-/// is out of range.
+/// leaves a gap. `keys` is the reference of all keys.
 ///
-/// Missing parent tables are created. A scalar in the way is replaced by a table, and the type
-/// error that results later points at the override.
-pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<ConfigError> {
+/// - Missing parent tables and lists are created. A scalar in the way is replaced by a table, and
+///   the type error that results later points at the override.
+/// - The index after the last one appends to a list. A new server group starts as a copy of the
+///   first, without its name.
+/// - One of several alternatives, such as `zipf` in `workload.keys`, removes the others.
+pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin, keys: &[KeyDoc]) -> Option<ConfigError> {
     let Overlay {
         key,
         key_location,
@@ -213,6 +274,7 @@ pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<
         value: Value::Table(Vec::new()),
     };
     let mut target = root;
+    let mut listed = Listed { keys, path: String::new() };
     for (depth, segment) in segments.iter().enumerate() {
         if depth == 1
             && segments[0] == "policy"
@@ -224,6 +286,9 @@ pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<
         if !matches!(target.value, Value::Table(_) | Value::List(_)) {
             *target = table();
         }
+        if listed.shape() == Some(Shape::Tables) && target.value == Value::default() {
+            target.value = Value::List(Vec::new());
+        }
         // A single entry is not stored in a list, but it has the index 0.
         if is_entry_index(&segments, depth) && matches!(target.value, Value::Table(_)) {
             if segment == "0" {
@@ -233,25 +298,23 @@ pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<
         }
         target = match &mut target.value {
             Value::List(items) => {
-                let last = items.len().checked_sub(1);
-                let item = segment
-                    .parse()
-                    .ok()
-                    .and_then(|index: usize| items.get_mut(index));
-                let Some(item) = item else {
-                    let list = segments[..depth].join(".");
-                    let mut error = error(&format!("`{list}` has no element `{segment}`"));
-                    if let Some(last) = last {
-                        let is_index = segment == "*" || segment.parse::<usize>().is_ok();
-                        let rest = segments[depth + usize::from(is_index)..].join(".");
-                        error.allowed = Some(format!("an index from 0 to {last}"));
-                        error.fix = Some(format!("write {}", join(&format!("{list}.0"), &rest)));
+                let index = segment.parse().unwrap_or(usize::MAX);
+                if index > items.len() {
+                    return Some(explain_index(error(""), &segments, depth, items.len()));
+                }
+                if index == items.len() {
+                    let mut item = table();
+                    if let ("servers", Some(first)) = (&*listed.path, items.first()) {
+                        item.value.clone_from(first);
+                        item.retain(|key| key != "name");
                     }
-                    return Some(error);
-                };
-                item
+                    items.push(item);
+                }
+                &mut items[index]
             }
             Value::Table(entries) => {
+                let alternatives = listed.alternatives(segment);
+                entries.retain(|it| it.key == *segment || !alternatives.contains(&&*it.key));
                 let index = entries.iter().position(|entry| entry.key == *segment);
                 let index = index.unwrap_or_else(|| {
                     let key_location = key_location.clone();
@@ -269,6 +332,7 @@ pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin) -> Option<
             }
             _ => unreachable!("replaced by a table"),
         };
+        listed.enter(segment);
     }
     *target = if segments == ["policy"] {
         override_policies(target, value.clone())

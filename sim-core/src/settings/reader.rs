@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::error::{ConfigError, ErrorKind, Origin, QuickFix};
 use super::overrides::format_override;
+use super::schema::{KeyVisitor, Settings};
 use super::suggest::{did_you_mean, nearest};
 use super::toml_tree::{Entry, Location, SourceLayer, TomlNode, Value};
 use crate::util::time::Nanos;
@@ -39,6 +40,8 @@ pub struct SettingsReader<'a> {
     pub(crate) balancer_keys: &'a [&'static str],
     /// Server group tables by name, for faults that copy a group.
     pub(crate) named_groups: BTreeMap<String, TomlNode>,
+    /// The table of the first server group, which faults copy by default.
+    pub(crate) first_group: Option<Value>,
     /// The cost of calling each dependency, by name.
     pub(crate) call_costs: BTreeMap<String, CallCost>,
     /// Whether the number of some calls depends on the load, because they refill a cache whose
@@ -264,6 +267,33 @@ impl<'t> Section<'t> {
         }
         let entry = self.entries.iter().find(|entry| entry.key == key)?;
         Some(enter(reader, join(&self.path, key), entry))
+    }
+
+    /// Returns whether the table has `key`, without marking it as known.
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.entries.iter().any(|entry| entry.key == key)
+    }
+
+    /// Reads all entries into a `T`, which takes the keys that they lack from the table `defaults`.
+    pub(crate) fn read_with_defaults<T: Settings + Default>(
+        &mut self,
+        reader: &mut SettingsReader<'_>,
+        defaults: &Value,
+    ) -> T {
+        let defaults = defaults.entries().iter().filter(|it| !self.has(&it.key));
+        let entries: Vec<Entry> = defaults.chain(self.entries).cloned().collect();
+        self.entries = &[];
+        let mut section = Section {
+            path: self.path.clone(),
+            location: self.location.clone(),
+            entries: &entries,
+            known_keys: self.known_keys.clone(),
+            is_word: false,
+        };
+        let mut value = T::default();
+        value.keys(&mut KeyVisitor::Read(reader, &mut section));
+        section.close(reader);
+        value
     }
 
     /// Reads `key` with `parse`. Returns `None` if the key is missing or invalid.

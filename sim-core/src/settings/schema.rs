@@ -30,6 +30,8 @@ pub struct KeyDoc {
     pub shape: Shape,
     /// The default in TOML syntax, or `None` if the declaration only describes it.
     pub default_toml: Option<&'static str>,
+    /// The keys of which its table may have only one, including this key. Empty for most keys.
+    pub alternatives: &'static [&'static str],
 }
 
 impl KeyDoc {
@@ -43,6 +45,7 @@ impl KeyDoc {
             meaning,
             shape: Shape::Table,
             default_toml: None,
+            alternatives: &[],
         }
     }
 
@@ -93,6 +96,7 @@ impl KeyDescription {
                 Shape::Any
             },
             default_toml: None,
+            alternatives: &[],
         }
     }
 }

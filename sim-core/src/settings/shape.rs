@@ -25,6 +25,8 @@ pub enum Shape {
         /// The upper bound.
         max: Bound<f64>,
     },
+    /// A string with a number and `%`.
+    Percentage,
     /// One of these strings.
     Words(&'static [&'static str]),
     /// One of these alternatives: its name as a string, or a table with that name as its only key.

@@ -80,6 +80,12 @@ pub fn parse_rate(text: &str) -> Result<RawRate, String> {
     Ok(RawRate::PerSecond(parse_positive(number)? * per_second))
 }
 
+/// Parses a finite percentage such as `"2.5%"`, and returns the number before the `%`.
+pub(crate) fn parse_percent(text: &str) -> Option<f64> {
+    let percent: f64 = text.trim().strip_suffix('%')?.trim().parse().ok()?;
+    percent.is_finite().then_some(percent)
+}
+
 fn parse_positive(text: &str) -> Result<f64, String> {
     let text = text.trim().replace('_', "");
     let number: f64 = text

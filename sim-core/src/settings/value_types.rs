@@ -15,7 +15,7 @@ use super::reader::{Item, SettingsReader};
 use super::schema::KeyDoc;
 use super::shape::Shape;
 use super::toml_tree::Value;
-use super::units::{MAX_DURATION_NS, RawRate, format_duration, parse_rate};
+use super::units::{MAX_DURATION_NS, RawRate, format_duration, parse_percent, parse_rate};
 use super::values;
 use crate::util::time::Nanos;
 
@@ -315,7 +315,12 @@ impl<T: Copy + Into<u64> + TryFrom<u64>> ValueType<T> for Count {
     }
 }
 
+/// The unit of a share whose upper bound is above 1.
+pub const SHARE: &str = "share";
+
 /// A floating-point number within bounds. Created by [`above`] or [`at_least`].
+///
+/// A number that cannot exceed 1 or has the unit [`SHARE`] can also be written as `"5%"`.
 pub struct Number {
     low: f64,
     excludes_low: bool,
@@ -366,6 +371,18 @@ impl Number {
         Self { unit, ..self }
     }
 
+    fn is_share(&self) -> bool {
+        self.high <= 1.0 || self.unit == SHARE
+    }
+
+    fn read_number(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
+        match item.node.as_str().and_then(parse_percent) {
+            // Dividing by 100 would round twice, so that 0.7% would differ from 0.007.
+            Some(percent) if self.is_share() => format!("{percent}e-2").parse().ok(),
+            _ => values::number(reader, item),
+        }
+    }
+
     fn contains(&self, value: f64) -> bool {
         (value > self.low || (value >= self.low && !self.excludes_low))
             && (value < self.high || (value <= self.high && !self.excludes_high))
@@ -379,14 +396,19 @@ impl ValueType<f64> for Number {
             true => Bound::Excluded(limit),
             false => Bound::Included(limit),
         };
-        Shape::Number {
+        let number = Shape::Number {
             min: bound(self.low, self.excludes_low),
             max: bound(self.high, self.excludes_high),
+        };
+        if self.is_share() {
+            Shape::Either(number.leak(), &Shape::Percentage)
+        } else {
+            number
         }
     }
 
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<f64> {
-        values::number(reader, item)
+        self.read_number(reader, item)
     }
 
     fn write(&self, value: &mut f64) -> Option<Value> {
@@ -425,7 +447,7 @@ impl ValueType<u32> for Number {
     }
 
     fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
-        let number = values::number(reader, item)?;
+        let number = self.read_number(reader, item)?;
         if !self.contains(number) {
             reader.reject(item, "is out of range").allowed =
                 Some(ValueType::<f64>::allowed(self).1);

@@ -43,7 +43,7 @@ const EVENTS: [(LimitEvent, MetricId); 11] = [
     (LimitEvent::TimedOut, MetricId::TimedOut),
     (LimitEvent::ConnectionRefused, MetricId::Refused),
     (LimitEvent::Lost, MetricId::Lost),
-    (LimitEvent::ServerError, MetricId::Failed),
+    (LimitEvent::ServerError, MetricId::ErrorResponses),
     (LimitEvent::Unfinished, MetricId::InFlight),
     (LimitEvent::RetryDenied, MetricId::RetriesDeniedTotal),
     (LimitEvent::HedgeDenied, MetricId::HedgesDeniedTotal),

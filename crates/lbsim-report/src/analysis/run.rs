@@ -417,8 +417,8 @@ fn check_restarts(scenario: &Model) -> Option<Warning> {
             return None;
         };
         let (_, targets) = fault.labeled_targets(scenario, index);
-        let servers = targets.iter().map(Range::len).sum::<usize>() as u64;
-        let batches = servers.div_ceil(batch.unwrap_or(1).into());
+        let servers = targets.iter().map(Range::len).sum();
+        let batches = usize::div_ceil(servers, batch.size(servers)) as u64;
         let last_offset_ns = every_ns.saturating_mul(batches.saturating_sub(1));
         Some(
             fault

@@ -29,7 +29,7 @@ const EVENTS: [MetricId; 10] = [
     MetricId::Rejected,
     MetricId::TimedOut,
     MetricId::Lost,
-    MetricId::Failed,
+    MetricId::ErrorResponses,
     MetricId::InFlight,
     MetricId::QueuedTotal,
     MetricId::LeastBadTotal,
@@ -270,17 +270,11 @@ const fn without_interval(estimate: Interval) -> Interval {
     }
 }
 
-/// Resolves a metric name that a user typed, or a short one as in `--slo`, such as `p99` or `errors`.
+/// Resolves a metric name that a user typed, or a short one such as `p99`.
 /// The error message suggests similar names.
 pub fn resolve(name: &str, scenario: &Model) -> Result<&'static Metric, UserError> {
     let is_known = |name: &str| MetricIndex::from_name(scenario, name).is_some();
-    let short = || {
-        if name == "errors" {
-            Some(MetricId::ErrorRate.metric())
-        } else {
-            metric(&format!("latency_ms_{name}"))
-        }
-    };
+    let short = || metric(&format!("latency_ms_{name}"));
     if let Some(metric) = metric(name)
         .or_else(short)
         .filter(|metric| is_known(metric.name))

@@ -184,6 +184,7 @@ fn value_schema(shape: Shape) -> Value {
     match shape {
         Shape::Any => json!({}),
         Shape::Text => json!({ "type": "string" }),
+        Shape::Percentage => json!({ "type": "string", "pattern": "^[0-9.]+ ?%$" }),
         Shape::Boolean => json!({ "type": "boolean" }),
         Shape::Integer { min, max } => {
             let mut schema = json!({ "type": "integer", "minimum": min });

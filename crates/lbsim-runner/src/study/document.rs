@@ -8,7 +8,7 @@ use sim_core::settings::{
     BUILT_IN, Overlay, SourceLayer, SourceTexts, TomlNode, Value, parse_file, split_key,
 };
 
-use crate::study::keys::is_declared;
+use crate::study::keys::{KEYS, is_declared};
 
 /// The dotted path of a scenario key, and a value for it.
 pub type Assignment = (String, Value);
@@ -67,7 +67,7 @@ impl Document {
             ..self.clone()
         };
         for overlay in overlays {
-            let error = overrides::set(&mut point.root, *overlay, Origin::Overlay);
+            let error = overrides::set(&mut point.root, *overlay, Origin::Overlay, &KEYS);
             point.errors.extend(error);
         }
         point.with_overrides(overrides)
@@ -76,7 +76,7 @@ impl Document {
     fn with_overrides(mut self, overrides: &[(String, String)]) -> Self {
         assert!(self.overrides.is_empty(), "errors refer to them by index");
         self.errors
-            .extend(apply_overrides(&mut self.root, overrides));
+            .extend(apply_overrides(&mut self.root, overrides, &KEYS));
         self.overrides = overrides.to_vec();
         self
     }
@@ -112,7 +112,7 @@ impl Document {
                 key_location: &BUILT_IN,
                 value: &value.into(),
             };
-            let error = overrides::set(&mut self.root, overlay, Origin::File);
+            let error = overrides::set(&mut self.root, overlay, Origin::File, &KEYS);
             self.errors
                 .extend(error.map(|it| ConfigError { span: None, ..it }));
         }
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_key_from_a_user_is_validated_with_the_study() {
-        for key in ["servers.0.sped", "servers.1.speed", "a..b"] {
+        for key in ["servers.0.sped", "servers.2.speed", "a..b"] {
             let mut document = Document::parse(FILE, &[]).expect("TOML");
             document.set([(key.to_owned(), Value::from(1))]);
             let errors = Study::from_document(&document).expect_err(key);

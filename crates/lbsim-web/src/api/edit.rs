@@ -1,8 +1,10 @@
 //! Applies the page's edits to the text of a scenario, keeping its layout and comments.
 
+use lbsim_runner::study::KEYS;
 use serde::Deserialize;
 use sim_core::config::Design;
-use sim_core::settings::overrides::{is_entry_index, shorthand_key, split_key};
+use sim_core::settings::overrides::{self, split_key};
+use sim_core::settings::{self, Entry, SourceLayer, parse_file};
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 
 /// One change to a scenario.
@@ -12,7 +14,7 @@ use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, Value};
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub enum Edit {
-    /// Sets a key, creating the tables above it if necessary.
+    /// Sets a key as `--set` does.
     Set {
         /// The key.
         set: String,
@@ -38,132 +40,182 @@ pub enum Edit {
     },
 }
 
+/// The error for a text that cannot be edited at all.
+const INVALID_TOML: &str = "the scenario is not valid TOML";
+
 /// Applies `edits` in order and returns the new text. The error is a message for the user.
 pub fn apply_all(toml: &str, edits: &[Edit]) -> Result<String, String> {
-    let mut document: DocumentMut = toml.parse().map_err(|_| "the scenario is not valid TOML")?;
+    let mut document: DocumentMut = toml.parse().map_err(|_| INVALID_TOML)?;
     for edit in edits {
         let (Edit::Set { set: key, .. }
         | Edit::Add { add: key, .. }
         | Edit::Remove { remove: key }
         | Edit::Compare { policy: key }) = edit;
-        apply(edit, document.as_item_mut()).ok_or_else(|| format!("`{key}` cannot be changed"))?;
-        settle_design(&mut document, key);
+        apply(edit, &mut document).ok_or_else(|| format!("`{key}` cannot be changed"))?;
+        // A key that the user has just changed wins over the design.
+        if !design_conflicts(&document, &[]).is_empty() {
+            document.remove("design");
+        }
     }
     Ok(document.to_string())
 }
 
-/// Resolves a contradiction between `design` and other keys in favor of the key that has `changed`.
-fn settle_design(document: &mut DocumentMut, changed: &str) {
-    let Some(design) = document
-        .get("design")
-        .and_then(Item::as_str)
-        .and_then(Design::named)
-    else {
-        return;
-    };
-    let settings: toml::Table = document.to_string().parse().unwrap_or_default();
-    for conflict in design.conflicts(&(&settings).into()).into_iter().rev() {
-        let remove = if changed == "design" {
-            conflict
-        } else {
-            "design"
-        }
-        .to_owned();
-        apply(&Edit::Remove { remove }, document.as_item_mut());
-    }
-}
-
-/// Writes keys and values as `--set` takes them into the text of a scenario, and returns the new
-/// text. The error is a message for the user.
+/// Writes keys and values as `--set` takes them into the text of a scenario. The new text resolves
+/// to the same scenario as the old one with `overrides`. The error is a message for the user.
 pub fn apply_overrides(toml: &str, overrides: &[(String, String)]) -> Result<String, String> {
-    let mut toml = toml.to_owned();
-    for (key, value) in overrides {
-        toml = apply_override(&toml, key, value)?;
+    if overrides.is_empty() {
+        return Ok(toml.to_owned());
     }
-    Ok(toml)
+    let mut document: DocumentMut = toml.parse().map_err(|_| INVALID_TOML)?;
+    write_overrides(&mut document, overrides)?;
+    Ok(document.to_string())
 }
 
-/// Sets `key` as `--set` does, and returns the new text. Policies that `value` selects by name keep
-/// their parameters. The error is a message for the user.
-fn apply_override(toml: &str, key: &str, value: &str) -> Result<String, String> {
-    let mut to = value.to_owned();
-    let settings: toml::Table = toml.parse().unwrap_or_default();
-    if key == "policy"
-        && let Some(toml::Value::Table(policies)) = settings.get(key)
+/// Applies `overrides` to the keys of `document`, and writes those that change into it.
+fn write_overrides(document: &mut DocumentMut, overrides: &[(String, String)]) -> Result<(), String> {
+    let old = parse_file(&document.to_string(), SourceLayer::File).map_err(|_| INVALID_TOML)?;
+    let mut new = old.clone();
+    if let Some(error) = overrides::apply_overrides(&mut new, overrides, &KEYS).first() {
+        return Err(error.to_string());
+    }
+    write_changes(document.as_item_mut(), &old, &new).ok_or("a value cannot be written as TOML")?;
+    // Each policy gets its own section, so that the user can easily add another one.
+    if old.get("policy").map(|it| it.to_string()) != new.get("policy").map(|it| it.to_string())
+        && let Some(policies) = document.get("policy").and_then(Item::as_inline_table)
     {
-        let value = parse_value(value);
-        let names = value.as_array().into_iter().flatten().chain([&value]);
-        let mut selected = InlineTable::new();
-        for name in names.filter_map(Value::as_str) {
-            let parameters = policies.get(name).map(ToString::to_string);
-            selected.insert(name, parse_value(parameters.as_deref().unwrap_or("{}")));
-        }
-        if selected.iter().any(|(name, _)| policies.contains_key(name)) {
-            to = selected.to_string();
+        let sections = policies.iter().map(|(name, it)| (name, section(it.clone())));
+        let mut sections: Table = sections.collect();
+        sections.set_implicit(!sections.is_empty());
+        document.insert("policy", sections.into());
+    }
+    // A design from the command line replaces the keys of another one. In a file, they are errors.
+    let dependencies = new.get("dependency").map_or(&[][..], |it| it.entries());
+    let dependencies = dependencies.iter().map(|Entry { key, node, .. }| (vec!["dependency", key], node));
+    for (path, service) in [(Vec::new(), &new)].into_iter().chain(dependencies) {
+        if service.get("design").is_some_and(|it| it.location.layer != SourceLayer::File) {
+            for key in design_conflicts(document, &path).into_iter().rev() {
+                let segments: Vec<&str> = path.iter().copied().chain(key.split('.')).collect();
+                remove_at(document.as_item_mut(), &segments);
+            }
         }
     }
-    let set = key.to_owned();
-    apply_all(toml, &[Edit::Set { set, to }])
+    Ok(())
 }
 
-/// Applies one edit. Returns `None` if its key or value does not fit the document.
-fn apply(edit: &Edit, root: &mut Item) -> Option<()> {
-    match edit {
-        // Each policy gets its own section, so that the user can easily add another one.
-        Edit::Set { set, to }
-            if set == "policy"
-                && let Value::InlineTable(policies) = parse_value(to) =>
-        {
-            let section = |(name, settings)| {
-                (
-                    name,
-                    Item::Value(settings)
-                        .into_table()
-                        .map_or_else(|settings| settings, Item::Table),
-                )
-            };
-            let mut sections: Table = policies.into_iter().map(section).collect();
-            sections.set_implicit(true);
-            root.as_table_mut()?.insert(set, sections.into());
-        }
-        Edit::Set { set, to } => {
-            replace(item_at(root, &split_key(set)?)?, parse_value(to));
-        }
-        Edit::Add { add, to } => {
-            let Value::InlineTable(table) = parse_value(to) else {
-                return None;
-            };
-            match item_at(root, &split_key(add)?)? {
-                Item::Value(Value::Array(list)) => list.push(table),
-                list => {
-                    if list.is_none() {
-                        *list = ArrayOfTables::new().into();
-                    }
-                    let mut table = table.into_table();
-                    table.decor_mut().set_prefix("\n");
-                    list.as_array_of_tables_mut()?.push(table);
+/// Returns the keys that contradict the `design` of the service at `path`, outer tables first.
+fn design_conflicts(document: &DocumentMut, path: &[&str]) -> Vec<&'static str> {
+    let conflicts = || {
+        let root = parse_file(&document.to_string(), SourceLayer::File).ok()?;
+        let service = path.iter().try_fold(&root, |node, key| node.get(key))?;
+        Some(Design::named(service.get("design")?.as_str()?)?.conflicts(service))
+    };
+    conflicts().unwrap_or_default()
+}
+
+/// Changes `item`, which has the value `old`, to `new`. The parts that are equal keep their layout.
+/// Returns `None` if TOML cannot express a value.
+fn write_changes(item: &mut Item, old: &settings::Value, new: &settings::Value) -> Option<()> {
+    use settings::Value::{List, Table};
+    // Unlike `==`, the text depends on the order of keys, which is that of policies and zones.
+    if old.to_string() == new.to_string() {
+        return Some(());
+    }
+    let is_table = |value: &settings::Value| matches!(value, Table(_));
+    match (old, new) {
+        (Table(_), Table(entries)) if !entries.is_empty() && keeps_order(old, new) => {
+            // A value would be written before the sections of its table, and so change the order.
+            let is_section = |item: &Item| item.as_table().is_some_and(|it| !it.is_dotted());
+            let is_root = new.has("servers") || new.has("duration");
+            let table = item.as_table_like_mut()?;
+            let has_sections = !is_root && table.iter().any(|(_, item)| is_section(item));
+            for Entry { key, .. } in old.entries().iter().filter(|it| new.get(&it.key).is_none()) {
+                table.remove(key);
+            }
+            for Entry { key, node, .. } in entries {
+                match old.get(key) {
+                    Some(old) => write_changes(table.get_mut(key)?, old, node)?,
+                    None if has_sections => _ = table.insert(key, section(to_toml(node)?)),
+                    None => _ = table.insert(key, Item::Value(to_toml(node)?)),
                 }
             }
         }
-        Edit::Remove { remove } => {
-            let segments = split_key(remove)?;
-            let (last, path) = segments.split_last()?;
-            let parent = item_at(root, path)?;
-            if let Some(table) = parent.as_table_like_mut() {
-                table.remove(last)?;
-                return Some(());
+        (List(old), List(new)) if old.len() <= new.len() && new.iter().all(|it| is_table(it)) => {
+            for (index, node) in new.iter().enumerate() {
+                match old.get(index) {
+                    Some(old) => write_changes(item.get_mut(index)?, old, node)?,
+                    None => push(item, to_toml(node)?)?,
+                }
             }
-            let index: usize = last.parse().ok()?;
-            let exists = parent.get(index).is_some();
-            match parent {
-                Item::ArrayOfTables(list) if exists => _ = list.remove(index),
-                Item::Value(Value::Array(list)) if exists => _ = list.remove(index),
-                _ => return None,
+            // An entry that was replaced as a whole must be a section again.
+            if let Item::ArrayOfTables(list) = item
+                && list.iter().count() < new.len()
+            {
+                *item = Item::Value(to_toml(&List(new.clone()))?);
             }
         }
-        Edit::Compare { policy } => {
-            add_policy(root.get_mut("policy")?, policy)?;
-        }
+        _ => replace(item, to_toml(new)?),
+    }
+    Some(())
+}
+
+/// Returns whether removing keys from the table `old` and appending others gives the order of `new`.
+fn keeps_order(old: &settings::Value, new: &settings::Value) -> bool {
+    let kept = old.entries().iter().filter(|it| new.get(&it.key).is_some());
+    kept.zip(new.entries()).all(|(old, new)| old.key == new.key)
+}
+
+fn to_toml(value: &settings::Value) -> Option<Value> {
+    value.to_string().parse().ok()
+}
+
+/// Turns a table into a section, and leaves any other value as it is.
+fn section(value: Value) -> Item {
+    let table = Item::Value(value).into_table();
+    table.map_or_else(|value| value, Item::Table)
+}
+
+/// Applies one edit. Returns `None` if its key or value does not fit the document.
+fn apply(edit: &Edit, document: &mut DocumentMut) -> Option<()> {
+    let root = document.as_item_mut();
+    match edit {
+        Edit::Set { set, to } => write_overrides(document, &[(set.clone(), to.clone())]).ok(),
+        Edit::Add { add, to } => push(item_at(root, &split_key(add)?)?, to.parse().ok()?),
+        Edit::Remove { remove } => remove_at(root, &split_key(remove)?),
+        Edit::Compare { policy } => add_policy(root.get_mut("policy")?, policy),
+    }
+}
+
+/// Appends `table` to `list`, which may be missing. Returns `None` if either has another type.
+fn push(list: &mut Item, table: Value) -> Option<()> {
+    let Value::InlineTable(table) = table else {
+        return None;
+    };
+    if let Item::Value(Value::Array(list)) = list {
+        list.push(table);
+        return Some(());
+    }
+    if list.is_none() {
+        *list = ArrayOfTables::new().into();
+    }
+    let mut table = table.into_table();
+    table.decor_mut().set_prefix("\n");
+    list.as_array_of_tables_mut()?.push(table);
+    Some(())
+}
+
+/// Removes the key or the array element at `path`. Returns `None` if there is none.
+fn remove_at(root: &mut Item, path: &[impl AsRef<str>]) -> Option<()> {
+    let (last, path) = path.split_last()?;
+    let parent = item_at(root, path)?;
+    if let Some(table) = parent.as_table_like_mut() {
+        return table.remove(last.as_ref()).map(drop);
+    }
+    let index: usize = last.as_ref().parse().ok()?;
+    let exists = parent.get(index).is_some();
+    match parent {
+        Item::ArrayOfTables(list) if exists => _ = list.remove(index),
+        Item::Value(Value::Array(list)) if exists => _ = list.remove(index),
+        _ => return None,
     }
     Some(())
 }
@@ -210,46 +262,55 @@ fn replace(item: &mut Item, mut value: Value) {
     *item = Item::Value(value);
 }
 
-fn parse_value(text: &str) -> Value {
-    text.parse().unwrap_or_else(|_| Value::from(text))
-}
-
-/// Returns the item at `path`, creating missing tables on the way. A string that is shorthand for a
-/// table, such as `calls = "postgres"`, is expanded to that table. As with `--set`, a single entry
-/// of `calls` can be addressed with or without its index.
-fn item_at<'a>(root: &'a mut Item, path: &[String]) -> Option<&'a mut Item> {
-    let mut item = root;
-    // The key that a string at `item` stands for.
-    let mut inner_key = None;
-    for (depth, segment) in path.iter().enumerate() {
-        let is_list = item.is_array() || item.is_array_of_tables();
-        if is_entry_index(path, depth) {
-            if is_list || segment != "0" {
-                item = item.get_mut(segment.parse::<usize>().ok()?)?;
-            }
-            continue;
-        }
-        if let Some(inner_key) = inner_key {
-            if is_list && item.get(1).is_none() {
-                item = item.get_mut(0)?;
-            }
-            if let Some(text) = item.as_str() {
-                let table: InlineTable = [(inner_key, text)].into_iter().collect();
-                replace(item, table.into());
-            }
-        }
-        inner_key = shorthand_key(segment);
-        item = match segment.parse::<usize>() {
-            Ok(index) => item.get_mut(index),
-            Err(_) => item.get_mut(segment),
-        }?;
-    }
-    Some(item)
+/// Returns the item at `path`, creating missing tables on the way.
+fn item_at<'a>(root: &'a mut Item, path: &[impl AsRef<str>]) -> Option<&'a mut Item> {
+    let mut segments = path.iter().map(AsRef::as_ref);
+    segments.try_fold(root, |item, segment| match segment.parse::<usize>() {
+        Ok(index) => item.get_mut(index),
+        Err(_) => item.get_mut(segment),
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use lbsim_runner::files::{SCENARIOS, samples};
+    use lbsim_runner::study::Study;
+
     use super::*;
+
+    fn apply_override(toml: &str, key: &str, value: &str) -> Result<String, String> {
+        let (set, to) = (key.to_owned(), value.to_owned());
+        apply_all(toml, &[Edit::Set { set, to }])
+    }
+
+    #[test]
+    fn the_written_text_resolves_to_the_scenario_that_the_overrides_give() {
+        let cases = [
+            "faults.0.slow.service_time=1s; faults.0.slow.factor=2; faults.1.lie={}",
+            "faults=[{ crash = {} }, { slow = {} }]; faults.0={ lie = {}, at = '1s' }",
+            "faults=[]; servers.1.speed=0.5; servers.0.service_time.constant.mean=5ms",
+            "workload.arrivals.constant.rate=9/s; heartbeat.loss=5%; gossip={}",
+            "policy=['random', 'two_choices', 'lowest_latency']; policy.c3={}; expect={}",
+            "policy.c3={}; policy.nginx.max_fails=2; expect={}",
+            "design=registry; heartbeat=off; policy=random; expect={}",
+            "servers.0={ concurrency = 1, count = 500, service_time.constant.mean = '1ms' }",
+        ];
+        for case in cases {
+            let pairs = case.split("; ").filter_map(|pair| pair.split_once('='));
+            let overrides: Vec<_> = pairs.map(|(key, to)| (key.into(), to.into())).collect();
+            let mut compared = 0;
+            for sample in samples(SCENARIOS) {
+                let parse = |text, overrides| Study::parse(text, overrides, &|_| Err(String::new()));
+                let Ok(expected) = parse(sample.text, &overrides) else {
+                    continue;
+                };
+                let text = apply_overrides(sample.text, &overrides).expect(case);
+                assert_eq!(parse(&text, &[]), Ok(expected), "{case}\n{text}");
+                compared += 1;
+            }
+            assert!(compared > 5, "{case}");
+        }
+    }
 
     #[test]
     fn a_design_and_a_key_that_contradicts_it_replace_each_other() {

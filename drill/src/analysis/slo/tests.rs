@@ -26,7 +26,7 @@ fn non_idempotent_requests_share_the_failures_that_are_not_error_responses() {
     let mut point = Metrics::default().point_in(&[]);
     point.runs[0].outcome = Ok(RunMetrics::from_values([
         (MetricId::Arrived, 100.0),
-        (MetricId::Failed, 10.0),
+        (MetricId::ErrorResponses, 10.0),
         (MetricId::SuccessRate, 0.7),
         (MetricId::NonIdempotentFailedRate, 0.5),
     ]));

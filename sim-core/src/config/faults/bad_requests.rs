@@ -6,6 +6,7 @@
 
 use std::iter::successors;
 
+use super::selector::NODES;
 use crate::config::{BadResponse, Fault, FaultKind, Model};
 use crate::messages::work::Work;
 use crate::util::time::Nanos;
@@ -51,7 +52,7 @@ impl BadRequests {
             }
             let work = Work::bad_request(schedule.responses.len());
             schedule.responses.push(*response);
-            let nodes = nodes.ids(scenario, index, scenario.nodes.count);
+            let nodes = nodes.ids(scenario, index, NODES);
             let nodes: Vec<u32> = nodes.into_iter().flatten().collect();
             let stagger_ns = every_ns.unwrap_or(0) / nodes.len().max(1) as Nanos;
             for (turn, &node) in (0..).zip(&nodes) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::config::events::Event;
 use crate::config::fault_schedule::{CrashMode, OTHER_SIDE, PartitionSide};
-use crate::config::{Fault, FaultKind, Model, Side, Slowdown};
+use crate::config::{Batch, Fault, FaultKind, Model, Side, Slowdown};
 use crate::settings::prelude::*;
 use crate::util::format::pluralize;
 use crate::util::time::{Nanos, format_duration};
@@ -278,7 +278,8 @@ impl FaultKind {
             Self::Drain { .. } => "drain",
             Self::Remove { .. } => "are removed",
             Self::Restart {
-                batch: Some(2..), ..
+                batch: Batch::Servers(2..) | Batch::Percent(_),
+                ..
             } => "restart in batches",
             Self::Restart { .. } => "restart one after another",
             Self::HeartbeatLoss { .. } => "lose heartbeats",

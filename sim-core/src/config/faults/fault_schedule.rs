@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use self::HeartbeatChange::{Delay, Inconsistent, Lie, Loss};
 use super::bad_requests::{BadRequests, burst_times};
+use super::selector::{NODES, SERVERS};
 use crate::config::{FaultKind, Inconsistency, Model, Side, Slowdown, Targets, all_faults};
 use crate::model::failure::ErrorClass;
 use crate::util::time::Nanos;
@@ -204,15 +205,15 @@ impl PartitionSide {
     }
 
     pub(crate) fn new(side: &Side, scenario: &Model, index: usize) -> Self {
-        let ids = |targets: &Option<Targets>, total| {
+        let ids = |targets: &Option<Targets>, selector| {
             targets
                 .iter()
-                .flat_map(|targets| targets.ids(scenario, index, total))
+                .flat_map(|targets| targets.ids(scenario, index, selector))
                 .collect()
         };
         Self {
-            nodes: ids(&side.nodes, scenario.nodes.count),
-            servers: ids(&side.servers, scenario.configured_count()),
+            nodes: ids(&side.nodes, NODES),
+            servers: ids(&side.servers, SERVERS),
         }
     }
 }
@@ -425,8 +426,10 @@ impl FaultSchedule {
                     startup_ns,
                     ..
                 } => {
-                    for (turn, server) in (0..).zip(restart_order(scenario, &target_ids)) {
-                        let step = turn / Nanos::from(batch.unwrap_or(1));
+                    let order = restart_order(scenario, &target_ids);
+                    let batch = batch.size(order.len());
+                    for (turn, server) in order.into_iter().enumerate() {
+                        let step = (turn / batch) as Nanos;
                         let at_ns = fault.at_ns.saturating_add(every_ns.saturating_mul(step));
                         let range = server..server + 1;
                         let server_ids = std::slice::from_ref(&range);

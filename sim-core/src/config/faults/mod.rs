@@ -12,19 +12,25 @@ mod selector;
 pub(super) mod validate;
 
 pub use chaos::{ChaosConfig, all_faults};
-pub use selector::Targets;
+pub use selector::{Batch, Targets};
 
 use std::ops::Range;
 
-use self::selector::{NODES, SERVERS};
+use self::selector::{BatchSize, NODES, SERVERS};
 use crate::config::fault_schedule::CrashMode;
 use crate::config::fleet::topology::MAX_SERVERS;
 use crate::config::fleet::zones::{TotalCount, ZoneCounts};
 use crate::config::{ByZone, Model, ServerGroup};
 use crate::model::failure::ErrorClass;
+use crate::settings::one_of::or_default;
 use crate::settings::prelude::*;
 use crate::util::format::intern;
-use crate::util::time::{MILLISECOND, Nanos, SECOND};
+use crate::util::time::{Nanos, SECOND};
+
+/// The default targets of most faults.
+const ONE: Targets = Targets::Count(1);
+/// Marks a start time that the file omits, until [`fill_start_times`] replaces it.
+const UNSET: Nanos = Nanos::MAX;
 
 const CRASH_MODE: Words<CrashMode> = Words(&[
     ("exit", CrashMode::Exit),
@@ -35,20 +41,21 @@ const CRASH_MODE: Words<CrashMode> = Words(&[
 settings! {
     /// A failure or change that starts at a fixed time.
     pub struct Fault {
-        /// Start time, rounded up to the next quantum.
-        "at" => at_ns: Nanos = 8 * SECOND, WithRangeText("below duration", TIME), "required";
+        /// Start time, rounded up to the next quantum. With `warmup = "auto"`, the default is half
+        /// of `duration`, which is the latest end of such a warm-up.
+        "at" => at_ns: Nanos = UNSET, WithRangeText("below duration", TIME), "the end of the warm-up";
         /// Duration of the fault.
         "for" => for_ns: Option<Nanos> = None, optional(INTERVAL), "to the end";
         /// What happens, and to which targets.
         kind: FaultKind =
-            FaultKind::Crash { servers: Targets::Ids(0..5), mode: CrashMode::Exit };
+            FaultKind::Crash { servers: ONE, mode: CrashMode::Exit };
     }
 
     /// What a fault does, and to which servers or load balancers.
     pub enum FaultKind {
         /// Servers crash. They lose all their requests and recover empty.
         "crash" => Crash {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// How the crash appears to load balancers. `exit`: connections are reset and refused.
             /// `hang`: connections are accepted, but get no response. `unreachable`: the host is
             /// down, so connection attempts time out.
@@ -56,13 +63,13 @@ settings! {
         };
         /// Servers slow down. Requests that start service during the fault take longer.
         "slow" => Slow {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// The new service time.
-            slowdown: Slowdown = Slowdown::Factor(10.0);
+            slowdown: Slowdown = Slowdown::Factor(10.0), or_default;
         };
         /// Servers return errors immediately.
         "fail_fast" => FailFast {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Probability that an attempt gets an immediate error. A server that fails fast looks
             /// idle, so it can attract more traffic.
             "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
@@ -80,11 +87,11 @@ settings! {
         /// of CPU. They accept connections, and continue their requests afterwards.
         "pause" => Pause {
             /// What pauses.
-            targets: PauseTargets = PauseTargets::Servers(Targets::Ids(0..5));
+            targets: PauseTargets = PauseTargets::Servers(ONE), or_default;
         };
         /// Servers lose the contents of their `cache` and keep running.
         "flush_cache" => FlushCache {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
         };
         /// Servers get bad requests, which fail or are slow although the servers are healthy. The
         /// outcomes and latencies of these requests are not counted in any metric.
@@ -105,10 +112,10 @@ settings! {
         };
         /// Servers flap. They crash and recover repeatedly.
         "flap" => Flap {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Time from one crash to the next. The first crash is immediate.
             "period" => period_ns: Nanos = 2 * SECOND,
-                WithRangeText("up and down for a quantum at least", POSITIVE_TIME), "required";
+                WithRangeText("up and down for a quantum at least", POSITIVE_TIME);
             /// Fraction of each period for which the server is up.
             "up" => up: f64 = 0.5, above(0.0).below(1.0);
             /// How the crash appears to load balancers. `exit`: connections are reset and refused.
@@ -118,23 +125,24 @@ settings! {
         };
         /// Servers change their concurrency.
         "concurrency" => Concurrency {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Number of requests that a server can serve concurrently during the fault. Requests
             /// already in service continue.
-            "limit" => limit: u32 = 1, count(1..=65_535).with_unit("requests"), "required";
+            "limit" => limit: u32 = 1, count(1..=65_535).with_unit("requests");
         };
-        /// Servers are added. Their IDs follow all existing ones.
+        /// Servers are added. Their IDs follow all existing ones. They copy the first group in
+        /// every key that is not stated, unless both `concurrency` and `service_time` are.
         "add" => Add {
             /// The new servers.
             group: ServerGroup = ServerGroup::default(), added_group_keys;
         };
         /// Servers drain. They announce that they want no new requests, but serve any that arrive.
         "drain" => Drain {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
         };
         /// Servers are removed. They drain, then refuse new requests and finish the ones they have.
         "remove" => Remove {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Time from the announcement until the servers are killed and lose their requests. By
             /// default they shut down gracefully, provided that load balancers are notified.
             "grace" => grace_ns: Option<Nanos> = None, optional(TIME), "until the nodes know";
@@ -142,11 +150,11 @@ settings! {
         /// Servers restart one after the other, as in a rolling deployment. Each drains, stops and
         /// comes back. Restarts alternate between zones.
         "restart" => Restart {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = Targets::Percent(100.0), SERVERS, "100%";
             /// Time from one restart to the next.
             "every" => every_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
-            /// Number of servers that restart together.
-            "batch" => batch: Option<u32> = None, optional(count(1..=1_000_000).with_unit("servers")), "1";
+            /// Number of servers that restart together, or their share of all that restart.
+            "batch" => batch: Batch = Batch::Servers(1), BatchSize, "1";
             /// Time from the announcement until a server is killed and loses its requests. By
             /// default it shuts down gracefully, provided that load balancers are notified.
             "grace" => grace_ns: Option<Nanos> = None, optional(TIME), "until the nodes know";
@@ -162,45 +170,45 @@ settings! {
         };
         /// Heartbeats from servers are lost, independently for each heartbeat and load balancer.
         "heartbeat_loss" => HeartbeatLoss {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Probability that a heartbeat to one load balancer is lost.
             "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
         };
         /// Heartbeats from servers arrive late.
         "heartbeat_delay" => HeartbeatDelay {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Extra delay of each heartbeat. The reported load is that much older. A server looks
             /// failed only if the gap at the start exceeds the failure timeout.
-            "by" => by_ns: Nanos = 300 * MILLISECOND, POSITIVE_TIME, "required";
+            "by" => by_ns: Nanos = SECOND, POSITIVE_TIME;
         };
-        /// Servers report a false but plausible load and latency.
+        /// Servers report a false but plausible load and latency. By default, they report no load.
         "lie" => Lie {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// Factor applied to the reported load. Values below 1 attract traffic.
-            "load" => load: f64 = 1.0, at_least(0.0).to(1e6), "1";
+            "load" => load: f64 = 0.0, at_least(0.0).to(1e6), "0";
             /// Factor applied to the reported mean latency. Values below 1 attract traffic.
             "latency" => latency: f64 = 1.0, at_least(0.0).to(1e6), "1";
         };
         /// Servers report impossible values.
         "inconsistent" => Inconsistent {
-            "servers" => servers: Targets = Targets::Ids(0..5), SERVERS, "required";
+            "servers" => servers: Targets = ONE, SERVERS;
             /// What is wrong. `impossible`: the values. `backwards`: version numbers decrease.
             /// `conflicting`: one version has several payloads.
-            "what" => what: Inconsistency = Inconsistency::Impossible, OneOf, "required";
+            "what" => what: Inconsistency = Inconsistency::Impossible, OneOf;
             /// Fraction of the heartbeats that are affected.
             "share" => share: f64 = 1.0, above(0.0).to(1.0), "1";
         };
         /// Load balancers crash. They lose all their requests and recover with an empty view.
         "node_crash" => NodeCrash {
-            "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
+            "nodes" => nodes: Targets = ONE, NODES;
         };
         /// Load balancers leave gracefully and notify their peers. They rejoin after `for`.
         "node_leave" => NodeLeave {
-            "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
+            "nodes" => nodes: Targets = ONE, NODES;
         };
         /// Load balancers join. They are absent until then.
         "node_join" => NodeJoin {
-            "nodes" => nodes: Targets = Targets::Ids(0..2), NODES, "required";
+            "nodes" => nodes: Targets = ONE, NODES;
         };
         /// The central registry crashes. Load balancers keep their last list, and one that starts
         /// has none. A design without a registry is not affected.
@@ -209,17 +217,18 @@ settings! {
         "reconnect" => Reconnect {
             /// Number of clients that reconnect, each with one request in addition to
             /// `workload.arrivals`. The spike is worse if servers have a `handshake`.
-            "clients" => clients: u32 = 1_000, count(..=10_000_000).with_unit("clients"), "required";
+            "clients" => clients: u32 = 1_000, count(..=10_000_000).with_unit("clients");
             /// Period over which the reconnects are spread evenly, as if each client waited a
             /// random time.
             "within" => within_ns: Nanos = SECOND, TIME;
         };
-        /// A network partition drops the messages between two sides.
+        /// A network partition drops the messages between two sides. Without a timeout, a request
+        /// that it drops never ends.
         "partition" => Partition {
             /// The first side.
-            "a" => a: Side = Side::default(), Table, "required";
+            "a" => a: Side = Side { nodes: Some(ONE), servers: None }, Table, "{ nodes = 1 }";
             /// The second side.
-            "b" => b: Side = Side::default(), Table, "required";
+            "b" => b: Side = Side { nodes: None, servers: Some(ONE) }, Table, "{ servers = 1 }";
             /// Whether only messages from `a` to `b` are dropped.
             "one_way" => one_way: bool = false, Flag;
         };
@@ -238,7 +247,7 @@ settings! {
     #[derive(Copy)]
     pub enum Slowdown {
         /// Factor by which service times are multiplied. Set either this or `service_time`.
-        "factor" => Factor(factor: f64 = 10.0, above(0.0).to(1e6), "none");
+        "factor" => Factor(factor: f64 = 10.0, above(0.0).to(1e6), "10");
         /// Fixed service time for every request. Set either this or `factor`.
         "service_time" => Fixed(service_ns: Nanos = 2 * SECOND, POSITIVE_TIME, "none");
     }
@@ -247,10 +256,10 @@ settings! {
     pub enum PauseTargets {
         /// Servers that pause. Health checks and liveness probes that send a request wait too. Set
         /// either this or `nodes`.
-        "servers" => Servers(servers: Targets = Targets::Ids(0..5), SERVERS, "none");
+        "servers" => Servers(servers: Targets = ONE, SERVERS);
         /// Load balancers that pause. Their requests, gossip and membership messages wait, so their
         /// peers suspect them. Their traffic does not fail over. Set either this or `servers`.
-        "nodes" => Nodes(nodes: Targets = Targets::Ids(0..2), NODES, "none");
+        "nodes" => Nodes(nodes: Targets = ONE, NODES, "none");
     }
 
     /// How servers respond to the requests of a `bad_requests` fault.
@@ -311,6 +320,12 @@ enum Aspect {
 }
 
 impl Side {
+    /// Returns the number of servers and the number of load balancers that are selected by count.
+    fn counted(&self) -> (u64, u64) {
+        let count = |targets: &Option<Targets>| targets.as_ref().map_or(0, Targets::count);
+        (count(&self.servers), count(&self.nodes))
+    }
+
     fn check(&self, checker: &mut Checker) {
         let has_members = self.nodes.is_some() || self.servers.is_some();
         checker.check(
@@ -319,6 +334,20 @@ impl Side {
             &[],
             ErrorMessage::new("is empty").allowed("`nodes`, `servers` or both"),
         );
+    }
+}
+
+/// Gives each fault without `at` its default start time.
+pub(super) fn fill_start_times(scenario: &mut Model) {
+    let default_ns = if scenario.warmup_auto {
+        scenario.duration_ns / 2
+    } else {
+        scenario.warmup_ns
+    };
+    for fault in &mut scenario.faults {
+        if fault.at_ns == UNSET {
+            fault.at_ns = default_ns;
+        }
     }
 }
 
@@ -342,7 +371,7 @@ pub(super) fn expand_surges(scenario: &mut Model) {
         };
         let (every_ns, grace_ns, startup_ns) = (*every_ns, *grace_ns, *startup_ns);
         let down_ns = down_ns.saturating_add(startup_ns.unwrap_or(0));
-        let batch = batch.unwrap_or(1) as usize;
+        let batch = *batch;
         let Some(surge) = surge.take() else { continue };
         // Validation rejects a fleet this large.
         if scenario.all_groups().map(count).sum::<u64>() + u64::from(surge) > MAX_SERVERS {
@@ -368,7 +397,7 @@ pub(super) fn expand_surges(scenario: &mut Model) {
             ..group
         };
         let restarted: usize = target_ids.iter().map(Range::len).sum();
-        let last_ns = restarted.div_ceil(batch) as Nanos * every_ns;
+        let last_ns = restarted.div_ceil(batch.size(restarted)) as Nanos * every_ns;
         let add = FaultKind::Add { group: added };
         scenario.faults.push(Fault {
             at_ns: fault.at_ns,
@@ -408,27 +437,27 @@ fn added_group_keys(group: &mut ServerGroup, keys: &mut KeyVisitor<'_, '_, '_>) 
     match keys {
         KeyVisitor::List(entries, path) => {
             entries.push(KeyDoc {
-                range: "a table with `group`, `count` and optionally `name`, or with the keys of a `[[servers]]` group",
+                range: "a table with `group`, `count` and `name`, or with keys of a `[[servers]]` group",
                 shape: Shape::Extends("servers.N"),
                 ..KeyDoc::table(intern(path), "")
             });
             let (template, servers) = (&mut None::<String>, &mut 1_u32);
             rows! { keys;
                 /// Group whose settings the new servers copy.
-                "group" => template = None, optional(NonEmptyText("the name of a `[[servers]]` group"));
+                "group" => template = None, optional(NonEmptyText("the name of a `[[servers]]` group")), "the first group";
                 /// Number of servers to add.
-                "count" => servers = 1, TotalCount(count(..)), "required with group";
+                "count" => servers = 1, TotalCount(count(..));
             }
         }
         KeyVisitor::Read(reader, section) => match section.get(reader, "group") {
             Some(template) => {
                 let name = section.read(reader, "name", text);
-                let counts = section.require(reader, "count", "5", |reader, item| {
+                let counts = section.read(reader, "count", |reader, item| {
                     let count = TotalCount(count(..)).read(reader, item)?;
                     Some((count, ZoneCounts.read(reader, item).unwrap_or_default()))
                 });
-                let (count, by_zone) = counts.unwrap_or((1, ByZone::new()));
                 let template = read_named_group(reader, &template).unwrap_or_default();
+                let (count, by_zone) = counts.unwrap_or_else(|| (1, one_server_like(&template)));
                 *group = ServerGroup {
                     name,
                     count,
@@ -436,7 +465,8 @@ fn added_group_keys(group: &mut ServerGroup, keys: &mut KeyVisitor<'_, '_, '_>) 
                     ..template
                 };
             }
-            None => group.keys(keys),
+            None if section.has("concurrency") && section.has("service_time") => group.keys(keys),
+            None => *group = read_like_first_group(reader, section),
         },
         _ => group.keys(keys),
     }
@@ -447,6 +477,33 @@ fn added_group_keys(group: &mut ServerGroup, keys: &mut KeyVisitor<'_, '_, '_>) 
             allowed,
         );
     }
+}
+
+/// Returns the counts by zone of one server in the first zone of `group`, if it has zones.
+fn one_server_like(group: &ServerGroup) -> ByZone {
+    let first_zone = group.by_zone.iter().take(1);
+    first_zone.map(|(zone, _)| (zone.clone(), 1)).collect()
+}
+
+/// Reads servers that copy the first group in every key that `section` does not state.
+fn read_like_first_group(
+    reader: &mut SettingsReader<'_>,
+    section: &mut Section<'_>,
+) -> ServerGroup {
+    let has_count = section.has("count");
+    let mut first = reader.first_group.clone().unwrap_or_default();
+    first.retain(|key| !["name", "autoscale"].contains(&key));
+    // The errors of the first group were already reported where it is declared.
+    let is_first_valid = !reader.invalid.iter().any(|key| path_covers("servers", key));
+    let errors = reader.errors.len();
+    let mut group: ServerGroup = section.read_with_defaults(reader, &first);
+    if !is_first_valid {
+        reader.errors.truncate(errors);
+    }
+    if !has_count {
+        (group.count, group.by_zone) = (1, one_server_like(&group));
+    }
+    group
 }
 
 /// Reads the server group whose name is in `item`.
@@ -561,6 +618,21 @@ impl FaultKind {
             .is_some_and(|(aspect, _)| aspect == Aspect::Lifecycle)
     }
 
+    /// Returns the number of servers and the number of load balancers that the fault selects by
+    /// count.
+    fn counted(&self) -> (u64, u64) {
+        match (self, self.changes()) {
+            (Self::Partition { a, b, .. }, _) => {
+                let (a, b) = (a.counted(), b.counted());
+                (a.0 + b.0, a.1 + b.1)
+            }
+            (Self::BadRequests { servers, nodes, .. }, _) => (servers.count(), nodes.count()),
+            (_, Some((Aspect::Node, nodes))) => (0, nodes.count()),
+            (_, Some((_, servers))) => (servers.count(), 0),
+            (_, None) => (0, 0),
+        }
+    }
+
     /// Returns what the fault changes and on which targets.
     ///
     /// Two faults must not change the same aspect of a target at the same time, because the end of
@@ -624,12 +696,12 @@ impl Fault {
         let Some((_, targets)) = self.kind.changes() else {
             return Vec::new();
         };
-        let total = if self.kind.targets_nodes() {
-            scenario.nodes.count
+        let selector = if self.kind.targets_nodes() {
+            NODES
         } else {
-            scenario.configured_count()
+            SERVERS
         };
-        targets.ids(scenario, index, total)
+        targets.ids(scenario, index, selector)
     }
 
     /// Returns whether both faults change the same aspect of a common target at the same time.
@@ -653,4 +725,66 @@ fn overlap(ranges: &[Range<u32>], others: &[Range<u32>]) -> bool {
     ranges
         .iter()
         .any(|a| others.iter().any(|b| a.start < b.end && b.start < a.end))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::simulation::{Options, simulate};
+    use crate::model::result::Outcome;
+    use crate::tests::base_scenario_with;
+
+    #[test]
+    fn every_kind_runs_with_its_defaults() {
+        for word in FaultKind::WORDS {
+            let cache = match *word {
+                "flush_cache" => "servers.0.cache.size = 9\nworkload.keys.uniform.count = 9",
+                _ => "",
+            };
+            let scenario = base_scenario_with(&format!(
+                "duration = '300ms'\nwarmup = '100ms'\ndrain = '100ms'\n\
+                 faults = [{{ {word} = {{}} }}]\n{cache}"
+            ));
+            let fault = &scenario.faults[0];
+            assert_eq!((fault.at_ns, fault.for_ns), (scenario.warmup_ns, None));
+            let expected = match *word {
+                "restart" | "bad_requests" => 10,
+                "registry_crash" | "reconnect" => 0,
+                _ => 1,
+            };
+            let (_, ids) = fault.labeled_targets(&scenario, 0);
+            assert_eq!(ids.into_iter().flatten().count(), expected, "{word}");
+            simulate(&scenario, 0, 0, Options::default(), &|_| {}).expect(word);
+        }
+    }
+
+    #[test]
+    fn a_fault_starts_after_the_longest_automatic_warmup() {
+        let scenario = base_scenario_with("warmup = 'auto'\nfaults.0.crash = {}");
+        assert_eq!(scenario.faults[0].at_ns, 2 * SECOND);
+    }
+
+    #[test]
+    fn counts_select_the_ids_that_earlier_counts_have_left() {
+        let scenario = base_scenario_with(
+            "faults = [{ crash = {} }, { lie.servers = '0..9' }, { slow.servers = 7 }, \
+             { node_crash = {} }, { fail_fast.servers = 3 }, { pause.nodes = 1 }]",
+        );
+        let faults = scenario.faults.iter().enumerate();
+        let ids = faults.map(|(index, fault)| format!("{:?}", fault.target_ids(&scenario, index)));
+        let expected = "[0..1] [0..9] [1..8] [0..1] [0..1, 8..10] [1..2]";
+        assert_eq!(ids.collect::<Vec<_>>().join(" "), expected);
+    }
+
+    #[test]
+    fn a_restart_in_batches_loses_no_request() {
+        let scenario = base_scenario_with(
+            "duration = '47s'\npolicy = 'round_robin'\nworkload.arrivals.poisson.rate = '50%'\n\
+             servers.0.service_time.exponential.mean = '100ms'\nfaults.0.restart.batch = '20%'",
+        );
+        let result = simulate(&scenario, 0, 0, Options::default(), &|_| {}).expect("no trace");
+        assert_eq!(result.measured.count(Outcome::Ok), result.measured.arrived);
+        let fewest = result.series.iter().map(|bin| bin.servers).min();
+        assert_eq!(fewest, Some(8));
+    }
 }

@@ -1,16 +1,22 @@
-//! Selects the servers or load balancers that a fault affects: by ID range, by name, or as a random
-//! percentage.
+//! Selects the servers or load balancers that a fault affects: by count, by ID range, by name, or as
+//! a random percentage.
 
 use std::ops::Range;
 
+use super::FaultKind;
+use super::fault_schedule::OTHER_SIDE;
 use crate::config::Model;
 use crate::config::fleet::zones::ranges;
 use crate::settings::prelude::*;
+use crate::settings::units::parse_percent;
 use crate::util::rng::{Purpose, stream, uniform_below};
 
 /// The servers or load balancers that a fault affects.
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
 pub enum Targets {
+    /// This many of the initial servers or load balancers: the lowest IDs that the counts of earlier
+    /// faults have not selected. After the highest ID, they continue at 0.
+    Count(u32),
     /// A half-open range of IDs.
     Ids(Range<u32>),
     /// The servers of the group or zone with this name.
@@ -25,15 +31,22 @@ pub enum Targets {
 impl Targets {
     /// Resolves the selection to ascending ranges of IDs.
     ///
-    /// `fault_index` picks the random stream for a percentage. `total` is the initial number of
-    /// servers or load balancers.
-    pub(in crate::config) fn ids(
+    /// `fault_index` is the position of the fault, plus [`OTHER_SIDE`] for side `b` of a partition.
+    pub(super) fn ids(
         &self,
         scenario: &Model,
         fault_index: usize,
-        total: u32,
+        selector: Selector,
     ) -> Vec<Range<u32>> {
+        let total = match selector {
+            Selector::Servers => scenario.configured_count(),
+            Selector::Nodes => scenario.nodes.count,
+        };
         match self {
+            Self::Count(count) => {
+                let first = selector.counted_before(scenario, fault_index) % u64::from(total.max(1));
+                wrap_around(first as u32, (*count).min(total), total)
+            }
             Self::Ids(ids) => vec![ids.clone()],
             Self::Group(name) if let named @ [_, ..] = &group(scenario, name)[..] => named.to_vec(),
             Self::Group(name) => in_zone(scenario.server_zones().into_iter(), name),
@@ -41,6 +54,90 @@ impl Targets {
             Self::Percent(percent) => draw(scenario.seed, fault_index, percent / 100.0, total),
         }
     }
+
+    /// Returns the number of targets if they are selected by count, and otherwise 0.
+    pub(super) fn count(&self) -> u64 {
+        match self {
+            Self::Count(count) => (*count).into(),
+            _ => 0,
+        }
+    }
+}
+
+/// Returns `count` of the IDs `0..total` from `first` on, as ascending ranges.
+fn wrap_around(first: u32, count: u32, total: u32) -> Vec<Range<u32>> {
+    let wrapped = count.saturating_sub(total - first);
+    let parts = [0..wrapped, first..first + (count - wrapped)];
+    parts.into_iter().filter(|ids| !ids.is_empty()).collect()
+}
+
+/// How many servers restart together.
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+pub enum Batch {
+    /// A fixed number.
+    Servers(u32),
+    /// A percentage, in `(0, 100]`, of the servers that the fault restarts.
+    Percent(f64),
+}
+
+impl Batch {
+    /// Returns the number of servers in a batch if `restarted` restart in all. It is at least 1.
+    pub fn size(self, restarted: usize) -> usize {
+        match self {
+            Self::Servers(count) => count as usize,
+            Self::Percent(percent) => (restarted as f64 * percent / 100.0).round() as usize,
+        }
+        .max(1)
+    }
+}
+
+/// The value type of a [`Batch`].
+pub(super) struct BatchSize;
+
+impl BatchSize {
+    fn servers() -> Count {
+        count(1..=1_000_000)
+    }
+}
+
+impl ValueType<Batch> for BatchSize {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<Batch> {
+        match item.node.as_str().and_then(parse_percent) {
+            Some(percent) => Some(Batch::Percent(percent)),
+            None => Self::servers().read(reader, item).map(Batch::Servers),
+        }
+    }
+
+    fn write(&self, batch: &mut Batch) -> Option<Value> {
+        match *batch {
+            Batch::Servers(1) => None,
+            Batch::Servers(count) => Some(count.into()),
+            Batch::Percent(percent) => Some(format!("{percent}%").into()),
+        }
+    }
+
+    fn check(&self, batch: &mut Batch, checker: &mut Checker) {
+        match batch {
+            Batch::Servers(count) => Self::servers().check(count, checker),
+            Batch::Percent(percent) => check_percent(*percent, checker),
+        }
+    }
+
+    fn allowed(&self) -> (&'static str, String) {
+        ("servers", "1 to 1000000, or a share such as 10%".into())
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::Either(
+            ValueType::<u32>::shape(&Self::servers()).leak(),
+            &Shape::Percentage,
+        )
+    }
+}
+
+fn check_percent(percent: f64, checker: &mut Checker) {
+    let message = ErrorMessage::new("is out of range").allowed("above 0%, up to 100%");
+    checker.check(percent > 0.0 && percent <= 100.0, "", &[], message);
 }
 
 fn group(scenario: &Model, name: &str) -> Vec<Range<u32>> {
@@ -96,6 +193,24 @@ pub(super) const SERVERS: Selector = Selector::Servers;
 pub(super) const NODES: Selector = Selector::Nodes;
 
 impl Selector {
+    /// Returns how many of these targets are selected by count before the selection at
+    /// `fault_index`, which is as in [`Targets::ids`].
+    fn counted_before(self, scenario: &Model, fault_index: usize) -> u64 {
+        let index = fault_index % OTHER_SIDE;
+        let first_side = match scenario.faults.get(index).map(|fault| &fault.kind) {
+            Some(FaultKind::Partition { a, .. }) if fault_index >= OTHER_SIDE => a.counted(),
+            _ => (0, 0),
+        };
+        let earlier = scenario.faults.iter().take(index);
+        let counted = earlier.map(|fault| fault.kind.counted()).chain([first_side]);
+        counted
+            .map(|(servers, nodes)| match self {
+                Self::Servers => servers,
+                Self::Nodes => nodes,
+            })
+            .sum()
+    }
+
     const fn noun(self) -> &'static str {
         match self {
             Self::Servers => "servers",
@@ -111,10 +226,10 @@ impl ValueType<Targets> for Selector {
         } else {
             Targets::NodesIn
         };
-        let targets = if let Value::Text(text) = &item.node.value {
-            parse(text.trim(), named)
-        } else {
-            None
+        let targets = match &item.node.value {
+            Value::Text(text) => parse(text.trim(), named),
+            Value::Integer(Some(count)) => u32::try_from(*count).ok().map(Targets::Count),
+            _ => None,
         };
         if targets.is_none() {
             let group = if *self == Self::Servers {
@@ -123,16 +238,18 @@ impl ValueType<Targets> for Selector {
                 ""
             };
             let allowed = format!(
-                "an ID range (\"0..5\", end excluded), a percentage \
+                "a count (3), an ID range (\"0..5\", end excluded), a percentage \
                  (\"10%\"), or the name of {group}a zone"
             );
-            reject_ids(reader, item, self.noun(), &allowed);
+            let problem = format!("is not a valid selection of {}", self.noun());
+            reader.reject(item, problem).allowed = Some(allowed);
         }
         targets
     }
 
     fn write(&self, targets: &mut Targets) -> Option<Value> {
         Some(Value::Text(match targets {
+            Targets::Count(count) => return Some((*count).into()),
             Targets::Ids(ids) => format!("{ids:?}"),
             Targets::Group(name) | Targets::NodesIn(name) => name.clone(),
             Targets::Percent(percent) => format!("{percent:?}%"),
@@ -145,6 +262,16 @@ impl ValueType<Targets> for Selector {
             Self::Nodes => (checker.limits.nodes.into(), &["nodes.count"][..]),
         };
         match targets {
+            Targets::Count(count) => {
+                let initial = match self {
+                    Self::Servers => checker.limits.servers,
+                    Self::Nodes => total,
+                };
+                let allowed = format!("a count from 1 to {initial}, which are all {}", self.noun());
+                let message = ErrorMessage::new("is out of range").allowed(allowed);
+                let is_in_range = (1..=initial).contains(&u64::from(*count));
+                checker.check(is_in_range, "", counts, message);
+            }
             Targets::Ids(ids) => {
                 let message = ErrorMessage::new("the range is empty")
                     .help("the end is excluded, so \"3..4\" selects only ID 3");
@@ -154,11 +281,7 @@ impl ValueType<Targets> for Selector {
                         .allowed(format!("IDs within 0..{total}"));
                 checker.check(u64::from(ids.end) <= total, "", counts, message);
             }
-            Targets::Percent(percent) => {
-                let is_share = *percent > 0.0 && *percent <= 100.0;
-                let message = ErrorMessage::new("is out of range").allowed("above 0%, up to 100%");
-                checker.check(is_share, "", &[], message);
-            }
+            Targets::Percent(percent) => check_percent(*percent, checker),
             Targets::Group(name) => self.check_name(name, checker),
             Targets::NodesIn(name) => NODES.check_name(name, checker),
         }
@@ -166,18 +289,25 @@ impl ValueType<Targets> for Selector {
 
     fn list(&self, key: KeyDoc, keys: &mut Vec<KeyDoc>) {
         let meaning = if key.meaning.is_empty() {
-            "Targets of the fault."
+            "Targets of the fault. A count selects the lowest IDs that the counts of earlier faults \
+             have left."
         } else {
             key.meaning
         };
         keys.push(KeyDoc {
             unit: self.noun(),
             range: match self {
-                Self::Servers => "0..5 (5 excluded), 10%, a group or a zone",
-                Self::Nodes => "0..5 (5 excluded), 10% or a zone",
+                Self::Servers => "a count, 0..5 (5 excluded), 10%, a group or a zone",
+                Self::Nodes => "a count, 0..5 (5 excluded), 10% or a zone",
             },
             meaning,
-            shape: Shape::Text,
+            shape: Shape::Either(
+                &Shape::Integer {
+                    min: 1,
+                    max: u64::MAX,
+                },
+                &Shape::Text,
+            ),
             ..key
         });
     }
@@ -217,9 +347,8 @@ impl Selector {
 
 /// Parses a percentage, a name or an ID range. `named` wraps a name in the right variant.
 fn parse(text: &str, named: fn(String) -> Targets) -> Option<Targets> {
-    if let Some(number) = text.strip_suffix('%') {
-        let percent: f64 = number.trim().parse().ok()?;
-        return percent.is_finite().then_some(Targets::Percent(percent));
+    if text.ends_with('%') {
+        return parse_percent(text).map(Targets::Percent);
     }
     let is_name = text.starts_with(|c: char| c.is_ascii_alphabetic());
     if is_name {
@@ -235,6 +364,12 @@ mod tests {
 
     fn count(ranges: &[Range<u32>]) -> u32 {
         ranges.iter().map(|range| range.end - range.start).sum()
+    }
+
+    #[test]
+    fn a_batch_is_rounded_and_has_at_least_one_server() {
+        let sizes = [4, 14, 15].map(|restarted| Batch::Percent(10.0).size(restarted));
+        assert_eq!(sizes, [1, 1, 2]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::overlap;
 use crate::config::fleet::topology::MAX_SERVERS;
-use crate::config::{Arrivals, BadResponse, Fault, FaultKind, Model, Side, Targets};
+use crate::config::{Arrivals, BadResponse, Fault, FaultKind, Model, Targets};
 use crate::settings::prelude::*;
 use crate::util::time::seconds;
 
@@ -71,7 +71,7 @@ fn check_timing(scenario: &Model, fault: &Fault, checker: &mut Checker) {
     checker.check(
         fault.at_ns < scenario.duration_ns,
         "at",
-        &["duration"],
+        &["duration", "warmup"],
         message,
     );
     let Some(hint) = fault.kind.no_duration_hint() else {
@@ -144,10 +144,6 @@ fn check_effect(scenario: &Model, fault: &Fault, checker: &mut Checker) {
             )
             .help("add `nodes` to at least one side");
             checker.check(a.nodes.is_some() || b.nodes.is_some(), "", &[], message);
-            let splits = |from: &Side, to: &Side| from.nodes.is_some() && to.servers.is_some();
-            if splits(a, b) || splits(b, a) {
-                check_has_timeout(scenario, "", checker);
-            }
         }
         _ => {}
     }
@@ -181,6 +177,7 @@ fn check_bad_requests(scenario: &Model, kind: &FaultKind, checker: &mut Checker)
     checker.check(is_supported, "response", &["workload"], message);
 
     let senders = match nodes {
+        Targets::Count(count) => (*count).into(),
         Targets::Ids(ids) => ids.len() as u64,
         _ => scenario.nodes.count.into(),
     };
@@ -190,17 +187,6 @@ fn check_bad_requests(scenario: &Model, kind: &FaultKind, checker: &mut Checker)
         .allowed(format!("at most {MAX_REPEATS}"));
     let is_valid = bursts <= MAX_REPEATS;
     checker.check(is_valid, "every", &["duration", "drain"], message);
-}
-
-/// Checks that requests have a timeout, because nothing else ends a request that is lost in a
-/// partition.
-fn check_has_timeout(scenario: &Model, key: &str, checker: &mut Checker) {
-    let message = ErrorMessage::new(
-        "needs a timeout, or requests sent across the partition would wait forever",
-    )
-    .help("set a timeout, for example workload.timeout = \"1s\"");
-    let has_timeout = scenario.workload.attempts.deadline_ns().is_some();
-    checker.check(has_timeout, key, &["workload.timeout"], message);
 }
 
 /// Checks that the targeted servers exist when the fault starts.
@@ -319,9 +305,4 @@ fn check_chaos(scenario: &Model, checker: &mut Checker) {
     let is_valid =
         !(scenario.is_autoscaled() && chaos.kinds.iter().any(FaultKind::changes_lifecycle));
     checker.check(is_valid, "chaos.kinds", &["servers.N.autoscale"], message);
-    for kind in &chaos.kinds {
-        if matches!(kind, FaultKind::Partition { .. }) {
-            check_has_timeout(scenario, "chaos.kinds", checker);
-        }
-    }
 }

@@ -146,7 +146,7 @@ impl ServerGroup {
 /// Visits the `[[servers]]` groups.
 ///
 /// When reading, also stores their total capacity and their tables in the reader. Rates given as a
-/// percentage need the capacity, and `add` faults can copy a named group.
+/// percentage need the capacity, and `add` faults can copy a group.
 pub(crate) fn server_groups(
     groups: &mut Vec<ServerGroup>,
     kinds: &[RequestKind],
@@ -186,6 +186,7 @@ pub(crate) fn server_groups(
             call_costs::capacity_per_s(primary.map(|group| (group, group_capacity(group))));
         reader.capacity_per_s = is_known.then_some(capacity);
         let items = section.read(reader, "servers", list).unwrap_or_default();
+        reader.first_group = items.first().map(|item| item.node.value.clone());
         for (group, item) in groups.iter().zip(items) {
             reader
                 .named_groups

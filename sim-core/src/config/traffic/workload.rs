@@ -77,7 +77,7 @@ settings! {
         "max" => max: u32 = 0, count(0..=100).with_unit("retries"), "required: 0";
         /// Retry budget of each load balancer, as a fraction of its requests. It starts with 10
         /// retries and accumulates up to 100. A large budget allows retry storms.
-        "budget" => budget_ppm: Option<u32> = None, OrWord("unlimited", at_least(0.0).to(100.0));
+        "budget" => budget_ppm: Option<u32> = None, OrWord("unlimited", at_least(0.0).to(100.0).with_unit(SHARE));
         /// Time after which a single attempt is abandoned. If `connect_timeout` is set, only that
         /// applies to an unreachable host.
         "attempt_timeout" => attempt_timeout_ns: Option<Nanos> = None,
@@ -183,7 +183,7 @@ settings! {
     #[derive(Copy, Eq)]
     pub struct RetryConcurrency {
         /// Maximum concurrent retries, as a fraction of the load balancer's requests in flight.
-        "share" => share_ppm: u32 = 200_000, at_least(0.0).to(100.0);
+        "share" => share_ppm: u32 = 200_000, at_least(0.0).to(100.0).with_unit(SHARE);
         /// Number of concurrent retries that is always allowed, regardless of `share`.
         "min" => min: u32 = 3, count(..).with_unit("requests");
     }
@@ -206,7 +206,7 @@ settings! {
         "max" => max: u32 = 1, count(1..=10).with_unit("hedges");
         /// Hedge budget of each load balancer, as a fraction of its requests. It starts with 10
         /// hedges and accumulates up to 100.
-        "budget" => budget_ppm: u32 = 100_000, at_least(0.0).to(100.0);
+        "budget" => budget_ppm: u32 = 100_000, at_least(0.0).to(100.0).with_unit(SHARE);
         /// Whether the remaining attempts are canceled when one succeeds. Otherwise servers finish
         /// them.
         "cancel" => cancel: bool = true, Flag;

@@ -35,11 +35,14 @@ metrics! {
     /// Requests of the measurement window for which the client timed out.
     "timed_out" => TimedOut: "requests", less = r.measured.count(Outcome::TimedOut);
     /// Requests of the measurement window that got an application error or a gateway error.
-    "failed" => Failed: "requests", less = r.measured.count(Outcome::Failed);
+    "error_responses" => ErrorResponses: "requests", less = r.measured.count(Outcome::Failed);
     /// Requests of the measurement window that were lost in a server or node that crashed.
     "lost" => Lost: "requests", less = r.measured.count(Outcome::Lost);
     /// Requests of the measurement window that were still in flight when the run ended.
     "in_flight" => InFlight: "requests" = r.measured.count(Outcome::InFlight);
+    /// Requests of the measurement window that did not succeed, for any reason: the sum of
+    /// `rejected`, `full`, `refused`, `timed_out`, `error_responses`, `lost` and `in_flight`.
+    "errors" => Errors: "requests", less = r.measured.arrived - r.measured.count(Outcome::Ok);
     /// `ok` divided by `arrived`.
     "success_rate" => SuccessRate: "share", more = ratio(r.measured.count(Outcome::Ok), r.measured.arrived);
     /// Fraction of requests that did not succeed, for any reason: 1 - `success_rate`.
@@ -47,7 +50,8 @@ metrics! {
         ratio(r.measured.arrived - r.measured.count(Outcome::Ok), r.measured.arrived);
     /// Mean time that clients waited after their request arrived at the node: until the response
     /// for `ok` requests, until the timeout for `timed_out` ones, and until the end of the run for
-    /// `in_flight` ones. `rejected`, `full`, `refused`, `failed` and `lost` requests are left out.
+    /// `in_flight` ones. `rejected`, `full`, `refused` and `lost` requests and `error_responses` are
+    /// left out.
     "latency_ms_mean" => LatencyMsMean: "ms", less = mean_ms(r.latency_sum_ns, r.measured.with_latency());
     /// Median of the latency, as defined for `latency_ms_mean`.
     "latency_ms_p50" => LatencyMsP50: "ms", less = quantile_ms(&r.latency, 0.5);

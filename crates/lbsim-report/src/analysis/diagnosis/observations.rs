@@ -24,7 +24,7 @@ const FAILURES: [(Outcome, MetricId); 7] = [
     (Outcome::Rejected, MetricId::Rejected),
     (Outcome::TimedOut, MetricId::TimedOut),
     (Outcome::Lost, MetricId::Lost),
-    (Outcome::Failed, MetricId::Failed),
+    (Outcome::Failed, MetricId::ErrorResponses),
     (Outcome::InFlight, MetricId::InFlight),
 ];
 /// A counter explains failures if it counts more than this share of them.

@@ -59,7 +59,7 @@ fn without_evidence_only_the_failure_is_named_and_nothing_is_suggested() {
         (Rejected, Cause::NoServerAvailable),
         (TimedOut, Cause::Timeouts),
         (InFlight, Cause::Unfinished),
-        (Failed, Cause::ServerErrors),
+        (ErrorResponses, Cause::ServerErrors),
     ] {
         let diagnosis = Diagnosis::for_point(&failing(&[], outcome, &[])).expect("a diagnosis");
         assert_eq!(
@@ -81,7 +81,7 @@ fn a_counter_must_explain_most_of_the_failures() {
             Rejected,
             OverLimitTotal,
         ),
-        (Cause::RetriesDenied, ONE_ERRS, Failed, RetriesDeniedTotal),
+        (Cause::RetriesDenied, ONE_ERRS, ErrorResponses, RetriesDeniedTotal),
         (Cause::LoadShedding, "", Full, ShedTotal),
         (Cause::HungServer, ONE_HANGS, TimedOut, DispatchedDeadTotal),
         (Cause::Partition, partition, TimedOut, DispatchedCutTotal),
@@ -258,10 +258,10 @@ fn failures_at_broken_servers_are_traced_to_the_load_balancer() {
     let least_connections = [ONE_ERRS, "policy = 'least_connections'"];
     let errors = (
         &least_connections[..],
-        Failed,
+        ErrorResponses,
         &[(DispatchedFailedTotal, 1.0)][..],
     );
-    check_boundary(Cause::PrefersFailedServers, errors, (Failed, 375.0, 376.0));
+    check_boundary(Cause::PrefersFailedServers, errors, (ErrorResponses, 375.0, 376.0));
 }
 
 /// All keys fit into the caches, and a miss costs 100 ms.
@@ -362,7 +362,7 @@ fn a_fault_explains_only_a_period_that_begins_during_it_or_soon_afterwards() {
 fn requests_are_moved_only_to_servers_that_stay_below_80_percent() {
     let is_suggested = |service_ms: u32| {
         let service = format!("servers.0.service_time.constant.mean = '{service_ms}ms'");
-        let point = failing(&[ONE_ERRS, &service], Failed, &[]);
+        let point = failing(&[ONE_ERRS, &service], ErrorResponses, &[]);
         Remedy::Retry(FailureKind::Failed).applies_to(&Observations::new(&point))
     };
     assert_eq!([1910, 1930].map(is_suggested), [true, false]);
@@ -423,7 +423,7 @@ fn evidence_is_never_zero_and_advice_is_never_configured_already() {
     ];
     let cold = "faults = [{ at = '1s', add = { count = 1, concurrency = 1, service_time.constant.mean = '1ms' } }]";
     let faults = ["", ONE_CRASH, THREE_CRASH, ONE_HANGS, ONE_ERRS, cold];
-    let outcomes = [Full, Refused, Rejected, TimedOut, Lost, Failed, InFlight];
+    let outcomes = [Full, Refused, Rejected, TimedOut, Lost, ErrorResponses, InFlight];
     let counters = [
         (DispatchedDeadTotal, 200.0),
         (DispatchedFailedTotal, 200.0),

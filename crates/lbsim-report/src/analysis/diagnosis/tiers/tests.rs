@@ -2,7 +2,7 @@
 
 use sim_core::config::FRONT;
 use sim_core::metrics::MetricId::{
-    Amplification, Arrived, Failed, Full, Lost, RetriedTotal, SuccessRate, TimedOut, Utilization,
+    Amplification, Arrived, ErrorResponses, Full, Lost, RetriedTotal, SuccessRate, TimedOut, Utilization,
 };
 use sim_core::metrics::edges::EdgeMetric::{
     self, CallsPerRequest, ErrorRate, LatencyMsMean, LatencyMsP99, LoadShare, PoolRejectedRate,
@@ -114,7 +114,7 @@ fn a_dependency_is_the_origin_if_it_explains_most_errors() {
 fn errors_behind_an_optional_call_are_not_the_origin() {
     let changes = "servers.0.calls = ['app', { to = 'ads', optional = true }]
         dependency.ads.servers.0.calls = { to = 'db' }";
-    let (some, all) = (failing(Failed, &[]), failures(Failed, 1000.0));
+    let (some, all) = (failing(ErrorResponses, &[]), failures(ErrorResponses, 1000.0));
     let point = graph(
         changes,
         &some,
@@ -127,7 +127,7 @@ fn errors_behind_an_optional_call_are_not_the_origin() {
 #[test]
 fn the_status_blames_a_failing_dependency() {
     let blame = |database: Values<'_>| {
-        Status::for_point(&system("", &failing(Failed, &[]), database, &[]))?.blame
+        Status::for_point(&system("", &failing(ErrorResponses, &[]), database, &[]))?.blame
     };
     assert_eq!(
         blame(&failing(Lost, &[])),
@@ -152,7 +152,7 @@ fn an_exhausted_pool_must_explain_most_failures() {
             limit: 2,
         });
         assert_eq!(
-            problem(&system(&pool, &failing(Failed, &[]), &[], &edge)),
+            problem(&system(&pool, &failing(ErrorResponses, &[]), &[], &edge)),
             expected
         );
     }
@@ -170,7 +170,7 @@ fn a_lost_sidecar_needs_one_load_balancer_per_caller() {
         let expected = is_sidecar.then(|| TierProblem::LostSidecar {
             caller: FRONT.to_owned(),
         });
-        let point = system(&changes, &failing(Failed, &[]), &failing(Lost, &[]), &[]);
+        let point = system(&changes, &failing(ErrorResponses, &[]), &failing(Lost, &[]), &[]);
         assert_eq!(problem(&point), expected);
     }
 }
@@ -187,7 +187,7 @@ fn a_retry_storm_names_the_tiers_that_retry() {
             retrying_tiers: retrying.iter().map(ToString::to_string).collect(),
         });
         let [front, database] =
-            [front, database].map(|attempts| failing(Failed, &[(Amplification, attempts)]));
+            [front, database].map(|attempts| failing(ErrorResponses, &[(Amplification, attempts)]));
         assert_eq!(problem(&system("", &front, &database, &[])), expected);
     }
 }
@@ -206,7 +206,7 @@ fn one_callers_retries_can_starve_another() {
         (1.01, 2.0, 0.71, false),
     ] {
         let calls = 2.0 + cart_retries + search_retries;
-        let errors = failing(Failed, &[]);
+        let errors = failing(ErrorResponses, &[]);
         let database = [
             (Arrived, 1000.0 * calls),
             (Full, 100.0 * calls),
@@ -250,10 +250,10 @@ fn a_cache_is_cold_if_it_misses_twice_as_often_as_normal() {
     for (faults, misses, outcome, is_cold) in [
         ("", 0.21, TimedOut, true),
         ("", 0.19, TimedOut, false),
-        ("", 0.21, Failed, false),
+        ("", 0.21, ErrorResponses, false),
         (slow, 0.21, TimedOut, false),
     ] {
-        let (front, database) = (failing(Failed, &[]), failures(outcome, 500.0));
+        let (front, database) = (failing(ErrorResponses, &[]), failures(outcome, 500.0));
         let edge = [(CallsPerRequest, misses)];
         let point = system(&format!("{cache}\n{faults}"), &front, &database, &edge);
         let is_diagnosed = matches!(problem(&point), Some(TierProblem::ColdCache { .. }));
@@ -298,7 +298,7 @@ fn a_timeout_must_exceed_the_timeout_and_the_p99_of_a_dependency() {
     };
     for (outcome, database_timeout_ms, retries, p99_ms, expected) in [
         (TimedOut, 100, 1.0, 99.0, Some(inversion)),
-        (Failed, 100, 1.0, 99.0, None),
+        (ErrorResponses, 100, 1.0, 99.0, None),
         (TimedOut, 99, 1.0, 99.0, None),
         (TimedOut, 100, 0.0, 99.0, None),
         (TimedOut, 100, 0.0, 100.0, Some(slow)),
@@ -358,7 +358,7 @@ fn pools_are_oversubscribed_if_they_exceed_what_the_dependency_accepts() {
         let changes = format!("servers.0.calls.limit = {limit}");
         problem(&system(
             &changes,
-            &failing(Failed, &[]),
+            &failing(ErrorResponses, &[]),
             &failing(outcome, &[]),
             &[],
         ))
