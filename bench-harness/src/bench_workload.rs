@@ -73,6 +73,7 @@ network.node_server.constant.mean = "500us"
 count = {servers}
 concurrency = 4
 backlog = "unbounded"
+backlog = 16
 service_time.exponential.mean = "{SERVICE_NS}ns"
 "#
             )
@@ -99,7 +100,6 @@ engine.sample_interval = "300ms"
 [[servers]]
 count = {servers}
 concurrency = 12
-backlog = 511
 service_time.quantiles = {{ p50 = "42ms", p99 = "400ms" }}
 "#
             ),

@@ -96,14 +96,14 @@ settings! {
         /// The load balancer settings of each policy that models a real proxy, by policy name.
         /// [`Model::resolve`] reads them and [`Model::to_value`] writes them.
         systems: BTreeMap<&'static str, Balancer> = BTreeMap::new(), no_keys;
-        /// How load balancers learn which servers are up, with the recommended settings. `broadcast`:
+        /// How load balancers learn which servers are up. `broadcast`:
         /// each gets every heartbeat. `gossip`: they pass heartbeats on. `subsets`: each uses and
         /// hears only some servers. `monitors`: three hear each server, and gossip changes of
         /// status. `registry`: a central registry pushes those changes. `health_checks`: each checks
-        /// every server once per `heartbeat.interval`. The key is replaced by those settings when
-        /// the file is read. Your other keys take precedence, except that a design from a sweep or
+        /// every server once per `heartbeat.interval`. `monitors`, `registry` and `health_checks`
+        /// carry no load, unless you set `heartbeat.piggyback`. A design turns on no outlier detection. Your other keys take precedence, except that a design from a sweep or
         /// the command line replaces a `heartbeat.fanout`, `[gossip]` or `[subset]` of another one.
-        "design" => design: Option<Design> = None, optional(OneOf);
+        "design" => design: Option<Design> = None, optional(OneOf), "broadcast";
         /// Periodic load reports from servers to load balancers. With `off`, a load balancer knows
         /// only the load that it sends itself.
         "heartbeat" => heartbeat: HeartbeatConfig = HeartbeatConfig::default(), Heartbeats, "on";

@@ -27,6 +27,12 @@ pub struct Requirements {
     /// The policy selects by the load or latency in heartbeats, if servers send any. Several load
     /// balancers can then herd, because they act on the same stale values.
     pub reported_load: bool,
+    /// The policy uses the load in heartbeats, but also works well without it. Only `lbsim list
+    /// policies` reads this.
+    pub optional_load: bool,
+    /// The policy selects by the load balancer's own requests in flight. Only `lbsim list policies`
+    /// reads this.
+    pub own_requests: bool,
     /// When servers should send load signals without being asked.
     pub push_signals: Option<SignalTrigger>,
     /// Servers attach a load signal to each response.
@@ -210,6 +216,12 @@ registry! {
     proxies::rehash::RehashConfig as Rehash, ["NGINX's hash and ip_hash"] "a hash of the request key that skips servers with recent failures.";
     proxies::modulo_hash::ModuloHashConfig as ModuloHash, ["HAProxy's default hash"] "a hash of the request key modulo the total weight of the available servers.";
     proxies::first_available::FirstAvailableConfig as FirstAvailable, ["HAProxy's first"] "the first server in the file that is available and, optionally, not full.";
+}
+
+/// Returns the built-in policy that the literature calls `word`, such as `least_request` for `p2c`.
+pub fn policy_known_as(word: &str) -> Option<&'static str> {
+    let word = word.to_lowercase().replace(['-', ' '], "_");
+    (word == "p2c" || word.starts_with("power_of_two")).then_some("least_request")
 }
 
 impl PolicyConfig {

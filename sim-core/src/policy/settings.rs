@@ -7,7 +7,7 @@
 //! with itself under different settings.
 
 use super::proxies::presets::{self, PRESETS, SYSTEMS, System, SystemVariant};
-use super::registry::{POLICIES, PolicyConfig, PresetPolicy};
+use super::registry::{POLICIES, PolicyConfig, PresetPolicy, policy_known_as};
 use crate::settings::did_you_mean_any;
 use crate::settings::error::ConfigError;
 use crate::settings::prelude::*;
@@ -122,7 +122,7 @@ fn read_name(
 fn explain_unknown_policy(error: &mut ConfigError, name: &str, valid_names: &[&str]) {
     error.problem = format!("unknown policy `{name}`");
     error.allowed = Some(ALLOWED_NAMES.to_owned());
-    error.fix = did_you_mean_any(name, valid_names);
+    error.fix = did_you_mean_any(policy_known_as(name).unwrap_or(name), valid_names);
 }
 
 /// Reads `[policy]` in table form, with one sub-table of settings per policy.

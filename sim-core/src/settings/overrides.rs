@@ -14,7 +14,7 @@ const MAX_SEGMENTS: usize = 12;
 const SHORT_FORMS: [(&str, &str); 1] = [("calls", "to")];
 
 /// Returns the inner key that a string at `key` is shorthand for, if `key` has a shorthand.
-pub fn shorthand_key(key: &str) -> Option<&'static str> {
+fn shorthand_key(key: &str) -> Option<&'static str> {
     SHORT_FORMS
         .iter()
         .find(|(short, _)| *short == key)
@@ -69,13 +69,23 @@ pub(crate) fn format_override(key: &str, value: &str) -> String {
 
 /// Applies pairs of a dotted key and a value in TOML syntax to the tree, in order. Returns an error
 /// for each pair that cannot be applied. `keys` is the reference of all keys.
-pub fn apply_overrides(root: &mut TomlNode, overrides: &[(String, String)], keys: &[KeyDoc]) -> Vec<ConfigError> {
+pub fn apply_overrides(
+    root: &mut TomlNode,
+    overrides: &[(String, String)],
+    keys: &[KeyDoc],
+) -> Vec<ConfigError> {
     let numbered = overrides.iter().enumerate();
     let errors = numbered.filter_map(|(index, (key, value))| apply(root, index, key, value, keys));
     errors.collect()
 }
 
-fn apply(root: &mut TomlNode, index: usize, key: &str, value: &str, keys: &[KeyDoc]) -> Option<ConfigError> {
+fn apply(
+    root: &mut TomlNode,
+    index: usize,
+    key: &str,
+    value: &str,
+    keys: &[KeyDoc],
+) -> Option<ConfigError> {
     let layer = SourceLayer::Override(index);
     let key_location = &Location {
         layer,
@@ -232,7 +242,12 @@ impl Listed<'_> {
 
 /// Explains that the list at `segments[..depth]`, which has `length` elements, has none for the next
 /// segment.
-fn explain_index(mut error: ConfigError, segments: &[String], depth: usize, length: usize) -> ConfigError {
+fn explain_index(
+    mut error: ConfigError,
+    segments: &[String],
+    depth: usize,
+    length: usize,
+) -> ConfigError {
     let (list, segment) = (segments[..depth].join("."), &segments[depth]);
     let (index, rest) = match segment.parse::<usize>() {
         Ok(_) => (length, depth + 1),
@@ -253,7 +268,12 @@ fn explain_index(mut error: ConfigError, segments: &[String], depth: usize, leng
 /// - The index after the last one appends to a list. A new server group starts as a copy of the
 ///   first, without its name.
 /// - One of several alternatives, such as `zipf` in `workload.keys`, removes the others.
-pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin, keys: &[KeyDoc]) -> Option<ConfigError> {
+pub fn set(
+    root: &mut TomlNode,
+    overlay: Overlay<'_>,
+    origin: Origin,
+    keys: &[KeyDoc],
+) -> Option<ConfigError> {
     let Overlay {
         key,
         key_location,
@@ -274,7 +294,10 @@ pub fn set(root: &mut TomlNode, overlay: Overlay<'_>, origin: Origin, keys: &[Ke
         value: Value::Table(Vec::new()),
     };
     let mut target = root;
-    let mut listed = Listed { keys, path: String::new() };
+    let mut listed = Listed {
+        keys,
+        path: String::new(),
+    };
     for (depth, segment) in segments.iter().enumerate() {
         if depth == 1
             && segments[0] == "policy"

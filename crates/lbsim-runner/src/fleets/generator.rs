@@ -478,6 +478,14 @@ impl Builder {
             add!(self.keys, "heartbeat.interval = {}", intervals(1.0));
         }
         self.keys.extend(keys.lines().map(str::to_owned));
+        if !matches!(design, Design::Discovery | Design::Heartbeats) {
+            add!(self.keys, "heartbeat.piggyback = true");
+        }
+        if matches!(design, Design::Gossip | Design::Monitors | Design::Registry) {
+            // Panic only if no server is left. The usual 50% would make the smaller side of a
+            // partition use servers that it cannot reach.
+            add!(self.keys, "panic_threshold = 0.000001");
+        }
         if design.ejects() {
             self.keys.push(format_ejection(self.duration_ms));
         }
@@ -591,7 +599,7 @@ impl Builder {
             let (factor, decay) = (self.pick(&[2, 5]), self.of_run(0.02));
             add!(
                 self.server_keys,
-                "cold_start = {{ factor = {factor}, decay = {decay} }}"
+                "cold_start = {{ factor = {factor}, decay = {decay}, initial = \"cold\" }}"
             );
         }
     }
@@ -874,7 +882,7 @@ impl Builder {
             // network takes 1.5 ms of each query.
             add!(
                 lines,
-                "\n[[dependency.db.servers]]\nconcurrency = 65535\nservice_time.exponential.mean = {}",
+                "\n[[dependency.db.servers]]\nconcurrency = 65535\nbacklog = 16\nservice_time.exponential.mean = {}",
                 time(f64::from(self.traits.service_ms) / 2.0 - 1.5)
             );
         }

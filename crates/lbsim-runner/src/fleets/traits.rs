@@ -139,7 +139,7 @@ impl Design {
         !matches!(self, Self::Discovery | Self::HealthChecks)
     }
 
-    /// Returns whether the design includes outlier detection.
+    /// Returns whether fleets of this design have outlier detection.
     pub(super) const fn ejects(self) -> bool {
         matches!(
             self,

@@ -72,7 +72,10 @@ pub fn apply_overrides(toml: &str, overrides: &[(String, String)]) -> Result<Str
 }
 
 /// Applies `overrides` to the keys of `document`, and writes those that change into it.
-fn write_overrides(document: &mut DocumentMut, overrides: &[(String, String)]) -> Result<(), String> {
+fn write_overrides(
+    document: &mut DocumentMut,
+    overrides: &[(String, String)],
+) -> Result<(), String> {
     let old = parse_file(&document.to_string(), SourceLayer::File).map_err(|_| INVALID_TOML)?;
     let mut new = old.clone();
     if let Some(error) = overrides::apply_overrides(&mut new, overrides, &KEYS).first() {
@@ -83,16 +86,23 @@ fn write_overrides(document: &mut DocumentMut, overrides: &[(String, String)]) -
     if old.get("policy").map(|it| it.to_string()) != new.get("policy").map(|it| it.to_string())
         && let Some(policies) = document.get("policy").and_then(Item::as_inline_table)
     {
-        let sections = policies.iter().map(|(name, it)| (name, section(it.clone())));
+        let sections = policies
+            .iter()
+            .map(|(name, it)| (name, section(it.clone())));
         let mut sections: Table = sections.collect();
         sections.set_implicit(!sections.is_empty());
         document.insert("policy", sections.into());
     }
     // A design from the command line replaces the keys of another one. In a file, they are errors.
     let dependencies = new.get("dependency").map_or(&[][..], |it| it.entries());
-    let dependencies = dependencies.iter().map(|Entry { key, node, .. }| (vec!["dependency", key], node));
+    let dependencies = dependencies
+        .iter()
+        .map(|Entry { key, node, .. }| (vec!["dependency", key], node));
     for (path, service) in [(Vec::new(), &new)].into_iter().chain(dependencies) {
-        if service.get("design").is_some_and(|it| it.location.layer != SourceLayer::File) {
+        if service
+            .get("design")
+            .is_some_and(|it| it.location.layer != SourceLayer::File)
+        {
             for key in design_conflicts(document, &path).into_iter().rev() {
                 let segments: Vec<&str> = path.iter().copied().chain(key.split('.')).collect();
                 remove_at(document.as_item_mut(), &segments);
@@ -300,7 +310,8 @@ mod tests {
             let overrides: Vec<_> = pairs.map(|(key, to)| (key.into(), to.into())).collect();
             let mut compared = 0;
             for sample in samples(SCENARIOS) {
-                let parse = |text, overrides| Study::parse(text, overrides, &|_| Err(String::new()));
+                let parse =
+                    |text, overrides| Study::parse(text, overrides, &|_| Err(String::new()));
                 let Ok(expected) = parse(sample.text, &overrides) else {
                     continue;
                 };

@@ -1,5 +1,6 @@
-//! The key `design`: one word for a way to share the state of the servers, with its recommended
-//! settings. It is expanded into other keys before the scenario is read.
+//! The key `design`: one word for a way to share the state of the servers. It is expanded into
+//! other keys before the scenario is read. They decide only how that state travels, and nothing about
+//! what a load balancer does with it.
 
 use crate::config::{Fanout, Model};
 use crate::settings::prelude::*;
@@ -35,46 +36,34 @@ const DEFINING_KEYS: [&str; 6] = [
     "subset",
 ];
 
-/// Outlier detection may eject half of the servers, because Envoy's 10% is less than a zone.
-const EJECTION: &str = "outlier_detection.max_ejected = 0.5";
-/// Panic only if no server is left. The usual 50% would make the smaller side of a partition use
-/// servers that it cannot reach.
-const LAST_RESORT_PANIC: &str = "panic_threshold = 0.000001";
 /// A health check may take at least this many times as long as a request to an idle server, because
 /// it waits in the same queue.
 const MIN_CHECK_TIMEOUT_RATIO: f64 = 3.0;
 
 impl Design {
-    /// Returns the recommended settings for `fleet`, as TOML.
+    /// Returns the settings for `fleet`, as TOML. Gossip needs the membership protocol to know its peers.
     fn settings(self, fleet: &Model) -> String {
-        // A third-party report says nothing about the path from this load balancer to a server.
-        let indirect = format!("{EJECTION}\n{LAST_RESORT_PANIC}");
-        let specific = match self {
+        match self {
             Self::Broadcast => String::new(),
-            Self::Gossip => {
-                format!("heartbeat.fanout.random = 1\ngossip = {{}}\nmembership = {{}}\n{indirect}")
-            }
+            Self::Gossip => "heartbeat.fanout.random = 1\ngossip = {}\nmembership = {}".to_owned(),
             Self::Subsets => "subset.deterministic_aperture = {}".to_owned(),
             Self::Monitors => format!(
-                "heartbeat.fanout.monitors = {}\ngossip.payload = 'status'\nmembership = {{}}\n{indirect}",
+                "heartbeat.fanout.monitors = {}\ngossip.payload = 'status'\nmembership = {{}}",
                 fleet.nodes.count.min(3)
             ),
             // The delay is the time for which Istio collects changes before it pushes them.
-            Self::Registry => {
-                format!("heartbeat.fanout = 'registry'\ndiscovery.delay = '100ms'\n{indirect}")
-            }
+            Self::Registry => "heartbeat.fanout = 'registry'\ndiscovery.delay = '100ms'".to_owned(),
             Self::HealthChecks => {
                 let checks = fleet.health.health_checks;
                 let interval_ns = checks.map_or(fleet.heartbeat.interval_ns, |it| it.interval_ns);
                 let latency_ns = fleet.mean_service_ns() + fleet.network.round_trip_ns();
                 let timeout_ns = interval_ns.max((MIN_CHECK_TIMEOUT_RATIO * latency_ns) as Nanos);
                 format!(
-                    "heartbeat.periodic = false\n{EJECTION}\n[health_checks]\nkind = 'request'\n\
+                    "heartbeat.periodic = false\n[health_checks]\nkind = 'request'\n\
                      next = 'beat'\ninterval = '{interval_ns}ns'\ntimeout = '{timeout_ns}ns'"
                 )
             }
-        };
-        format!("heartbeat.piggyback = true\n{specific}")
+        }
     }
 
     /// Returns the dotted keys in the table of a fleet that belong to another design. A table is
@@ -175,6 +164,13 @@ impl Model {
         self.has_status_gossip() || self.has_registry()
     }
 
+    /// Returns whether every load balancer learns the load of its servers.
+    pub fn has_load_reports(&self) -> bool {
+        self.heartbeat.is_on && !self.has_status_reports()
+            || self.heartbeat.piggyback
+            || self.reports.oracle
+    }
+
     /// Checks the keys that a registry requires or excludes.
     pub(crate) fn check_registry(&self, checker: &mut Checker) {
         if !self.has_registry() {
@@ -217,12 +213,31 @@ mod tests {
     }
 
     #[test]
+    fn naming_the_default_design_changes_nothing() {
+        assert_eq!(
+            base_scenario_with("design = 'broadcast'"),
+            base_scenario_with("")
+        );
+    }
+
+    #[test]
+    fn a_design_decides_only_how_state_travels() {
+        for word in Design::WORDS {
+            let model = base_scenario_with(&format!("design = '{word}'"));
+            let health = &model.health;
+            assert!(health.outlier_detection.is_none(), "{word}");
+            assert!(health.panic_threshold.is_none(), "{word}");
+            assert!(!model.heartbeat.piggyback, "{word}");
+        }
+    }
+
+    #[test]
     fn a_design_keeps_the_settings_that_fit_it() {
         let model = base_scenario_with(
-            "design = 'gossip'\nheartbeat = { fanout.home = 2, piggyback = false }\ngossip.loss = 0.5",
+            "design = 'gossip'\nheartbeat = { fanout.home = 2 }\ngossip.loss = 0.5",
         );
         assert_eq!(model.heartbeat.fanout, Fanout::Home(2));
-        assert!(!model.heartbeat.piggyback && model.membership.is_some());
+        assert!(model.membership.is_some());
         assert!(model.gossip.is_some_and(|gossip| gossip.loss > 0.0));
     }
 

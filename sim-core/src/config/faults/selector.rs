@@ -44,7 +44,8 @@ impl Targets {
         };
         match self {
             Self::Count(count) => {
-                let first = selector.counted_before(scenario, fault_index) % u64::from(total.max(1));
+                let first =
+                    selector.counted_before(scenario, fault_index) % u64::from(total.max(1));
                 wrap_around(first as u32, (*count).min(total), total)
             }
             Self::Ids(ids) => vec![ids.clone()],
@@ -202,7 +203,9 @@ impl Selector {
             _ => (0, 0),
         };
         let earlier = scenario.faults.iter().take(index);
-        let counted = earlier.map(|fault| fault.kind.counted()).chain([first_side]);
+        let counted = earlier
+            .map(|fault| fault.kind.counted())
+            .chain([first_side]);
         counted
             .map(|(servers, nodes)| match self {
                 Self::Servers => servers,

@@ -25,7 +25,7 @@ settings! {
         "shed" => shed: Shedding = Shedding::default(), OrOff(Table);
         /// A noisy neighbor that slows the server down at times.
         "antagonist" => antagonist: Option<Antagonist> = None, optional_table(Table);
-        /// Slower service after the server starts.
+        /// Slower service after a server starts during the run: when it is added, restarts or recovers.
         "cold_start" => cold_start: Option<ColdStart> = None, optional_table(Table);
         /// Stop-the-world pauses.
         "pauses" => pauses: Option<Pauses> = None, optional_table(Table);
@@ -121,6 +121,9 @@ settings! {
         "factor" => factor: f64 = 5.0, at_least(1.0).to(1_000_000.0), "required";
         /// Time constant of the cold start: the extra service time falls to 37% in this time.
         "decay" => decay_ns: Nanos = 10 * SECOND, POSITIVE_TIME, "required";
+        /// State of the servers that run at time 0. `warm`: they started long ago. `cold`: they
+        /// have all just started.
+        "initial" => starts_cold: bool = false, Words(&[("warm", false), ("cold", true)]);
     }
 
     /// Stop-the-world pauses, as for garbage collection. Service stops, but requests are still

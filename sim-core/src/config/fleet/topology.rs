@@ -94,8 +94,9 @@ settings! {
         /// hashes and sticky sessions. With heartbeats, the reported capacity is used instead.
         "limit" => limit: Option<u32> = None,
             optional(whole(1..=65_535).with_unit("requests")), "concurrency";
-        /// Maximum number of requests that can wait at a server. Further requests are refused.
-        "backlog" => backlog: Option<u32> = Some(16), OrWord("unbounded", whole(..).with_unit("requests"));
+        /// Maximum number of requests that can wait at a server. Further requests are refused. The
+        /// default is the listen backlog of NGINX and Node.js.
+        "backlog" => backlog: Option<u32> = Some(511), OrWord("unbounded", whole(..).with_unit("requests"));
         /// Queueing, overload and caching behavior.
         behavior: ServerBehavior = ServerBehavior::default();
         /// Relative speed of the servers. Service times are divided by it.

@@ -166,17 +166,30 @@ impl BehaviorParams {
         }
     }
 
-    /// Returns the service time of a request that starts `age_ns` after its server did.
-    /// `service_ns` is the time on a warm server.
-    pub(crate) fn cold_ns(&self, service_ns: Nanos, age_ns: Nanos) -> Nanos {
-        match self.cold_start {
-            None => service_ns,
-            Some(ColdStart { factor, decay_ns }) => {
-                let excess = (factor - 1.0) * libm::exp(-(age_ns as f64 / decay_ns as f64));
-                let service = service_ns as f64 * (1.0 + excess);
-                round_to_u64(service).unwrap_or(service as u64).max(1)
-            }
-        }
+    /// Returns the service time of a request that starts at `at_ns`. `service_ns` is the time on a
+    /// warm server. `started_ns` is when the server last started, if that was during the run.
+    pub(crate) fn cold_ns(
+        &self,
+        service_ns: Nanos,
+        at_ns: Nanos,
+        started_ns: Option<Nanos>,
+    ) -> Nanos {
+        let Some(ColdStart {
+            factor,
+            decay_ns,
+            starts_cold,
+        }) = self.cold_start
+        else {
+            return service_ns;
+        };
+        let age_ns = match started_ns {
+            Some(started_ns) => at_ns - started_ns,
+            None if starts_cold => at_ns,
+            None => return service_ns,
+        };
+        let excess = (factor - 1.0) * libm::exp(-(age_ns as f64 / decay_ns as f64));
+        let service = service_ns as f64 * (1.0 + excess);
+        round_to_u64(service).unwrap_or(service as u64).max(1)
     }
 }
 

@@ -136,10 +136,18 @@ fn cases_parse_or_give_one_error_for_their_key() {
 /// The value is of the wrong type for many keys, but no error may be about the way to it.
 #[test]
 fn an_override_reaches_every_listed_key() {
-    for (base, key) in [MINIMAL, RICH].iter().flat_map(|base| MODEL_KEYS.iter().map(move |key| (base, key))) {
+    for (base, key) in [MINIMAL, RICH]
+        .iter()
+        .flat_map(|base| MODEL_KEYS.iter().map(move |key| (base, key)))
+    {
         let path = key.path.replace("NAME", "nginx").replace(".N", ".0");
         for error in parse_with(base, &[(&path, "1")]).err().unwrap_or_default() {
-            let problems = ["unknown key", "no element", "not a table", "exclude each other"];
+            let problems = [
+                "unknown key",
+                "no element",
+                "not a table",
+                "exclude each other",
+            ];
             let is_unreachable = problems.iter().any(|it| error.problem.contains(it));
             assert!(!is_unreachable, "{path}: {error}");
         }

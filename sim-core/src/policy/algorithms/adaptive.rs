@@ -26,6 +26,7 @@ settings! {
 impl Parameters for AdaptiveConfig {
     fn requirements(&self) -> Requirements {
         Requirements {
+            optional_load: true,
             response_times: true,
             ..Requirements::default()
         }

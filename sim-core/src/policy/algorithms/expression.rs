@@ -145,6 +145,7 @@ impl Parameters for ExpressionConfig {
     fn requirements(&self) -> Requirements {
         Requirements {
             reported_load: REPORTED_VARIABLES.iter().any(|name| self.lowest.uses(name)),
+            own_requests: self.lowest.uses("active"),
             ..Requirements::default()
         }
     }

@@ -36,6 +36,7 @@ settings! {
 impl Parameters for LowestLatencyConfig {
     fn requirements(&self) -> Requirements {
         Requirements {
+            own_requests: self.own_sends,
             reported_load: true,
             ..Requirements::default()
         }

@@ -69,6 +69,7 @@ impl LoadMetric {
 impl Parameters for TwoChoicesConfig {
     fn requirements(&self) -> Requirements {
         Requirements {
+            own_requests: self.signal != LoadMetric::Reported,
             reported_load: self.signal != LoadMetric::Own,
             ..Requirements::default()
         }

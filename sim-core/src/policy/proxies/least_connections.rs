@@ -27,6 +27,13 @@ settings! {
 }
 
 impl Parameters for LeastConnectionsConfig {
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            own_requests: true,
+            ..Requirements::default()
+        }
+    }
+
     fn handles_slow_start(&self) -> bool {
         true
     }

@@ -15,6 +15,13 @@ settings! {
 }
 
 impl Parameters for LeastConnectionsInTurnsConfig {
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            own_requests: true,
+            ..Requirements::default()
+        }
+    }
+
     fn detects_failures(&self) -> bool {
         true
     }

@@ -38,6 +38,13 @@ settings! {
 }
 
 impl Parameters for LeastRequestConfig {
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            own_requests: true,
+            ..Requirements::default()
+        }
+    }
+
     fn handles_slow_start(&self) -> bool {
         true
     }

@@ -36,6 +36,13 @@ settings! {
 }
 
 impl Parameters for RingRandomConfig {
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            own_requests: true,
+            ..Requirements::default()
+        }
+    }
+
     fn handles_slow_start(&self) -> bool {
         true
     }

@@ -20,6 +20,13 @@ settings! {
 }
 
 impl Parameters for WeightedTwoChoicesConfig {
+    fn requirements(&self) -> Requirements {
+        Requirements {
+            own_requests: true,
+            ..Requirements::default()
+        }
+    }
+
     fn detects_failures(&self) -> bool {
         true
     }

@@ -81,7 +81,12 @@ fn a_counter_must_explain_most_of_the_failures() {
             Rejected,
             OverLimitTotal,
         ),
-        (Cause::RetriesDenied, ONE_ERRS, ErrorResponses, RetriesDeniedTotal),
+        (
+            Cause::RetriesDenied,
+            ONE_ERRS,
+            ErrorResponses,
+            RetriesDeniedTotal,
+        ),
         (Cause::LoadShedding, "", Full, ShedTotal),
         (Cause::HungServer, ONE_HANGS, TimedOut, DispatchedDeadTotal),
         (Cause::Partition, partition, TimedOut, DispatchedCutTotal),
@@ -261,7 +266,11 @@ fn failures_at_broken_servers_are_traced_to_the_load_balancer() {
         ErrorResponses,
         &[(DispatchedFailedTotal, 1.0)][..],
     );
-    check_boundary(Cause::PrefersFailedServers, errors, (ErrorResponses, 375.0, 376.0));
+    check_boundary(
+        Cause::PrefersFailedServers,
+        errors,
+        (ErrorResponses, 375.0, 376.0),
+    );
 }
 
 /// All keys fit into the caches, and a miss costs 100 ms.
@@ -423,7 +432,15 @@ fn evidence_is_never_zero_and_advice_is_never_configured_already() {
     ];
     let cold = "faults = [{ at = '1s', add = { count = 1, concurrency = 1, service_time.constant.mean = '1ms' } }]";
     let faults = ["", ONE_CRASH, THREE_CRASH, ONE_HANGS, ONE_ERRS, cold];
-    let outcomes = [Full, Refused, Rejected, TimedOut, Lost, ErrorResponses, InFlight];
+    let outcomes = [
+        Full,
+        Refused,
+        Rejected,
+        TimedOut,
+        Lost,
+        ErrorResponses,
+        InFlight,
+    ];
     let counters = [
         (DispatchedDeadTotal, 200.0),
         (DispatchedFailedTotal, 200.0),

@@ -2,7 +2,8 @@
 
 use sim_core::config::FRONT;
 use sim_core::metrics::MetricId::{
-    Amplification, Arrived, ErrorResponses, Full, Lost, RetriedTotal, SuccessRate, TimedOut, Utilization,
+    Amplification, Arrived, ErrorResponses, Full, Lost, RetriedTotal, SuccessRate, TimedOut,
+    Utilization,
 };
 use sim_core::metrics::edges::EdgeMetric::{
     self, CallsPerRequest, ErrorRate, LatencyMsMean, LatencyMsP99, LoadShare, PoolRejectedRate,
@@ -114,7 +115,10 @@ fn a_dependency_is_the_origin_if_it_explains_most_errors() {
 fn errors_behind_an_optional_call_are_not_the_origin() {
     let changes = "servers.0.calls = ['app', { to = 'ads', optional = true }]
         dependency.ads.servers.0.calls = { to = 'db' }";
-    let (some, all) = (failing(ErrorResponses, &[]), failures(ErrorResponses, 1000.0));
+    let (some, all) = (
+        failing(ErrorResponses, &[]),
+        failures(ErrorResponses, 1000.0),
+    );
     let point = graph(
         changes,
         &some,
@@ -170,7 +174,12 @@ fn a_lost_sidecar_needs_one_load_balancer_per_caller() {
         let expected = is_sidecar.then(|| TierProblem::LostSidecar {
             caller: FRONT.to_owned(),
         });
-        let point = system(&changes, &failing(ErrorResponses, &[]), &failing(Lost, &[]), &[]);
+        let point = system(
+            &changes,
+            &failing(ErrorResponses, &[]),
+            &failing(Lost, &[]),
+            &[],
+        );
         assert_eq!(problem(&point), expected);
     }
 }
