@@ -188,7 +188,7 @@ impl ScenarioInput {
 
     /// Parses the text of the scenario, and applies the overrides to it.
     pub fn document(&self, overrides: &Overrides) -> ConfigResult<Document> {
-        Document::parse(&self.text, overrides)
+        Ok(Document::parse(&self.text, overrides)?.named_after(&self.file))
     }
 
     /// Parses and resolves the scenario with overrides applied. See [`Self::resolve`].

@@ -57,6 +57,8 @@ pub struct Inputs {
     pub axes: Vec<OptionAxis>,
     /// Text of the scenario file.
     pub scenario: String,
+    /// Name of the scenario file without its directory, from which `name` takes its default.
+    pub scenario_file: String,
     /// The keys and values given with `--set`.
     pub overrides: Vec<(String, String)>,
     /// Whether a sweep keeps the full result of each run, as a single scenario does.

@@ -13,8 +13,7 @@ use lbsim_runner::files::{self, SCENARIOS, SWEEPS};
 use lbsim_runner::study::Document;
 use lbsim_web::api::apply_overrides;
 use sim_core::UserError;
-use sim_core::config::{CustomPolicy, is_valid_name};
-use sim_core::settings::Value;
+use sim_core::config::CustomPolicy;
 
 use crate::input::ScenarioInput;
 use crate::options::{Options, describe_assumed};
@@ -47,14 +46,10 @@ pub fn new(args: &NewArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
     print(&facts.to_string())
 }
 
-/// Writes the built-in scenario with the options applied, and names it after the file.
+/// Writes the built-in scenario with the options applied.
 fn write_built_in(args: &NewArgs, custom: &[CustomPolicy]) -> Result<Facts, CliError> {
     let input = ScenarioInput::built_in(custom);
-    let mut overrides = args.options.overrides(&input)?;
-    let name = args.file.file_stem().unwrap_or_default().to_string_lossy();
-    if is_valid_name(&name) {
-        overrides.insert(0, ("name".to_owned(), Value::from(&*name).to_string()));
-    }
+    let overrides = args.options.overrides(&input)?;
     write_new(&args.file, &changed_text(&input, &overrides)?, args.force)?;
     let keys: Vec<&str> = overrides.iter().map(|(key, _)| key.as_str()).collect();
     let assumed = describe_assumed(&input.settings().expect("it is valid"), &keys);

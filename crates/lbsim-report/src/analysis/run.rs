@@ -6,10 +6,11 @@ use std::ops::{Range, RangeInclusive};
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::sweep::replications::Replications;
 use serde::Serialize;
-use sim_core::config::{Arrivals, Fault, FaultKind, Model, ServerGroup};
+use sim_core::config::{Arrivals, Fault, FaultKind, Model, PolicyConfig, ServerGroup};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::stability::{SATURATED_UTILIZATION, Verdict};
 use sim_core::metrics::worst_period::find_worst_period;
+use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
 use crate::analysis::comparison::error_rate;
@@ -363,6 +364,16 @@ pub enum Warning {
         /// Start of the measurement window.
         window_start_ns: Nanos,
     },
+    /// Policies select by the reported load, but the design carries none.
+    NoLoadReports {
+        /// Labels of the affected policies.
+        policies: Vec<String>,
+    },
+    /// Round robin ignores the weights of the servers, which differ.
+    WeightsIgnored {
+        /// Labels of the affected policies.
+        policies: Vec<String>,
+    },
     /// Little's law, which holds in every steady state, is violated. This indicates a bug in lbsim.
     LittlesLawViolated {
         /// Label of the policy.
@@ -392,17 +403,47 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
     }
     warnings.extend(check_restarts(scenario));
     warnings.extend(check_fault_times(scenario));
+    let policies = labels(points, lacks_load_reports);
+    if !policies.is_empty() {
+        warnings.push(Warning::NoLoadReports { policies });
+    }
+    let policies = labels(points, ignores_weights);
+    if !policies.is_empty() {
+        warnings.push(Warning::WeightsIgnored { policies });
+    }
     warnings.extend(points.iter().filter_map(check_littles_law));
     warnings
 }
 
+/// Lists the policies of the points that are affected, once each.
+fn labels(points: &[Point], is_affected: fn(&Point) -> bool) -> Vec<String> {
+    let affected = points.iter().filter(|point| is_affected(point));
+    let labels = unique(affected.map(|point| point.policy.as_str()));
+    labels.into_iter().map(str::to_owned).collect()
+}
+
+fn lacks_load_reports(point: &Point) -> bool {
+    point.config().requirements().reported_load && !point.scenario.has_load_reports()
+}
+
+fn ignores_weights(point: &Point) -> bool {
+    let groups = || {
+        point
+            .scenario
+            .groups_by_id()
+            .filter(|(ids, _)| !ids.is_empty())
+    };
+    // Servers of different priorities do not compete for a request.
+    let has_lighter_peer = |(_, group): (_, &ServerGroup)| {
+        groups().any(|(_, peer)| peer.priority == group.priority && peer.weight < group.weight)
+    };
+    matches!(point.config().underlying(), PolicyConfig::RoundRobin(_))
+        && groups().any(has_lighter_peer)
+}
+
 /// Lists the policies whose pilot run for `warmup = "auto"` found no steady state.
 pub fn unsettled_policies(results: &Results) -> Vec<String> {
-    let unsettled = results
-        .points
-        .iter()
-        .filter(|point| point.is_settled == Some(false));
-    unsettled.map(|point| point.policy.clone()).collect()
+    labels(&results.points, |point| point.is_settled == Some(false))
 }
 
 fn check_restarts(scenario: &Model) -> Option<Warning> {

@@ -16,7 +16,7 @@ use sim_core::metrics::METRICS;
 use sim_core::settings::prelude::{SettingsEnum, Shape};
 use sim_core::util::statistics::Direction;
 
-pub use policies::{Applies, Policy, PolicyKind, ProxySetting, policies};
+pub use policies::{Applies, Input, Policy, PolicyKind, ProxySetting, policies};
 
 /// The path below which the keys of a fault are declared.
 const FAULT_PATH: &str = "faults.N";

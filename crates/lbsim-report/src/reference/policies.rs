@@ -4,6 +4,7 @@ use serde::Serialize;
 use sim_core::config::{
     CustomPolicy, PRESETS, PolicyConfig, Preset, PresetSetting, SYSTEMS, System,
 };
+use sim_core::policy::prelude::SignalTrigger;
 
 use super::Key;
 
@@ -16,6 +17,8 @@ pub struct Policy {
     pub kind: PolicyKind,
     /// One line about the algorithm, or the product and its own name for the setting.
     pub description: String,
+    /// What it learns about the servers' load, with its default parameters.
+    pub uses: Vec<Input>,
     /// The proxy whose health checks, retries and timeouts the policy includes.
     pub proxy: Option<&'static str>,
     /// The algorithm that selects servers. `None` if the policy is itself an algorithm.
@@ -28,6 +31,53 @@ pub struct Policy {
     pub parameters: Vec<Key>,
     /// The values that a proxy or a preset sets.
     pub settings: Vec<ProxySetting>,
+}
+
+/// A source from which a [`Policy`] learns the load of the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Input {
+    /// The number or the latency of the load balancer's own requests.
+    OwnRequests,
+    /// The load or the latency in heartbeats.
+    Heartbeats,
+    /// Reports in responses, in answers to probes, or from idle servers.
+    OtherReports,
+}
+
+impl Input {
+    /// Lists the inputs of a policy.
+    fn of(policy: &PolicyConfig) -> Vec<Self> {
+        let needs = policy.requirements();
+        let inputs = [
+            (
+                Self::OwnRequests,
+                needs.own_requests || needs.response_times,
+            ),
+            (
+                Self::Heartbeats,
+                needs.heartbeats
+                    || needs.reported_load
+                    || needs.optional_load
+                    || needs.push_signals == Some(SignalTrigger::Heartbeats),
+            ),
+            (
+                Self::OtherReports,
+                needs.response_signals
+                    || needs.probes
+                    || needs.push_signals == Some(SignalTrigger::Idle),
+            ),
+        ];
+        let used = inputs.into_iter().filter(|(_, is_used)| *is_used);
+        used.map(|(input, _)| input).collect()
+    }
+
+    /// Lists the inputs of a proxy or a preset. A real proxy gets no heartbeats.
+    fn of_preset(name: &str) -> Vec<Self> {
+        let mut inputs = Self::of(&PolicyConfig::resolve(name).expect("a listed policy"));
+        inputs.retain(|input| *input != Self::Heartbeats || System::for_policy(name).is_none());
+        inputs
+    }
 }
 
 /// What the name of a [`Policy`] stands for.
@@ -103,6 +153,7 @@ impl Policy {
         Self {
             name: policy.name(),
             kind: PolicyKind::Algorithm,
+            uses: Input::of(policy),
             description: policy.description().to_owned(),
             proxy: None,
             algorithm: None,
@@ -127,6 +178,7 @@ impl Policy {
         Self {
             name: proxy.name,
             kind: PolicyKind::Proxy,
+            uses: Input::of_preset(proxy.name),
             description: format!("{}; uses {preset}", product.trim_end()),
             proxy: Some(proxy.name),
             algorithm: Preset::named(preset).map(|preset| preset.policy),
@@ -141,6 +193,7 @@ impl Policy {
         Self {
             name: preset.name,
             kind: PolicyKind::Preset,
+            uses: Input::of_preset(preset.name),
             description: preset.system.to_owned(),
             proxy: System::for_policy(preset.name).map(|proxy| proxy.name),
             algorithm: Some(preset.policy),

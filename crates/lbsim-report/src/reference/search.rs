@@ -1,5 +1,6 @@
 //! Finds the entries of a reference list that match a word.
 
+use sim_core::config::policy_known_as;
 use sim_core::settings::overrides::split_without_entry_index;
 
 use super::{Example, Fault, Key, Metric, Policy};
@@ -33,7 +34,7 @@ entries!(Example.name, Key.path, Policy.name, Fault.name, Metric.name);
 /// whose description contains it.
 ///
 /// Names that have `word` as a whole dotted segment come first, so that `slo` finds `slo.METRIC`
-/// before `discovery.slow_start`.
+/// before `discovery.slow_start`. So does a policy that has `word` as another name.
 pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
     // A user's `servers.0.count` is listed as `servers.N.count`.
     let segments =
@@ -45,11 +46,13 @@ pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
                 if is_index { "N" } else { segment }
             });
     let path = segments.collect::<Vec<_>>().join(".").to_lowercase();
-    let is_in_name = |entry: &T| entry.name().to_lowercase().contains(&path);
+    let is_meant = |entry: &T| policy_known_as(word) == Some(entry.name());
+    let is_in_name = |entry: &T| is_meant(entry) || entry.name().to_lowercase().contains(&path);
     if entries.iter().any(is_in_name) {
         entries.retain(is_in_name);
         let whole = format!(".{path}.");
         entries.sort_by_key(|entry| !format!(".{}.", entry.name().to_lowercase()).contains(&whole));
+        entries.sort_by_key(|entry| !is_meant(entry));
     } else {
         let word = word.to_lowercase();
         entries.retain(|entry| entry.description().to_lowercase().contains(&word));
@@ -60,7 +63,7 @@ pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reference::scenario_keys;
+    use crate::reference::{policies, scenario_keys};
 
     #[test]
     fn the_best_match_comes_first() {
@@ -70,6 +73,9 @@ mod tests {
             ("MSER", "warmup"),
         ] {
             assert_eq!(search(scenario_keys(&[]), word)[0].path, expected);
+        }
+        for word in ["p2c", "power_of_two"] {
+            assert_eq!(search(policies(&[]), word)[0].name, "least_request");
         }
     }
 }

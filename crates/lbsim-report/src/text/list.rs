@@ -11,7 +11,7 @@ use crate::format::facts::Facts;
 use crate::format::table::Table;
 use crate::format::{style, wrap, wrap_after};
 use crate::reference::search::Entry;
-use crate::reference::{Example, Fault, Key, Metric, Policy, PolicyKind, ProxySetting};
+use crate::reference::{Example, Fault, Input, Key, Metric, Policy, PolicyKind, ProxySetting};
 
 /// The indentation of the text below a name.
 const INDENT: &str = "    ";
@@ -102,10 +102,14 @@ pub fn topics(topics: &[(String, String)]) -> String {
     format!("{table}\n{usage}")
 }
 
-/// Formats names and descriptions as two columns, with a heading above each run of entries that
+/// Formats one row for each entry, with a heading above each run of entries that
 /// have the same `group`.
-fn grouped<T>(entries: &[T], group: fn(&T) -> &str, row: impl Fn(&T) -> [String; 2]) -> Table {
-    let mut table = Table::new(["", ""]);
+fn grouped<T, const N: usize>(
+    entries: &[T],
+    group: fn(&T) -> &str,
+    row: impl Fn(&T) -> [String; N],
+) -> Table {
+    let mut table = Table::new([""; N]);
     for (index, run) in entries.chunk_by(|a, b| group(a) == group(b)).enumerate() {
         if index > 0 {
             table.push_line("");
@@ -193,6 +197,22 @@ fn key_entry(key: &Key) -> String {
     text
 }
 
+/// The names of the variants of [`Input`], in their order.
+const INPUTS: [&str; 3] = [
+    "its own requests",
+    "heartbeats",
+    "reports in responses, probes or idle notices",
+];
+
+/// Joins the `names` of a policy's inputs with `separator`. Returns `none` if it has no input.
+fn describe_inputs(policy: &Policy, names: [&str; 3], separator: &str, none: &str) -> String {
+    let name = |input: &Input| names[*input as usize];
+    match &policy.uses[..] {
+        [] => none.to_owned(),
+        inputs => inputs.iter().map(name).collect::<Vec<_>>().join(separator),
+    }
+}
+
 impl Listed for Policy {
     fn is_common(&self) -> bool {
         let is_custom =
@@ -206,10 +226,12 @@ impl Listed for Policy {
             let indent = if is_nested { INDENT } else { "  " };
             [
                 format!("{indent}{}", policy.name),
+                describe_inputs(policy, ["own", "heartbeats", "reports"], "+", "-"),
                 policy.description.clone(),
             ]
         };
-        let notes = "Select them with --policy A,B, or with `policy = [\"A\", \"B\"]` in a \
+        let notes = "A policy learns the load from its `own` requests, from `heartbeats`, or from other \
+                     `reports`.\nSelect them with --policy A,B, or with `policy = [\"A\", \"B\"]` in a \
                      scenario.\nThe names under \"Real proxies\" also set that proxy's health \
                      checks, retries and timeouts.\n`lbsim list policies NAME` shows the \
                      parameters of an algorithm, or the defaults of a proxy.";
@@ -227,6 +249,10 @@ impl Listed for Policy {
         let facts = Facts::new()
             .row("Policy", self.name)
             .row("Description", &self.description)
+            .row(
+                "Uses",
+                describe_inputs(self, INPUTS, ", ", "no information about the load"),
+            )
             .row("Algorithm", self.algorithm.unwrap_or_default())
             .row("Includes", proxy.unwrap_or_default())
             .row(
@@ -317,6 +343,23 @@ mod tests {
         }
         let text = common_entries(entries, "topic");
         assert!(text.lines().count() <= MAX_LINES, "{text}");
+    }
+
+    #[test]
+    fn a_policy_says_where_it_learns_the_load() {
+        use Input::{Heartbeats, OtherReports, OwnRequests};
+        let policies = reference::policies(&[]);
+        for (name, expected) in [
+            ("round_robin", &[][..]),
+            ("least_request", &[OwnRequests]),
+            ("haproxy_leastconn", &[OwnRequests]),
+            ("two_choices", &[OwnRequests, Heartbeats]),
+            ("adaptive", &[OwnRequests, Heartbeats]),
+            ("prequal", &[OtherReports]),
+        ] {
+            let policy = policies.iter().find(|policy| policy.name == name);
+            assert_eq!(policy.expect(name).uses, expected, "{name}");
+        }
     }
 
     #[test]

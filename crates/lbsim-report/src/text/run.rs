@@ -386,6 +386,15 @@ fn describe_warning(warning: &Warning) -> String {
             number::duration(*fault_ns),
             number::duration(*window_start_ns)
         ),
+        Warning::NoLoadReports { policies } => format!(
+            "This design carries no load reports, so only a load balancer's own requests count for \
+             {}. To send the load in responses, set `heartbeat.piggyback=true`.",
+            join_with_and(policies)
+        ),
+        Warning::WeightsIgnored { policies } => format!(
+            "The servers' weights have no effect on {}. `smooth_weighted_round_robin` uses them.",
+            join_with_and(policies)
+        ),
         Warning::LittlesLawViolated { policy, ratio } => format!(
             "Little's law does not hold for {policy} (little_ratio {ratio:.3}). This is a bug in \
              lbsim; please report it with this scenario."

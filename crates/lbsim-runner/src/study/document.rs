@@ -1,8 +1,9 @@
 //! A scenario file as a tree of values, which code can change before it is resolved to a study.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use sim_core::config::{ConfigError, Origin};
+use sim_core::config::{ConfigError, Origin, is_valid_name};
 use sim_core::settings::overrides::{self, apply_overrides};
 use sim_core::settings::{
     BUILT_IN, Overlay, SourceLayer, SourceTexts, TomlNode, Value, parse_file, split_key,
@@ -51,6 +52,19 @@ impl Document {
             ..Self::from(parse_file(text, SourceLayer::File)?.value)
         };
         Ok(file.with_overrides(overrides))
+    }
+
+    /// Gives a document without `name` that of its `file`, with `-` for each character that a name
+    /// cannot have. Standard input and a file with too long a name give none.
+    #[must_use]
+    pub fn named_after(mut self, file: &Path) -> Self {
+        let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+        let name = stem.replace(|c: char| !is_valid_name(&c.to_string()), "-");
+        let name = name.trim_start_matches(['.', '-']);
+        if !self.has("name") && is_valid_name(name) {
+            self.root.insert("name", name);
+        }
+        self
     }
 
     /// Returns a copy with the values of one point of a sweep applied, and then `overrides`. This
@@ -175,6 +189,20 @@ mod tests {
             document.set([(key.to_owned(), Value::from(1))]);
             let errors = Study::from_document(&document).expect_err(key);
             assert_eq!((errors.len(), &*errors[0].key), (1, key));
+        }
+    }
+
+    #[test]
+    fn the_name_defaults_to_that_of_the_file() {
+        for (text, file, expected) in [
+            ("", "a/shop.v2.toml", Some("shop.v2")),
+            ("", ".my shop.toml", Some("my-shop")),
+            ("", "-", None),
+            ("name = 'stated'", "shop.toml", Some("stated")),
+        ] {
+            let document = Document::parse(text, &[]).expect("TOML");
+            let document = document.named_after(Path::new(file));
+            assert_eq!(document.get("name").and_then(|it| it.as_str()), expected);
         }
     }
 

@@ -36,8 +36,8 @@ settings! {
     /// model. No other field affects a run.
     pub struct Study {
         /// Name of the scenario, used in file names and tables. Does not affect results.
-        "name" => name: String = "my-scenario".to_owned(),
-            NonEmptyText("1 to 100 letters, digits, - _ ."), "required";
+        "name" => name: String = "scenario".to_owned(),
+            NonEmptyText("1 to 100 letters, digits, - _ ."), "the name of the file";
         /// What is simulated.
         model: Model = Model::default(), model_keys;
         /// Bound on a metric. `lbsim run` fails if it is violated. Write NAME.metric for a single

@@ -106,7 +106,10 @@ impl RunSpec {
 impl Plan {
     /// Plans a scenario, with one point per policy. `path` is its file, and `inputs` holds the
     /// texts from which it was parsed.
-    pub fn for_scenario(scenario: Study, inputs: Inputs, path: &Path) -> ConfigResult<Self> {
+    pub fn for_scenario(scenario: Study, mut inputs: Inputs, path: &Path) -> ConfigResult<Self> {
+        if let Some(name) = path.file_name() {
+            inputs.scenario_file = name.to_string_lossy().into_owned();
+        }
         let file = SweepFile {
             name: scenario.name.clone(),
             ..SweepFile::default()
@@ -245,7 +248,8 @@ fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Stud
         ..
     } = inputs;
     let read = |name: &str| files.get(name).cloned().ok_or_else(String::new);
-    Study::resolve(&Document::parse(text, overrides)?, &read, custom, &|_| None)
+    let document = Document::parse(text, overrides)?.named_after(Path::new(&inputs.scenario_file));
+    Study::resolve(&document, &read, custom, &|_| None)
 }
 
 /// Returns the keys that all points of a sweep start from: its base scenario with `[set]` applied.
@@ -357,7 +361,7 @@ impl<'c> PlanBuilder<'c> {
             self.inputs.scenario =
                 text.map_err(|error| [&errors[..], &[read_error(error)]].concat())?;
         }
-        let base = Document::parse(&self.inputs.scenario, &[])?;
+        let base = Document::parse(&self.inputs.scenario, &[])?.named_after(&self.files.path);
         errors.extend(file.apply_options(&self.inputs));
         let combinations = file.combination_count();
         let combinations = combinations.map_err(|error| [&errors[..], &error].concat())?;

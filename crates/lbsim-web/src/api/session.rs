@@ -110,7 +110,7 @@ impl Session {
         toml: &str,
         sides: &[String],
     ) -> Result<Study, InvalidScenario> {
-        let mut document = Document::parse(toml, &[])?;
+        let mut document = Document::parse(toml, &[])?.named_after(&self.file);
         let original = self.resolve(&document)?;
         let names: Vec<&str> = if sides.is_empty() {
             let first = original.policies[0].name();
@@ -132,7 +132,7 @@ impl Session {
 
     /// Parses a scenario, and checks it like [`Self::resolve`].
     pub(super) fn parse_scenario(&self, toml: &str) -> Result<Study, InvalidScenario> {
-        self.resolve(&Document::parse(toml, &[])?)
+        self.resolve(&Document::parse(toml, &[])?.named_after(&self.file))
     }
 
     /// Resolves a document. Checks that it names only allowed files, and that it is small enough to

@@ -51,6 +51,42 @@ fn any_shortage_counts_against_an_autoscaler() {
 }
 
 #[test]
+fn a_policy_that_cannot_use_its_input_causes_a_warning() {
+    for (policy, changes, expected) in [
+        ("two_choices", "design = 'registry'", "NoLoadReports"),
+        ("two_choices", "design = 'monitors'", "NoLoadReports"),
+        ("two_choices", "design = 'health_checks'", "NoLoadReports"),
+        ("two_choices", "design = 'gossip'", ""),
+        (
+            "two_choices",
+            "design = 'registry'\nheartbeat.piggyback = true",
+            "",
+        ),
+        (
+            "least_request",
+            "design = 'registry'\nservers.1.weight = 2",
+            "",
+        ),
+        ("round_robin", "servers.1.weight = 2", "WeightsIgnored"),
+        (
+            "round_robin",
+            "servers.1.weight = 2\nservers.1.priority = 1",
+            "",
+        ),
+        (
+            "round_robin",
+            "servers.0.weight = 2\nservers.1.speed = 2",
+            "",
+        ),
+    ] {
+        let point = point(&format!("policy = '{policy}'\n{changes}"), &[]);
+        let warnings = format!("{:?}", warnings(&results(vec![point])));
+        let kind = warnings.trim_matches(['[', ']']).split(' ').next();
+        assert_eq!(kind, Some(expected), "{policy}: {changes}");
+    }
+}
+
+#[test]
 fn faults_outside_the_measurement_window_cause_warnings() {
     let warn = |fault: &str| {
         warnings(&results(vec![point(
