@@ -17,7 +17,7 @@ pub struct Policy {
     pub kind: PolicyKind,
     /// One line about the algorithm, or the product and its own name for the setting.
     pub description: String,
-    /// What it learns about the servers' load, with its default parameters.
+    /// Where it learns the load of the servers, with its default parameters.
     pub uses: Vec<Input>,
     /// The proxy whose health checks, retries and timeouts the policy includes.
     pub proxy: Option<&'static str>,

@@ -286,8 +286,8 @@ fn setting_entry(setting: &ProxySetting) -> String {
 
 impl Listed for Fault {
     fn overview(entries: &[Self]) -> String {
-        let example = "Each [[faults]] table has one kind of fault, a start time and an optional \
-                       duration:\n\n  [[faults]]\n  at = \"8s\"\n  for = \"3s\"\n  crash = { \
+        let example = "Each [[faults]] table has one kind of fault. All other keys have \
+                       defaults:\n\n  [[faults]]\n  at = \"8s\"\n  for = \"3s\"\n  crash = { \
                        servers = \"10%\" }\n\n`lbsim list faults NAME` shows the parameters of a \
                        fault.";
         let rows = entries.iter().map(|fault| [fault.name, fault.description]);
