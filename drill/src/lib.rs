@@ -31,5 +31,5 @@ use sim_core::config::CustomPolicy;
 /// If two policies have the same name.
 pub fn main_with(policies: impl IntoIterator<Item = CustomPolicy>) -> ExitCode {
     lbsim_report::format::declare_keys(text::reference::keys());
-    lbsim_cli::program::run(commands::HELP, policies, commands::dispatch)
+    lbsim_cli::program::run(commands::HELP, policies, commands::dispatch, |_| None)
 }

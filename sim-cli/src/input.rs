@@ -15,10 +15,9 @@ use lbsim_runner::animation::{self, Animation};
 use lbsim_runner::error::ConfigResult;
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files::{self, ReferencedFiles, SCENARIOS, SWEEPS};
-use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
 use lbsim_runner::study::{Document, KEYS, Study};
-use lbsim_runner::sweep::plan::{Plan, base_settings};
+use lbsim_runner::sweep::plan::base_settings;
 use lbsim_trace::Traces;
 use sim_core::UserError;
 use sim_core::config::{ConfigError, CustomPolicy, TraceConfig};
@@ -226,20 +225,6 @@ impl ScenarioInput {
     fn resolve_with(&self, document: &Document, files: &ReferencedFiles) -> ConfigResult<Study> {
         let (read, custom) = (|name: &str| files.read(name), &self.custom_policies);
         resolve(document, &read, &|_| None, custom)
-    }
-
-    /// Parses the scenario with overrides applied, and plans its runs.
-    pub fn plan(&self, overrides: &Overrides) -> Result<Plan, CliError> {
-        let plan = self.parse(overrides).and_then(|(scenario, files)| {
-            let inputs = Inputs {
-                scenario: self.text.clone(),
-                overrides: overrides.to_vec(),
-                files,
-                ..Inputs::default()
-            };
-            Plan::for_scenario(scenario, inputs, &self.file)
-        });
-        plan.map_err(|errors| self.error(&errors))
     }
 
     /// Formats errors in the scenario as a failure that quotes the affected lines.

@@ -33,5 +33,10 @@ use policy::CustomPolicy;
 /// # Panics
 /// If two policies have the same name.
 pub fn main_with(policies: impl IntoIterator<Item = CustomPolicy>) -> ExitCode {
-    program::run(commands::HELP, policies, commands::dispatch)
+    program::run(
+        commands::HELP,
+        policies,
+        commands::dispatch,
+        commands::suggest,
+    )
 }

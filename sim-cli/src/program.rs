@@ -18,7 +18,8 @@ use sim_core::config::CustomPolicy;
 use crate::terminal::{print_status, report_error};
 
 /// Parses the arguments of the process as an `A`, passes them to `dispatch`, and returns the exit
-/// code. `help` is the text of the program's `help.toml`.
+/// code. `help` is the text of the program's `help.toml`. After invalid input, `suggest` can describe a
+/// similar command line that is valid.
 ///
 /// # Panics
 /// If two of the custom `policies` have the same name.
@@ -26,6 +27,7 @@ pub fn run<A: Parser>(
     help: &str,
     policies: impl IntoIterator<Item = CustomPolicy>,
     dispatch: fn(A, &[CustomPolicy]) -> Result<ExitCode, CliError>,
+    suggest: fn(&[CustomPolicy]) -> Option<String>,
 ) -> ExitCode {
     let policies: Vec<CustomPolicy> = policies.into_iter().collect();
     for (i, CustomPolicy { name, .. }) in policies.iter().enumerate() {
@@ -44,8 +46,17 @@ pub fn run<A: Parser>(
             report_error(error)
         })
     };
+    let execute_and_suggest = || {
+        let code = execute();
+        if code == ExitCode::from(EXIT_BAD_INPUT)
+            && let Some(suggestion) = suggest(&policies)
+        {
+            print_status(format_args!("\n{suggestion}"));
+        }
+        code
+    };
     // The panic hook has already printed the message.
-    catch_unwind(AssertUnwindSafe(execute)).unwrap_or(ExitCode::from(EXIT_INTERNAL))
+    catch_unwind(AssertUnwindSafe(execute_and_suggest)).unwrap_or(ExitCode::from(EXIT_INTERNAL))
 }
 
 fn parse_arguments<A: Parser>(help: &str) -> Result<A, clap::Error> {
@@ -81,18 +92,36 @@ fn print_json_error(document: &serde_json::Value) {
 
 /// The content of a program's `help.toml`.
 #[derive(Deserialize)]
-struct HelpTexts {
+pub(crate) struct HelpTexts {
     /// Example command lines, by the name of the command.
     examples: BTreeMap<String, String>,
     /// The options that `-h` shows, by the name of the command. Other commands show all.
     short: BTreeMap<String, String>,
     /// What to use in place of a command or an option that does not exist, by its names.
     tips: BTreeMap<String, String>,
+    /// The names that users try for an option, by that option.
+    synonyms: BTreeMap<String, String>,
 }
 
 impl HelpTexts {
-    fn parse(help: &str) -> Self {
+    pub(crate) fn parse(help: &str) -> Self {
         toml::from_str(help).expect("help.toml is valid")
+    }
+
+    /// Returns the option that a user probably means by `name`.
+    pub(crate) fn intended_option(&self, name: &str) -> Option<&str> {
+        let mut synonyms = self.synonyms.iter();
+        let (option, _) = synonyms.find(|(_, names)| names.split(' ').any(|it| it == name))?;
+        Some(option)
+    }
+
+    /// Returns what to use in place of the command or option `name`.
+    fn tip(&self, name: &str) -> Option<String> {
+        let mut tips = self.tips.iter();
+        match tips.find(|(names, _)| names.split(' ').any(|it| it == name)) {
+            Some((_, tip)) => Some(tip.clone()),
+            None => Some(format!("the option is {}", self.intended_option(name)?)),
+        }
     }
 }
 
@@ -153,15 +182,11 @@ fn with_option_tip(mut usage: clap::Error, program: &clap::Command, help: &str) 
     let commands = iter::once(program).chain(program.get_subcommands());
     let commands = commands.filter(has_option);
     let names: Vec<&str> = commands.map(clap::Command::get_name).collect();
-    let known = HelpTexts::parse(help)
-        .tips
-        .into_iter()
-        .find(|(names, _)| names.split(' ').any(|name| name == option));
-    let tip = match (usage.kind(), known) {
-        (UnknownArgument, _) if !names.is_empty() => {
+    let tip = match (usage.kind(), HelpTexts::parse(help).tip(option)) {
+        (UnknownArgument | InvalidSubcommand, Some(tip)) => tip,
+        (UnknownArgument, None) if !names.is_empty() => {
             format!("{option} is an option of: {}", names.join(", "))
         }
-        (UnknownArgument | InvalidSubcommand, Some((_, tip))) => tip,
         (UnknownArgument, None)
             if option.starts_with("--") && usage.get(ContextKind::SuggestedArg).is_none() =>
         {

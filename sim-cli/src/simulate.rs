@@ -1,20 +1,12 @@
 //! Runs simulations for commands: shows the progress, stops on a signal, and reports errors.
 
-use std::path::Path;
-
-use lbsim_report::analysis::scenario::{Overrides, is_sweep};
 use lbsim_report::error::{CliError, EXIT_TEMPORARY};
-use lbsim_report::format::errors::option_error;
 use lbsim_runner::error::StoreError;
-use lbsim_runner::results::Inputs;
 use lbsim_runner::results_dir;
 use lbsim_runner::runs::Runs;
 use lbsim_runner::simulate::Task;
-use lbsim_runner::sweep::options::OptionAxis;
-use lbsim_runner::sweep::plan::{Plan, PlanErrors};
 use sim_core::UserError;
 
-use crate::input::ScenarioInput;
 use crate::terminal::progress::{ProgressDisplay, while_running};
 use crate::terminal::{print_status, signals};
 
@@ -25,56 +17,6 @@ pub fn store_error(error: StoreError) -> CliError {
     }
     let help = "finished runs are saved; run the same command again to resume";
     CliError::new(EXIT_TEMPORARY, UserError::from(error).with_help(help))
-}
-
-/// Plans a sweep file or a scenario with the `axes` of a command line, and formats its errors for
-/// the terminal.
-pub fn plan_sweep(
-    input: &ScenarioInput,
-    overrides: &Overrides,
-    axes: &[OptionAxis],
-) -> Result<Plan, CliError> {
-    let ScenarioInput {
-        file,
-        text,
-        custom_policies: custom,
-        ..
-    } = input;
-    let (sweep, scenario) = if is_sweep(text) {
-        (text.clone(), String::new())
-    } else {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        (
-            format!("base = {}\n", toml::Value::from(&*name)),
-            text.clone(),
-        )
-    };
-    let inputs = Inputs {
-        sweep: Some(sweep),
-        scenario,
-        axes: axes.to_vec(),
-        overrides: overrides.to_vec(),
-        ..Inputs::default()
-    };
-    let directory = file.parent().unwrap_or(Path::new(""));
-    Plan::for_sweep(inputs, directory, custom).map_err(
-        |PlanErrors {
-             base_path,
-             base,
-             errors,
-         }| {
-            for error in &errors {
-                if let Some(axis) = axes.iter().find(|axis| axis.is_origin_of(error)) {
-                    return option_error(&axis.option, error, custom).into();
-                }
-            }
-            if is_sweep(text) {
-                CliError::invalid_scenario((&base_path, &base), (file, text), &errors, custom)
-            } else {
-                input.error(&errors)
-            }
-        },
-    )
 }
 
 /// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.

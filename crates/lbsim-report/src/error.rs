@@ -55,6 +55,8 @@ pub struct CliError {
     pub text: String,
     /// The error as the document that `--json` prints.
     pub json: Value,
+    /// The errors in a scenario or in its overrides that it describes.
+    pub causes: Vec<ConfigError>,
 }
 
 impl CliError {
@@ -70,6 +72,7 @@ impl CliError {
             code: EXIT_BAD_INPUT,
             text: render_all(base, sweep, errors, custom),
             json: crate::json::errors::document(base, sweep, errors, custom),
+            causes: errors.to_vec(),
         }
     }
 
@@ -85,7 +88,12 @@ impl CliError {
             None => wrap_after(&label, &message),
         };
         let json = json::errors::single(&error);
-        Self { code, text, json }
+        Self {
+            code,
+            text,
+            json,
+            causes: Vec::new(),
+        }
     }
 }
 

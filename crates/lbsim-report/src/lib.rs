@@ -3,7 +3,7 @@
 //!
 //! - [`analysis`] makes every decision, and uses none of the other modules.
 //! - [`text`] writes for the terminal, [`json`] writes the documents of `--json`, and [`html`]
-//!   writes the reports of `--html`.
+//!   writes the reports.
 //! - [`figure`] draws the SVG figure of a sweep.
 //! - [`mod@format`] has the number formats and tables that they share.
 //! - [`mod@reference`] has the lists of `lbsim list`, from which `docs/reference` is generated.

@@ -43,6 +43,8 @@ pub struct Results {
     pub extra_metrics: Vec<&'static Metric>,
     /// The user's policies, if the sweep is of the generated fleets.
     pub entry: Option<Entry>,
+    /// Whether the points differ in more than the policy, or are the generated fleets.
+    pub is_grid: bool,
     /// One point for each policy in each setting. The points of one setting are adjacent.
     pub points: Vec<Point>,
 }
@@ -343,7 +345,7 @@ impl Results {
     }
 
     /// Returns the declared metrics, those of each request kind, and any others that are requested.
-    pub(crate) fn all_metrics(&self) -> Vec<&'static Metric> {
+    pub fn all_metrics(&self) -> Vec<&'static Metric> {
         let kinds = unique(
             self.points
                 .iter()
@@ -374,7 +376,7 @@ impl Results {
     }
 
     /// Removes the metrics of features that no point uses, unless they are requested.
-    pub(crate) fn without_unused(&self, mut metrics: Vec<&'static Metric>) -> Vec<&'static Metric> {
+    pub fn without_unused(&self, mut metrics: Vec<&'static Metric>) -> Vec<&'static Metric> {
         metrics.retain(|metric| {
             let runs = self.points.iter().flat_map(Point::run_metrics);
             self.requested_metrics()
@@ -425,9 +427,9 @@ impl Results {
             .unwrap_or(0)
     }
 
-    /// Returns the scenario, or `None` for a sweep.
+    /// Returns the scenario, or `None` for a grid.
     pub fn scenario(&self) -> Option<&Arc<Study>> {
-        let first = self.points.first().filter(|_| self.inputs.sweep.is_none());
+        let first = self.points.first().filter(|_| !self.is_grid);
         first.map(|point| &point.scenario)
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
+use sim_core::metrics::metric;
 
 use crate::error::{StoreError, io_error};
 use crate::files::{self, is_temporary, remove_abandoned, write_atomically};
@@ -18,7 +19,7 @@ use crate::journal::JOURNAL_DIR;
 use crate::results::{Inputs, Results};
 use crate::runs::Runs;
 use crate::sweep::identity::{COMMIT, ENGINE};
-use crate::sweep::plan::Plan;
+use crate::sweep::plan::{Plan, PlanErrors};
 use crate::{json, memory, tables};
 
 /// The file that records which inputs and which build produced the results.
@@ -43,6 +44,7 @@ struct Manifest<'a, E> {
     name: &'a str,
     policies: Vec<&'a str>,
     axes: &'a [String],
+    metrics: Vec<&'a str>,
     seed: Option<u64>,
     points: usize,
     replications: Option<usize>,
@@ -61,8 +63,8 @@ struct Manifest<'a, E> {
 /// Creates the results directory for a plan, or checks that an existing one can be reused.
 ///
 /// # Errors
-/// The directory holds files that lbsim did not write, or results of a different kind: a sweep with
-/// another name, a scenario instead of a sweep, or the reverse.
+/// The directory holds files that lbsim did not write, or other results: those of a sweep file with
+/// another name, or of a scenario in place of a named sweep.
 pub fn open(directory: &Path, plan: &Plan) -> Result<(), StoreError> {
     let refuse = |problem: &str| {
         let directory = directory.display();
@@ -80,14 +82,9 @@ pub fn open(directory: &Path, plan: &Plan) -> Result<(), StoreError> {
     // Another process may be creating the directory. It writes the manifest before any other file,
     // so reading the manifest after the listing never misses it.
     if let Some(theirs) = manifest_inputs(&read_manifest(directory)) {
-        // `None` for a single scenario.
         let sweep_name = |inputs: &Inputs| {
-            let sweep = inputs
-                .sweep
-                .as_ref()?
-                .parse::<toml::Table>()
-                .unwrap_or_default();
-            Some(sweep.get("name").cloned())
+            let sweep = inputs.sweep.as_ref()?.parse::<toml::Table>();
+            sweep.ok()?.remove("name")
         };
         return match (sweep_name(&theirs), sweep_name(&plan.inputs)) {
             (theirs, ours) if theirs == ours => Ok(()),
@@ -142,7 +139,8 @@ pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, S
     let describe =
         |problem: &str| UserError::new(format!("`{directory}` {problem}")).with_file(&directory);
     let refused = |problem: &str| StoreError::Refused(describe(problem));
-    let inputs = manifest_inputs(&read_manifest(directories[0]));
+    let manifest = read_manifest(directories[0]);
+    let inputs = manifest_inputs(&manifest);
     let inputs =
         inputs.ok_or_else(|| refused("contains no results of `lbsim run` or `lbsim sweep`"))?;
     for other in &directories[1..] {
@@ -153,15 +151,20 @@ pub fn read(directories: &[&Path], custom: &[CustomPolicy]) -> Result<Results, S
             )));
         }
     }
-    let plan = Plan::from_inputs(inputs, custom).map_err(|errors| {
-        let error = errors.first().map(ToString::to_string).unwrap_or_default();
-        refused(&format!(
-            "was written by an incompatible build of lbsim: {error}"
-        ))
-    })?;
+    let plan =
+        Plan::new(inputs, Path::new(""), custom).map_err(|PlanErrors { errors, .. }| {
+            let error = errors.first().map(ToString::to_string).unwrap_or_default();
+            refused(&format!(
+                "was written by an incompatible build of lbsim: {error}"
+            ))
+        })?;
     let runs = Runs::read(&plan, directories, |_| true)?;
     if runs.missing(&plan).is_empty() {
-        return Ok(runs.results(&plan));
+        let names = Vec::<&str>::deserialize(&manifest["metrics"]).unwrap_or_default();
+        return Ok(Results {
+            extra_metrics: names.into_iter().filter_map(metric).collect(),
+            ..runs.results(&plan)
+        });
     }
     Err(StoreError::Refused(
         describe("is missing runs")
@@ -194,6 +197,7 @@ pub fn write(
         name: &results.name,
         policies: results.policies(),
         axes: &results.axes,
+        metrics: results.extra_metrics.iter().map(|it| it.name).collect(),
         seed: first.map(|scenario| scenario.seed),
         points: results.points.len(),
         replications: results.points.iter().map(|point| point.runs.len()).max(),
@@ -219,9 +223,9 @@ pub fn write(
             let _ = fs::remove_file(directory.join(name));
         }
     }
-    // Stale journals of a single scenario are large, so they are removed. Those of a sweep are
-    // small and may have taken days to compute.
-    if results.inputs.sweep.is_none() {
+    // Stale journals of a single scenario are large, so they are removed. Those of a grid may have
+    // taken days to compute.
+    if !results.is_grid {
         remove_abandoned(runs.stale_journals.iter());
     }
     remove_abandoned(

@@ -18,7 +18,7 @@ use crate::journal::{JOURNAL_DIR, read};
 use crate::results::{Point, Results, Run};
 use crate::sweep::file::POLICY;
 use crate::sweep::grid::PlannedPoint;
-use crate::sweep::plan::{Plan, RunSpec};
+use crate::sweep::plan::{DETAILS_SEPARATOR, Plan, RunSpec};
 
 /// Replaces the replication number in the journal key of a pilot run.
 const PILOT: &str = "pilot";
@@ -47,7 +47,7 @@ pub struct Runs {
     pub reused: u64,
     /// Whether a stop request ended the work before all runs had finished.
     pub is_stopped: bool,
-    /// The journal files that contributed no run to this plan.
+    /// The journal files that hold full results, and contributed no run to this plan.
     pub stale_journals: Vec<PathBuf>,
 }
 
@@ -98,10 +98,17 @@ impl Runs {
         let mut conflict = None;
         for directory in directories {
             for path in list(&directory.join(JOURNAL_DIR))? {
-                let before = runs.finished.len();
+                let (before, mut has_details) = (runs.finished.len(), false);
                 read(&path, |key, value| {
                     let Some((id, replication)) = key.rsplit_once('-') else {
                         return;
+                    };
+                    let plain_id = id.split_once(DETAILS_SEPARATOR).map(|(id, _)| id);
+                    has_details |= plain_id.is_some();
+                    // A full result also has the metrics that a plan without details needs.
+                    let id = match plain_id {
+                        Some(plain_id) if !plan.keeps_details() => plain_id,
+                        _ => id,
                     };
                     if replication == PILOT {
                         let warmup = pilots.get(id).zip(serde_json::from_str(value).ok());
@@ -116,13 +123,17 @@ impl Runs {
                             replication,
                         })
                         && is_wanted(id)
-                        && let Ok(entry) = serde_json::from_str::<StoredRun>(value)
-                        && !runs.add(id, entry)
+                        && let Ok(mut entry) = serde_json::from_str::<StoredRun>(value)
                     {
-                        conflict = Some((key.to_owned(), path.clone()));
+                        if !plan.keeps_details() {
+                            entry.details = None;
+                        }
+                        if !runs.add(id, entry) {
+                            conflict = Some((key.to_owned(), path.clone()));
+                        }
                     }
                 })?;
-                if runs.finished.len() == before {
+                if runs.finished.len() == before && has_details {
                     runs.stale_journals.push(path);
                 }
             }
@@ -229,6 +240,7 @@ impl Runs {
                 .collect(),
             extra_metrics: Vec::new(),
             entry: plan.entry.clone(),
+            is_grid: plan.is_grid,
             points: plan.points.iter().map(point).collect(),
         }
     }

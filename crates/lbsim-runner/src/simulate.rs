@@ -90,7 +90,7 @@ impl<'a> Task<'a> {
 
     /// Executes the runs of the shard that have no result yet or that failed earlier.
     ///
-    /// In a sweep, a failed run is recorded and the others continue. For a single scenario, it is
+    /// In a grid, a failed run is recorded and the others continue. For a single scenario, it is
     /// returned as an error.
     pub fn run(&self) -> Result<Runs, StoreError> {
         let Self {
@@ -270,7 +270,6 @@ impl<'a> Task<'a> {
         runs: &mut Runs,
         journal: Option<&Journal>,
     ) -> Result<bool, StoreError> {
-        let is_sweep = self.plan.inputs.sweep.is_some();
         let keeps_details = self.plan.keeps_details();
         let mut scenarios = BTreeMap::new();
         for job in &jobs {
@@ -300,7 +299,7 @@ impl<'a> Task<'a> {
                 return Ok(None);
             };
             let outcome = match outcome {
-                Err(error) if !is_sweep => return Err(error),
+                Err(error) if !self.plan.is_grid => return Err(error),
                 outcome => outcome.map_err(|error| error.to_string()),
             };
             let requests = outcome

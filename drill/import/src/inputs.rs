@@ -316,7 +316,7 @@ impl Inputs {
                 }
                 let problem = "--rate conflicts with the request rate in the logs or metrics";
                 let help = "omit --rate; to simulate more traffic, use \
-                            `lbsim sweep fleet.toml --traffic 2x`";
+                            `lbsim sweep fleet.toml --rate 1x,2x`";
                 return Err(UserError::new(problem).with_help(help));
             }
             (false, None, Some(_)) => {

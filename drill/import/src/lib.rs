@@ -310,7 +310,7 @@ impl ImportedScenario {
         if imported != i64::from(count) {
             let servers = pluralize(imported.unsigned_abs(), "server");
             let message = format!("--servers {count} conflicts with the {servers} in the files");
-            let help = "omit --servers; to try another number, use `lbsim sweep FILE --by \
+            let help = "omit --servers; to try another number, use `lbsim sweep FILE --set \
                         servers.0.count=20,30`";
             return Err(UserError::new(message).with_help(help));
         }

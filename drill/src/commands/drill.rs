@@ -148,7 +148,7 @@ fn run(args: &DrillArgs) -> Result<Outcome, CliError> {
             .with_help("use `lbsim run`, or run one drill for each")
             .into());
     }
-    args.html.as_deref().map_or(Ok(()), html::prepare_output)?;
+    args.html.as_deref().map_or(Ok(()), prepare_report)?;
     match &args.against {
         Some(old) if is_scenario(old) => compare_with_scenario(args, old),
         Some(old) => against::compare_configs(args, old),
@@ -410,4 +410,24 @@ impl DrillContext {
         let validated = target.validate_test_lists();
         validated.map_err(|errors| self.given.error(&errors))
     }
+}
+
+/// The extensions of files that a user may expect in place of a report.
+const OTHER_FORMATS: [&str; 7] = ["png", "svg", "jpg", "jpeg", "pdf", "csv", "json"];
+
+/// Checks that a report can be written to `file`, and creates its directory. Call this before the
+/// simulation, so that a wrong path does not waste it. Only an earlier report is replaced.
+fn prepare_report(file: &Path) -> Result<(), CliError> {
+    lbsim_runner::files::check_replaceable(file, html::DOCTYPE)?;
+    let extension = file.extension().unwrap_or_default();
+    if OTHER_FORMATS
+        .iter()
+        .any(|it| extension.eq_ignore_ascii_case(it))
+    {
+        let error = UserError::new(format!("--html writes a web page, not {}", file.display()));
+        return Err(error.with_help("name an .html file").into());
+    }
+    let directory = file.parent().unwrap_or(Path::new(""));
+    std::fs::create_dir_all(directory).map_err(lbsim_runner::error::io_error("write", file))?;
+    Ok(lbsim_runner::files::create_temporary(file).map(drop)?)
 }

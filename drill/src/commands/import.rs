@@ -22,8 +22,8 @@ use super::flags::FleetFlags;
 use super::fleet;
 use super::folders;
 use super::includes::Disk;
-use lbsim_cli::options::OptionOverride;
 use lbsim_cli::terminal::{print, print_status};
+use lbsim_runner::sweep::values::parse_value;
 
 /// The arguments of `lbsim-drill import`.
 #[derive(clap::Args)]
@@ -74,13 +74,13 @@ pub fn import(args: &ImportArgs, custom: &[CustomPolicy]) -> Result<ExitCode, Cl
         )?
         .scenario;
     // This rejects an unknown policy, which would make the written scenario invalid.
-    options.overrides(&fleet::imported_input(&imported, Path::new(""), custom))?;
+    let overrides = options.overrides(&fleet::imported_input(&imported, Path::new(""), custom))?;
     let settings = (&imported.settings).into();
     args.flags.warn_about_other_systems(&settings);
-    for OptionOverride { key, value, .. } in &options.expand(&settings)? {
+    for (key, value) in &overrides {
         // A table would be merged with the old one, and keep the file's policy.
         lbsim_import::settings::remove(&mut imported.settings, key);
-        imported.set(key, value.into());
+        imported.set(key, (&parse_value(value)).into());
     }
     if args.json {
         return print(&versioned_line(&ImportJson::new(&imported)));

@@ -79,6 +79,6 @@ pub(super) fn section(report: &DrillReport, test: TestId) -> String {
         "<section><h2>{}, over time</h2>\n\
          <figure class=\"errors scroll chart\" tabindex=\"0\">{}</figure></section>\n",
         escape(&describe_test(report, test)),
-        chart.to_svg()
+        lbsim_report::figure::stack(&[chart])
     )
 }

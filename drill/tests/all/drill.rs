@@ -23,6 +23,7 @@ network = { node_server.constant.mean = "5ms", server_node.constant.mean = "5ms"
 [[servers]]
 count = { a = 12 }
 concurrency = 20
+backlog = 16
 service_time.exponential.mean = "100ms"
 
 [workload]

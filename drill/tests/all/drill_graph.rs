@@ -17,21 +17,25 @@ network = { node_server.constant.mean = "5ms", server_node.constant.mean = "5ms"
 [[servers]]
 count = 2
 concurrency = 32
+backlog = 16
 service_time.exponential.mean = "20ms"
 calls = ["auth", { to = "postgres", limit = 10 }, { to = "reviews", optional = true }]
 
 [[dependency.auth.servers]]
 count = 2
 concurrency = 32
+backlog = 16
 service_time.exponential.mean = "2ms"
 calls = { to = "postgres", each = 0.1 }
 
 [[dependency.postgres.servers]]
 concurrency = 8
+backlog = 16
 service_time.exponential.mean = "5ms"
 
 [[dependency.reviews.servers]]
 concurrency = 1000
+backlog = 16
 service_time.exponential.mean = "50ms"
 "#;
 

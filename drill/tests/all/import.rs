@@ -96,7 +96,7 @@ fn a_connection_limit_is_not_taken_as_the_concurrency() {
     assert_eq!(import("--concurrency 8"), (Some(8), false));
     insta::assert_snapshot!(
         "concurrency_needed",
-        sandbox.stdout("lbsim sweep fleet.toml --by servers.0.concurrency=3,5,8")
+        sandbox.stdout("lbsim sweep fleet.toml --set servers.0.concurrency=3,5,8")
     );
 }
 

@@ -102,9 +102,8 @@ def run(scenario=None, settings={}, out=None, *, policy=None, columns=None, **ar
 
     def animation():
         with _temporary_directory() as folder:
-            page = Path(folder, "page.html")
-            _call("run", scenario, "--quiet", "--html", page, *changes)
-            return Animation(page.read_text(encoding="utf-8"))
+            _call("run", scenario, "--quiet", "--out", folder, *changes)
+            return Animation(Path(folder, "report.html").read_text(encoding="utf-8"))
 
     points, _ = _simulate("run", scenario, changes + _metric_options(columns), out)
     return _table(points, _RUN_COLUMNS, columns, animation)
@@ -123,7 +122,9 @@ def sweep(sweep=None, settings={}, out=None, *, by={}, policy=None, columns=None
     """
     changes = _override_options(settings, policy) + _options(arguments)
     for key, values in by.items():
-        changes.append(f"--by={key}={values if isinstance(values, str) else ','.join(map(_to_toml_value, values))}")
+        # The comma at the end makes an axis even of a single value.
+        text = values if isinstance(values, str) else ",".join(map(_to_toml_value, values)) + ","
+        changes.append(f"--set={key}={text}")
     points, axes = _simulate("sweep", sweep, changes + _metric_options(columns), out)
     names = next(csv.reader(io.StringIO(points)))
     metrics = [name for name in names if f"{name}_ci_low" in names]

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_report::analysis::dependencies::{CallWarning, CapacityLimit};
-use lbsim_report::analysis::scenario::is_sweep;
 use lbsim_report::error::CliError;
 use lbsim_report::format::style;
 use lbsim_report::{json, text};
@@ -18,9 +17,8 @@ use sim_core::config::{CustomPolicy, PolicyConfig};
 use sim_core::metrics::memory;
 use sim_core::util::time::seconds;
 
-use crate::input::ScenarioInput;
+use super::experiment::{Experiment, Setup};
 use crate::options::Options;
-use crate::simulate::plan_sweep;
 use crate::terminal::print;
 
 #[derive(clap::Args)]
@@ -84,14 +82,18 @@ struct ScenarioSummary<'a> {
     time_s: f64,
 }
 
+impl CheckArgs {
+    /// Reads and validates the inputs.
+    pub fn load(&self, custom: &[CustomPolicy]) -> Result<Experiment, CliError> {
+        Setup::load(self.file.as_slice(), &self.options, custom)?.plan()
+    }
+}
+
 /// Runs `lbsim check`.
 pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    args.options.reject_lists()?;
-    let input = ScenarioInput::open(args.file.as_slice(), custom)?;
-    let overrides = &args.options.overrides(&input)?;
+    let plan = args.load(custom)?.plan;
     let is_valid = style::pass("The file is valid. Nothing was simulated.");
-    if is_sweep(&input.text) {
-        let plan = plan_sweep(&input, overrides, &[])?;
+    if plan.is_grid || plan.inputs.sweep.is_some() {
         if args.json {
             return print(&sweep_json(&plan));
         }
@@ -100,15 +102,13 @@ pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
             text::sweep::plan_summary(&plan)
         ));
     }
-    let (scenario, _) = input
-        .parse(overrides)
-        .map_err(|errors| input.error(&errors))?;
+    let scenario = &plan.specs[0].scenario;
     if args.json {
-        return print(&scenario_json(&scenario));
+        return print(&scenario_json(scenario));
     }
     print(&format!(
         "{}\n{is_valid}\n",
-        text::scenario::summary(&scenario)
+        text::scenario::summary(scenario)
     ))
 }
 

@@ -1,218 +1,212 @@
-//! The inputs and options that `lbsim run` and `lbsim sweep` share. An option with one value
-//! changes the scenario, and one with several is an axis.
+//! Reads what a command line describes: a scenario or a sweep file, changed by options. `run`, `sweep`,
+//! `check`, `ui` and `new` all start here.
 
-use std::path::{Path, PathBuf};
+mod run_length;
 
-use lbsim_report::format::{metrics, style, wrap};
-use lbsim_runner::execute::Executor;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use lbsim_report::analysis::scenario::{Overrides, is_sweep, with_trace_statistics};
+use lbsim_report::error::CliError;
+use lbsim_report::format::{style, wrap};
+use lbsim_runner::execute::Job;
 use lbsim_runner::files;
-use lbsim_runner::sweep::file::{POLICY, TRAFFIC};
-use lbsim_runner::sweep::options::OptionAxis;
-use lbsim_runner::sweep::values::{parse_list, split_list};
+use lbsim_runner::results::Inputs;
+use lbsim_runner::study::{Document, Study};
+use lbsim_runner::sweep::file::TRAFFIC;
+use lbsim_runner::sweep::plan::{Plan, PlanErrors};
 use sim_core::UserError;
-use sim_core::config::{CustomPolicy, Model};
-use sim_core::metrics::Metric;
+use sim_core::config::{CustomPolicy, Origin};
+use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
-use crate::options::{Options, PolicyList, describe_assumed};
+use crate::options::{Changes, Options, describe_assumed, several_values};
 
-#[derive(clap::Args)]
-pub struct ExperimentArgs {
-    /// A scenario: a file, a name from `lbsim list examples`, or - for standard input. Without one,
-    /// the options change a built-in scenario
-    #[arg(value_name = "FILE")]
-    pub files: Vec<PathBuf>,
-    /// Vary any scenario key, such as heartbeat.interval=10ms,1s. It can be repeated. VALUES is a
-    /// list or a range: 1..8, 10..50:10 (steps of 10) or 1..64:x2 (a factor of 2). A KEY without
-    /// values makes that axis the columns of the table
-    #[arg(long, value_name = "KEY=VALUES", value_parser = parse_by)]
-    by: Vec<By>,
-    /// Compare the traffic with multiples of it, such as 1.5x,2x
-    #[arg(long, value_name = "TIMES", value_parser = parse_traffic)]
-    traffic: Option<OptionAxis>,
-    /// Metric to show, such as p95 or error_rate. It can be repeated; see `lbsim list metrics`. The
-    /// conclusion and the figure use the first [default: latency_ms_p99]
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    pub metric: Vec<String>,
-    /// Directory for the CSV files. The same command resumes after an interruption
-    #[arg(short, long, value_name = "DIR", value_parser = parse_directory)]
-    pub out: Option<PathBuf>,
-    /// Write the results as a self-contained HTML report
-    #[arg(long, value_name = "FILE")]
-    pub html: Option<PathBuf>,
-    /// Number of threads; it does not change the results [default: all cores]
-    #[arg(long, value_name = "T", value_parser = clap::value_parser!(u16).range(1..=1024))]
-    pub threads: Option<u16>,
-    /// Also show the full setup and more results
-    #[arg(short, long)]
-    pub verbose: bool,
-    /// Print the results as one JSON object
-    #[arg(long)]
-    pub json: bool,
-    /// Print only errors, and the expectations that failed
-    #[arg(short, long)]
-    pub quiet: bool,
-    #[command(flatten)]
-    pub options: Options,
-}
-
-/// The argument of `--by`.
-#[derive(Clone)]
-struct By {
-    key: String,
-    /// Empty if the argument only names an axis.
-    values: Vec<String>,
-}
-
-/// What a command line asks to simulate.
-pub struct Experiment {
-    /// The scenario or sweep.
+/// A scenario or a sweep file, and what the options change in it. It may be invalid.
+pub struct Setup {
+    /// The file.
     pub input: ScenarioInput,
-    /// The keys that the options with one value change.
-    pub overrides: Vec<(String, String)>,
-    /// The options that have several.
-    pub axes: Vec<OptionAxis>,
-    /// What the built-in scenario contributes. Empty if there is a file.
+    /// What lbsim chose in place of the user, one statement per line.
+    pub assumed: String,
+    changes: Changes,
+}
+
+/// A valid [`Setup`] with its runs.
+pub struct Experiment {
+    /// The points and their runs.
+    pub plan: Plan,
+    /// The scenario, or the base scenario of a sweep file.
+    pub scenario: ScenarioInput,
+    /// The description of a bundled example, whose file the user has not seen, and an empty line. For
+    /// any other input, it is empty.
+    pub introduction: String,
+    /// See [`Setup::assumed`].
     pub assumed: String,
 }
 
-impl ExperimentArgs {
-    /// Returns the options given that change what is simulated.
-    pub fn simulation_options(&self) -> impl Iterator<Item = &'static str> {
-        let options = [
-            self.by
-                .iter()
-                .any(|by| !by.values.is_empty())
-                .then_some("--by"),
-            self.traffic.is_some().then_some("--traffic"),
-        ];
-        self.options
-            .given()
-            .filter(|flag| *flag != "--slo")
-            .chain(options.into_iter().flatten())
+impl Setup {
+    /// Reads the file in `paths`, or else the built-in scenario, and applies the options.
+    pub fn load(
+        paths: &[PathBuf],
+        options: &Options,
+        custom: &[CustomPolicy],
+    ) -> Result<Self, UserError> {
+        Self::new(
+            ScenarioInput::open(paths, custom)?,
+            options,
+            paths.is_empty(),
+        )
     }
 
-    /// Returns the key of a `--by` without values.
-    pub fn column_key(&self) -> Option<&str> {
-        Some(&self.by.iter().find(|by| by.values.is_empty())?.key)
-    }
-
-    /// Creates the executor for `--threads`.
-    pub fn executor(&self) -> Executor {
-        Executor::new(self.threads.map(usize::from))
-    }
-
-    /// Resolves the names of `--metric`.
-    pub fn metrics(&self, scenario: &Model) -> Result<Vec<&'static Metric>, UserError> {
-        self.metric
-            .iter()
-            .map(|name| metrics::resolve(name, scenario))
-            .collect()
-    }
-
-    /// Reads the scenario, and divides the options into overrides and axes.
-    pub fn load(&self, custom: &[CustomPolicy]) -> Result<Experiment, UserError> {
-        if self.files.is_empty() && self.simulation_options().next().is_none() {
-            return Err(UserError::new("nothing to simulate")
-                .with_help("name a file or an example: `lbsim run herd`, `lbsim sweep quickstart`")
-                .with_help("or describe a fleet: --servers 30 --concurrency 4 --service-time 50ms --rate 2000/s"));
-        }
-        let mut options = self.options.clone();
-        options.set.clear();
-        let mut axes = Vec::new();
-        for By { key, values } in self.by.iter().filter(|by| !by.values.is_empty()) {
-            let are_names =
-                key == POLICY && !values.iter().any(|it| it.starts_with(['{', '[', '"']));
-            if are_names && options.policy_lists.is_empty() {
-                let list = PolicyList::parse(&values.join(","));
-                options.policy_lists =
-                    vec![list.map_err(|problem| UserError::new(problem).context("--by"))?];
-            } else {
-                axes.push(OptionAxis::by(key, values));
-            }
-        }
-        for (key, value) in &self.options.set {
-            if split_list(value).len() > 1 {
-                let values = parse_list(value)
-                    .map_err(|problem| UserError::new(problem).context("--set"))?;
-                axes.push(OptionAxis::by(key, &values));
-            } else {
-                options.set.push((key.clone(), value.clone()));
-            }
-        }
-        axes.extend(self.traffic.clone());
-
-        let input = ScenarioInput::open(&self.files, custom)?;
-        let overrides = options.overrides(&input)?;
-        let mut assumed = String::new();
-        if let Some(settings) = input.settings() {
-            axes.splice(0..0, options.axes(&settings)?);
-            if self.files.is_empty() {
-                let keys = overrides.iter().map(|(key, _)| key.as_str());
-                let keys: Vec<&str> = keys.chain(axes.iter().map(|it| &*it.key)).collect();
-                assumed = describe_assumed(&settings, &keys);
-            }
-        }
-        Ok(Experiment {
+    /// Applies the options to `input`, and makes the runs long enough for what they ask.
+    pub fn new(
+        input: ScenarioInput,
+        options: &Options,
+        is_built_in: bool,
+    ) -> Result<Self, UserError> {
+        let settings = input.settings();
+        let mut setup = Self {
+            changes: options.changes(settings.as_ref())?,
             input,
-            overrides,
-            axes,
-            assumed,
+            assumed: String::new(),
+        };
+        let mut lines = Vec::from_iter(run_length::lengthen(&mut setup, is_built_in));
+        if is_built_in && let Some(settings) = &settings {
+            lines.insert(0, describe_assumed(settings, &setup.changes));
+        }
+        lines.retain(|line| !line.is_empty());
+        setup.assumed = lines.join("\n");
+        Ok(setup)
+    }
+
+    /// Plans the runs, with the `extra` overrides after those of the options.
+    fn plan_with(&self, extra: &Overrides) -> Result<Plan, PlanErrors> {
+        let ScenarioInput { file, text, .. } = &self.input;
+        let mut inputs = Inputs {
+            axes: self.changes.axes(),
+            overrides: [&self.changes.overrides(), extra].concat(),
+            ..Inputs::default()
+        };
+        if is_sweep(text) {
+            inputs.sweep = Some(text.clone());
+        } else {
+            inputs.scenario.clone_from(text);
+        }
+        Plan::new(inputs, file, &self.input.custom_policies)
+    }
+
+    /// Formats errors for the terminal. An error in an option comes alone, and names that option.
+    fn error(
+        &self,
+        PlanErrors {
+            base_path,
+            base,
+            errors,
+        }: PlanErrors,
+    ) -> CliError {
+        let (input, custom) = (&self.input, &self.input.custom_policies);
+        if let Some(error) = self.changes.describe_error(&errors, custom) {
+            CliError {
+                causes: errors,
+                ..error.into()
+            }
+        } else if is_sweep(&input.text) {
+            let sweep = (&*input.file, &*input.text);
+            CliError::invalid_scenario((&base_path, &base), sweep, &errors, custom)
+        } else {
+            input.error(&errors)
+        }
+    }
+
+    /// Validates all points, and plans their runs.
+    pub fn plan(self) -> Result<Experiment, CliError> {
+        let mut plan = self.plan_with(&[]).map_err(|errors| self.error(errors))?;
+        // In a grid, a point that is too large fails alone, and reading a trace for each would be slow.
+        if !plan.is_grid {
+            for spec in &mut plan.specs {
+                let scenario = Study::clone(&spec.scenario);
+                let scenario = with_trace_statistics(scenario, &plan.path, &self.input.traces);
+                spec.scenario = Arc::new(scenario.map_err(|errors| self.input.error(&errors))?);
+                spec.job = Job::estimate(&spec.scenario.with_only_policy(spec.policy));
+            }
+        }
+        let mut introduction = String::new();
+        if files::is_embedded(&self.input.file) {
+            introduction = style::dim(wrap(&files::introduction(&self.input.text))) + "\n";
+        }
+        let scenario = ScenarioInput {
+            file: plan.path.clone(),
+            text: plan.inputs.scenario.clone(),
+            ..self.input
+        };
+        Ok(Experiment {
+            plan,
+            scenario,
+            introduction,
+            assumed: self.assumed,
         })
     }
-}
 
-impl Experiment {
-    /// Returns the description of a bundled example, whose file the user has not seen, and an empty
-    /// line. For any other input, it is empty.
-    pub fn introduction(&self) -> String {
-        if files::is_embedded(&self.input.file) {
-            style::dim(wrap(&files::introduction(&self.input.text))) + "\n"
-        } else {
-            String::new()
+    /// Returns the keys and values that turn the file into the one scenario that the options describe.
+    /// An error in the file alone is left to the caller.
+    ///
+    /// # Errors
+    /// An option has several values or an invalid one.
+    pub fn overrides(&self) -> Result<Vec<(String, String)>, CliError> {
+        let (mut overrides, axes) = (self.changes.overrides(), self.changes.axes());
+        if let Some(axis) = axes
+            .iter()
+            .find(|it| it.values.len() > 1 || it.key != TRAFFIC)
+        {
+            return Err(several_values(&axis.option).into());
         }
+        match self.plan_with(&[]) {
+            Ok(_) if axes.is_empty() => {}
+            // The axis is a factor of the traffic, which changes some keys of the scenario.
+            Ok(plan) => {
+                let unscaled = self.input.parse_settings(&overrides);
+                let unscaled = unscaled.map_err(|errors| self.input.error(&errors))?;
+                let [before, after] = [&unscaled, &plan.specs[0].scenario].map(|scenario| {
+                    Document::parse(&scenario.to_toml(), &[]).expect("lbsim wrote it")
+                });
+                list_differences("", before.root(), after.root(), &mut overrides);
+            }
+            Err(errors)
+                if axes.is_empty() && errors.errors.iter().all(|it| it.origin == Origin::File) => {}
+            Err(errors) => return Err(self.error(errors)),
+        }
+        Ok(overrides)
     }
 }
 
-/// Parses multiples of the traffic into an axis that starts with the current traffic.
-fn parse_traffic(text: &str) -> Result<OptionAxis, String> {
-    let mut labels = vec!["1x".to_owned()];
-    for factor in parse_list(text)? {
-        let factor = factor.trim_end_matches('x').parse::<f64>();
-        let factor = factor.map_err(|_| "expected factors such as 1.5x,2x")?;
-        labels.push(format!("{factor}x"));
-    }
-    Ok(OptionAxis {
-        option: "--traffic".to_owned(),
-        ..OptionAxis::by(TRAFFIC, &sim_core::util::format::unique(labels.into_iter()))
-    })
-}
-
-fn parse_by(text: &str) -> Result<By, String> {
-    let (key, values) = match text.split_once('=') {
-        Some((key, values)) => (key, parse_list(values)?),
-        None => (text, Vec::new()),
+/// Adds an override for each value below `path` that `after` has and `before` does not.
+fn list_differences(
+    path: &str,
+    before: &Value,
+    after: &Value,
+    overrides: &mut Vec<(String, String)>,
+) {
+    let children: Vec<_> = match after {
+        Value::Table(entries) => entries
+            .iter()
+            .map(|it| (it.key.clone(), &it.node))
+            .collect(),
+        Value::List(items) => (0..)
+            .zip(items)
+            .map(|(index, it)| (format!("{index}"), it))
+            .collect(),
+        value => {
+            let text = value.to_string();
+            if before
+                .at(path)
+                .is_none_or(|old| old.value.to_string() != text)
+            {
+                overrides.push((path.to_owned(), text));
+            }
+            return;
+        }
     };
-    Ok(By {
-        key: key.trim().to_owned(),
-        values,
-    })
-}
-
-fn parse_directory(text: &str) -> Result<PathBuf, String> {
-    const FILE_EXTENSIONS: [&str; 7] = ["csv", "tsv", "json", "html", "svg", "png", "pdf"];
-    let path = Path::new(text);
-    let extension = path.extension().unwrap_or_default();
-    if FILE_EXTENSIONS
-        .iter()
-        .any(|it| extension.eq_ignore_ascii_case(it))
-        && !path.is_dir()
-    {
-        let stem = path.with_extension("");
-        return Err(format!(
-            "expected a directory; `--out {}` writes points.csv and the other files there",
-            stem.display()
-        ));
+    for (key, node) in children {
+        list_differences(&join(path, &key), before, node, overrides);
     }
-    Ok(path.to_owned())
 }

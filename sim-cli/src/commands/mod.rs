@@ -2,9 +2,11 @@
 
 mod check;
 mod completions;
+mod correction;
 mod experiment;
 mod list;
 mod new;
+mod pipeline;
 mod run;
 mod sweep;
 mod ui;
@@ -15,12 +17,19 @@ use clap::Parser;
 use lbsim_report::error::CliError;
 use sim_core::config::CustomPolicy;
 
+pub use self::correction::suggest;
+
 /// The parts of the help that clap does not derive.
 pub const HELP: &str = include_str!("help.toml");
 
 /// A simulator of distributed load balancers: compare policies, sweep parameters, inject faults
 #[derive(Parser)]
-#[command(name = "lbsim", version, max_term_width = 100)]
+#[command(
+    name = "lbsim",
+    version,
+    max_term_width = 100,
+    args_override_self = true
+)]
 pub enum Command {
     /// Simulate a grid of settings, and write CSV and a figure
     Sweep(sweep::SweepArgs),

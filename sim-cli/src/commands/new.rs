@@ -15,8 +15,9 @@ use lbsim_web::api::apply_overrides;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
+use super::experiment::Setup;
 use crate::input::ScenarioInput;
-use crate::options::{Options, describe_assumed};
+use crate::options::Options;
 use crate::terminal::print;
 
 /// The arguments of `lbsim new`.
@@ -35,49 +36,47 @@ pub struct NewArgs {
     options: Options,
 }
 
+impl NewArgs {
+    /// Reads the example or the built-in scenario, and applies the options.
+    pub fn load(&self, custom: &[CustomPolicy]) -> Result<Setup, CliError> {
+        let Some(example) = &self.from else {
+            return Ok(Setup::load(&[], &self.options, custom)?);
+        };
+        let input = ScenarioInput::find(example, &[SCENARIOS, SWEEPS], custom)?;
+        if !files::is_embedded(&input.file) {
+            let error = UserError::new(format!("{} is a file, not an example", example.display()));
+            return Err(error
+                .with_help("`lbsim list examples` shows the examples")
+                .into());
+        }
+        if is_sweep(&input.text)
+            && let Some(flag) = self.options.given().next()
+        {
+            let error = UserError::new(format!("{flag} does not apply to the copy of a sweep"));
+            return Err(error.with_help("pass it to `lbsim sweep`").into());
+        }
+        Ok(Setup::new(input, &self.options, false)?)
+    }
+}
+
 /// Runs `lbsim new`.
 pub fn new(args: &NewArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     check_is_new(&args.file, args.force)?;
-    args.options.reject_lists()?;
-    let facts = match &args.from {
-        Some(example) => copy_example(example, args, custom)?,
-        None => write_built_in(args, custom)?,
+    let setup = args.load(custom)?;
+    let facts = if is_sweep(&setup.input.text) {
+        copy_sweep(&setup.input, args)?
+    } else {
+        write_scenario(&setup, args)?
     };
     print(&facts.to_string())
 }
 
-/// Writes the built-in scenario with the options applied.
-fn write_built_in(args: &NewArgs, custom: &[CustomPolicy]) -> Result<Facts, CliError> {
-    let input = ScenarioInput::built_in(custom);
-    let overrides = args.options.overrides(&input)?;
-    write_new(&args.file, &changed_text(&input, &overrides)?, args.force)?;
-    let keys: Vec<&str> = overrides.iter().map(|(key, _)| key.as_str()).collect();
-    let assumed = describe_assumed(&input.settings().expect("it is valid"), &keys);
-    Ok(Facts::new()
-        .row("Wrote", args.file.display())
-        .row("Assumed", assumed)
-        .row("Next", next_command("run", &args.file)))
-}
-
-/// Writes an example with the options applied, and beside it the trace that it replays.
-fn copy_example(
-    example: &Path,
-    args: &NewArgs,
-    custom: &[CustomPolicy],
-) -> Result<Facts, CliError> {
-    let input = ScenarioInput::find(example, &[SCENARIOS, SWEEPS], custom)?;
-    if !files::is_embedded(&input.file) {
-        let error = UserError::new(format!("{} is a file, not an example", example.display()));
-        return Err(error
-            .with_help("`lbsim list examples` shows the examples")
-            .into());
-    }
-    if is_sweep(&input.text) {
-        return copy_sweep(&input, args);
-    }
-    let mut text = changed_text(&input, &args.options.overrides(&input)?)?;
+/// Writes a scenario with the options applied, and beside it the trace that it replays.
+fn write_scenario(setup: &Setup, args: &NewArgs) -> Result<Facts, CliError> {
+    let input = &setup.input;
+    let mut text = changed_text(input, &setup.overrides()?)?;
     let mut written = vec![args.file.clone()];
-    if let Some(trace) = text_at(&input, "workload.arrivals.trace.file") {
+    if let Some(trace) = text_at(input, "workload.arrivals.trace.file") {
         let name = Path::new(&trace).file_name().unwrap_or_default();
         let copy = args.file.with_file_name(name);
         check_is_new(&copy, args.force)?;
@@ -89,15 +88,12 @@ fn copy_example(
     write_new(&args.file, &text, args.force)?;
     Ok(Facts::new()
         .rows("Wrote", written.iter().map(|path| path.display()))
+        .row("Assumed", &setup.assumed)
         .row("Next", next_command("run", &args.file)))
 }
 
 /// Writes a sweep that refers to its base scenario by the name of that example.
 fn copy_sweep(input: &ScenarioInput, args: &NewArgs) -> Result<Facts, CliError> {
-    if let Some(flag) = args.options.given().next() {
-        let error = UserError::new(format!("{flag} does not apply to the copy of a sweep"));
-        return Err(error.with_help("pass it to `lbsim sweep`").into());
-    }
     let base = text_at(input, "base").expect("a sweep has a base");
     let name = Path::new(&base).file_stem().unwrap_or_default();
     let text = input.text.replace(&base, &name.to_string_lossy());

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use lbsim_report::analysis::scenario::{display_name, is_sweep};
 use lbsim_report::error::{CliError, EXIT_TEMPORARY};
-use lbsim_web::api::Session;
+use lbsim_web::api::{MAX_SIDES, Session};
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 use tempfile::TempDir;
 
+use super::experiment::Setup;
 use crate::input::ScenarioInput;
 use crate::options::Options;
 use crate::server::Server;
@@ -41,28 +42,39 @@ pub struct UiArgs {
     options: Options,
 }
 
-/// Opens the scenario with the options applied, or else the tour.
-fn open_session(args: &UiArgs, custom: &[CustomPolicy]) -> Result<Session, UserError> {
-    if args.file.is_none() && args.options.given().next().is_none() {
-        return Ok(Session::new(custom));
+impl UiArgs {
+    /// Opens the scenario with the options applied, or else the tour. Also returns the number of its
+    /// policies, or 0 if it is the tour or invalid.
+    pub fn load(&self, custom: &[CustomPolicy]) -> Result<(Session, usize), CliError> {
+        if self.file.is_none() && self.options.given().next().is_none() {
+            return Ok((Session::new(custom), 0));
+        }
+        let setup = Setup::load(self.file.as_slice(), &self.options, custom)?;
+        let ScenarioInput { file, text, .. } = &setup.input;
+        if is_sweep(text) {
+            let error =
+                UserError::new(format!("{} is a sweep, not a scenario", display_name(file)));
+            return Err(error
+                .with_help("`lbsim sweep` writes charts to report.html")
+                .into());
+        }
+        let overrides = setup.overrides()?;
+        let scenario = setup.input.parse_settings(&overrides);
+        let policies = scenario.map_or(0, |scenario| scenario.policies.len());
+        Ok((Session::open(file, text, &overrides, custom)?, policies))
     }
-    let input = ScenarioInput::open(args.file.as_slice(), custom)?;
-    let ScenarioInput { file, text, .. } = &input;
-    if is_sweep(text) {
-        let name = display_name(file);
-        return Err(
-            UserError::new(format!("{name} is a sweep, not a scenario")).with_help(format!(
-                "for charts, use `lbsim sweep {name} --html report.html`"
-            )),
-        );
-    }
-    Session::open(file, text, &args.options.overrides(&input)?, custom)
 }
 
 /// Runs `lbsim ui` until the process is interrupted.
 pub fn ui(args: &UiArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
-    args.options.reject_lists()?;
-    let server = Server::new(open_session(args, custom)?, args.port)?;
+    let (session, policies) = args.load(custom)?;
+    if policies > MAX_SIDES && !args.options.policies().is_empty() {
+        print_status(format_args!(
+            "note: the page shows {MAX_SIDES} of the {policies} policies at a time; click the name \
+             of one to change it"
+        ));
+    }
+    let server = Server::new(session, args.port)?;
     let stop = Arc::new(AtomicBool::new(false));
     let interruption = signals::install_handlers(&stop)?;
     let address = server.address();

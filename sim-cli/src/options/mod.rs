@@ -3,49 +3,87 @@
 //! Every option is a shorthand for scenario keys. One value overrides the keys, and several values
 //! make an axis.
 
+mod changes;
+mod fault;
+mod named;
 mod policy;
 mod shorthand;
 mod slo;
 
 use clap::{Arg, ArgAction, ArgMatches};
 use lbsim_report::analysis::scenario::{is_sweep, parse_override};
-use lbsim_report::format::errors::option_error;
-use lbsim_runner::sweep::file::POLICY;
-use lbsim_runner::sweep::options::{OptionAxis, OptionValue};
+use lbsim_runner::sweep::file::{FAULTS, POLICY};
+use lbsim_runner::sweep::options::OptionValue;
+use lbsim_runner::sweep::values::{expand_range, parse_list, split_list};
 use sim_core::UserError;
-use sim_core::config::{Origin, System};
-use sim_core::settings::{Value, path_covers};
+use sim_core::config::System;
+use sim_core::settings::Value;
 
-pub use self::policy::{NamedPolicy, PolicyList};
-use self::shorthand::{Choice, SHORTHANDS, Shorthand};
+pub use self::changes::Changes;
+use self::fault::FaultList;
+pub use self::policy::NamedPolicy;
+pub(crate) use self::shorthand::SHORTHANDS;
+use self::shorthand::{Choice, Shorthand};
 pub use self::slo::Slo;
 use crate::input::ScenarioInput;
 
 /// The heading of the options in the help.
 pub const HEADING: &str = "Options that change the scenario";
 
+/// The option that changes any key.
+pub const SET: &str = "--set";
+const FAULT: &str = "--fault";
+
+/// The keys of a fault whose value can be a range of IDs, such as `0..4`. Such a range is no axis.
+const TARGET_KEYS: [&str; 2] = ["servers", "nodes"];
+
 /// The options of a command line that change its scenario.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// The shorthands that were given, each with its one or more values.
-    shorthands: Vec<(&'static Shorthand, Vec<Choice>)>,
-    /// The arguments of `--policy`.
-    pub(crate) policy_lists: Vec<PolicyList>,
-    /// The limits of `--slo`.
-    pub(crate) slo: Option<Slo>,
-    /// The keys and values of `--set`.
-    pub set: Vec<(String, String)>,
+    /// In the order given. Only `--fault` and `--set` can occur more than once.
+    arguments: Vec<Argument>,
 }
 
-/// The value that an option gives to a scenario key.
-#[derive(Debug)]
-pub struct OptionOverride {
-    /// The option, such as `--rate`.
-    pub flag: &'static str,
-    /// The dotted key.
-    pub key: String,
-    /// The value.
-    pub value: Value,
+/// One option with its parsed argument.
+#[derive(Clone)]
+enum Argument {
+    Shorthand(&'static Shorthand, Vec<Choice>),
+    Policies(Vec<NamedPolicy>),
+    Faults(FaultList),
+    Slo(Slo),
+    /// `--set` with a key and its one value.
+    Set(String, String),
+    /// `--set` with a key and a list or a range of values.
+    SetAxis(String, Vec<String>),
+}
+
+impl Argument {
+    const fn flag(&self) -> &'static str {
+        match self {
+            Self::Shorthand(option, _) => option.flag,
+            Self::Policies(_) => "--policy",
+            Self::Faults(_) => FAULT,
+            Self::Slo(_) => "--slo",
+            Self::Set(..) | Self::SetAxis(..) => SET,
+        }
+    }
+
+    /// Parses the argument of `--set`. A comma at the end makes an axis of a single value.
+    fn parse_set(text: &str) -> Result<Self, String> {
+        let (key, value) = parse_override(text)?;
+        if split_list(&value).len() > 1 {
+            let values = parse_list(value.strip_suffix(',').unwrap_or(&value))?;
+            return Ok(Self::SetAxis(key, values));
+        }
+        let is_target = key
+            .rsplit('.')
+            .next()
+            .is_some_and(|it| TARGET_KEYS.contains(&it));
+        match expand_range(&value) {
+            Some(_) if !is_target => Ok(Self::SetAxis(key, parse_list(&value)?)),
+            _ => Ok(Self::Set(key, value)),
+        }
+    }
 }
 
 impl clap::Args for Options {
@@ -61,16 +99,24 @@ impl clap::Args for Options {
 /// A command may have only some of [`Options::arguments`].
 impl clap::FromArgMatches for Options {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut shorthands = Vec::new();
-        for shorthand in &SHORTHANDS {
-            let choices = values_of::<Vec<Choice>>(matches, shorthand.flag).pop();
-            shorthands.extend(choices.map(|choices| (shorthand, choices)));
+        let mut numbered = Vec::new();
+        for id in matches.ids().map(clap::Id::as_str) {
+            // The ID of any other option of the command is the name of its field.
+            if id.starts_with("--")
+                && let Some(values) = matches.get_many::<Argument>(id)
+                && let Some(indices) = matches.indices_of(id)
+            {
+                let replaced = if [FAULT, SET].contains(&id) {
+                    0
+                } else {
+                    values.len() - 1
+                };
+                numbered.extend(indices.zip(values.cloned()).skip(replaced));
+            }
         }
+        numbered.sort_by_key(|(index, _)| *index);
         Ok(Self {
-            shorthands,
-            policy_lists: values_of(matches, "--policy"),
-            slo: values_of(matches, "--slo").pop(),
-            set: values_of(matches, "--set"),
+            arguments: numbered.into_iter().map(|(_, it)| it).collect(),
         })
     }
 
@@ -80,15 +126,6 @@ impl clap::FromArgMatches for Options {
     }
 }
 
-/// Returns the parsed arguments of an option, or none if the command does not have the option.
-fn values_of<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, flag: &str) -> Vec<T> {
-    if !matches.ids().any(|id| id == flag) {
-        return Vec::new();
-    }
-    let values = matches.get_many(flag);
-    values.into_iter().flatten().cloned().collect()
-}
-
 /// Declares an option with a value. Its ID is `flag`.
 fn argument(flag: &'static str, value_name: &'static str, help: &'static str) -> Arg {
     Arg::new(flag)
@@ -96,14 +133,17 @@ fn argument(flag: &'static str, value_name: &'static str, help: &'static str) ->
         .value_name(value_name)
         .help(help)
         .help_heading(HEADING)
+        .action(ArgAction::Append)
 }
 
 impl Options {
     /// Returns the declarations of all options. The ID of each is its flag, such as `--rate`.
     pub fn arguments() -> impl Iterator<Item = Arg> {
-        let shorthands = SHORTHANDS
-            .iter()
-            .map(|it| argument(it.flag, it.value_name, it.help).value_parser(it.parse));
+        let shorthands = SHORTHANDS.iter().map(|option| {
+            let parse =
+                move |text: &str| (option.parse)(text).map(|it| Argument::Shorthand(option, it));
+            argument(option.flag, option.value_name, option.help).value_parser(parse)
+        });
         let policy = argument(
             "--policy",
             "NAMES",
@@ -118,154 +158,155 @@ impl Options {
              which is 1% unless stated. Latency counts only if it has a limit: the mean or any \
              percentile",
         );
+        let fault = argument(
+            FAULT,
+            "KINDS",
+            "Fault to inject: crash, hang, 'slow(factor=5,servers=10%)', restart, none. See `lbsim \
+             list faults`. It hits one server, and a restart hits all. It starts when the warm-up \
+             ends and lasts until the run ends, unless it has `at` or `for`. A comma compares faults, \
+             and repeating the option combines them. They replace the faults of a file",
+        );
         let set = argument(
-            "--set",
+            SET,
             "KEY=VALUE",
-            "Override any scenario key, such as heartbeat.interval=1s. See `lbsim list keys`",
+            "Override any scenario key, such as heartbeat.loss=5%. See `lbsim list keys`. It can be \
+             repeated",
         );
         shorthands.chain([
-            (policy.action(ArgAction::Append)).value_parser(PolicyList::parse),
-            slo.value_parser(clap::value_parser!(Slo)),
-            set.action(ArgAction::Append).value_parser(parse_override),
+            policy.value_parser(|text: &str| policy::parse_policies(text).map(Argument::Policies)),
+            fault.value_parser(|text: &str| FaultList::parse(text).map(Argument::Faults)),
+            slo.value_parser(|text: &str| text.parse().map(Argument::Slo)),
+            set.value_parser(Argument::parse_set),
         ])
     }
 
     /// Returns the flags of the options that were given.
     pub fn given(&self) -> impl Iterator<Item = &'static str> {
-        let others = [
-            (!self.policy_lists.is_empty()).then_some("--policy"),
-            self.slo.is_some().then_some("--slo"),
-            (!self.set.is_empty()).then_some("--set"),
-        ];
-        let shorthands = self.shorthands.iter().map(|(option, _)| option.flag);
-        shorthands.chain(others.into_iter().flatten())
+        self.arguments.iter().map(Argument::flag)
     }
 
     /// Returns the policies of `--policy`.
-    pub fn policies(&self) -> Vec<NamedPolicy> {
-        policy::resolve(&self.policy_lists)
+    pub fn policies(&self) -> &[NamedPolicy] {
+        let policies = self.arguments.iter().find_map(|argument| match argument {
+            Argument::Policies(policies) => Some(&policies[..]),
+            _ => None,
+        });
+        policies.unwrap_or_default()
+    }
+
+    /// Returns the limits of `--slo`.
+    pub(crate) fn slo(&self) -> Option<&Slo> {
+        self.arguments.iter().find_map(|argument| match argument {
+            Argument::Slo(slo) => Some(slo),
+            _ => None,
+        })
     }
 
     /// Removes a shorthand such as `--rate`, and returns the first value that it gives to its keys.
     pub fn take(&mut self, flag: &str) -> Option<Value> {
-        let index = self.shorthands.iter().position(|(it, _)| it.flag == flag)?;
-        let (_, mut choices) = self.shorthands.remove(index);
-        Some(choices.swap_remove(0).value)
+        let index = self.given().position(|it| it == flag)?;
+        match self.arguments.remove(index) {
+            Argument::Shorthand(_, mut choices) => Some(choices.swap_remove(0).value),
+            _ => None,
+        }
     }
 
     /// Fails if a shorthand has several values, for a command that handles one scenario.
     pub fn reject_lists(&self) -> Result<(), UserError> {
-        match self.lists().next() {
-            Some((option, _)) => Err(
-                UserError::new(format!("{} has several values", option.flag))
-                    .with_help("give one, or compare them with `lbsim sweep`"),
-            ),
-            None => Ok(()),
+        for argument in &self.arguments {
+            if matches!(argument, Argument::Shorthand(_, choices) if choices.len() > 1) {
+                return Err(several_values(argument.flag()));
+            }
         }
+        Ok(())
     }
 
-    /// Returns the shorthands that have several values.
-    fn lists(&self) -> impl Iterator<Item = &(&'static Shorthand, Vec<Choice>)> {
-        let shorthands = self.shorthands.iter();
-        shorthands.filter(|(_, choices)| choices.len() > 1)
-    }
-
-    /// Returns an axis for each shorthand that has several values. `scenario` has the keys of the file.
-    pub(crate) fn axes(&self, scenario: &Value) -> Result<Vec<OptionAxis>, UserError> {
-        let mut axes = Vec::new();
-        for (option, choices) in self.lists() {
-            let keys = option.keys_in(scenario)?;
-            let to_value = |Choice { label, value }: &Choice| OptionValue {
-                label: label.clone(),
-                overrides: (keys.iter().map(|key| (key.clone(), value.to_string()))).collect(),
-            };
-            axes.push(OptionAxis {
-                option: option.flag.to_owned(),
-                key: keys[0].clone(),
-                values: choices.iter().map(to_value).collect(),
-            });
-        }
-        Ok(axes)
-    }
-
-    /// Expands all options except `--set` and the axes. `scenario` has the keys of the file.
+    /// Applies the options in order to `scenario`, which has the keys of a file. It is `None` if the
+    /// file is invalid. Then only `--set` applies, and the command reports the file's errors later.
     ///
     /// # Errors
     /// An option has no single key in the scenario, so that it would be ambiguous or have no effect.
-    pub fn expand(&self, scenario: &Value) -> Result<Vec<OptionOverride>, UserError> {
-        let mut overrides = Vec::new();
-        let mut add = |flag, key, value| overrides.push(OptionOverride { flag, key, value });
-        for (option, choices) in &self.shorthands {
-            if let [Choice { value, .. }] = &choices[..] {
-                for key in option.keys_in(scenario)? {
-                    add(option.flag, key, value.clone());
+    pub fn changes(&self, scenario: Option<&Value>) -> Result<Changes, UserError> {
+        let mut changes = Changes::new(scenario.cloned().unwrap_or_default());
+        let mut fault_lists = Vec::new();
+        for argument in &self.arguments {
+            let flag = argument.flag();
+            match (argument, scenario) {
+                (Argument::Set(key, value), _) => changes.set(flag, key, value.clone()),
+                (Argument::SetAxis(key, values), _) => {
+                    let to_value = |text: &String| OptionValue {
+                        label: text.clone(),
+                        overrides: vec![(key.clone(), text.clone())],
+                    };
+                    let arguments = vec![format!("{key}={}", values.join(","))];
+                    changes.push(flag, arguments, key, values.iter().map(to_value).collect());
+                }
+                (_, None) => {}
+                (Argument::Shorthand(option, choices), Some(scenario)) => {
+                    // After `--set` has added a group of servers, an option applies to all groups if
+                    // it can, and otherwise to that of the file.
+                    let (key, values) = (option.values(choices, changes.scenario()))
+                        .or_else(|_| option.values(choices, scenario))?;
+                    let labels: Vec<&str> = choices.iter().map(|it| &*it.label).collect();
+                    changes.add(flag, vec![labels.join(",")], &key, values);
+                }
+                (Argument::Policies(policies), Some(scenario)) => {
+                    changes.set(flag, POLICY, policy_value(policies, scenario).to_string());
+                    for (key, value) in policies.iter().flat_map(NamedPolicy::overrides) {
+                        changes.set(flag, &key, value.to_string());
+                    }
+                }
+                (Argument::Faults(list), Some(_)) => {
+                    fault_lists.push(list);
+                    let arguments = fault_lists.iter().map(|it| it.argument()).collect();
+                    changes.add(flag, arguments, FAULTS, fault::combine(&fault_lists));
+                }
+                (Argument::Slo(slo), Some(_)) => {
+                    for (metric, limit) in slo.limits(changes.scenario().has("slo")) {
+                        changes.set(flag, &format!("slo.{metric}"), format!("\"<= {limit}\""));
+                    }
                 }
             }
         }
-        let policies = self.policies();
-        if let Some(value) = policy_value(&policies, scenario) {
-            add("--policy", POLICY.to_owned(), value);
-        }
-        for (key, value) in policies.iter().flat_map(NamedPolicy::overrides) {
-            add("--policy", key, value);
-        }
-        if let Some(slo) = &self.slo {
-            for (metric, limit) in slo.limits(scenario.has("slo")) {
-                add(
-                    "--slo",
-                    format!("slo.{metric}"),
-                    format!("<= {limit}").into(),
-                );
-            }
-        }
-        Ok(overrides)
+        Ok(changes)
     }
 
-    /// Returns the keys of `input` that the options with one value change, and their values as `--set`
-    /// takes them.
+    /// Returns the keys of `input` that the options change, and their values as `--set` takes them.
     ///
     /// # Errors
-    /// An option does not apply to the scenario, its value is invalid there, or `--set` would undo it.
+    /// An option is an axis or does not apply to the scenario, or its value is invalid there.
     pub fn overrides(&self, input: &ScenarioInput) -> Result<Vec<(String, String)>, UserError> {
-        let expanded = match input.settings() {
-            Some(scenario) => self.expand(&scenario)?,
-            None => Vec::new(),
-        };
-        for OptionOverride { flag, key, .. } in &expanded {
-            if let Some((other, _)) = self.set.iter().find(|(other, _)| path_covers(other, key)) {
-                return Err(
-                    UserError::new(format!("{flag} and --set {other} both set `{key}`"))
-                        .with_help("omit one of them"),
-                );
+        let changes = self.changes(input.settings().as_ref())?;
+        match changes.axes().first() {
+            Some(axis) if axis.values.len() > 1 => return Err(several_values(&axis.option)),
+            Some(axis) => {
+                let error = UserError::new(format!("{} needs a plain value here", axis.option));
+                return Err(error.with_help("`lbsim run` and `lbsim sweep` accept this one"));
             }
+            None => {}
         }
-        let pairs = expanded
-            .iter()
-            .map(|it| (it.key.clone(), it.value.to_string()));
-        let overrides: Vec<_> = pairs.chain(self.set.iter().cloned()).collect();
-        if expanded.is_empty() || is_sweep(&input.text) {
-            return Ok(overrides);
-        }
-        // The command would report these errors as those of a `--set` that the user never typed.
-        for error in input.parse_settings(&overrides).err().unwrap_or_default() {
-            let is_cause = |it: &&OptionOverride| {
-                error.origin == Origin::Override(format!("{}={}", it.key, it.value))
-            };
-            if let Some(OptionOverride { flag, .. }) = expanded.iter().find(is_cause) {
-                return Err(option_error(flag, &error, &input.custom_policies));
-            }
+        let overrides = changes.overrides();
+        if !is_sweep(&input.text)
+            && self.given().any(|flag| flag != SET)
+            && let Err(errors) = input.parse_settings(&overrides)
+            && let Some(error) = changes.describe_error(&errors, &input.custom_policies)
+        {
+            return Err(error);
         }
         Ok(overrides)
     }
 }
 
-/// Describes what the built-in `scenario` contributes, one statement per line: the options for the
-/// values that it states and that none of `changed_keys` replaces, and that the rest are defaults.
-pub(crate) fn describe_assumed(scenario: &Value, changed_keys: &[&str]) -> String {
-    let is_assumed = |key: &str| {
-        let overlaps = |changed: &&str| path_covers(changed, key) || path_covers(key, changed);
-        !changed_keys.iter().any(overlaps)
-    };
+/// Creates the error of a command that handles one scenario, for an `option` that is an axis.
+pub(crate) fn several_values(option: &str) -> UserError {
+    UserError::new(format!("{option} has several values"))
+        .with_help("give one, or compare them with `lbsim sweep`")
+}
+
+/// Describes what the built-in `scenario` contributes, as the options for the values that it states
+/// and that the `changes` leave.
+pub(crate) fn describe_assumed(scenario: &Value, changes: &Changes) -> String {
+    let is_assumed = |key: &str| !changes.affects(key);
     let mut options = Vec::new();
     for option in &SHORTHANDS {
         let key = &option.keys_in(scenario).expect("all options apply to it")[0];
@@ -288,20 +329,19 @@ pub(crate) fn describe_assumed(scenario: &Value, changed_keys: &[&str]) -> Strin
         let names: Vec<&str> = policies.iter().filter_map(|it| it.as_str()).collect();
         options.push(format!("`--policy {}`", names.join(",")));
     }
-    let has_default_design = ["design", "heartbeat", "gossip", "subset"].map(is_assumed);
-    let defaults = if has_default_design.contains(&false) {
-        "Other keys have their defaults."
-    } else {
-        "Other keys have their defaults, so servers broadcast heartbeats."
-    };
-    format!("{}\n{defaults}", options.join(" "))
-        .trim()
-        .to_owned()
+    if is_assumed("design")
+        && is_assumed("gossip")
+        && is_assumed("subset")
+        && is_assumed("heartbeat.fanout")
+    {
+        options.push("`--design broadcast`".to_owned());
+    }
+    options.join(" ")
 }
 
-/// Returns the value of `policy` for the `policies` of `--policy`, if there are any. Another
+/// Returns the value of `policy` for the `policies` of `--policy`. Another
 /// algorithm of the same proxy keeps the proxy's settings, so that only the algorithm differs.
-fn policy_value(policies: &[NamedPolicy], scenario: &Value) -> Option<Value> {
+fn policy_value(policies: &[NamedPolicy], scenario: &Value) -> Value {
     if let Some((system, configured)) = configured_proxy(scenario)
         && policies.iter().any(|policy| policy.is_of(system))
     {
@@ -313,14 +353,11 @@ fn policy_value(policies: &[NamedPolicy], scenario: &Value) -> Option<Value> {
             }
         };
         let tables = policies.iter().map(|it| (&it.name, settings_of(it)));
-        return Some(Value::table(tables));
+        return Value::table(tables);
     }
     match policies {
-        [] => None,
-        [policy] => Some(policy.name.as_str().into()),
-        _ => Some(Value::list(
-            policies.iter().map(|it| it.name.as_str().into()),
-        )),
+        [policy] => policy.name.as_str().into(),
+        _ => Value::list(policies.iter().map(|it| it.name.as_str().into())),
     }
 }
 

@@ -1,7 +1,10 @@
 //! The options that stand for scenario keys. Each is declared once, in [`SHORTHANDS`].
 
-use lbsim_runner::sweep::values::parse_list;
+use lbsim_runner::sweep::file::TRAFFIC;
+use lbsim_runner::sweep::options::OptionValue;
+use lbsim_runner::sweep::values::{Quantity, Unit, parse_list};
 use sim_core::UserError;
+use sim_core::settings::prelude::OFF;
 use sim_core::settings::units::parse_duration;
 use sim_core::settings::{RawRate, TomlNode, Value, parse_rate};
 
@@ -13,6 +16,8 @@ pub struct Shorthand {
     pub value_name: &'static str,
     /// Its help. `-h` shows the first sentence.
     pub help: &'static str,
+    /// A valid argument, which replaces an invalid one in the command that an error suggests.
+    pub example: &'static str,
     /// Parses its argument into one or more values.
     pub parse: fn(&str) -> Result<Vec<Choice>, String>,
     /// Returns the keys that it sets in a scenario.
@@ -57,20 +62,48 @@ impl Shorthand {
             .with_help(help)
         })
     }
+
+    /// Returns the name of the axis that `choices` form, and the overrides of each. Fails like
+    /// [`Self::keys_in`].
+    pub fn values(
+        &self,
+        choices: &[Choice],
+        scenario: &Value,
+    ) -> Result<(String, Vec<OptionValue>), UserError> {
+        let keys = if unit_of(&choices[0]) == Some(Unit::Factor) {
+            vec![TRAFFIC.to_owned()]
+        } else {
+            self.keys_in(scenario)?
+        };
+        let to_value = |Choice { label, value }: &Choice| {
+            let to_override = |key: &String| match key.rsplit_once('.') {
+                // `off` is a value of the table that has the key.
+                Some((table, _)) if label == OFF => (table.to_owned(), value.to_string()),
+                _ => (key.clone(), value.to_string()),
+            };
+            OptionValue {
+                label: label.clone(),
+                overrides: keys.iter().map(to_override).collect(),
+            }
+        };
+        Ok((keys[0].clone(), choices.iter().map(to_value).collect()))
+    }
 }
 
-/// All options that stand for keys, in the order of the help and of the axes.
-pub static SHORTHANDS: [Shorthand; 9] = [
+/// All options that stand for keys, in the order of the help.
+pub static SHORTHANDS: [Shorthand; 11] = [
     Shorthand {
         flag: "--rate",
         value_name: "RATE",
-        help: "Total request rate, such as 1200/s, or 70% of the capacity",
+        example: "70%",
+        help: "Total request rate: 1200/s, 70% of the capacity, or 1.5x the scenario's",
         parse: parse_rates,
         keys: rate_keys,
     },
     Shorthand {
         flag: "--service-time",
         value_name: "TIME",
+        example: "20ms",
         help: "Processing time per request, such as 60ms. It excludes queueing, and applies to all \
                servers. Give the mean, or two statistics: mean=60ms,p99=300ms",
         parse: |text| parse_choices(text, parse_service_time),
@@ -79,6 +112,7 @@ pub static SHORTHANDS: [Shorthand; 9] = [
     Shorthand {
         flag: "--servers",
         value_name: "N",
+        example: "40",
         help: "Number of servers",
         parse: |text| parse_choices(text, parse_count),
         keys: server_count_keys,
@@ -86,6 +120,7 @@ pub static SHORTHANDS: [Shorthand; 9] = [
     Shorthand {
         flag: "--concurrency",
         value_name: "N",
+        example: "4",
         help: "Requests that one server processes concurrently. These are its workers or threads",
         parse: |text| parse_choices(text, parse_count),
         keys: |scenario| keys_in_all_groups(scenario, "concurrency"),
@@ -93,13 +128,33 @@ pub static SHORTHANDS: [Shorthand; 9] = [
     Shorthand {
         flag: "--balancers",
         value_name: "N",
+        example: "4",
         help: "Number of load balancers",
         parse: |text| parse_choices(text, parse_count),
         keys: |scenario| count_keys(scenario, "nodes.count", "load balancers"),
     },
     Shorthand {
+        flag: "--heartbeat",
+        value_name: "TIME",
+        example: "1s",
+        help: "Time between the heartbeats of a server, or off. Unless `heartbeat.failure_timeout` \
+               is set, the failure timeout grows with it",
+        parse: |text| parse_choices(text, |text| parse_time_or(OFF, text)),
+        keys: |_| Ok(vec!["heartbeat.interval".to_owned()]),
+    },
+    Shorthand {
+        flag: "--design",
+        value_name: "NAME",
+        example: "gossip",
+        help: "How the state of the servers travels, such as broadcast or gossip. See `lbsim list \
+               keys design`",
+        parse: |text| parse_choices(text, |name| Ok(name.into())),
+        keys: |_| Ok(vec!["design".to_owned()]),
+    },
+    Shorthand {
         flag: "--seed",
         value_name: "N",
+        example: "1",
         help: "Seed of the random numbers",
         parse: |text| parse_choices(text, parse_seed),
         keys: |_| Ok(vec!["seed".to_owned()]),
@@ -107,20 +162,24 @@ pub static SHORTHANDS: [Shorthand; 9] = [
     Shorthand {
         flag: "--duration",
         value_name: "TIME",
-        help: "Simulated time of each run, such as 60s. It includes the warm-up",
+        example: "60s",
+        help: "Simulated time of each run, such as 60s. It includes the warm-up. By default, it is \
+               raised until the options' faults are detected and their restarts have ended",
         parse: |text| parse_choices(text, parse_time),
         keys: |_| Ok(vec!["duration".to_owned()]),
     },
     Shorthand {
         flag: "--warmup",
         value_name: "TIME",
+        example: "5s",
         help: "Time at the start of each run that is not measured, or auto",
-        parse: |text| parse_choices(text, parse_warmup),
+        parse: |text| parse_choices(text, |text| parse_time_or("auto", text)),
         keys: |_| Ok(vec!["warmup".to_owned()]),
     },
     Shorthand {
         flag: "--replications",
         value_name: "N",
+        example: "5",
         help: "Number of runs of each policy and setting",
         parse: |text| parse_choices(text, parse_count),
         keys: |_| Ok(vec!["replications".to_owned()]),
@@ -163,19 +222,29 @@ fn parse_rates(text: &str) -> Result<Vec<Choice>, String> {
         return Err(THOUSANDS_HELP.to_owned());
     }
     let rates = parse_choices(text, parse_one_rate)?;
-    let is_percent = |rate: &Choice| rate.label.ends_with('%');
-    if rates.iter().any(is_percent) && !rates.iter().all(is_percent) {
-        return Err("write % after each value or after none".to_owned());
+    if rates.iter().any(|rate| unit_of(rate) != unit_of(&rates[0])) {
+        return Err("write the same unit after each value: /s, % or x".to_owned());
     }
     Ok(rates)
 }
 
-/// Parses a rate. A number without a unit is per second.
+fn unit_of(choice: &Choice) -> Option<Unit> {
+    Quantity::parse(&choice.label).map(|quantity| quantity.unit)
+}
+
+/// Parses a rate or a factor. A number without a unit is per second.
 fn parse_one_rate(text: &str) -> Result<Value, String> {
+    if let Some(Quantity {
+        number,
+        unit: Unit::Factor,
+    }) = Quantity::parse(text)
+    {
+        return Ok(format!("{number}x").into());
+    }
     match parse_rate(text).or_else(|_| parse_rate(&format!("{text}/s"))) {
         Ok(RawRate::PerSecond(rate)) => Ok(format!("{rate}/s").into()),
         Ok(RawRate::Percent(percent)) => Ok(format!("{percent}%").into()),
-        Err(_) => Err("expected a rate such as 1200/s or 50000/min".to_owned()),
+        Err(_) => Err("expected a rate such as 1200/s, 50000/min, 70% or 1.5x".to_owned()),
     }
 }
 
@@ -217,11 +286,12 @@ fn parse_time(text: &str) -> Result<Value, String> {
     }
 }
 
-fn parse_warmup(text: &str) -> Result<Value, String> {
-    if text == "auto" {
+/// Parses a time, or accepts `word`.
+fn parse_time_or(word: &str, text: &str) -> Result<Value, String> {
+    if text == word {
         Ok(text.into())
     } else {
-        parse_time(text)
+        parse_time(text).map_err(|problem| format!("{problem}, or {word}"))
     }
 }
 
@@ -232,7 +302,7 @@ fn rate_keys(scenario: &Value) -> Result<Vec<String>, Ambiguity> {
         Some(key) => Ok(vec![key]),
         None => Err(Ambiguity {
             feature: "no constant request rate".to_owned(),
-            help: "to scale any traffic, use `lbsim sweep --traffic 2x`".to_owned(),
+            help: "to scale any traffic, give a factor: --rate 2x".to_owned(),
         }),
     }
 }

@@ -18,12 +18,103 @@ fn options(arguments: &str) -> Options {
     Command::try_parse_from(words).expect(arguments).options
 }
 
+fn changes(arguments: &str, scenario: &str) -> Result<Changes, UserError> {
+    options(arguments).changes(Some(&TomlNode::built_in(scenario)))
+}
+
+/// Lists the overrides in the order in which they apply. An axis is `POSITION:KEY=LABELS`, at the end.
 fn overrides(arguments: &str, scenario: &str) -> Result<String, UserError> {
-    let overrides = options(arguments).expand(&TomlNode::built_in(scenario))?;
-    let texts = overrides
-        .iter()
-        .map(|it| format!("{}={}", it.key, it.value));
-    Ok(texts.collect::<Vec<_>>().join(" "))
+    let changes = changes(arguments, scenario)?;
+    let fixed = changes
+        .overrides()
+        .into_iter()
+        .map(|(key, value)| format!("{key}={value}"));
+    let axes = changes.axes().into_iter().map(|axis| {
+        let labels: Vec<&str> = axis.values.iter().map(|it| &*it.label).collect();
+        format!("{}:{}={}", axis.position, axis.key, labels.join("|"))
+    });
+    Ok(fixed.chain(axes).collect::<Vec<_>>().join(" "))
+}
+
+fn assert_overrides(cases: &[(&str, &str)]) {
+    for (arguments, expected) in cases {
+        assert_eq!(
+            overrides(arguments, ONE_GROUP).as_deref(),
+            Ok(*expected),
+            "{arguments}"
+        );
+    }
+}
+
+#[test]
+fn the_later_value_of_an_option_or_a_key_wins() {
+    assert_overrides(&[
+        ("--servers 1,2 --servers 3", "servers.0.count=3"),
+        ("--policy a(k=1) --policy b", "policy=\"b\""),
+        (
+            "--rate 2x --rate 5%",
+            "workload.arrivals.constant.rate=\"5%\"",
+        ),
+        ("--set nodes.count=1,2 --balancers 3", "nodes.count=3"),
+        ("--balancers 3 --set nodes.count=1,2", "0:nodes.count=1|2"),
+        (
+            "--heartbeat 1s,off --set heartbeat.interval=2s",
+            "heartbeat.interval=2s",
+        ),
+        (
+            "--set heartbeat.loss=1%,2% --heartbeat off",
+            "heartbeat=\"off\"",
+        ),
+        (
+            "--set seed=1 --balancers 1,2 --set a=1",
+            "seed=1 a=1 1:nodes.count=1|2",
+        ),
+    ]);
+}
+
+#[test]
+fn a_setting_of_a_fault_or_a_policy_can_come_before_it() {
+    assert_overrides(&[
+        (
+            "--set faults.0.at=4s --fault crash",
+            "faults=[{crash = {}}] faults.0.at=4s",
+        ),
+        (
+            "--set faults.0.at=4s --fault crash(at=5s)",
+            "faults=[{at = \"5s\", crash = {}}]",
+        ),
+        ("--set policy.a.k=1 --policy a", "policy=\"a\" policy.a.k=1"),
+        (
+            "--set policy.a.k=1 --policy a(k=2)",
+            "policy=\"a\" policy.a.k=2",
+        ),
+    ]);
+}
+
+#[test]
+fn a_comma_compares_faults_and_a_repetition_combines_them() {
+    assert_overrides(&[
+        ("--fault none", "faults=[]"),
+        (
+            "--fault hang(for=1s,servers=3) --fault lie",
+            "faults=[{for = \"1s\", crash = {mode = \"hang\", servers = 3}}, {lie = {}}]",
+        ),
+        ("--fault none,slow(a=1,b=2)", "0:faults=none|slow(a=1,b=2)"),
+        ("--fault none,a --fault none,b", "0:faults=none|b|a|a+b"),
+    ]);
+}
+
+#[test]
+fn a_range_is_an_axis_unless_it_names_targets() {
+    assert_overrides(&[
+        ("--set fleet=0..2", "0:fleet=0|1|2"),
+        ("--set fleet=7,", "0:fleet=7"),
+        (
+            "--set faults.0.crash.servers=0..2",
+            "faults.0.crash.servers=0..2",
+        ),
+        ("--rate 1.5x", "0:traffic=1.5x"),
+    ]);
 }
 
 #[test]
@@ -49,10 +140,10 @@ fn every_shorthand_sets_declared_keys_of_the_built_in_scenario() {
 #[test]
 fn the_assumed_options_describe_the_built_in_scenario() {
     let input = ScenarioInput::built_in(&[]);
-    let assumed = describe_assumed(&input.settings().expect("valid"), &[]);
-    let arguments = assumed.lines().next().expect("a line").replace('`', "");
+    let scenario = input.settings().expect("valid");
+    let arguments = describe_assumed(&scenario, &Changes::new(scenario.clone())).replace('`', "");
     let overrides = options(&arguments).overrides(&input).expect(&arguments);
-    assert_eq!(overrides.len(), 7, "{arguments}");
+    assert_eq!(overrides.len(), 8, "{arguments}");
     assert_eq!(input.parse_settings(&overrides), input.parse_settings(&[]));
 }
 
@@ -66,8 +157,12 @@ fn a_changed_key_is_not_assumed() {
         ("design", "broadcast"),
         ("heartbeat.fanout", "broadcast"),
     ] {
-        assert!(describe_assumed(&scenario, &["seed"]).contains(text));
-        assert!(!describe_assumed(&scenario, &[key]).contains(text), "{key}");
+        let assumed = |key| {
+            let changes = options(&format!("--set {key}=1")).changes(Some(&scenario));
+            describe_assumed(&scenario, &changes.expect(key))
+        };
+        assert!(assumed("seed").contains(text));
+        assert!(!assumed(key).contains(text), "{key}");
     }
 }
 

@@ -39,7 +39,7 @@ fn policies_that_notice_a_fault_at_different_times_get_a_row_each() {
          workload.arrivals.poisson.rate = '200/s'
          faults = [{ at = '2s', crash.servers = '0..1' }, { at = '2s', slow = { servers = '1..2', factor = 2 } }]",
     );
-    let screen = sandbox.stdout("run small.toml --out out --html report.html");
+    let screen = sandbox.stdout("run small.toml --out out");
     let (_, table) = screen.split_once("\nTIME").expect("a table of events");
     insta::assert_snapshot!(
         "policy_rows",
@@ -47,7 +47,7 @@ fn policies_that_notice_a_fault_at_different_times_get_a_row_each() {
     );
     assert_eq!(sandbox.table("out/events.csv")[0]["known_to_all_s"], "inf");
     assert_contains(
-        &sandbox.read("report.html"),
+        &sandbox.read("out/report.html"),
         &[r#""text":"1 server crashes","from_s":2.0"#],
     );
 }

@@ -38,7 +38,7 @@ fn the_recording_is_of_this_suite_and_this_engine() {
     );
 
     // Shards must give what one process has recorded.
-    let sweep = format!("sweep fleets-report --by fleet={CHEAP_FLEETS} --out out");
+    let sweep = format!("sweep fleets-report --set fleet={CHEAP_FLEETS} --out out");
     sandbox.run_quietly(&format!("{sweep} --shard 1/2"));
     sandbox.run_quietly(&sweep);
     let runs = 2 * (RIVALS.len() + 1);
@@ -121,8 +121,8 @@ fn what_the_suite_cannot_do_is_refused() {
         ("--policy mine(lowest=ln(0-1-load))", "undefined"),
         ("--policy active/weight", "mine(lowest="),
         ("--balancers 1,2", "cannot vary on the generated fleets"),
-        ("--by fleet=a,b", "expected seeds"),
-        ("--by fleet=0 --metric p95", "does not apply"),
+        ("--set fleet=a,b", "expected seeds"),
+        ("--set fleet=0 --metric p95", "does not apply"),
     ] {
         sandbox.assert_rejects(&format!("sweep fleets {arguments}"), message);
     }

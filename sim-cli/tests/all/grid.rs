@@ -68,7 +68,7 @@ fn one_command_gives_a_table_a_figure_and_a_report() {
     assert_contains(
         &figure,
         &[
-            ">p99 latency (ms)",
+            ">p99 latency in ms",
             ">load balancers, logarithmic<",
             "#D55E00\" opacity=\"0.18",
             ">has errors<",
@@ -143,12 +143,12 @@ fn a_sweep_file_takes_an_example_ranges_and_options() {
 #[test]
 fn an_axis_without_effect_is_reported() {
     let sandbox = sandbox();
-    let shadowed = "sweep small.toml --set policy.haproxy.health_checks.interval=100ms --by health_checks.interval=10ms,1s";
+    let shadowed = "sweep small.toml --set policy.haproxy.health_checks.interval=100ms --set health_checks.interval=10ms,1s";
     sandbox.assert_rejects(&format!("{shadowed} --policy haproxy"), "has no effect");
     assert_contains(&sandbox.lbsim(shadowed).2, &["is overridden by", "2 of"]);
     for (policy, has_warning) in [("nginx", true), ("two_choices", false)] {
         let text = sandbox.stdout(&format!(
-            "sweep small.toml --policy {policy} --by heartbeat.interval=10ms,100ms"
+            "sweep small.toml --policy {policy} --set heartbeat.interval=10ms,100ms"
         ));
         assert_eq!(
             text.contains("do not use heartbeats"),
@@ -204,7 +204,7 @@ fn an_example_is_described_and_can_be_copied_without_its_assertions() {
 #[test]
 fn saved_results_show_the_same_table_and_take_an_slo() {
     let sandbox = sandbox();
-    let sweep = "sweep small.toml --traffic 1.2x,3x --out saved";
+    let sweep = "sweep small.toml --rate 1x,1.2x,3x --out saved";
     let text = sandbox.stdout(&format!("{sweep} --slo 5%,p99=100ms"));
     insta::assert_snapshot!("traffic", text);
     sandbox.stdout(sweep);
@@ -263,8 +263,8 @@ fn each_mistake_gets_a_way_forward() {
             "lbsim sweep small.toml --balancers 1,4",
         ),
         (
-            "run small.toml --traffic 2x",
-            "lbsim sweep small.toml --traffic 2x",
+            "run small.toml --traffic 1x,2x",
+            "lbsim sweep small.toml --rate 1x,2x",
         ),
         ("run quickstart", "lbsim sweep quickstart"),
         ("run one", "lbsim sweep one"),
@@ -273,26 +273,16 @@ fn each_mistake_gets_a_way_forward() {
         ("run --zzz", "--set KEY=VALUE"),
         ("run --rate 4,200/s", "a comma separates values"),
         ("run small.toml --set gossip=true", "gossip.interval"),
-        ("run small.toml --html chart.png", "figure.svg"),
         ("run small.toml --out results.csv", "`--out results`"),
         ("drill small.toml", "`lbsim-drill`"),
         ("simulate", "`lbsim run`"),
         ("compare small.toml", "`lbsim sweep`"),
         ("sweep", "lbsim sweep quickstart"),
         (
-            "sweep small.toml --by nodes.cuont=1,2",
+            "sweep small.toml --set nodes.cuont=1,2",
             "did you mean `count`?",
         ),
-        (
-            "sweep small.toml --balancers 1,2 --by nodes.count=3,4",
-            "one axis",
-        ),
         ("sweep small.toml --metric speed", "unknown metric `speed`"),
-        (
-            "sweep small.toml --by heartbeat.interval=10ms,20ms --set heartbeat=off",
-            "omit one of them",
-        ),
-        ("sweep one --by gossip.fanout", "is not an axis"),
         ("sweep one --set seed=2", "--set cannot change results"),
         (
             "sweep one small.toml",

@@ -1,4 +1,4 @@
-//! Tests the reports of `--html`: their content, and that they are self-contained.
+//! Tests the reports: their content, and that they are self-contained.
 
 use std::fs;
 use std::io::Read as _;
@@ -24,8 +24,8 @@ fn a_report_matches_the_terminal_output() {
     let zones = SMALL.replace("count = 10", "count = { a = 5, b = 5 }");
     let zones = zones.replace("count = 2\n", "count = { a = 1, b = 1 }\n");
     let sandbox = Sandbox::with_scenario(&(hostile.to_owned() + &zones));
-    let text = sandbox.stdout("run small.toml --set nodes.count.a=2 --out out --html new/run.html");
-    let page = sandbox.read("new/run.html");
+    let text = sandbox.stdout("run small.toml --set nodes.count.a=2 --out out");
+    let page = sandbox.read("out/report.html");
 
     // The report has the headline of the terminal, and the p99 with its confidence interval.
     let plain = |html: &str| {
@@ -40,9 +40,7 @@ fn a_report_matches_the_terminal_output() {
     let p99 = between(best, "<td>", "</td>")[1];
     let p99 = plain(&p99.replace(" ms", " "));
     assert!(p99.contains('±') && text.contains(&p99), "{p99}\n{text}");
-    assert!(
-        page.contains("<code>lbsim run small.toml --set nodes.count.a=2 --html report.html</code>")
-    );
+    assert!(page.contains("<code>lbsim run small.toml --set nodes.count.a=2 --out out</code>"));
     let columns = between(&page, "<th scope=\"col\" title=\"", "\"");
     assert!(
         columns.ends_with(&["cross_zone_share", "zone_utilization_max"]),
@@ -87,28 +85,21 @@ fn a_sweep_report_has_a_figure_and_a_table_for_each_metric() {
          metrics = [\"latency_ms_mean\", \"utilization\", \"herd_index\"]\n[axes]\n\
          policy = [\"two_choices\", \"random\"]\nheartbeat.interval = [\"10ms\", \"20ms\"]\n",
     );
-    sandbox.sweep("out --html sweep.html");
-    let page = sandbox.read("sweep.html");
-    assert_eq!(page, sandbox.read("out/report.html"));
-    let titles = ["mean latency", "utilization", "herd_index"]
+    sandbox.sweep("out");
+    let page = sandbox.read("out/report.html");
+    let titles = ["mean latency", "utilization", "herd index"]
         .map(|it| format!("{it} by heartbeat interval"));
     assert_eq!(between(&page, "<title>", "</title>")[1..], titles);
+    assert_eq!(
+        between(&sandbox.read("out/figure.svg"), "<title>", "</title>"),
+        [titles.join("; ")]
+    );
     assert_eq!(page.matches("<th scope=\"row\">random<").count(), 3);
 }
 
 #[test]
-fn an_unwritable_report_path_is_rejected_before_simulating() {
+fn the_request_log_does_not_overwrite_the_scenario() {
     let sandbox = Sandbox::with_scenario(SMALL);
-    for (html, reason) in [
-        (".", "it is a directory"),
-        ("small.toml", "would overwrite"),
-        ("small.toml/page.html", "small.toml/page.html"),
-    ] {
-        for command in ["run small.toml", "sweep small.toml --out out"] {
-            sandbox.assert_rejects(&format!("{command} --html {html}"), reason);
-        }
-    }
-    // The request log must not overwrite the scenario either.
     sandbox.assert_rejects("run small.toml --log small.toml", "would overwrite");
     assert_eq!(sandbox.read("small.toml"), SMALL);
     assert_eq!(fs::read_dir(sandbox.path("")).expect("a folder").count(), 1);

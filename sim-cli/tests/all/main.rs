@@ -18,6 +18,7 @@ mod list;
 mod memory;
 mod my_policy;
 mod odd_inputs;
+mod questions;
 mod readme;
 mod recordings;
 mod reference;

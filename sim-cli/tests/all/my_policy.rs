@@ -115,7 +115,7 @@ fn the_guide_shows_the_example_and_its_commands_work() {
         let shorter = "--set duration=300ms --set warmup=50ms --replications 1";
         let extra_arguments = match command.split(' ').next() {
             Some("run") => shorter,
-            Some("sweep") => "--by fleet=5",
+            Some("sweep") => "--set fleet=5",
             _ => "",
         };
         let (code, _, stderr) = output(

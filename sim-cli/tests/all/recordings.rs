@@ -42,7 +42,8 @@ fn simulate_points(sweep: &str, numbers: &[usize]) -> (Vec<Row>, usize) {
         sweep: Some(read(&format!("data/sweeps/{sweep}.toml"))),
         ..Inputs::default()
     };
-    let whole = Plan::for_sweep(inputs, &Path::new(ROOT).join("data/sweeps"), &[]).expect(sweep);
+    let whole =
+        Plan::new(inputs, &Path::new(ROOT).join("data/sweeps/sweep.toml"), &[]).expect(sweep);
     let mut plan = Plan {
         specs: Vec::new(),
         points: Vec::new(),

@@ -107,7 +107,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
         let manifest = files.remove(&out.join("manifest.json").display().to_string());
         (files, manifest.expect("a manifest"))
     });
-    assert_eq!(first.len(), 8);
+    assert_eq!(first.len(), 10);
     assert!(first == second, "the files differ");
     let manifest: Value = serde_json::from_slice(&manifest).expect("JSON");
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
@@ -194,7 +194,7 @@ fn the_calls_between_services_are_in_json_csv_and_html() {
          dependency.ads.servers = [{ concurrency = 8, service_time.constant.mean = '1ms' }]
          dependency.ads.faults = [{ at = '0s', fail_fast.servers = '100%' }]",
     )]);
-    let json = sandbox.stdout("run graph.toml --json --out out --html report.html");
+    let json = sandbox.stdout("run graph.toml --json --out out");
     let json: Value = serde_json::from_str(&json).expect("JSON");
     let table = sandbox.read("out/edges.csv");
     let rows: Result<Vec<BTreeMap<String, String>>, _> = csv::Reader::from_reader(table.as_bytes())
@@ -221,7 +221,7 @@ fn the_calls_between_services_are_in_json_csv_and_html() {
     }
     assert!(
         sandbox
-            .read("report.html")
+            .read("out/report.html")
             .contains("front -&gt; ads (optional)")
     );
 }

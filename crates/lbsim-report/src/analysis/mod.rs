@@ -11,6 +11,7 @@ pub mod diagnosis;
 pub mod events;
 pub mod limits;
 pub mod run;
+pub mod run_length;
 pub mod scenario;
 #[cfg(test)]
 mod test_points;

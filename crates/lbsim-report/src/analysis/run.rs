@@ -16,6 +16,7 @@ use sim_core::util::time::Nanos;
 use crate::analysis::comparison::error_rate;
 use crate::analysis::dependencies::has_faults;
 use crate::analysis::diagnosis::{Diagnosis, ScalingLimit, TierDiagnosis};
+use crate::analysis::run_length::{detection_end_ns, restart_end_ns};
 
 /// Smallest change in moves per session, or in the cache hit ratio, that is reported.
 pub const MIN_NOTABLE_CHANGE: f64 = 0.01;
@@ -357,6 +358,13 @@ pub enum Warning {
         /// Duration of the run.
         duration_ns: Nanos,
     },
+    /// The run can end before the load balancers have detected a crash.
+    DetectionUnfinished {
+        /// The latest time of the detection.
+        detection_end_ns: Nanos,
+        /// Duration of the run.
+        duration_ns: Nanos,
+    },
     /// A fault is over before the measurement window starts.
     FaultDuringWarmup {
         /// Start of the fault.
@@ -383,7 +391,7 @@ pub enum Warning {
     },
 }
 
-/// Lists the warnings about the results of one scenario.
+/// Lists the warnings about the results of one scenario or of a grid.
 pub fn warnings(results: &Results) -> Vec<Warning> {
     let points = &results.points;
     let scenario = &*points[0].scenario;
@@ -401,8 +409,12 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
             replications: results.replications(),
         });
     }
-    warnings.extend(check_restarts(scenario));
-    warnings.extend(check_fault_times(scenario));
+    warnings.extend(check_durations(points));
+    warnings.extend(
+        points
+            .iter()
+            .find_map(|point| check_fault_times(&point.scenario)),
+    );
     let policies = labels(points, lacks_load_reports);
     if !policies.is_empty() {
         warnings.push(Warning::NoLoadReports { policies });
@@ -446,39 +458,29 @@ pub fn unsettled_policies(results: &Results) -> Vec<String> {
     labels(&results.points, |point| point.is_settled == Some(false))
 }
 
-fn check_restarts(scenario: &Model) -> Option<Warning> {
-    let end_ns = |(index, fault): (usize, &Fault)| {
-        let FaultKind::Restart {
-            every_ns,
-            down_ns,
-            batch,
-            ..
-        } = &fault.kind
-        else {
-            return None;
-        };
-        let (_, targets) = fault.labeled_targets(scenario, index);
-        let servers = targets.iter().map(Range::len).sum();
-        let batches = usize::div_ceil(servers, batch.size(servers)) as u64;
-        let last_offset_ns = every_ns.saturating_mul(batches.saturating_sub(1));
-        Some(
-            fault
-                .at_ns
-                .saturating_add(last_offset_ns)
-                .saturating_add(*down_ns),
-        )
+/// Warns of the restart and of the detection that outlast a run by most.
+fn check_durations(points: &[Point]) -> impl Iterator<Item = Warning> {
+    let worst = |end_ns: fn(&Model) -> Option<Nanos>| {
+        let times = points.iter().filter_map(|point| {
+            let scenario = point.scenario.resolved_for(point.policy_index);
+            Some((end_ns(&scenario)?, scenario.duration_ns))
+        });
+        times
+            .filter(|(end_ns, duration_ns)| end_ns > duration_ns)
+            .max()
     };
-    let restart_end_ns = scenario
-        .faults
-        .iter()
-        .enumerate()
-        .filter_map(end_ns)
-        .max()?;
-    let duration_ns = scenario.duration_ns;
-    (restart_end_ns > duration_ns).then_some(Warning::RestartUnfinished {
-        restart_end_ns,
-        duration_ns,
-    })
+    let restart =
+        worst(restart_end_ns).map(|(restart_end_ns, duration_ns)| Warning::RestartUnfinished {
+            restart_end_ns,
+            duration_ns,
+        });
+    let detection = worst(detection_end_ns).map(|(detection_end_ns, duration_ns)| {
+        Warning::DetectionUnfinished {
+            detection_end_ns,
+            duration_ns,
+        }
+    });
+    restart.into_iter().chain(detection)
 }
 
 fn check_fault_times(scenario: &Model) -> Option<Warning> {

@@ -7,12 +7,12 @@ mod svg;
 use crate::analysis::comparison::{Capacity, Dimension, Grid, Slice};
 use lbsim_runner::results::Point;
 use lbsim_runner::sweep::values::Unit;
-use sim_core::metrics::{Metric, MetricId};
+use sim_core::metrics::Metric;
 use sim_core::util::format::unique;
 
 pub use self::palette::{Stroke, strokes};
 pub use self::scale::Scale;
-pub use self::svg::{Chart, Line, Sample};
+pub use self::svg::{Chart, Line, Sample, stack};
 use crate::format::metrics;
 use crate::text::results_table::Mark;
 use crate::text::{labels, lower_bound, sweep};
@@ -20,19 +20,33 @@ use crate::text::{labels, lower_bound, sweep};
 /// An axis of durations is in seconds if all but zero are at least this many milliseconds.
 const SECOND_MS: f64 = 1e3;
 
-/// Draws `metric` for one slice of `grid` as an SVG document, with one line per row of its table.
-pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> String {
+/// Draws one slice of `grid` as an SVG document, with one panel for each of `metrics`.
+pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metrics: &[&Metric]) -> String {
+    let mut charts: Vec<Chart> = metrics.iter().map(|it| chart(grid, slice, it)).collect();
+    // The panels share their notes, which go below the last.
+    let notes: Vec<String> = (charts.iter_mut())
+        .flat_map(|chart| std::mem::take(&mut chart.notes))
+        .collect();
+    if let Some(last) = charts.last_mut() {
+        last.notes = unique(notes.into_iter());
+    }
+    stack(&charts)
+}
+
+/// Returns the chart of `metric`, with one line per row of the slice's table.
+fn chart(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> Chart {
     let (rows, across) = (&slice.rows, slice.columns.as_ref().unwrap_or(&slice.rows));
     let (x, positions) = horizontal_axis(slice, across);
-    let (factor, unit) = if metrics::is_fraction(metric) {
-        (100.0, "%")
+    let name = metrics::label(metric);
+    let (factor, y_title) = if metrics::is_fraction(metric) {
+        (100.0, format!("{name} (%)"))
     } else {
-        (1.0, metric.unit)
+        (1.0, metrics::label_with_unit(metric))
     };
     let sample = |point: &Point, x: f64| {
         let estimate = point.estimate(metric);
         let mut marks = Mark::of(point);
-        marks.retain(|mark| *mark != Mark::Errors || metric.name != MetricId::ErrorRate.name());
+        marks.retain(|mark| *mark != Mark::Errors || !metrics::counts_errors(metric));
         Sample {
             x,
             y: estimate
@@ -83,7 +97,6 @@ pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> String {
     if metrics::is_fraction(metric) {
         top = top.min(factor.max(high));
     }
-    let name = metrics::label(metric);
     let mut notes = vec![sweep::describe_points(&slice.points().collect::<Vec<_>>()) + "."];
     if !slice.fixed.is_empty() {
         notes.push(format!("With {}.", labels::slice(slice)));
@@ -100,7 +113,7 @@ pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> String {
         notes.push("A mark above the plot has no value.".to_owned());
     }
     notes.extend(labels::footnotes(slice));
-    let y = Scale::for_results(&format!("{name} ({unit})"), low, high, top);
+    let y = Scale::for_results(&y_title, low, high, top);
     let title = format!("{name} by {}", labels::axis(across.key, slice));
     Chart {
         title,
@@ -109,7 +122,6 @@ pub fn draw(grid: &Grid<'_>, slice: &Slice<'_>, metric: &Metric) -> String {
         lines,
         notes,
     }
-    .to_svg()
 }
 
 /// Returns the axis for a dimension, and the place of each of its values on it.

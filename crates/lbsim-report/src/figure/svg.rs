@@ -70,9 +70,42 @@ impl Sample {
     }
 }
 
+/// A drawn chart, and its edges relative to the top left corner of its plot.
+struct Panel {
+    canvas: Canvas,
+    left: f64,
+    right: f64,
+    bottom: f64,
+}
+
+/// Returns a complete SVG document with the charts one below the other. It can also be part of an HTML
+/// document.
+pub fn stack(charts: &[Chart]) -> String {
+    let panels: Vec<Panel> = charts.iter().map(Chart::draw).collect();
+    let left = panels.iter().map(|it| it.left).fold(0.0, f64::min);
+    let right = panels.iter().map(|it| it.right).fold(0.0, f64::max);
+    let (width, mut height, mut groups) = (right - left + 2.0 * PADDING, 0.0, String::new());
+    for panel in &panels {
+        height += 2.0 * LINE_HEIGHT + PADDING;
+        let (x, elements) = (PADDING - left, &panel.canvas.0);
+        let _ = write!(
+            groups,
+            "<g transform=\"translate({x:.0} {height:.0})\">\n{elements}</g>"
+        );
+        height += panel.bottom + PADDING;
+    }
+    let titles: Vec<&str> = charts.iter().map(|chart| &*chart.title).collect();
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width:.0}\" height=\"{height:.0}\" \
+         viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" font-size=\"13\" fill=\"{INK}\" \
+         font-family=\"Liberation Sans, Arial, Helvetica, sans-serif\">\n<title>{}</title>\n\
+         <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n{groups}</svg>\n",
+        escape(&titles.join("; ")),
+    )
+}
+
 impl Chart {
-    /// Returns a complete SVG document, which can also be part of an HTML document.
-    pub fn to_svg(&self) -> String {
+    fn draw(&self) -> Panel {
         let mut canvas = Canvas::default();
         let (left, mut bottom) = self.draw_axes(&mut canvas);
         for (index, line) in self.lines.iter().enumerate() {
@@ -80,7 +113,6 @@ impl Chart {
         }
         let (right, legend_bottom) = self.draw_legend(&mut canvas);
         let right = right.max(left + 1.2 * text_width(&self.title));
-        let top = -2.0 * LINE_HEIGHT - PADDING;
         canvas.text(
             (left, -1.3 * LINE_HEIGHT),
             "font-size=\"15\" font-weight=\"bold\"",
@@ -100,18 +132,12 @@ impl Chart {
                 &line,
             );
         }
-        let (width, height) = (right - left + 2.0 * PADDING, bottom - top + PADDING);
-        format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width:.0}\" height=\"{height:.0}\" \
-             viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" font-size=\"13\" fill=\"{INK}\" \
-             font-family=\"Liberation Sans, Arial, Helvetica, sans-serif\">\n<title>{}</title>\n\
-             <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n\
-             <g transform=\"translate({:.0} {:.0})\">\n{}</g></svg>\n",
-            escape(&self.title),
-            PADDING - left,
-            -top,
-            canvas.0
-        )
+        Panel {
+            canvas,
+            left,
+            right,
+            bottom,
+        }
     }
 
     fn to_x(&self, value: f64) -> f64 {

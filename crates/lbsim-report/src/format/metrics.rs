@@ -1,9 +1,6 @@
 //! Selects the metrics that tables show, names them, and formats their values.
-//!
-//! Some metrics are always shown, and others only if the scenario uses the feature that they
-//! measure.
 
-use lbsim_runner::results::Point;
+use lbsim_runner::results::{Point, Results};
 use sim_core::UserError;
 use sim_core::config::Model;
 use sim_core::metrics::results::MetricIndex;
@@ -11,135 +8,55 @@ use sim_core::metrics::{METRICS, Metric, MetricId, metric};
 use sim_core::util::statistics::Interval;
 
 use super::number::{self, EstimateParts};
+use crate::analysis::dependencies::has_faults;
 
-/// Metrics that are shown for every scenario.
-const ALWAYS: [MetricId; 6] = [
-    MetricId::ErrorRate,
-    MetricId::LatencyMsMean,
-    MetricId::LatencyMsP50,
-    MetricId::LatencyMsP99,
-    MetricId::LatencyMsP999,
-    MetricId::Utilization,
+/// The endings of metric names that a user may leave out, in the order of preference. `control_bytes`
+/// is `control_bytes_per_s`.
+const OPTIONAL_ENDINGS: [&str; 7] = [
+    "", "_total", "_per_s", "_ms_mean", "_ms_p50", "_ms", "_mean",
 ];
 
-/// Counters that are shown if they are not zero.
-const EVENTS: [MetricId; 10] = [
-    MetricId::Full,
-    MetricId::Refused,
-    MetricId::Rejected,
-    MetricId::TimedOut,
-    MetricId::Lost,
-    MetricId::ErrorResponses,
-    MetricId::InFlight,
-    MetricId::QueuedTotal,
-    MetricId::LeastBadTotal,
-    MetricId::PanicsTotal,
+/// The last words of metric names that say how the values were summarized, each with its label.
+const STATISTICS: [(&str, &str); 5] = [
+    ("mean", "mean"),
+    ("p50", "median"),
+    ("p99", "p99"),
+    ("min", "lowest"),
+    ("max", "highest"),
 ];
 
-type UsesFeature = fn(&Model) -> bool;
-
-/// A test for each feature, and the metrics that are shown if it passes.
-const FEATURES: [(UsesFeature, &[MetricId]); 15] = [
-    (
-        |s| s.servers.iter().any(|group| group.behavior.cores.is_some()),
-        &[MetricId::CpuUtilization, MetricId::WorkerUtilization],
-    ),
-    (
-        |s| !s.is_fault_free(),
-        &[MetricId::DetectionMsMean, MetricId::FalseFailuresTotal],
-    ),
-    (
-        |s| s.health.outlier_detection.is_some(),
-        &[MetricId::EjectionsTotal],
-    ),
-    (|s| s.reports.trust.is_some(), &[MetricId::QuarantinesTotal]),
-    (
-        |s| s.workload.attempts.retries.max > 0,
-        &[
-            MetricId::RetriedTotal,
-            MetricId::RetriesDeniedTotal,
-            MetricId::Amplification,
-        ],
-    ),
-    (
-        |s| s.workload.attempts.hedge.is_some(),
-        &[MetricId::HedgedTotal, MetricId::HedgesDeniedTotal],
-    ),
-    (
-        |s| !s.zone_names().is_empty(),
-        &[
-            MetricId::CrossZoneShare,
-            MetricId::CrossZonePriceMonth,
-            MetricId::ZoneUtilizationMax,
-        ],
-    ),
-    (Model::has_peer_messages, &[MetricId::ControlBytesPerS]),
-    (
-        |s| s.membership.is_some(),
-        &[
-            MetricId::MembersKnownMsMean,
-            MetricId::FalseSuspicionsTotal,
-            MetricId::FalseDeathsTotal,
-        ],
-    ),
-    (
-        Model::is_autoscaled,
-        &[
-            MetricId::ServersMean,
-            MetricId::ServersMax,
-            MetricId::OverloadedS,
-        ],
-    ),
-    (|s| s.subset.is_some(), &[MetricId::ConnectionsCv]),
-    (|s| s.workload.sessions.is_some(), &[MetricId::MovedShare]),
-    (Model::has_cache, &[MetricId::CacheHitRatio]),
-    (
-        |s| s.workload.attempts.connections.is_some(),
-        &[MetricId::IdleServers, MetricId::ConnectionsOpenedTotal],
-    ),
-    (
-        |s| s.has_handshakes() && s.workload.attempts.connections.is_none(),
-        &[MetricId::ConnectionsOpenedTotal],
-    ),
-];
-
-/// Returns the rows of a run's table. `largest_mean` returns a metric's largest mean over all
-/// policies, or `None` if no policy has a value.
-pub fn for_run(
-    scenario: &Model,
-    largest_mean: impl Fn(&Metric) -> Option<f64>,
-) -> Vec<&'static Metric> {
-    let events = EVENTS
-        .into_iter()
-        .filter(|id| largest_mean(id.metric()) > Some(0.0));
-    let features = for_features(scenario).filter(|metric| largest_mean(metric).is_some());
-    ALWAYS
-        .into_iter()
-        .chain(events)
-        .map(MetricId::metric)
-        .chain(features)
-        .collect()
+/// Returns the metrics that the screen and the figure show. Conclusions are about the first.
+///
+/// These are the metrics of `--metric`, or else those of the sweep file. The default is the p99
+/// latency, and with faults also the errors. Those come first unless there are none.
+pub fn shown(results: &Results) -> Vec<&'static Metric> {
+    let [errors, p99] = [MetricId::Errors, MetricId::LatencyMsP99].map(MetricId::metric);
+    let points = || results.points.iter();
+    if !results.extra_metrics.is_empty() {
+        results.extra_metrics.clone()
+    } else if !results.metrics.is_empty() {
+        results.metrics.clone()
+    } else if !points().any(|point| has_faults(&point.scenario)) {
+        vec![p99]
+    } else if points().any(|point| point.mean(errors) > Some(0.0)) {
+        vec![errors, p99]
+    } else {
+        vec![p99, errors]
+    }
 }
 
-/// Lists the metrics for the features that any policy of the scenario uses, followed by the main
-/// metrics of each request kind.
-pub fn for_features(scenario: &Model) -> impl Iterator<Item = &'static Metric> {
-    let per_policy: Vec<_> = (0..scenario.policies.len())
-        .map(|policy| scenario.resolved_for(policy))
-        .collect();
-    let features = FEATURES
-        .iter()
-        .filter(move |(uses_feature, _)| per_policy.iter().any(|scenario| uses_feature(scenario)))
-        .flat_map(|(_, ids)| ids.iter().map(|id| id.metric()));
-    let per_kind = [
-        MetricId::ErrorRate,
-        MetricId::LatencyMsP50,
-        MetricId::LatencyMsP99,
-    ];
-    let kinds = scenario
-        .kind_names()
-        .flat_map(move |kind| per_kind.map(|id| id.in_scope(kind).metric()));
-    features.chain(kinds)
+/// Returns [`shown`], followed by the other basic metrics of a report.
+pub fn shown_in_detail(results: &Results) -> Vec<&'static Metric> {
+    let mut metrics = shown(results);
+    if results.extra_metrics.is_empty() && results.metrics.is_empty() {
+        metrics.extend([MetricId::LatencyMsMean, MetricId::ErrorRate].map(MetricId::metric));
+    }
+    metrics
+}
+
+/// Returns whether a metric is the number or the share of all requests that did not succeed.
+pub fn counts_errors(metric: &Metric) -> bool {
+    metric.scope.is_none() && matches!(metric.id, MetricId::Errors | MetricId::ErrorRate)
 }
 
 /// Returns the metrics that the short table of a run shows next to the ranking metric.
@@ -153,48 +70,85 @@ pub fn secondary(scenario: &Model) -> Vec<&'static Metric> {
     ids.map(MetricId::metric).collect()
 }
 
-/// Returns the name in a sentence and the column header of a common metric.
-fn display_names(metric: &Metric) -> Option<(String, String)> {
-    if metric.scope.is_some() {
-        return None;
-    }
-    let (label, header) = match metric.id {
-        MetricId::ErrorRate => ("error rate", "ERRORS"),
+/// Returns the name in a sentence and the column header of a metric, without its scope and unit.
+fn display_names(id: MetricId) -> (String, String) {
+    let (label, header) = match id {
+        MetricId::Ok => ("successful requests", "SUCCESSFUL"),
         MetricId::SuccessRate => ("success rate", "SUCCESS"),
         MetricId::LatencyMsMean => ("mean latency", "MEAN"),
         MetricId::LatencyMsP50 => ("median latency", "P50"),
-        MetricId::Utilization => ("utilization", "UTILIZATION"),
         MetricId::CacheHitRatio => ("cache hit ratio", "CACHE HITS"),
         MetricId::CrossZoneShare => ("cross-zone traffic", "CROSS-ZONE"),
-        MetricId::ZoneUtilizationMax => ("highest zone utilization", "MAX ZONE UTILIZATION"),
         MetricId::DetectionMsMean => ("mean detection time", "DETECTION"),
-        id => {
-            let rank = id.latency_percentile()?.to_string();
-            return Some((format!("{rank} latency"), rank.to_uppercase()));
+        _ => {
+            if let Some(rank) = id.latency_percentile() {
+                return (format!("{rank} latency"), rank.to_string().to_uppercase());
+            }
+            let label = spell_out(id.name());
+            let header = label.to_uppercase().replace(" PER SECOND", "/s");
+            return (label, header);
         }
     };
-    Some((label.to_owned(), header.to_owned()))
+    (label.to_owned(), header.to_owned())
 }
 
-/// Names a metric in a sentence: `p99 latency`. An uncommon metric keeps its identifier.
+/// Turns the name of a metric into words: `view_age_ms_p50` into `median view age`.
+fn spell_out(name: &str) -> String {
+    let mut words: Vec<&str> = name.split('_').collect();
+    if let [.., "per", unit @ "s"] = &mut words[..] {
+        *unit = "second";
+    }
+    words.retain(|word| !["ms", "s", "total"].contains(word));
+    if let [.., before, last] = words[..]
+        && before != "over"
+        && let Some((_, statistic)) = STATISTICS.iter().find(|(word, _)| *word == last)
+    {
+        words.pop();
+        words.insert(0, statistic);
+    }
+    words.join(" ")
+}
+
+/// Names a metric in a sentence: `p99 latency`, or `p99 latency of database`.
 pub fn label(metric: &Metric) -> String {
-    display_names(metric).map_or_else(|| metric.name.to_owned(), |(label, _)| label)
-}
-
-/// Returns the [`label`] with the unit of the metric's cells: `p99 latency in ms`.
-pub fn label_with_unit(metric: &Metric) -> String {
-    match label(metric) {
-        label if label != metric.name && metric.unit == "ms" => format!("{label} in ms"),
-        label => label,
+    let (label, _) = display_names(metric.id);
+    match metric.scope {
+        Some(scope) => format!("{label} of {scope}"),
+        None => label,
     }
 }
 
-/// Returns the header of a metric's column: `P99 (ms)`. An uncommon metric keeps its identifier.
+/// Returns whether the values of a metric are times.
+fn is_time(metric: &Metric) -> bool {
+    ["ms", "s"].contains(&metric.unit)
+}
+
+/// Returns whether a metric counts events over a whole run.
+pub fn is_count(metric: &Metric) -> bool {
+    metric.is_integer && !is_time(metric) && metric.unit != "servers"
+}
+
+/// Returns the [`label`] with the unit of the metric's cells: `p99 latency in ms`, `errors per run`.
+pub fn label_with_unit(metric: &Metric) -> String {
+    let label = label(metric);
+    if is_time(metric) {
+        format!("{label} in {}", metric.unit)
+    } else if is_count(metric) {
+        format!("{label} per run")
+    } else {
+        label
+    }
+}
+
+/// Returns the header of a metric's column: `P99 (ms)`, or `database P99 (ms)`.
 pub fn header(metric: &Metric) -> String {
-    match display_names(metric) {
-        Some((_, header)) if metric.unit == "ms" => format!("{header} (ms)"),
-        Some((_, header)) => header,
-        None => metric.name.to_owned(),
+    let (_, mut header) = display_names(metric.id);
+    if is_time(metric) {
+        header = format!("{header} ({})", metric.unit);
+    }
+    match metric.scope {
+        Some(scope) => format!("{scope} {header}"),
+        None => header,
     }
 }
 
@@ -270,16 +224,17 @@ const fn without_interval(estimate: Interval) -> Interval {
     }
 }
 
-/// Resolves a metric name that a user typed, or a short one such as `p99`.
-/// The error message suggests similar names.
+/// Resolves a metric name that a user typed, or a short one such as `p99` or `control_bytes`. The error
+/// message suggests similar names.
 pub fn resolve(name: &str, scenario: &Model) -> Result<&'static Metric, UserError> {
     let is_known = |name: &str| MetricIndex::from_name(scenario, name).is_some();
-    let short = || metric(&format!("latency_ms_{name}"));
-    if let Some(metric) = metric(name)
-        .or_else(short)
-        .filter(|metric| is_known(metric.name))
-    {
-        return Ok(metric);
+    let longer = OPTIONAL_ENDINGS.map(|ending| format!("{name}{ending}"));
+    for candidate in longer.into_iter().chain([format!("latency_ms_{name}")]) {
+        if let Some(metric) = metric(&candidate)
+            && is_known(metric.name)
+        {
+            return Ok(metric);
+        }
     }
     let similar: Vec<String> = if let Some((_, unscoped)) = name.rsplit_once('.') {
         let dependencies = scenario
@@ -310,39 +265,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_show_the_metrics_of_the_features_in_use() {
-        let plain = "name = 'x'\nduration = '1s'\nservers = [{ concurrency = 1, service_time.constant = { mean = '1ms' } }]\n\
-                     workload.arrivals.poisson = { rate = '50%' }\n";
-        for (feature, expected) in [
-            ("", ""),
-            ("outlier_detection = {}\n", "ejections_total"),
+    fn a_short_name_selects_a_metric_with_a_plain_label() {
+        let text = "name = 'x'\nduration = '1s'\nworkload.arrivals.poisson.rate = '50%'\n\
+                    servers = [{ concurrency = 1, service_time.constant.mean = '1ms' }]";
+        let scenario = Study::parse(text, &[], &|_| Err(String::new())).expect("valid");
+        for (name, expected_label, expected_header) in [
+            ("p95", "p95 latency in ms", "P95 (ms)"),
+            ("errors", "errors per run", "ERRORS"),
+            ("error_rate", "error rate", "ERROR RATE"),
             (
-                "workload.retries = { max = 1 }\n",
-                "retried_total retries_denied_total amplification",
+                "control_bytes",
+                "control bytes per second",
+                "CONTROL BYTES/s",
+            ),
+            ("view_age", "median view age in ms", "MEDIAN VIEW AGE (ms)"),
+            ("detection", "mean detection time in ms", "DETECTION (ms)"),
+            ("false_failures", "false failures per run", "FALSE FAILURES"),
+            ("overloaded_s", "overloaded in s", "OVERLOADED (s)"),
+            (
+                "moves_per_session",
+                "moves per session",
+                "MOVES PER SESSION",
             ),
             (
-                "workload.hedge = { after = '1ms' }\n",
-                "hedged_total hedges_denied_total",
-            ),
-            (
-                "nodes.count = 2\ngossip.interval = '1s'\n",
-                "control_bytes_per_s",
-            ),
-            (
-                "[[faults]]\nat = '500ms'\ncrash = { servers = '0..1' }\n",
-                "detection_ms_mean false_failures_total",
+                "load_max_over_mean",
+                "load max over mean",
+                "LOAD MAX OVER MEAN",
             ),
         ] {
-            let text = format!("{plain}{feature}");
-            let scenario = Study::parse(&text, &[], &|_| Err(String::new())).expect(feature);
-            let names =
-                |shown: Vec<&Metric>| shown.iter().map(|m| m.name).collect::<Vec<_>>().join(" ");
-            assert_eq!(names(for_features(&scenario).collect()), expected);
-            let expected = format!("{} {expected}", ALWAYS.map(MetricId::name).join(" "));
-            assert_eq!(
-                names(for_run(&scenario, |_| Some(0.0))),
-                expected.trim_end()
-            );
+            let metric = resolve(name, &scenario).expect(name);
+            assert_eq!(label_with_unit(metric), expected_label);
+            assert_eq!(header(metric), expected_header);
         }
+    }
+
+    #[test]
+    fn no_two_metrics_have_the_same_label() {
+        let labels = sim_core::util::format::unique(METRICS.iter().map(label_with_unit));
+        assert_eq!(labels.len(), METRICS.len());
     }
 }

@@ -1,4 +1,4 @@
-//! Writes the reports of `--html`: self-contained pages that can be read without lbsim.
+//! Writes the reports: self-contained pages that can be read without lbsim.
 //!
 //! Sentences, tables and the figures of a sweep need no script. Other charts are embedded as JSON, which
 //! `report.js` draws. Animations are embedded as compressed data for the player in `player/`.
@@ -11,22 +11,16 @@ mod ranking_table;
 mod service_tables;
 mod sweep;
 
-use std::path::Path;
-
 use crate::analysis::comparison::{Grid, best_first};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lbsim_runner::error::io_error;
-use lbsim_runner::files::{check_replaceable, create_temporary};
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::study::Study;
 use lbsim_runner::tables::{write_points_csv, write_runs_csv};
-use sim_core::UserError;
 use sim_core::metrics::Metric;
 
 use self::bundle::{PLAYER_ASSETS, content_security_policy, inline_assets};
 use self::context::ReportContext;
-use crate::error::CliError;
 use crate::format::facts::Facts;
 pub use crate::format::markup::escape;
 
@@ -44,11 +38,8 @@ pub const MAX_PAGE_BYTES: usize = 1_000_000;
 /// The approximate size of the styles and scripts of a report with an animation, in bytes.
 pub const PLAYER_BYTES: usize = 100_000;
 
-/// The extensions of files that a user may expect in place of a report.
-const OTHER_FORMATS: [&str; 7] = ["png", "svg", "jpg", "jpeg", "pdf", "csv", "json"];
-
-/// The start of every report. An existing file is replaced only if it starts with this too.
-const DOCTYPE: &str = "<!doctype html>";
+/// The start of every report.
+pub const DOCTYPE: &str = "<!doctype html>";
 
 /// The start of the element in which `report.js` plays an animation.
 pub const STAGE_START_TAG: &str = "<div class=\"stage\"";
@@ -59,28 +50,9 @@ const PLAYER_SCRIPTS: &str = "<script src=\"picture.js\"></script>\n<script src=
 /// Simulates a scenario and returns its gzip-compressed animation, or `None` if that is impossible.
 pub type MakeAnimation<'a> = dyn Fn(&Study) -> Option<Vec<u8>> + 'a;
 
-/// Checks that a report can be written to `file`, and creates its directory. Call this before the
-/// simulation, so that a wrong path does not waste it.
-pub fn prepare_output(file: &Path) -> Result<(), CliError> {
-    check_replaceable(file, DOCTYPE)?;
-    let extension = file.extension().unwrap_or_default();
-    if OTHER_FORMATS
-        .iter()
-        .any(|it| extension.eq_ignore_ascii_case(it))
-    {
-        let error = UserError::new(format!("--html writes a web page, not {}", file.display()));
-        return Err(error
-            .with_help("name an .html file; `lbsim sweep` also writes figure.svg and CSV files")
-            .into());
-    }
-    let directory = file.parent().unwrap_or(Path::new(""));
-    std::fs::create_dir_all(directory).map_err(io_error("write", file))?;
-    Ok(create_temporary(file).map(drop)?)
-}
-
 /// Renders the report of a sweep. The conclusions are about the first of `metrics`.
 pub fn sweep_report(grid: &Grid<'_>, metrics: &[&'static Metric]) -> String {
-    let body = overview(grid) + &sweep::render(grid, metrics) + &appendix(grid.results, "sweep");
+    let body = overview(grid) + &sweep::render(grid, metrics) + &appendix(grid.results);
     wrap_in_document(&grid.results.name, &body)
 }
 
@@ -91,10 +63,7 @@ pub fn run_report(
     ranked_on: &'static Metric,
     make_animation: &MakeAnimation<'_>,
 ) -> String {
-    let (grid, context) = (
-        Grid::new(results, None),
-        &ReportContext { results, ranked_on },
-    );
+    let (grid, context) = (Grid::new(results), &ReportContext { results, ranked_on });
     let points = &best_first(&results.points, ranked_on);
     let headline = text::run::headline(results, ranked_on);
     let mut sentences = headline.lines().map(str::to_owned);
@@ -122,15 +91,15 @@ pub fn run_report(
             "</section>\n",
         ]);
     }
-    let bottom = appendix(results, "run");
+    let bottom = appendix(results);
     let free_bytes = MAX_PAGE_BYTES.saturating_sub(top.len() + bottom.len());
     let animation = animation_section(make_animation, points, free_bytes);
     wrap_in_document(&results.name, &(top + &animation + &bottom))
 }
 
-/// Renders what reproduces the results with `lbsim COMMAND`, and their data.
-fn appendix(results: &Results, command: &str) -> String {
-    reproduction_section(results, command) + &inputs_section(results) + &csv_section(results)
+/// Renders what reproduces the results and their data.
+fn appendix(results: &Results) -> String {
+    reproduction_section(results) + &inputs_section(results) + &csv_section(results)
 }
 
 /// Wraps `body` in a complete document with inline styles and scripts. Its content security policy
@@ -182,7 +151,7 @@ fn animation_section(
             "<section hidden><h2>Animation</h2>\n<p>This is the first replication. Each square is a request on a server.</p>\n\
              {STAGE_START_TAG}></div><script type=\"text/plain\">{base64}</script></section>\n"
         ),
-        None => "<p class=\"note\">The animation of this run is too large for a report. Use <code>lbsim ui</code> to play it.</p>\n"
+        None => "<p class=\"note\">This report has no animation, because the run is too large or its trace is missing. Use <code>lbsim ui</code> to play it.</p>\n"
             .to_owned(),
     }
 }
@@ -231,36 +200,37 @@ fn inputs_section(results: &Results) -> String {
     let sweep = inputs.sweep.as_deref().unwrap_or_default();
     let table = sweep.parse::<toml::Table>().unwrap_or_default();
     match table.get("base").and_then(toml::Value::as_str) {
-        // A sweep that only names its base has all of its axes on the command line.
-        Some(base) if table.len() > 1 => {
-            listing(&file_name, sweep) + &listing(base, &inputs.scenario)
-        }
-        _ => listing(&file_name, &inputs.scenario),
+        Some(base) => listing(&file_name, sweep) + &listing(base, &inputs.scenario),
+        None => listing(&file_name, &inputs.scenario),
     }
 }
 
 /// Renders the version, the seed and the command that reproduce the results.
-fn reproduction_section(results: &Results, command: &str) -> String {
+fn reproduction_section(results: &Results) -> String {
     let Results {
         name,
         inputs,
         points,
         ..
     } = results;
-    let overrides = inputs
-        .overrides
-        .iter()
-        .map(|(key, value)| format!(" --set {}", shell_quote(&format!("{key}={value}"))));
-    let axes = inputs
-        .axes
-        .iter()
-        .map(|axis| format!(" {} {}", axis.option, shell_quote(&axis.argument())));
-    let metrics = results
-        .extra_metrics
-        .iter()
-        .map(|metric| format!(" --metric {}", metric.name));
-    let options: String = overrides.chain(axes).chain(metrics).collect();
-    let command = format!("lbsim {command} {name}.toml{options} --html report.html");
+    let mut options = Vec::new();
+    for position in 0..=inputs.overrides.len() {
+        for axis in inputs.axes.iter().filter(|axis| axis.position == position) {
+            options.extend(axis.arguments.iter().map(|it| (&*axis.option, it.clone())));
+        }
+        let fixed = inputs.overrides.get(position);
+        options.extend(fixed.map(|(key, value)| ("--set", format!("{key}={value}"))));
+    }
+    let metrics = results.extra_metrics.iter();
+    options.extend(metrics.map(|metric| ("--metric", metric.name.to_owned())));
+    let mut command = format!(
+        "lbsim {} {name}.toml",
+        if results.is_grid { "sweep" } else { "run" }
+    );
+    for (option, argument) in options {
+        command.extend([" ", option, " ", &shell_quote(&argument)]);
+    }
+    command += " --out out";
     let rows = [
         ("Version", format!("lbsim {}", env!("CARGO_PKG_VERSION"))),
         ("Seed", points[0].scenario.seed.to_string()),

@@ -22,7 +22,7 @@ pub(super) fn render(grid: &Grid<'_>, metrics: &[&'static Metric]) -> String {
             let _ = writeln!(html, "<h2>{}</h2>", escape(&labels::slice(slice)));
         }
         html += &figure_and_table(grid, slice, metrics[0]);
-        html += &facts_list(&sweep::findings(slice, metrics[0]));
+        html += &facts_list(&sweep::findings(slice, metrics[0], usize::MAX));
         for metric in &metrics[1..] {
             let name = crate::format::metrics::label(metric);
             let _ = writeln!(
@@ -57,7 +57,7 @@ fn figure_and_table(grid: &Grid<'_>, slice: &Slice<'_>, metric: &'static Metric)
     format!(
         "<div class=\"scroll chart\">{}</div>\n\
          <div class=\"scroll results\">{}</div>\n<p class=\"note\">{}</p>\n",
-        figure::draw(grid, slice, metric),
+        figure::draw(grid, slice, &[metric]),
         table.to_html(),
         notes.join("<br>")
     )

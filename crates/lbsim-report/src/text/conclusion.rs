@@ -35,10 +35,11 @@ pub fn conclude(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
         .points_by_column()
         .map(|points| Leader::find(&points, metric))
         .collect();
-    let superlative = if metric.better == Some(Direction::More) {
-        "Highest"
-    } else {
-        "Lowest"
+    let superlative = match (metric.better, metrics::is_count(metric)) {
+        (Some(Direction::More), true) => "Most",
+        (Some(Direction::More), false) => "Highest",
+        (_, true) => "Fewest",
+        (_, false) => "Lowest",
     };
     let title = format!("{superlative} {}", metrics::label(metric));
     match (&slice.columns, leaders[0]) {
@@ -63,11 +64,12 @@ fn describe_point(point: &Point, metric: &Metric) -> String {
         format!("{rate} errors")
     });
     let (policy, label) = (&point.policy, metrics::label(metric));
+    let verb = if metrics::is_count(metric) { "are" } else { "is" };
     match point.estimate(metric) {
         _ if !point.is_steady() => format!("{policy} has {errors} and reaches no steady state."),
-        Some(estimate) if metric.name != MetricId::ErrorRate.name() => {
+        Some(estimate) if !metrics::counts_errors(metric) => {
             format!(
-                "{policy} has {errors}; its {label} is {}.",
+                "{policy} has {errors}; its {label} {verb} {}.",
                 metrics::format_with_unit(metric, estimate)
             )
         }

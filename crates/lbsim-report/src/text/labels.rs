@@ -2,6 +2,7 @@
 
 use crate::analysis::comparison::{Dimension, Slice};
 use lbsim_runner::results::Point;
+use lbsim_runner::sweep::file::FAULTS;
 use sim_core::config::PolicyConfig;
 use sim_core::util::format::unique;
 
@@ -16,6 +17,8 @@ pub fn axis<'k>(key: &'k str, slice: &Slice<'_>) -> &'k str {
     match key {
         "nodes.count" => "load balancers",
         "heartbeat.interval" => "heartbeat interval",
+        "heartbeat.failure_timeout" => "failure timeout",
+        FAULTS => "fault",
         "gossip.interval" => "gossip interval",
         "workload.arrivals.poisson.rate" | "workload.arrivals.constant.rate" => "request rate",
         "servers.0.count" if has_one_group => "servers",

@@ -197,6 +197,10 @@ fn key_entry(key: &Key) -> String {
     text
 }
 
+fn is_custom(policy: &Policy) -> bool {
+    policy.kind == PolicyKind::Algorithm && PolicyConfig::named(policy.name).is_none()
+}
+
 /// The names of the variants of [`Input`], in their order.
 const INPUTS: [&str; 3] = [
     "its own requests",
@@ -208,6 +212,8 @@ const INPUTS: [&str; 3] = [
 fn describe_inputs(policy: &Policy, names: [&str; 3], separator: &str, none: &str) -> String {
     let name = |input: &Input| names[*input as usize];
     match &policy.uses[..] {
+        // A custom policy need not declare that it counts its own requests.
+        [] if is_custom(policy) => String::new(),
         [] => none.to_owned(),
         inputs => inputs.iter().map(name).collect::<Vec<_>>().join(separator),
     }
@@ -215,9 +221,7 @@ fn describe_inputs(policy: &Policy, names: [&str; 3], separator: &str, none: &st
 
 impl Listed for Policy {
     fn is_common(&self) -> bool {
-        let is_custom =
-            self.kind == PolicyKind::Algorithm && PolicyConfig::named(self.name).is_none();
-        is_custom || COMMON.policies.iter().any(|name| name == self.name)
+        is_custom(self) || COMMON.policies.iter().any(|name| name == self.name)
     }
 
     fn overview(entries: &[Self]) -> String {

@@ -55,6 +55,7 @@ impl Mark {
 const ERRORS_SYMBOL: &str = "!";
 /// A latency is put in parentheses instead.
 const OVERLOAD_SYMBOL: &str = "^";
+const UNSTEADY_SYMBOL: &str = "( )";
 const TOO_SHORT_SYMBOL: &str = "~";
 const MISSED_SLO_SYMBOL: &str = "x";
 
@@ -102,7 +103,7 @@ impl ResultsTable {
                     title += " ± 95% confidence interval";
                 }
                 if !slice.rows.is_policy() && slice.rows.is_categorical() {
-                    title.extend([", one row per ", slice.rows.key]);
+                    title.extend([", one row per ", labels::axis(slice.rows.key, slice)]);
                 }
                 (Some(title), columns)
             }
@@ -233,6 +234,9 @@ impl Builder<'_> {
             columns.extend(difference_column(points, self.metric));
         }
         for metric in &shown[1..] {
+            if metric.id.needs_steady_state() && points.iter().any(|it| Mark::of(it).contains(&Mark::Overload)) {
+                self.explain(UNSTEADY_SYMBOL, Mark::Overload.meaning());
+            }
             let cells = points.iter().map(|point| metrics::cell(point, metric));
             columns.push(Column::numbers(
                 metrics::header(metric),
@@ -306,7 +310,7 @@ impl Builder<'_> {
         }
         if !self.shows_errors() && self.slice.points().any(|point| error_rate(point) > 0.0) {
             columns.push(Column::numbers(
-                "ERRORS",
+                metrics::header(MetricId::ErrorRate.metric()),
                 cells.iter().map(|row| describe_errors(row)),
             ));
         }
@@ -314,7 +318,7 @@ impl Builder<'_> {
     }
 
     fn shows_errors(&self) -> bool {
-        self.metric.name == MetricId::ErrorRate.name()
+        metrics::counts_errors(self.metric)
     }
 
     /// Returns `None` if there is no SLO.
@@ -368,7 +372,7 @@ impl Builder<'_> {
                     symbols += self.explain(ERRORS_SYMBOL, mark.meaning());
                 }
                 Mark::Overload if self.metric.id.needs_steady_state() => {
-                    self.explain("( )", mark.meaning());
+                    self.explain(UNSTEADY_SYMBOL, mark.meaning());
                 }
                 Mark::Overload if is_matrix => {
                     symbols += self.explain(OVERLOAD_SYMBOL, mark.meaning());

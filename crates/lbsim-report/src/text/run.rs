@@ -17,7 +17,7 @@ use lbsim_trace::SkippedLines;
 use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::metrics::columns::{self, ZoneMetrics};
 use sim_core::metrics::stability::Verdict;
-use sim_core::metrics::{METRICS, Metric, MetricId};
+use sim_core::metrics::{Metric, MetricId};
 use sim_core::model::result::RunResult;
 
 use super::conclusion::conclude;
@@ -32,30 +32,15 @@ use crate::format::{self, chart, join_with_and, max_width, metrics};
 /// Maximum number of zones that get their own rows in the table of metrics.
 const MAX_ZONES: usize = 6;
 
-/// Selects the rows of the table of metrics.
-#[derive(Clone, Copy, Debug)]
-pub enum MetricSelection<'a> {
-    /// The metrics that are relevant to the scenario.
-    Relevant,
-    /// All metrics that have a value.
-    All,
-    /// The metrics that the user named.
-    Named(&'a [&'static Metric]),
-}
-
 /// Everything that the output of `lbsim run` is made from.
 pub struct RunScreen<'a> {
     /// The results of the scenario.
     pub results: &'a Results,
-    /// The metric on which the policies are ranked.
-    pub ranked_on: &'static Metric,
     /// The rows of [`notes`], and any others that explain the results.
     pub notes: Facts,
     /// The results of the `[expect]` table.
     pub assertions: &'a [Assertion],
-    /// The metrics of an additional table, if there is to be one.
-    pub metrics: Option<MetricSelection<'a>>,
-    /// Whether to show the full setup and the latency chart.
+    /// Whether to show the full setup, all metrics and the latency chart.
     pub is_verbose: bool,
     /// The last rows, which name the files that were written and what to do next.
     pub footer: Facts,
@@ -65,28 +50,26 @@ impl RunScreen<'_> {
     /// Formats the output: what was simulated, the result, the tables, and the explanations.
     pub fn render(self) -> String {
         let (results, points) = (self.results, &self.results.points);
-        let scenario = &points[0].scenario;
+        let (scenario, shown) = (&points[0].scenario, metrics::shown(results));
         let setup = if self.is_verbose {
             scenario::summary(scenario)
         } else {
             scenario::overview(scenario, results.replications())
         };
-        let slice = &Grid::new(results, None).slices[0];
+        let slice = &Grid::new(results).slices[0];
         let ResultsTable {
             table,
             footnotes: mut legend,
             ..
-        } = ResultsTable::new(slice, &[self.ranked_on], max_width());
+        } = ResultsTable::new(slice, &shown, max_width());
         // The events come first, so that the result directly follows the table that it is about.
         let events = events::render(points).map(|table| format!("\n{table}"));
         let mut text = format!("{setup}{}\n{table}", events.unwrap_or_default());
         for table in tiers::tables(results) {
             let _ = write!(text, "\n{}", table.into_text());
         }
-        if let Some(selection) = self.metrics {
-            let _ = write!(text, "\n{}", metric_table(points, selection));
-        }
         if self.is_verbose {
+            let _ = write!(text, "\n{}", metric_table(results));
             legend.push(lower_bound::LEGEND.to_owned());
         }
         legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
@@ -100,7 +83,7 @@ impl RunScreen<'_> {
         let expectations = self.assertions.iter().map(assertions::describe);
         let tail = Facts::new()
             .rows("Events", events::conclude(points))
-            .rows("Result", conclude(slice, self.ranked_on))
+            .rows("Result", conclude(slice, shown[0]))
             .append(self.notes)
             .rows("Expected", expectations)
             .append(self.footer);
@@ -110,7 +93,7 @@ impl RunScreen<'_> {
 
 /// Formats the conclusion about `metric`, with one sentence per line.
 pub fn headline(results: &Results, metric: &Metric) -> String {
-    conclude(&Grid::new(results, None).slices[0], metric).join("\n")
+    conclude(&Grid::new(results).slices[0], metric).join("\n")
 }
 
 /// Lists the problems with their causes, the limits that were hit, and the warnings.
@@ -359,7 +342,7 @@ fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String>
     lines
 }
 
-fn describe_warning(warning: &Warning) -> String {
+pub(super) fn describe_warning(warning: &Warning) -> String {
     match warning {
         Warning::NoSteadyState { policies } => format!(
             "The first half of the run has no steady state for {}. Raise `duration`, lower the \
@@ -374,9 +357,17 @@ fn describe_warning(warning: &Warning) -> String {
             restart_end_ns,
             duration_ns,
         } => format!(
-            "The run ends at {}, but the restart lasts until {}. Raise `duration`.",
+            "The run ends at {}, but the restart lasts until {}. Raise `--duration`.",
             number::duration(*duration_ns),
             number::duration(*restart_end_ns)
+        ),
+        Warning::DetectionUnfinished {
+            detection_end_ns,
+            duration_ns,
+        } => format!(
+            "The run ends at {}, but detecting the crash can take until {}. Raise `--duration`.",
+            number::duration(*duration_ns),
+            number::duration(*detection_end_ns)
         ),
         Warning::FaultDuringWarmup {
             fault_ns,
@@ -402,14 +393,16 @@ fn describe_warning(warning: &Warning) -> String {
     }
 }
 
-/// Builds a table with one row per metric and one column per policy.
-fn metric_table(points: &[Point], selection: MetricSelection<'_>) -> Table {
+/// Builds a table with one row per metric that has a value, and one column per policy.
+fn metric_table(results: &Results) -> Table {
     type ZoneValue = fn(&ZoneMetrics) -> Option<f64>;
     const ZONE_METRICS: [(MetricId, ZoneValue); 2] = [
         (MetricId::Utilization, |zone| zone.utilization),
         (MetricId::LatencyMsMean, |zone| zone.latency_ms_mean),
     ];
-    let selected = select_metrics(points, selection);
+    let points = &results.points;
+    let mut selected = results.without_unused(results.all_metrics());
+    selected.retain(|metric| points.iter().any(|point| point.mean(*metric).is_some()));
     let zones = points[0].scenario.zone_names();
     let zone_rows = || {
         let zones = zones.iter().take(MAX_ZONES).enumerate();
@@ -432,21 +425,4 @@ fn metric_table(points: &[Point], selection: MetricSelection<'_>) -> Table {
             .chain(points.iter().map(column))
             .collect(),
     )
-}
-
-fn select_metrics(points: &[Point], selection: MetricSelection<'_>) -> Vec<&'static Metric> {
-    let largest_mean = |metric: &Metric| {
-        points
-            .iter()
-            .filter_map(|point| point.mean(metric))
-            .reduce(f64::max)
-    };
-    match selection {
-        MetricSelection::Relevant => metrics::for_run(&points[0].scenario, largest_mean),
-        MetricSelection::All => METRICS
-            .iter()
-            .filter(|metric| largest_mean(metric).is_some())
-            .collect(),
-        MetricSelection::Named(metrics) => metrics.to_vec(),
-    }
 }

@@ -17,7 +17,7 @@ use super::{diagnosis, labels, lower_bound, run, scenario};
 use crate::format::facts::Facts;
 use crate::format::number::{self, pluralize};
 use crate::format::table::Table;
-use crate::format::{footnotes, join_truncated, max_width, style, wrap};
+use crate::format::{footnotes, join_truncated, max_width, metrics, style, wrap};
 
 /// Describes what a sweep will simulate and how long that takes.
 pub fn plan_summary(plan: &Plan) -> Facts {
@@ -61,12 +61,8 @@ pub fn describe_shadowed_axes(plan: &Plan) -> impl Iterator<Item = String> {
 
 /// Formats the results of a sweep: the setup, the first slice with its conclusions, and `footer`.
 /// With `is_verbose`, it has all slices and describes the policies.
-pub fn screen(
-    grid: &Grid<'_>,
-    metrics: &[&'static Metric],
-    is_verbose: bool,
-    footer: Facts,
-) -> String {
+pub fn screen(grid: &Grid<'_>, is_verbose: bool, footer: Facts) -> String {
+    let metrics = &select_metrics(grid, is_verbose);
     let mut text = wrap(&setup(grid));
     let points = &grid.results.points;
     let slices = if is_verbose {
@@ -111,8 +107,11 @@ pub fn screen(
         } else {
             1
         };
+        let mut explained = Vec::new();
         for shown in metrics.chunks(per_table) {
-            let results = ResultsTable::new(slice, shown, max_width());
+            let mut results = ResultsTable::new(slice, shown, max_width());
+            results.footnotes.retain(|note| !explained.contains(note));
+            explained.extend(results.footnotes.iter().cloned());
             text.extend(results.title.map(|title| wrap(&title)));
             let _ = writeln!(
                 text,
@@ -121,13 +120,30 @@ pub fn screen(
                 footnotes(&results.footnotes).trim_start()
             );
         }
-        let mut facts = findings(slice, metrics[0]);
+        // Several tables leave room for only one cause.
+        let is_crowded = per_table < metrics.len() && !is_verbose;
+        let mut facts = findings(slice, metrics[0], if is_crowded { 1 } else { usize::MAX });
         if number == slices.len() {
             facts = facts.append(std::mem::take(&mut closing));
         }
         let _ = write!(text, "{facts}");
     }
     text
+}
+
+/// Returns the metrics of the screen. A sweep file names metrics for its CSV files, so only the first
+/// is shown if each would need a table.
+fn select_metrics(grid: &Grid<'_>, is_verbose: bool) -> Vec<&'static Metric> {
+    let results = grid.results;
+    if is_verbose {
+        return metrics::shown_in_detail(results);
+    }
+    let mut shown = metrics::shown(results);
+    let are_from_file = results.extra_metrics.is_empty() && !results.metrics.is_empty();
+    if are_from_file && grid.slices[0].columns.is_some() {
+        shown.truncate(1);
+    }
+    shown
 }
 
 /// Describes in one line what all points have in common.
@@ -154,8 +170,14 @@ pub fn describe_points(points: &[&Point]) -> String {
     }
 }
 
-/// Returns the conclusions from a table of `metric`, the causes of its bad results, and its caveats.
-pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
+/// Returns the conclusions from a table of `metric`, up to `max_causes` causes of its bad results, and
+/// its caveats.
+pub fn findings(slice: &Slice<'_>, metric: &Metric, max_causes: usize) -> Facts {
+    let mut causes = describe_causes(slice, metric);
+    if causes.len() > max_causes {
+        let omitted = causes.drain(max_causes..).count();
+        let _ = write!(causes[max_causes - 1], " --verbose shows {omitted} more.");
+    }
     let mut notes = Vec::new();
     if slice.has_unequal_load() {
         notes.push(
@@ -169,7 +191,7 @@ pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
     }
     Facts::new()
         .rows("Result", conclude(slice, metric))
-        .rows("Cause", describe_causes(slice, metric))
+        .rows("Cause", causes)
         .rows("Warning", describe_run_lengths(slice.points()))
         .rows("Warning", describe_missed_failures(slice, metric))
         .rows("Note", notes)
@@ -206,7 +228,9 @@ pub fn notes(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
         |key: &String| key.contains("workload.retries") || key.contains("workload.hedge");
     let overload = (results.axes.iter().any(adds_load)
         && results.points.iter().all(Point::is_steady))
-    .then(|| "Retries and hedges can make an overload worse. Test one with --traffic.".to_owned());
+    .then(|| {
+        "Retries and hedges can make an overload worse. Test one with `--rate 1x,2x`.".to_owned()
+    });
     let linked = grid
         .linked
         .iter()
@@ -218,8 +242,10 @@ pub fn notes(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
             results.runs().count()
         ))
     });
+    let warnings = crate::analysis::run::warnings(results);
+    let warnings = warnings.iter().map(run::describe_warning);
     Facts::new()
-        .rows("Warning", ineffective)
+        .rows("Warning", warnings.chain(ineffective))
         .rows("Note", linked.chain(overload))
         .rows("Failed", failed)
 }
@@ -285,8 +311,8 @@ mod tests {
         ] {
             let csv = format!("x,policy,missed_failures_total\n1,a,0\n2,a,{missed}");
             let results = results_from_csv(&csv);
-            let slice = &Grid::new(&results, None).slices[0];
-            let text = findings(slice, metric.metric()).to_string();
+            let slice = &Grid::new(&results).slices[0];
+            let text = findings(slice, metric.metric(), 1).to_string();
             assert_eq!(text.contains("never detected"), has_warning, "{text}");
         }
     }

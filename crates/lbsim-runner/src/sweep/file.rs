@@ -23,6 +23,9 @@ use crate::error::ConfigResult;
 /// The key of the policy axis. Rules can use it to select a policy even if there is no such axis.
 pub const POLICY: &str = "policy";
 
+/// The key of the list of faults.
+pub const FAULTS: &str = "faults";
+
 /// The key that names the values of a `[[zip]]`. It is not a scenario key.
 pub(super) const VARIANT: &str = "variant";
 

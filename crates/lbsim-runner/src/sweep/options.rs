@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 use sim_core::config::{ConfigError, Origin};
-use sim_core::settings::path_covers;
-use sim_core::settings::prelude::OFF;
 
 use super::file::{Axis, POLICY, SweepFile, forbidden_reason, overlap};
 use super::values::parse_value;
@@ -12,12 +10,16 @@ use crate::results::Inputs;
 /// An axis that a command-line option defines.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OptionAxis {
-    /// The option, such as `--balancers` or `--by`.
+    /// The option, such as `--balancers` or `--set`.
     pub option: String,
+    /// Its argument on a command line that gives this axis. `--fault` can have several.
+    pub arguments: Vec<String>,
     /// The name of the axis in results, which is usually a scenario key.
     pub key: String,
     /// The values, in the order given.
     pub values: Vec<OptionValue>,
+    /// How many of [`Inputs::overrides`] apply before this axis.
+    pub position: usize,
 }
 
 /// One value of an [`OptionAxis`].
@@ -25,37 +27,11 @@ pub struct OptionAxis {
 pub struct OptionValue {
     /// The value in results.
     pub label: String,
-    /// The keys that it sets and their values, as for `--set`. They apply after all others.
+    /// The keys that it sets and their values, as for `--set`.
     pub overrides: Vec<(String, String)>,
 }
 
 impl OptionAxis {
-    /// The option that makes an axis of any key.
-    pub const BY: &str = "--by";
-
-    /// Creates the axis of `--by KEY=VALUES`.
-    pub fn by(key: &str, values: &[String]) -> Self {
-        let value = |text: &String| OptionValue {
-            label: text.clone(),
-            overrides: vec![(key.to_owned(), text.clone())],
-        };
-        Self {
-            option: Self::BY.to_owned(),
-            key: key.to_owned(),
-            values: values.iter().map(value).collect(),
-        }
-    }
-
-    /// Returns the argument that follows [`Self::option`] on a command line.
-    pub fn argument(&self) -> String {
-        let labels: Vec<&str> = self.values.iter().map(|value| &*value.label).collect();
-        if self.option == Self::BY {
-            format!("{}={}", self.key, labels.join(","))
-        } else {
-            labels.join(",")
-        }
-    }
-
     /// Returns whether an error lies in this axis or in one of its values.
     pub fn is_origin_of(&self, error: &ConfigError) -> bool {
         let mut overrides = self.values.iter().flat_map(|value| &value.overrides);
@@ -65,7 +41,7 @@ impl OptionAxis {
     }
 
     pub(super) fn origin(&self) -> Origin {
-        Origin::Override(self.argument())
+        Origin::Override(self.arguments.join(" "))
     }
 
     fn to_axis(&self) -> Axis {
@@ -79,7 +55,7 @@ impl OptionAxis {
 
 impl SweepFile {
     /// Applies a command line. An axis or an override replaces the file's axis of the same key.
-    /// Returns an error for each one that would undo another.
+    /// Returns an error for each one that would undo a part of the file's axes.
     pub(super) fn apply_options(&mut self, inputs: &Inputs) -> Vec<ConfigError> {
         let is_replaceable = |axis: &Axis, key: &str| {
             axis.option.is_none() && matches!(&axis.keys[..], [only] if only.key == key)
@@ -110,18 +86,13 @@ impl SweepFile {
         }
         for option in &inputs.axes {
             let (key, axis) = (&option.key, option.to_axis());
-            let set = inputs.overrides.iter().find(|(set, value)| {
-                path_covers(key, set)
-                    || path_covers(set, key) && parse_value(value).as_str() == Some(OFF)
-            });
-            let other = self.keys().find(|other| overlap(&other.key, key));
-            if let Some((set, _)) = set {
-                let problem = format!("is an axis, but another option sets `{set}`");
-                errors.push(axis.error(0, problem).fix("omit one of them"));
-            } else if forbidden_reason(key).is_some() {
+            let mut file_axes = self.axes.iter().filter(|axis| axis.option.is_none());
+            let other =
+                file_axes.find_map(|axis| axis.keys.iter().find(|it| overlap(&it.key, key)));
+            if forbidden_reason(key).is_some() {
                 errors.push(
                     axis.error(0, "cannot vary within a sweep".to_owned())
-                        .fix("give one value with --set"),
+                        .fix("give one value"),
                 );
             } else if let Some(index) = self.axes.iter().position(|it| is_replaceable(it, key)) {
                 self.axes[index] = axis;

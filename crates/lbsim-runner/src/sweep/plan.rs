@@ -20,7 +20,7 @@ use sim_core::metrics::columns::policy_labels;
 use sim_core::metrics::results::MetricIndex;
 use sim_core::settings::{Overlay, Value};
 
-use super::file::{Axis, POLICY, SweepFile, TRAFFIC, VARIANT, sweep_error};
+use super::file::{Axis, KeyValues, POLICY, SweepFile, TRAFFIC, VARIANT, sweep_error};
 use super::fleets::{self, Candidate, Entry, FLEET};
 use super::grid::{ErrorList, PlannedPoint};
 use super::identity;
@@ -35,6 +35,9 @@ use crate::results::Inputs;
 
 /// The estimated time to read the scenario of a run and to write its result, in seconds.
 const RUN_OVERHEAD_S: f64 = 3e-3;
+
+/// In the ID of a run spec that keeps full results, this follows the ID that it would have without them.
+pub(crate) const DETAILS_SEPARATOR: char = '+';
 
 /// The factors that the axis [`TRAFFIC`] accepts.
 const TRAFFIC_FACTORS: RangeInclusive<f64> = 1e-3..=1e3;
@@ -60,6 +63,10 @@ pub struct Plan {
     pub shadowed: ShadowedAxes,
     /// The user's policies, if the sweep is of the generated fleets.
     pub entry: Option<Entry>,
+    /// Whether the points differ in more than the policy, or are the generated fleets. If so, a run
+    /// that fails does not stop the others, and runs keep only their metrics unless
+    /// [`Inputs::details`] is set.
+    pub is_grid: bool,
 }
 
 /// A scenario and one of its policies. Each replication of it is a run.
@@ -106,10 +113,7 @@ impl RunSpec {
 impl Plan {
     /// Plans a scenario, with one point per policy. `path` is its file, and `inputs` holds the
     /// texts from which it was parsed.
-    pub fn for_scenario(scenario: Study, mut inputs: Inputs, path: &Path) -> ConfigResult<Self> {
-        if let Some(name) = path.file_name() {
-            inputs.scenario_file = name.to_string_lossy().into_owned();
-        }
+    pub fn for_scenario(scenario: Study, inputs: Inputs, path: &Path) -> ConfigResult<Self> {
         let file = SweepFile {
             name: scenario.name.clone(),
             ..SweepFile::default()
@@ -145,20 +149,20 @@ impl Plan {
         }))
     }
 
-    /// Plans the sweep file in `inputs`. Paths in it are relative to `directory`, and its scenarios
-    /// may use the `custom` policies.
+    /// Plans the sweep file in `inputs` or, if there is none, the scenario. The options in `inputs`
+    /// apply to either. `path` is that file, and its scenarios may use the `custom` policies.
     ///
     /// # Errors
     /// Returns all errors of the sweep file, of its base scenario and of the scenarios of its
     /// points.
-    pub fn for_sweep(
-        inputs: Inputs,
-        directory: &Path,
-        custom: &[CustomPolicy],
-    ) -> Result<Self, PlanErrors> {
-        let mut builder = PlanBuilder::new(inputs, Path::new(""), custom);
-        match builder.add_points(directory) {
-            Ok(file) => Ok(builder.finish(file).with_details_in_ids()),
+    pub fn new(inputs: Inputs, path: &Path, custom: &[CustomPolicy]) -> Result<Self, PlanErrors> {
+        let mut builder = PlanBuilder::new(inputs, path, custom);
+        match builder.add_points() {
+            Ok(file) => {
+                let mut plan = builder.finish(file);
+                plan.is_grid = plan.entry.is_some() || plan.varied_keys().next().is_some();
+                Ok(plan.with_details_in_ids())
+            }
             Err(mut errors) => {
                 sort_by_location(&mut errors);
                 Err(PlanErrors {
@@ -170,13 +174,10 @@ impl Plan {
         }
     }
 
-    /// Rebuilds the plan of a results directory from the inputs in its manifest.
-    pub fn from_inputs(inputs: Inputs, custom: &[CustomPolicy]) -> ConfigResult<Self> {
-        if inputs.sweep.is_some() {
-            return Self::for_sweep(inputs, Path::new(""), custom)
-                .map_err(|plan_errors| plan_errors.errors);
-        }
-        Self::for_scenario(parse_scenario(&inputs, custom)?, inputs, Path::new(""))
+    /// Returns the keys other than the policy that have several values.
+    pub fn varied_keys(&self) -> impl Iterator<Item = &KeyValues> {
+        let keys = self.file.shown_keys();
+        keys.filter(|it| it.key != POLICY && it.values.len() > 1)
     }
 
     /// Makes each run of a sweep keep its full result, with time series and servers.
@@ -191,7 +192,7 @@ impl Plan {
 
     /// Returns whether each run keeps its full result, with time series and servers.
     pub const fn keeps_details(&self) -> bool {
-        self.inputs.sweep.is_none() || self.inputs.details
+        !self.is_grid || self.inputs.details
     }
 
     /// Returns the largest number of runs that the results can have.
@@ -205,7 +206,8 @@ impl Plan {
         if self.keeps_details() {
             let runs = self.max_run_count();
             for spec in &mut self.specs {
-                spec.id = value_digest(&(&spec.id, series_interval_ns(&spec.scenario, runs)));
+                let interval_ns = series_interval_ns(&spec.scenario, runs);
+                spec.id = format!("{}{DETAILS_SEPARATOR}{interval_ns}", spec.id);
             }
         }
         self
@@ -239,21 +241,8 @@ impl Plan {
     }
 }
 
-/// Parses the scenario in `inputs`. For a sweep, this is the base scenario.
-fn parse_scenario(inputs: &Inputs, custom: &[CustomPolicy]) -> ConfigResult<Study> {
-    let Inputs {
-        scenario: text,
-        overrides,
-        files,
-        ..
-    } = inputs;
-    let read = |name: &str| files.get(name).cloned().ok_or_else(String::new);
-    let document = Document::parse(text, overrides)?.named_after(Path::new(&inputs.scenario_file));
-    Study::resolve(&document, &read, custom, &|_| None)
-}
-
 /// Returns the keys that all points of a sweep start from: its base scenario with `[set]` applied.
-/// Returns `None` if a file is unreadable, which [`Plan::for_sweep`] reports.
+/// Returns `None` if a file is unreadable, which [`Plan::new`] reports.
 pub fn base_settings(sweep: &str, directory: &Path) -> Option<Value> {
     let (file, _) = SweepFile::parse(sweep).ok()?;
     let text = match file.base?.0.as_str() {
@@ -297,7 +286,7 @@ fn scale_traffic(mut scenario: Study, file: &SweepFile, values: &[usize]) -> Con
             }
             _ => {
                 return Err(vec![
-                    axis.error(index, "expected factors such as 1.5x,2x".to_owned()),
+                    axis.error(index, "expected factors such as 1x,1.5x".to_owned()),
                 ]);
             }
         }
@@ -338,29 +327,44 @@ impl<'c> PlanBuilder<'c> {
         }
     }
 
-    /// Reads the sweep file and its base scenario, and adds all points.
-    fn add_points(&mut self, directory: &Path) -> ConfigResult<SweepFile> {
-        let (mut file, mut errors) =
-            SweepFile::parse(self.inputs.sweep.as_deref().unwrap_or_default())?;
+    /// Reads the sweep file and its base scenario. Also returns the errors that leave the file usable.
+    /// The base scenario stays empty if it is [`fleets::BASE`].
+    fn read_sweep(&mut self) -> ConfigResult<(SweepFile, Vec<ConfigError>)> {
+        let Some(sweep) = &self.inputs.sweep else {
+            // Saved results have no path, but they must get the same default name.
+            match self.files.path.file_name() {
+                Some(name) => self.inputs.scenario_file = name.to_string_lossy().into_owned(),
+                None => self.files.path.push(&self.inputs.scenario_file),
+            }
+            return Ok(Default::default());
+        };
+        let (mut file, errors) = SweepFile::parse(sweep)?;
         let Some((name, place)) = file.base.clone() else {
             return Err(errors);
         };
-        let is_generated = name == fleets::BASE && self.inputs.scenario.is_empty();
-        self.files.path = find_base(directory, &name);
-        if is_generated {
-            file.add_fleet_axis();
-        } else if self.inputs.scenario.is_empty() {
-            let text = files::read_scenario(&self.files.path);
-            let read_error = |error| {
-                sweep_error(
-                    "base",
-                    Some(&place),
-                    ErrorMessage::new(read_error_message(&self.files.path, &error)),
-                )
-            };
-            self.inputs.scenario =
-                text.map_err(|error| [&errors[..], &[read_error(error)]].concat())?;
+        self.files.path = find_base(self.files.path.parent().unwrap_or(Path::new("")), &name);
+        if !self.inputs.scenario.is_empty() {
+            return Ok((file, errors));
         }
+        if name == fleets::BASE {
+            file.add_fleet_axis();
+            return Ok((file, errors));
+        }
+        match files::read_scenario(&self.files.path) {
+            Ok(text) => self.inputs.scenario = text,
+            Err(error) => {
+                let message = ErrorMessage::new(read_error_message(&self.files.path, &error));
+                return Err([errors, vec![sweep_error("base", Some(&place), message)]].concat());
+            }
+        }
+        Ok((file, errors))
+    }
+
+    /// Adds all points.
+    fn add_points(&mut self) -> ConfigResult<SweepFile> {
+        let (mut file, mut errors) = self.read_sweep()?;
+        let is_generated = self.inputs.scenario.is_empty()
+            && matches!(&file.base, Some((name, _)) if name == fleets::BASE);
         let base = Document::parse(&self.inputs.scenario, &[])?.named_after(&self.files.path);
         errors.extend(file.apply_options(&self.inputs));
         let combinations = file.combination_count();
@@ -508,15 +512,24 @@ impl<'c> PlanBuilder<'c> {
     fn document(&self, file: &SweepFile, base: &Document, values: &[usize]) -> Document {
         let mut keys: Vec<_> = file.settings.iter().map(|setting| (setting, 0)).collect();
         let is_fleet_key = |key: &str| key == FLEET && self.entry.is_some();
-        let mut overrides = self.inputs.overrides.clone();
-        overrides.retain(|(key, _)| !is_fleet_key(key));
+        let is_scenario_key = |key: &str| ![VARIANT, TRAFFIC].contains(&key) && !is_fleet_key(key);
+        // Each override with its position. That of an axis comes before a fixed one of the same
+        // position, because the sort is stable.
+        let mut overrides = Vec::new();
+        for option in &self.inputs.axes {
+            let mut axes = file.axes.iter().zip(values);
+            if let Some((_, value)) = axes.find(|(axis, _)| axis.option.as_ref() == Some(option)) {
+                let pairs = option.values[*value].overrides.iter();
+                let pairs = pairs.filter(|(key, _)| is_scenario_key(key));
+                overrides.extend(pairs.map(|pair| (option.position, pair)));
+            }
+        }
+        let fixed = self.inputs.overrides.iter().enumerate();
+        overrides.extend(fixed.filter(|(_, (key, _))| !is_fleet_key(key)));
+        overrides.sort_by_key(|(position, _)| *position);
+        let overrides: Vec<_> = overrides.into_iter().map(|(_, it)| it.clone()).collect();
         for (axis, value) in file.axes.iter().zip(values) {
-            let is_scenario_key =
-                |key: &str| ![VARIANT, TRAFFIC].contains(&key) && !is_fleet_key(key);
-            if let Some(option) = &axis.option {
-                let all = option.values[*value].overrides.iter();
-                overrides.extend(all.filter(|(key, _)| is_scenario_key(key)).cloned());
-            } else {
+            if axis.option.is_none() {
                 let varied = axis.keys.iter().filter(|key| is_scenario_key(&key.key));
                 keys.extend(varied.map(|key| (key, *value)));
             }
@@ -633,6 +646,7 @@ impl<'c> PlanBuilder<'c> {
             path,
             shadowed: self.shadowed,
             entry: self.entry,
+            is_grid: false,
         }
     }
 

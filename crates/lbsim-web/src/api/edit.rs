@@ -81,7 +81,8 @@ fn write_overrides(
     if let Some(error) = overrides::apply_overrides(&mut new, overrides, &KEYS).first() {
         return Err(error.to_string());
     }
-    write_changes(document.as_item_mut(), &old, &new).ok_or("a value cannot be written as TOML")?;
+    write_changes(document.as_item_mut(), &old, &new, true)
+        .ok_or("a value cannot be written as TOML")?;
     // Each policy gets its own section, so that the user can easily add another one.
     if old.get("policy").map(|it| it.to_string()) != new.get("policy").map(|it| it.to_string())
         && let Some(policies) = document.get("policy").and_then(Item::as_inline_table)
@@ -124,7 +125,12 @@ fn design_conflicts(document: &DocumentMut, path: &[&str]) -> Vec<&'static str> 
 
 /// Changes `item`, which has the value `old`, to `new`. The parts that are equal keep their layout.
 /// Returns `None` if TOML cannot express a value.
-fn write_changes(item: &mut Item, old: &settings::Value, new: &settings::Value) -> Option<()> {
+fn write_changes(
+    item: &mut Item,
+    old: &settings::Value,
+    new: &settings::Value,
+    is_root: bool,
+) -> Option<()> {
     use settings::Value::{List, Table};
     // Unlike `==`, the text depends on the order of keys, which is that of policies and zones.
     if old.to_string() == new.to_string() {
@@ -134,8 +140,8 @@ fn write_changes(item: &mut Item, old: &settings::Value, new: &settings::Value) 
     match (old, new) {
         (Table(_), Table(entries)) if !entries.is_empty() && keeps_order(old, new) => {
             // A value would be written before the sections of its table, and so change the order.
+            // That of the top-level keys means nothing.
             let is_section = |item: &Item| item.as_table().is_some_and(|it| !it.is_dotted());
-            let is_root = new.has("servers") || new.has("duration");
             let table = item.as_table_like_mut()?;
             let has_sections = !is_root && table.iter().any(|(_, item)| is_section(item));
             for Entry { key, .. } in old.entries().iter().filter(|it| new.get(&it.key).is_none()) {
@@ -143,7 +149,7 @@ fn write_changes(item: &mut Item, old: &settings::Value, new: &settings::Value) 
             }
             for Entry { key, node, .. } in entries {
                 match old.get(key) {
-                    Some(old) => write_changes(table.get_mut(key)?, old, node)?,
+                    Some(old) => write_changes(table.get_mut(key)?, old, node, false)?,
                     None if has_sections => _ = table.insert(key, section(to_toml(node)?)),
                     None => _ = table.insert(key, Item::Value(to_toml(node)?)),
                 }
@@ -152,7 +158,7 @@ fn write_changes(item: &mut Item, old: &settings::Value, new: &settings::Value) 
         (List(old), List(new)) if old.len() <= new.len() && new.iter().all(|it| is_table(it)) => {
             for (index, node) in new.iter().enumerate() {
                 match old.get(index) {
-                    Some(old) => write_changes(item.get_mut(index)?, old, node)?,
+                    Some(old) => write_changes(item.get_mut(index)?, old, node, false)?,
                     None => push(item, to_toml(node)?)?,
                 }
             }

@@ -27,7 +27,7 @@ use self::edit::Edit;
 pub use self::edit::apply_overrides;
 pub use self::error::ApiError;
 use self::run::PolicyComparison;
-pub use self::session::Session;
+pub use self::session::{MAX_SIDES, Session};
 
 /// The path that returns the lists of policies and samples. It is the only one without a body.
 pub const CHOICES_PATH: &str = "/choices";

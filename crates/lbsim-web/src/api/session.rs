@@ -23,8 +23,8 @@ use sim_core::settings::Value;
 
 use super::edit;
 
-/// A scenario with a single policy is animated next to the first of these that differs from it.
-const FALLBACK_POLICIES: [&str; 2] = ["round_robin", "haproxy_leastconn"];
+/// The number of policies that the page shows side by side.
+pub const MAX_SIDES: usize = 2;
 
 /// The state that outlives a request: the opened scenario file and the trace reader.
 pub struct Session {
@@ -103,8 +103,7 @@ impl Session {
     /// Parses a scenario and replaces its policies with those named in `sides`. They keep the
     /// parameters that the scenario gives them.
     ///
-    /// If `sides` is empty, uses the first two policies of the scenario, or its only one and a
-    /// fallback.
+    /// If `sides` is empty, uses the first [`MAX_SIDES`] policies of the scenario.
     pub(super) fn scenario_with_policies(
         &self,
         toml: &str,
@@ -113,10 +112,8 @@ impl Session {
         let mut document = Document::parse(toml, &[])?.named_after(&self.file);
         let original = self.resolve(&document)?;
         let names: Vec<&str> = if sides.is_empty() {
-            let first = original.policies[0].name();
-            let fallbacks = FALLBACK_POLICIES.into_iter().filter(|name| *name != first);
             let declared = original.policies.iter().map(PolicyConfig::name);
-            declared.chain(fallbacks).take(2).collect()
+            declared.take(MAX_SIDES).collect()
         } else {
             sides.iter().map(String::as_str).collect()
         };

@@ -75,7 +75,7 @@ settings! {
         "verdict" => verdict: Verdict = Verdict::Outcome,
             Words(&[("outcome", Verdict::Outcome), ("pass_fail", Verdict::PassFail), ("none", Verdict::None)]);
         /// Factor applied to the request rate during the test. For sustained load, use `lbsim
-        /// sweep fleet.toml --traffic 1.5x,2x`.
+        /// sweep fleet.toml --rate 1x,1.5x,2x`.
         "traffic" => traffic: f64 = 1.0, above(0.0).to(1e3);
         /// Dependency whose servers the faults affect.
         "dependency" => dependency: Option<String> = None,

@@ -62,7 +62,11 @@ pub(super) fn compare_fleets(
         removed: &[],
         added: &[],
         unsimulated_lines: &[],
-        has_overrides: !args.fleet.options.set.is_empty(),
+        has_overrides: args
+            .fleet
+            .options
+            .given()
+            .any(|it| it == lbsim_cli::options::SET),
         detail: args.detail(),
     };
     Ok(conclude(args, &text))
@@ -119,7 +123,11 @@ pub(super) fn compare_configs(args: &DrillArgs, old_path: &Path) -> Result<Outco
         removed: &removed,
         added: &added,
         unsimulated_lines: &unsimulated_lines,
-        has_overrides: !args.fleet.options.set.is_empty(),
+        has_overrides: args
+            .fleet
+            .options
+            .given()
+            .any(|it| it == lbsim_cli::options::SET),
         detail: args.detail(),
     };
     Ok(conclude(args, &text))

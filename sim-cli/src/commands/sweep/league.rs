@@ -10,29 +10,27 @@ use lbsim_runner::fleets::league::League;
 use lbsim_runner::sweep::fleets::Entry;
 use sim_core::UserError;
 
-use crate::commands::experiment::ExperimentArgs;
+use crate::commands::pipeline::SharedArgs;
 use crate::terminal;
 
 /// Fails if an option applies only to the table or the figure of a grid.
-pub fn check_options(args: &ExperimentArgs) -> Result<(), UserError> {
+pub fn check_options(args: &SharedArgs) -> Result<(), UserError> {
     let options = [
-        args.html.is_some().then_some("--html"),
         (!args.metric.is_empty()).then_some("--metric"),
-        args.options.slo.is_some().then_some("--slo"),
-        args.column_key().map(|_| "--by without values"),
+        args.options.slo().is_some().then_some("--slo"),
     ];
     match options.into_iter().flatten().next() {
         Some(option) => Err(UserError::new(format!(
             "{option} does not apply to the league table of the generated fleets"
         ))
-        .with_help("runs.csv has all metrics; for charts, use `lbsim run fleet-17 --html FILE`")),
+        .with_help("runs.csv has all metrics; for charts, use `lbsim run fleet-17 --out DIR`")),
         None => Ok(()),
     }
 }
 
 /// Prints the league of the results in `directory`.
 pub fn present(
-    args: &ExperimentArgs,
+    args: &SharedArgs,
     league: &League,
     entry: &Entry,
     replications: usize,

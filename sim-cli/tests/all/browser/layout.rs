@@ -66,11 +66,11 @@ fn reports_pass_axe_core() {
     std::fs::write(path("twelve.toml"), SCENARIO).expect("written");
     std::fs::write(path("sweep.toml"), SWEEP).expect("written");
     let mut page = Browser::start(&path("profile"));
-    for arguments in ["run hangs.toml", "sweep sweep.toml --out out"] {
+    for (arguments, out) in [("run hangs.toml", "run"), ("sweep sweep.toml", "sweep")] {
         let mut command = Command::new(LBSIM);
         command.current_dir(&folder).args(arguments.split(' '));
-        let output = command.arg("--html=report.html").output().expect("lbsim");
+        let output = command.args(["--out", out]).output().expect("lbsim");
         assert!(output.status.success(), "{arguments}");
-        page.assert_accessible(&path("report.html"), arguments);
+        page.assert_accessible(&path(out).join("report.html"), arguments);
     }
 }

@@ -458,18 +458,20 @@ fn reports_draw_their_charts() {
     std::fs::write(path("sweep.toml"), SWEEP).expect("written");
     let mut page = Browser::start(&path("profile"));
     let mut open = |arguments: &str, shown: &str, expected: Value| {
+        let out = path(&arguments.replace([' ', '.'], "-"));
         let mut command = Command::new(LBSIM);
         command
             .current_dir(&folder)
             .args(arguments.split(' '))
-            .args(["--html", "report.html"]);
+            .arg("--out")
+            .arg(&out);
         assert!(
             command.output().expect("lbsim").status.success(),
             "{arguments}"
         );
         page.call(
             "Page.navigate",
-            json!({ "url": format!("file://{}", path("report.html").display()) }),
+            json!({ "url": format!("file://{}", out.join("report.html").display()) }),
         );
         page.wait("document.readyState === 'complete'");
         assert_eq!(
@@ -484,7 +486,7 @@ fn reports_draw_their_charts() {
     let figures = "const box = element => element.getBoundingClientRect();
         const isCut = text => box(text).left < box(text.ownerSVGElement).left || box(text).right > box(text.ownerSVGElement).right;
         return [count('.chart svg'), all('section > .chart text').filter(isCut).length];";
-    open("sweep sweep.toml --out out", figures, json!([4, 0]));
+    open("sweep sweep.toml", figures, json!([4, 0]));
     let run = "return [count('td.shape polygon'), count('.time rect'), texts('.time div text').slice(0, 2)]";
     let policies = ["two_choices", "round_robin"];
     open("run twelve.toml", run, json!([2, 2 * 51, policies]));

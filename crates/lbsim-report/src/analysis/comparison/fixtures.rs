@@ -61,6 +61,7 @@ pub fn results_from_csv(csv: &str) -> Results {
     }
     Results {
         axes: header[..policy_column].to_vec(),
+        is_grid: policy_column > 0,
         points,
         ..Results::default()
     }

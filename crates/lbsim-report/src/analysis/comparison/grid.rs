@@ -127,9 +127,9 @@ pub struct Grid<'r> {
 }
 
 impl<'r> Grid<'r> {
-    /// Arranges `results`. The columns are the axis `column_key` if it varies, and otherwise the
-    /// traffic or the axis with the most values, preferably a numeric one.
-    pub fn new(results: &'r Results, column_key: Option<&str>) -> Self {
+    /// Arranges `results`. The columns are the traffic, or else the axis with the most values,
+    /// preferably a numeric one.
+    pub fn new(results: &'r Results) -> Self {
         let points: Vec<&Point> = results.points.iter().collect();
         let axes = results.axes.iter().enumerate();
         let mut axes: Vec<_> = axes
@@ -138,7 +138,6 @@ impl<'r> Grid<'r> {
         axes.retain(|axis| axis.values.len() > 1);
         axes.sort_by_key(|axis| {
             Reverse((
-                Some(axis.key) == column_key,
                 axis.key == TRAFFIC,
                 axis.numbers.is_some(),
                 axis.values.len(),

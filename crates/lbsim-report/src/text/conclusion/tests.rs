@@ -53,7 +53,7 @@ fn invent(key: &str, points: &[Invented]) -> Results {
 
 fn sentences(results: &Results) -> Vec<String> {
     let lines = conclude(
-        &Grid::new(results, None).slices[0],
+        &Grid::new(results).slices[0],
         MetricId::LatencyMsP99.metric(),
     );
     assert!(lines.len() <= 2, "{lines:?}");

@@ -1,0 +1,255 @@
+//! Finds a valid command line that is close to an invalid one.
+//!
+//! It tries small edits, and validates each result as the command would. So a suggestion never fails
+//! for its options.
+
+use std::path::Path;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::Parser;
+use lbsim_report::error::CliError;
+use lbsim_report::format::shell_quote;
+use sim_core::config::{ConfigError, CustomPolicy, Origin};
+use sim_core::settings::error::{ErrorKind as KeyErrorKind, QuickFix};
+
+use super::{Command, HELP};
+use crate::options::{SET, SHORTHANDS};
+use crate::program::HelpTexts;
+
+/// The most mistakes that are corrected in one command line.
+const MAX_EDITS: usize = 4;
+
+/// The words of a command line. Each option and its value are two words.
+type Words = Vec<String>;
+
+/// Why a command line is invalid.
+enum Mistake {
+    /// An unknown option, or a value that cannot be parsed.
+    Usage(clap::Error),
+    /// The options do not fit the scenario or the command.
+    Input(CliError),
+}
+
+/// A valid command line.
+struct Correction {
+    words: Words,
+    /// The option that had to be left out.
+    omitted: Option<String>,
+}
+
+/// Describes a valid command line in place of that of this process. Returns `None` if that is valid or
+/// no edit helps.
+pub fn suggest(custom: &[CustomPolicy]) -> Option<String> {
+    let mut words = vec!["lbsim".to_owned()];
+    for argument in std::env::args_os().skip(1) {
+        let argument = argument.into_string().ok()?;
+        match argument.split_once('=') {
+            Some((option, value)) if option.starts_with("--") => {
+                words.extend([option, value].map(str::to_owned));
+            }
+            _ => words.push(argument),
+        }
+    }
+    // Standard input and pipes cannot be read again.
+    let is_stream = |word: &String| {
+        word == "-"
+            || Path::new(word)
+                .metadata()
+                .is_ok_and(|it| !it.is_file() && !it.is_dir())
+    };
+    // A URL can hold a password.
+    if words
+        .iter()
+        .any(|word| is_stream(word) || word.contains('@'))
+    {
+        return None;
+    }
+    let mistake = validate(&words, custom).err()?;
+    let Correction { words, omitted } = correct(&words, &mistake, MAX_EDITS, custom)?;
+    let quoted: Vec<String> = words.iter().map(|word| shell_quote(word)).collect();
+    let heading = match omitted {
+        Some(option) => format!("Without {option}, the command is valid"),
+        None => "This command is valid".to_owned(),
+    };
+    Some(format!("{heading}:\n    {}", quoted.join(" ")))
+}
+
+/// Does what a command does before it simulates or writes anything.
+fn validate(words: &Words, custom: &[CustomPolicy]) -> Result<(), Mistake> {
+    let loaded = match Command::try_parse_from(words).map_err(Mistake::Usage)? {
+        Command::Sweep(args) => args.load(custom).map(drop),
+        Command::Run(args) => args.load(custom).map(drop),
+        Command::Check(args) => args.load(custom).map(drop),
+        Command::Ui(args) => args.load(custom).map(drop),
+        Command::New(args) => args.load(custom).and_then(|it| it.overrides()).map(drop),
+        Command::List(_) | Command::Completions(_) => Ok(()),
+    };
+    loaded.map_err(Mistake::Input)
+}
+
+/// Returns a valid command line that is at most `edits` edits from `words`. An edit that keeps the
+/// intent is preferred. Only the last edit may leave out an option.
+fn correct(words: &Words, mistake: &Mistake, edits: usize, custom: &[CustomPolicy]) -> Option<Correction> {
+    let repaired = match mistake {
+        Mistake::Usage(error) => repair_usage(words, error),
+        Mistake::Input(error) => error.causes.iter().find_map(|it| apply_fix(words, it)),
+    };
+    if let Some(repaired) = repaired {
+        let corrected = match validate(&repaired, custom) {
+            Ok(()) => Some(Correction { words: repaired, omitted: None }),
+            Err(next) if edits > 1 => correct(&repaired, &next, edits - 1, custom),
+            Err(_) => None,
+        };
+        if corrected.is_some() {
+            return corrected;
+        }
+    }
+    // `lbsim sweep` accepts the axes and the options that these commands reject.
+    if words.get(1).is_some_and(|command| ["run", "ui"].contains(&&**command)) {
+        let words = replace(words, 1, 1, &["sweep"]);
+        if validate(&words, custom).is_ok() {
+            return Some(Correction { words, omitted: None });
+        }
+    }
+    for index in (0..words.len()).rev().filter(|it| words[*it].starts_with("--")) {
+        let has_value = words.get(index + 1).is_some_and(|it| !it.starts_with("--"));
+        for count in 1..=1 + usize::from(has_value) {
+            let shorter = replace(words, index, count, &[]);
+            if validate(&shorter, custom).is_ok() {
+                return Some(Correction { words: shorter, omitted: Some(words[index].clone()) });
+            }
+        }
+    }
+    None
+}
+
+/// Returns `words` with `new` in place of `count` words from `index`.
+fn replace(words: &Words, index: usize, count: usize, new: &[&str]) -> Words {
+    let mut words = words.clone();
+    words.splice(index..index + count, new.iter().map(|it| (*it).to_owned()));
+    words
+}
+
+/// Renames an unknown option, or replaces a value that cannot be parsed with an example.
+fn repair_usage(words: &Words, error: &clap::Error) -> Option<Words> {
+    let text = |kind| match error.get(kind) {
+        Some(ContextValue::String(text)) => Some(text.as_str()),
+        _ => None,
+    };
+    // For an invalid value, clap names the option as `--rate <RATE>`.
+    let option = text(ContextKind::InvalidArg).and_then(|it| it.split(' ').next());
+    let index = words.iter().position(|word| Some(&**word) == option)?;
+    let option = &*words[index];
+    if error.kind() == ErrorKind::UnknownArgument {
+        let help = HelpTexts::parse(HELP);
+        let intended = help
+            .intended_option(option)
+            .or(text(ContextKind::SuggestedArg));
+        return intended.map(|it| replace(words, index, 1, &[it]));
+    }
+    let example = match SHORTHANDS.iter().find(|it| it.flag == option) {
+        Some(shorthand) => shorthand.example,
+        None if option == "--out" => "out",
+        None => return None,
+    };
+    let is_invalid =
+        |pair: &[String]| pair[0] == option && Some(&*pair[1]) == text(ContextKind::InvalidValue);
+    let index = words.windows(2).position(is_invalid)?;
+    Some(replace(words, index + 1, 1, &[example]))
+}
+
+/// Returns the command line with one error in an option corrected, if a correction is known.
+fn apply_fix(words: &Words, error: &ConfigError) -> Option<Words> {
+    let Origin::Override(written) = &error.origin else {
+        return None;
+    };
+    // `--set servers=30` means `--servers 30`.
+    let flag = format!("--{}", error.key.replace('_', "-"));
+    if let Some(index) = words
+        .windows(2)
+        .position(|it| it[0] == SET && it[1] == *written)
+        && SHORTHANDS.iter().any(|it| it.flag == flag)
+        && error.kind != KeyErrorKind::Other
+    {
+        return Some(replace(
+            words,
+            index,
+            2,
+            &[&flag, written.split_once('=')?.1],
+        ));
+    }
+    let (old, new) = match error.quick_fixes.first()? {
+        QuickFix::Replace(new) if error.kind == KeyErrorKind::UnknownKey => {
+            (error.key.rsplit('.').next()?, new)
+        }
+        QuickFix::Replace(new) => (written.get(error.span.clone()?)?, new),
+        QuickFix::AddLine(line) => {
+            let argument = format!(
+                "{}={}",
+                error.key,
+                line.split_once('=')?.1.trim().trim_matches('"')
+            );
+            return Some(replace(words, words.len(), 0, &[SET, &argument]));
+        }
+    };
+    let [old, new] = [old, new].map(|text| text.trim_matches('"'));
+    (2..words.len()).rev().find_map(|index| {
+        let word = replace_token(&words[index], old, new)?;
+        Some(replace(words, index, 1, &[&word]))
+    })
+}
+
+/// Replaces `old` in the value of an option, where it is a whole name or value.
+fn replace_token(word: &str, old: &str, new: &str) -> Option<String> {
+    let is_in_token = |it: char| it.is_alphanumeric() || "_-".contains(it);
+    let (start, _) = word.match_indices(old).find(|(start, _)| {
+        !word[..*start].ends_with(is_in_token)
+            && !word[start + old.len()..].starts_with(is_in_token)
+    })?;
+    Some(format!(
+        "{}{new}{}",
+        &word[..start],
+        &word[start + old.len()..]
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistake_gets_a_valid_command_line() {
+        for (typed, expected) in [
+            ("run --balancers 1,2", "sweep --balancers 1,2"),
+            ("ui --fault crash,hang", "sweep --fault crash,hang"),
+            ("sweep herd --by seed=1,2", "sweep herd --set seed=1,2"),
+            (
+                "run herd --traffic 1x,2x --all",
+                "sweep herd --rate 1x,2x --verbose",
+            ),
+            ("run herd --html a.html", "run herd --out out"),
+            ("run --heartbaet 100", "run --heartbeat 1s"),
+            ("run --fault crsh", "run --fault crash"),
+            ("run --fault slow(factr=5)", "run --fault slow(factor=5)"),
+            (
+                "run --design gosip --policy randm",
+                "run --design gossip --policy random",
+            ),
+            (
+                "run --set heartbeat.intervall=1s,2s",
+                "sweep --set heartbeat.interval=1s,2s",
+            ),
+            ("run --set servers=30", "run --servers 30"),
+            ("run --zzz herd", "run herd"),
+            ("run herd --metric zzz --seed 2", "run herd --seed 2"),
+        ] {
+            let words: Words = format!("lbsim {typed}")
+                .split(' ')
+                .map(str::to_owned)
+                .collect();
+            let mistake = validate(&words, &[]).expect_err(typed);
+            let corrected = correct(&words, &mistake, MAX_EDITS, &[]).expect(typed);
+            assert_eq!(corrected.words[1..].join(" "), expected);
+        }
+    }
+}

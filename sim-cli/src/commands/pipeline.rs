@@ -1,0 +1,279 @@
+//! The steps that `lbsim run` and `lbsim sweep` share: validate, simulate, write the files, and format
+//! the screen. The shape of the results chooses the screen and the report, not the command.
+
+use std::path::{Path, PathBuf};
+
+use lbsim_report::analysis::assertions::Assertion;
+use lbsim_report::analysis::comparison::Grid;
+use lbsim_report::error::CliError;
+use lbsim_report::format::facts::Facts;
+use lbsim_report::format::{metrics, style};
+use lbsim_report::text::run::RunScreen;
+use lbsim_report::{figure, html, text};
+use lbsim_runner::error::StoreError;
+use lbsim_runner::execute::Executor;
+use lbsim_runner::files::write_atomically;
+use lbsim_runner::results::Results;
+use lbsim_runner::results_dir;
+use lbsim_runner::runs::Runs;
+use lbsim_runner::simulate::Task;
+use lbsim_runner::study::Study;
+use lbsim_runner::sweep::replications::Shard;
+use lbsim_trace::SkippedLines;
+use serde::Serialize;
+use sim_core::UserError;
+use sim_core::config::{CustomPolicy, Model, TraceConfig};
+use sim_core::metrics::Metric;
+
+use super::experiment::{Experiment, Setup};
+use crate::input::ScenarioInput;
+use crate::options::Options;
+use crate::simulate::{simulate, store_error};
+use crate::terminal::print_status;
+
+/// The figure in a results directory.
+pub const FIGURE_FILE: &str = "figure.svg";
+/// The report in a results directory.
+pub const REPORT_FILE: &str = "report.html";
+
+#[derive(clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub struct SharedArgs {
+    /// A scenario: a file, a name from `lbsim list examples`, or - for standard input. Without one,
+    /// the options change a built-in scenario
+    #[arg(value_name = "FILE")]
+    pub files: Vec<PathBuf>,
+    /// Metric to show, such as p95, errors, detection or control_bytes. It can be repeated; see `lbsim
+    /// list metrics`. The conclusion uses the first [default: p99; with a fault, errors and p99]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub metric: Vec<String>,
+    /// Directory for the CSV files, figure.svg and report.html. The same command resumes after an
+    /// interruption
+    #[arg(short, long, value_name = "DIR", value_parser = parse_directory)]
+    pub out: Option<PathBuf>,
+    /// Also write time series, and tables of the servers and load balancers, for every run. This is
+    /// the default if only the policy varies
+    #[arg(long)]
+    pub details: bool,
+    /// Number of threads; it does not change the results [default: all cores]
+    #[arg(long, value_name = "T", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    threads: Option<u16>,
+    /// Also show the full setup and more metrics
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// Print the results as one JSON object
+    #[arg(long)]
+    pub json: bool,
+    /// Print only errors, and the expectations that failed
+    #[arg(short, long)]
+    pub quiet: bool,
+    #[command(flatten)]
+    pub options: Options,
+}
+
+impl SharedArgs {
+    /// Returns the options given that change what is simulated.
+    pub fn simulation_options(&self) -> impl Iterator<Item = &'static str> {
+        self.options.given().filter(|flag| *flag != "--slo")
+    }
+
+    /// Resolves the names of `--metric`, and drops repetitions.
+    pub fn metrics(&self, scenario: &Model) -> Result<Vec<&'static Metric>, UserError> {
+        let mut resolved: Vec<&Metric> = Vec::new();
+        for name in &self.metric {
+            let metric = metrics::resolve(name, scenario)?;
+            if resolved.iter().all(|other| other.name != metric.name) {
+                resolved.push(metric);
+            }
+        }
+        Ok(resolved)
+    }
+
+    /// Reads and validates the inputs, and plans the runs.
+    pub fn load(&self, custom: &[CustomPolicy]) -> Result<Experiment, CliError> {
+        if self.files.is_empty() && self.simulation_options().next().is_none() {
+            let error = UserError::new("nothing to simulate")
+                .with_help("name a file or an example: `lbsim run herd`, `lbsim sweep quickstart`")
+                .with_help(
+                    "or describe a system: `lbsim run --servers 30 --rate 80% --fault crash`",
+                );
+            return Err(error.into());
+        }
+        let mut experiment = Setup::load(&self.files, &self.options, custom)?.plan()?;
+        self.metrics(&experiment.plan.specs[0].scenario)?;
+        if self.details {
+            experiment.plan = experiment.plan.with_details();
+        }
+        Ok(experiment)
+    }
+
+    /// Executes the runs of a shard. Those that are finished in `out` are reused.
+    pub fn simulate(
+        &self,
+        experiment: &Experiment,
+        out: Option<&Path>,
+        shard: Shard,
+    ) -> Result<Runs, CliError> {
+        let Experiment { plan, scenario, .. } = experiment;
+        for warning in text::sweep::describe_shadowed_axes(plan) {
+            print_status(format_args!("warning: {warning}"));
+        }
+        let executor = Executor::new(self.threads.map(usize::from));
+        let open = |config: &TraceConfig| scenario.open_trace(config);
+        let task = Task {
+            shard,
+            results_dir: out,
+            ..Task::new(plan, &executor, &open)
+        };
+        let runs = simulate(&task, self.quiet || self.json)?;
+        // The screen of a single scenario has these warnings among its notes.
+        if plan.is_grid {
+            let skipped = scenario.traces.skipped();
+            for trace in skipped.iter().filter(|it| it.is_worth_reporting()) {
+                print_status(format_args!("warning: trace {trace}"));
+            }
+        }
+        Ok(runs)
+    }
+}
+
+/// The fields that a single scenario adds to the manifest of a results directory.
+#[derive(Serialize)]
+struct ManifestExtras<'a> {
+    /// The sentences that name the best policy.
+    conclusion: String,
+    notes: String,
+    traces: &'a [SkippedLines],
+}
+
+/// Complete results, and what is needed to present them.
+pub struct Outcome<'a> {
+    /// The command line.
+    pub args: &'a SharedArgs,
+    /// The results, with the metrics of `--metric`.
+    pub results: Results,
+    /// The scenario, or the base scenario of a sweep file.
+    pub scenario: ScenarioInput,
+    /// See [`Experiment::introduction`].
+    introduction: String,
+    /// See [`Setup::assumed`].
+    assumed: String,
+}
+
+impl<'a> Outcome<'a> {
+    /// Collects the results of all `runs` of an experiment.
+    pub fn new(
+        args: &'a SharedArgs,
+        experiment: Experiment,
+        runs: &Runs,
+    ) -> Result<Self, UserError> {
+        let mut results = runs.results(&experiment.plan);
+        results.extra_metrics = args.metrics(&results.points[0].scenario)?;
+        Ok(Self {
+            args,
+            results,
+            scenario: experiment.scenario,
+            introduction: experiment.introduction,
+            assumed: experiment.assumed,
+        })
+    }
+
+    /// Wraps results that were read from a directory.
+    pub fn from_saved(args: &'a SharedArgs, results: Results) -> Self {
+        let scenario = ScenarioInput {
+            text: results.inputs.scenario.clone(),
+            ..ScenarioInput::built_in(&results.custom_policies)
+        };
+        Self {
+            args,
+            results,
+            scenario,
+            introduction: String::new(),
+            assumed: String::new(),
+        }
+    }
+
+    /// Explains the results of a single scenario.
+    fn notes(&self, is_verbose: bool) -> Facts {
+        text::run::notes(&self.results, &self.scenario.traces.skipped(), is_verbose)
+    }
+
+    /// Writes the tables, the manifest and the charts. Returns a line that names the main files.
+    pub fn write(&self, directory: &Path, runs: &Runs) -> Result<String, CliError> {
+        let results = &self.results;
+        let written = if results.is_grid {
+            results_dir::write(directory, results, runs, ())
+        } else {
+            let extras = ManifestExtras {
+                conclusion: text::run::headline(results, metrics::shown(results)[0]),
+                notes: style::plain(&self.notes(true).to_string()),
+                traces: &self.scenario.traces.skipped(),
+            };
+            results_dir::write(directory, results, runs, extras)
+        };
+        (written.and_then(|()| self.write_charts(directory))).map_err(store_error)?;
+        Ok(format!(
+            "{}: points.csv, {FIGURE_FILE}, {REPORT_FILE}",
+            directory.display()
+        ))
+    }
+
+    /// Writes the figure and the report. The league of the generated fleets has neither.
+    pub fn write_charts(&self, directory: &Path) -> Result<(), StoreError> {
+        let results = &self.results;
+        if results.entry.is_some() {
+            return Ok(());
+        }
+        let (grid, shown) = (Grid::new(results), metrics::shown(results));
+        let report = if results.is_grid {
+            html::sweep_report(&grid, &metrics::shown_in_detail(results))
+        } else {
+            let threads = self.args.threads.map(usize::from);
+            let animation = |scenario: &Study| self.scenario.record_animation(scenario, threads);
+            html::run_report(results, &self.notes(true), shown[0], &animation)
+        };
+        let figure = figure::draw(&grid, &grid.slices[0], &shown);
+        for (name, text) in [(FIGURE_FILE, figure), (REPORT_FILE, report)] {
+            write_atomically(&directory.join(name), |it| it.write_all(text.as_bytes()))?;
+        }
+        Ok(())
+    }
+
+    /// Formats the results for the terminal. The rows of `footer` come last.
+    pub fn screen(&self, assertions: &[Assertion], footer: Facts) -> String {
+        let (results, is_verbose) = (&self.results, self.args.verbose);
+        let footer = Facts::new().row("Assumed", &self.assumed).append(footer);
+        let screen = if results.is_grid {
+            text::sweep::screen(&Grid::new(results), is_verbose, footer)
+        } else {
+            let notes = self.notes(is_verbose);
+            RunScreen {
+                results,
+                notes,
+                assertions,
+                is_verbose,
+                footer,
+            }
+            .render()
+        };
+        format!("{}{screen}", self.introduction)
+    }
+}
+
+fn parse_directory(text: &str) -> Result<PathBuf, String> {
+    const FILE_EXTENSIONS: [&str; 7] = ["csv", "tsv", "json", "html", "svg", "png", "pdf"];
+    let path = Path::new(text);
+    let extension = path.extension().unwrap_or_default();
+    if FILE_EXTENSIONS
+        .iter()
+        .any(|it| extension.eq_ignore_ascii_case(it))
+        && !path.is_dir()
+    {
+        let stem = path.with_extension("");
+        return Err(format!(
+            "expected a directory; `--out {}` writes points.csv and the other files there",
+            stem.display()
+        ));
+    }
+    Ok(path.to_owned())
+}

@@ -1,0 +1,40 @@
+//! The syntax that `--policy` and `--fault` share: a name, with optional settings in parentheses.
+
+use lbsim_runner::sweep::values::{parse_value, split_list};
+use sim_core::settings::{Value, split_key};
+
+/// A policy or a fault on the command line, such as `two_choices(choices=3)`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Named {
+    /// The text before the parentheses.
+    pub name: String,
+    /// The dotted keys in the parentheses, and their values.
+    pub settings: Vec<(String, Value)>,
+}
+
+impl Named {
+    /// Parses one name with its settings. An error ends with `syntax`, which describes the valid forms.
+    pub fn parse(text: &str, syntax: &str) -> Result<Self, String> {
+        let (name, parts) = match text.strip_suffix(')').and_then(|it| it.split_once('(')) {
+            Some((name, "")) => (name.trim(), Vec::new()),
+            Some((name, settings)) => (name.trim(), split_list(settings)),
+            None => (text, Vec::new()),
+        };
+        if name.is_empty() || name.contains(['(', ')', '{', '=', '*', '/']) {
+            return Err(syntax.to_owned());
+        }
+        let mut settings = Vec::new();
+        for part in parts {
+            let (key, value) = match part.split_once('=') {
+                Some((key, value)) if split_key(key).is_some() => (key.trim(), value.trim()),
+                _ => return Err(format!("a setting needs the form KEY=VALUE; {syntax}")),
+            };
+            settings.retain(|(earlier, _)| earlier != key);
+            settings.push((key.to_owned(), parse_value(value)));
+        }
+        Ok(Self {
+            name: name.to_owned(),
+            settings,
+        })
+    }
+}

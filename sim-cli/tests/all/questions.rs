@@ -1,0 +1,157 @@
+//! Tests that a question about heartbeats, designs or faults is one command, with the right answer.
+
+use crate::sandbox::{Sandbox, assert_contains, number};
+
+/// A small system. Later options replace these.
+const SYSTEM: &str = "--servers 10 --rate 70% --balancers 4 --replications 1 --policy round_robin";
+/// The most lines on the screen of a question, so that it fits a terminal.
+const MAX_SCREEN_LINES: usize = 25;
+
+/// Sweeps [`SYSTEM`] with more options. Returns the screen, and a column of `points.csv`.
+fn ask(options: &str, column: &str) -> (String, Vec<f64>) {
+    let sandbox = Sandbox::with_files(&[]);
+    let screen = sandbox.stdout(&format!("sweep {SYSTEM} {options} --out out"));
+    let points = sandbox.table("out/points.csv");
+    (screen, points.iter().map(|it| number(it, column)).collect())
+}
+
+#[test]
+fn each_question_of_the_guide_fits_a_screen() {
+    let guide = include_str!("../../../docs/guides/sweeps.md");
+    let section = guide
+        .split("\n## ")
+        .find(|it| it.starts_with("Ten questions"));
+    let rows = section.expect("the section").lines();
+    let options: Vec<&str> = rows
+        .filter_map(|it| it.strip_suffix("` |")?.rsplit('`').next())
+        .collect();
+    assert_eq!(options.len(), 10);
+    let sandbox = Sandbox::with_files(&[]);
+    for options in options {
+        // Fewer requests and runs keep the test fast.
+        let options = options.replace('\'', "").replace(",1000 ", " ");
+        let screen = sandbox.stdout(&format!(
+            "sweep --servers 40 --rate 80% --balancers 4 --concurrency 1 --service-time 100ms --replications 2 {options}"
+        ));
+        assert!(screen.lines().count() <= MAX_SCREEN_LINES, "{screen}");
+    }
+}
+
+#[test]
+fn the_answers_agree_with_independent_calculations() {
+    let fleet = "--servers 40 --duration 14s --warmup 2s --replications 5";
+    for (options, metric, range) in [
+        // 160 req/s reach the crashed server for 3 s on average.
+        (
+            "--rate 80% --fault crash --heartbeat 1s",
+            "errors",
+            400.0..570.0,
+        ),
+        // 40 servers send 10 heartbeats of 72 bytes per second to each of 4 load balancers.
+        (
+            "--design broadcast --heartbeat 100ms",
+            "control_bytes_per_s",
+            112e3..118e3,
+        ),
+        (
+            "--set heartbeat.loss=5%",
+            "control_bytes_per_s",
+            105e3..118e3,
+        ),
+        // A separate simulation gives 122 ms and 8.1%.
+        (
+            "--servers 30 --policy least_connections --set servers.1.count=10 --set servers.1.speed=0.5",
+            "latency_ms_p99",
+            112.0..132.0,
+        ),
+        (
+            "--policy least_connections --fault fail_fast",
+            "error_rate",
+            0.07..0.092,
+        ),
+    ] {
+        let (_, values) = ask(&format!("{fleet} {options}"), metric);
+        assert!(range.contains(&values[0]), "{options}: {values:?}");
+    }
+}
+
+#[test]
+fn all_points_last_until_the_slowest_detection() {
+    let options = "--service-time 1s --fault crash --heartbeat 100ms,20s";
+    let (screen, durations) = ask(options, "duration_s");
+    assert_contains(&screen, &["--warmup 20s"]);
+    assert!(
+        durations[0] > 80.0 && durations == [durations[0]; 2],
+        "{durations:?}"
+    );
+    assert!(!screen.contains("The run ends"), "{screen}");
+    let (_, detection_ms) = ask(options, "detection_ms_mean");
+    assert!(detection_ms[1] > 40_000.0, "{detection_ms:?}");
+
+    let (screen, durations) = ask(&format!("{options} --duration 30s"), "duration_s");
+    assert_eq!(durations, [30.0, 30.0]);
+    assert_contains(&screen, &["The run ends at 30 s, but detecting the crash"]);
+}
+
+#[test]
+fn a_restart_ends_within_the_run_or_gets_a_warning() {
+    let options = "--service-time 200ms --rate 50% --fault restart(every=30s)";
+    let (_, durations) = ask(options, "duration_s");
+    assert!(durations[0] > 273.0, "{durations:?}");
+    for axis in ["", " --heartbeat 100ms,200ms"] {
+        let (screen, _) = ask(&format!("{options} --duration 40s{axis}"), "duration_s");
+        assert_contains(&screen, &["but the restart lasts until"]);
+    }
+}
+
+#[test]
+fn an_axis_applies_at_its_place_among_the_options() {
+    // The second group copies the first, and the setting changes each fault.
+    let options = "--servers 4,8 --set servers.1.speed=1 --duration 2s";
+    assert_eq!(ask(options, "servers_mean").1, [8.0, 16.0]);
+    let options = "--fault crash,hang --set faults.0.for=1ms --duration 4s";
+    assert!(ask(options, "errors").1.iter().all(|errors| *errors < 20.0));
+}
+
+#[test]
+fn a_file_from_the_options_gives_the_same_results() {
+    let sandbox = Sandbox::with_files(&[]);
+    let options = format!(
+        "{SYSTEM} --service-time 1s --rate 1.2x --heartbeat 10s --design gossip --fault hang"
+    );
+    sandbox.stdout(&format!("new {options}"));
+    sandbox.run_quietly("run fleet.toml --out file");
+    sandbox.run_quietly(&format!("run {options} --out options"));
+    let [file, options] = ["file", "options"].map(|it| sandbox.table(&format!("{it}/points.csv")));
+    for column in ["arrived", "errors", "latency_ms_mean", "control_bytes_per_s"] {
+        assert_eq!(file[0][column], options[0][column], "{column}");
+    }
+}
+
+#[test]
+fn saved_results_keep_their_metrics_and_their_figure() {
+    let sandbox = Sandbox::with_files(&[]);
+    let options = "--duration 2s --heartbeat 50ms,100ms --metric control_bytes,p99";
+    sandbox.stdout(&format!("sweep {SYSTEM} {options} --out out"));
+    let figure = sandbox.read("out/figure.svg");
+    assert_contains(
+        &figure,
+        &[">control bytes per second<", ">p99 latency in ms<"],
+    );
+    assert_contains(&sandbox.stdout("sweep out"), &["CONTROL BYTES/s"]);
+    assert_eq!(sandbox.read("out/figure.svg"), figure);
+}
+
+#[test]
+fn run_accepts_a_sweep_once_every_axis_is_fixed() {
+    let sandbox = Sandbox::with_files(&[]);
+    sandbox.assert_rejects("run quickstart", "`heartbeat.interval` is an axis");
+    let options = "quickstart --heartbeat 1s --duration 2s --warmup 1s --replications 1";
+    let screen = sandbox.stdout(&format!("run {options}"));
+    assert!(!sandbox.path("out").exists());
+    let without_footer = |text: &str| text.lines().rev().skip(1).collect::<String>();
+    assert_eq!(
+        without_footer(&screen),
+        without_footer(&sandbox.stdout(&format!("sweep {options}")))
+    );
+}
