@@ -73,7 +73,6 @@ network.node_server.constant.mean = "500us"
 count = {servers}
 concurrency = 4
 backlog = "unbounded"
-backlog = 16
 service_time.exponential.mean = "{SERVICE_NS}ns"
 "#
             )

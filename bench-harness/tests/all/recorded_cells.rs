@@ -293,7 +293,7 @@ pub fn check_failure_counts(proxy: Option<&RealProxy>) {
         "lost",
         "refused",
         "timed_out",
-        "failed",
+        "error_responses",
         "retried_total",
         // A log has only the detected failures, and their p99 is the slowest of so few.
         "detection_ms_p99",

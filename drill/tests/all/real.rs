@@ -243,7 +243,7 @@ fn metric(name: &str, run: &TrialResult, program: &Value, params: &RunParams) ->
         "lost" => count(Outcome::Lost),
         "refused" => count(Outcome::Refused),
         "timed_out" => count(Outcome::TimedOut),
-        "failed" => count(Outcome::Failed),
+        "error_responses" => count(Outcome::Failed),
         "failed_percent" => 100.0 * run.error_rate(),
         "requests" => run.served as f64 / run.counts.arrived as f64,
         "extra_percent" => 100.0 * (run.served as f64 / run.counts.arrived as f64 - 1.0),
