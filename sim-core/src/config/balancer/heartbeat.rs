@@ -66,22 +66,27 @@ settings! {
 /// The value type of the `heartbeat` key: the word `"off"` or a table.
 pub struct Heartbeats;
 
-impl ValueType<HeartbeatConfig> for Heartbeats {
-    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<HeartbeatConfig> {
-        let off = || HeartbeatConfig {
+impl Heartbeats {
+    fn off() -> HeartbeatConfig {
+        HeartbeatConfig {
             is_on: false,
             ..HeartbeatConfig::default()
-        };
+        }
+    }
+}
+
+impl ValueType<HeartbeatConfig> for Heartbeats {
+    fn read(&self, reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<HeartbeatConfig> {
         OrWord("off", Table)
             .read(reader, item)
-            .map(|table| table.unwrap_or_else(off))
+            .map(|table| table.unwrap_or_else(Self::off))
     }
 
     fn write(&self, config: &mut HeartbeatConfig) -> Option<Value> {
-        if config.has_reports() {
-            Table.write(config)
-        } else {
+        if *config == Self::off() {
             Some("off".into())
+        } else {
+            Table.write(config)
         }
     }
 
