@@ -738,7 +738,10 @@ mod tests {
     fn every_kind_runs_with_its_defaults() {
         for word in FaultKind::WORDS {
             let cache = match *word {
-                "flush_cache" => "servers.0.cache.size = 9\nworkload.keys.uniform.count = 9",
+                "flush_cache" => {
+                    "servers.0.cache = { size = 9, miss_penalty.constant.mean = '1ms' }\n\
+                     workload = { keys.uniform.count = 9, arrivals.poisson.rate = '99/s' }"
+                }
                 _ => "",
             };
             let scenario = base_scenario_with(&format!(

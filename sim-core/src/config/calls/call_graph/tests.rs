@@ -125,9 +125,9 @@ fn errors_name_the_entry() {
             "must be the name of a dependency",
         ),
         (
-            "dependency.a.servers.0.calls.1.limit = 5",
-            "dependency.a.servers.0.calls.1.limit",
-            "has no element `1`",
+            "dependency.a.servers.0.calls.2.limit = 5",
+            "dependency.a.servers.0.calls.2.limit",
+            "has no element `2`",
         ),
         (
             "servers.0.calls.limit = 5",
@@ -135,9 +135,9 @@ fn errors_name_the_entry() {
             "has no element `limit`",
         ),
         (
-            "servers.0.calls.3.limit = 5",
-            "servers.0.calls.3.limit",
-            "has no element `3`",
+            "servers.0.calls.4.limit = 5",
+            "servers.0.calls.4.limit",
+            "has no element `4`",
         ),
         (
             "servers.0.calls.2.on_miss = true",
