@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use lbsim_report::analysis::dependencies::{CallWarning, CapacityLimit};
+use lbsim_report::analysis::run::check_durations;
 use lbsim_report::error::CliError;
 use lbsim_report::format::style;
+use lbsim_report::text::run::describe_warning;
 use lbsim_report::{json, text};
 use lbsim_runner::execute::Job;
 use lbsim_runner::runs::Runs;
@@ -93,13 +95,17 @@ impl CheckArgs {
 pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     let plan = args.load(custom)?.plan;
     let is_valid = style::pass("The file is valid. Nothing was simulated.");
+    let points = Runs::default().results(&plan).points;
+    let warnings: Vec<_> = check_durations(&points)
+        .map(|it| describe_warning(&it))
+        .collect();
     if plan.is_grid || plan.inputs.sweep.is_some() {
         if args.json {
             return print(&sweep_json(&plan));
         }
         return print(&format!(
             "{}\n{is_valid}\n",
-            text::sweep::plan_summary(&plan)
+            text::sweep::plan_summary(&plan).rows("Warning", warnings)
         ));
     }
     let scenario = &plan.specs[0].scenario;
@@ -108,7 +114,7 @@ pub fn check(args: &CheckArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliE
     }
     print(&format!(
         "{}\n{is_valid}\n",
-        text::scenario::summary(scenario)
+        text::scenario::summary(scenario).rows("Warning", warnings)
     ))
 }
 

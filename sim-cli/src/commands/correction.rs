@@ -5,11 +5,11 @@
 
 use std::path::Path;
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::Parser;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use lbsim_report::error::CliError;
 use lbsim_report::format::shell_quote;
-use sim_core::config::{ConfigError, CustomPolicy, Origin};
+use sim_core::config::{ConfigError, CustomPolicy, Origin, policy_known_as};
 use sim_core::settings::error::{ErrorKind as KeyErrorKind, QuickFix};
 
 use super::{Command, HELP};
@@ -89,14 +89,22 @@ fn validate(words: &Words, custom: &[CustomPolicy]) -> Result<(), Mistake> {
 
 /// Returns a valid command line that is at most `edits` edits from `words`. An edit that keeps the
 /// intent is preferred. Only the last edit may leave out an option.
-fn correct(words: &Words, mistake: &Mistake, edits: usize, custom: &[CustomPolicy]) -> Option<Correction> {
+fn correct(
+    words: &Words,
+    mistake: &Mistake,
+    edits: usize,
+    custom: &[CustomPolicy],
+) -> Option<Correction> {
     let repaired = match mistake {
         Mistake::Usage(error) => repair_usage(words, error),
         Mistake::Input(error) => error.causes.iter().find_map(|it| apply_fix(words, it)),
     };
     if let Some(repaired) = repaired {
         let corrected = match validate(&repaired, custom) {
-            Ok(()) => Some(Correction { words: repaired, omitted: None }),
+            Ok(()) => Some(Correction {
+                words: repaired,
+                omitted: None,
+            }),
             Err(next) if edits > 1 => correct(&repaired, &next, edits - 1, custom),
             Err(_) => None,
         };
@@ -105,18 +113,34 @@ fn correct(words: &Words, mistake: &Mistake, edits: usize, custom: &[CustomPolic
         }
     }
     // `lbsim sweep` accepts the axes and the options that these commands reject.
-    if words.get(1).is_some_and(|command| ["run", "ui"].contains(&&**command)) {
+    if words
+        .get(1)
+        .is_some_and(|command| ["run", "ui"].contains(&&**command))
+    {
         let words = replace(words, 1, 1, &["sweep"]);
         if validate(&words, custom).is_ok() {
-            return Some(Correction { words, omitted: None });
+            return Some(Correction {
+                words,
+                omitted: None,
+            });
         }
     }
-    for index in (0..words.len()).rev().filter(|it| words[*it].starts_with("--")) {
+    for index in (0..words.len())
+        .rev()
+        .filter(|it| words[*it].starts_with("--"))
+    {
         let has_value = words.get(index + 1).is_some_and(|it| !it.starts_with("--"));
-        for count in 1..=1 + usize::from(has_value) {
+        // Only of an unknown option is it unclear whether the next word is its value or a file.
+        let is_unknown =
+            matches!(mistake, Mistake::Usage(it) if it.kind() == ErrorKind::UnknownArgument);
+        let most = 1 + usize::from(has_value);
+        for count in if is_unknown { 1..=most } else { most..=most } {
             let shorter = replace(words, index, count, &[]);
             if validate(&shorter, custom).is_ok() {
-                return Some(Correction { words: shorter, omitted: Some(words[index].clone()) });
+                return Some(Correction {
+                    words: shorter,
+                    omitted: Some(words[index].clone()),
+                });
             }
         }
     }
@@ -130,7 +154,7 @@ fn replace(words: &Words, index: usize, count: usize, new: &[&str]) -> Words {
     words
 }
 
-/// Renames an unknown option, or replaces a value that cannot be parsed with an example.
+/// Renames an unknown option, or completes or replaces a value that cannot be parsed.
 fn repair_usage(words: &Words, error: &clap::Error) -> Option<Words> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.as_str()),
@@ -145,17 +169,39 @@ fn repair_usage(words: &Words, error: &clap::Error) -> Option<Words> {
         let intended = help
             .intended_option(option)
             .or(text(ContextKind::SuggestedArg));
-        return intended.map(|it| replace(words, index, 1, &[it]));
+        let mut renamed = replace(words, index, 1, &[intended?]);
+        // Without a unit, `--rate` would take a factor for requests per second.
+        if option == "--traffic" {
+            renamed[index + 1] = with_unit(words.get(index + 1)?, "x");
+        }
+        return Some(renamed);
     }
-    let example = match SHORTHANDS.iter().find(|it| it.flag == option) {
-        Some(shorthand) => shorthand.example,
-        None if option == "--out" => "out",
-        None => return None,
-    };
     let is_invalid =
         |pair: &[String]| pair[0] == option && Some(&*pair[1]) == text(ContextKind::InvalidValue);
     let index = words.windows(2).position(is_invalid)?;
-    Some(replace(words, index + 1, 1, &[example]))
+    let value = match SHORTHANDS.iter().find(|it| it.flag == option) {
+        Some(shorthand) => {
+            let unit = shorthand.example.trim_start_matches(char::is_numeric);
+            let completed = with_unit(&words[index + 1], unit);
+            match (shorthand.parse)(&completed) {
+                Ok(_) => completed,
+                Err(_) => shorthand.example.to_owned(),
+            }
+        }
+        None if option == "--out" => "out".to_owned(),
+        // The name before the settings.
+        None => words[index + 1].split_once('(')?.0.to_owned(),
+    };
+    Some(replace(words, index + 1, 1, &[&value]))
+}
+
+/// Appends `unit` to each plain number in a list.
+fn with_unit(list: &str, unit: &str) -> String {
+    let complete = |part: &str| match part.parse::<f64>() {
+        Ok(_) => format!("{part}{unit}"),
+        Err(_) => part.to_owned(),
+    };
+    list.split(',').map(complete).collect::<Vec<_>>().join(",")
 }
 
 /// Returns the command line with one error in an option corrected, if a correction is known.
@@ -178,11 +224,13 @@ fn apply_fix(words: &Words, error: &ConfigError) -> Option<Words> {
             &[&flag, written.split_once('=')?.1],
         ));
     }
-    let (old, new) = match error.quick_fixes.first()? {
+    let value = written.get(error.span.clone()?)?.trim_matches('"');
+    let known_as = policy_known_as(value).map(|name| QuickFix::Replace(name.to_owned()));
+    let (old, new) = match known_as.as_ref().or(error.quick_fixes.first())? {
         QuickFix::Replace(new) if error.kind == KeyErrorKind::UnknownKey => {
             (error.key.rsplit('.').next()?, new)
         }
-        QuickFix::Replace(new) => (written.get(error.span.clone()?)?, new),
+        QuickFix::Replace(new) => (value, new),
         QuickFix::AddLine(line) => {
             let argument = format!(
                 "{}={}",
@@ -192,7 +240,7 @@ fn apply_fix(words: &Words, error: &ConfigError) -> Option<Words> {
             return Some(replace(words, words.len(), 0, &[SET, &argument]));
         }
     };
-    let [old, new] = [old, new].map(|text| text.trim_matches('"'));
+    let [old, new] = [old, &**new].map(|text| text.trim_matches('"'));
     (2..words.len()).rev().find_map(|index| {
         let word = replace_token(&words[index], old, new)?;
         Some(replace(words, index, 1, &[&word]))
@@ -228,7 +276,13 @@ mod tests {
                 "sweep herd --rate 1x,2x --verbose",
             ),
             ("run herd --html a.html", "run herd --out out"),
-            ("run --heartbaet 100", "run --heartbeat 1s"),
+            ("run --heartbaet 50,2s", "sweep --heartbeat 50ms,2s"),
+            ("run --traffic 1.5", "run --rate 1.5x"),
+            (
+                "run --policy p2c,random",
+                "run --policy least_request,random",
+            ),
+            ("run --fault crash(3)", "run --fault crash"),
             ("run --fault crsh", "run --fault crash"),
             ("run --fault slow(factr=5)", "run --fault slow(factor=5)"),
             (

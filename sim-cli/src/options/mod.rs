@@ -34,8 +34,8 @@ pub const HEADING: &str = "Options that change the scenario";
 pub const SET: &str = "--set";
 const FAULT: &str = "--fault";
 
-/// The keys of a fault whose value can be a range of IDs, such as `0..4`. Such a range is no axis.
-const TARGET_KEYS: [&str; 2] = ["servers", "nodes"];
+/// The keys whose value can be a range of IDs, such as `0..4`. Such a range is no axis.
+const TARGET_KEYS: [&str; 3] = ["servers", "nodes", "seeds"];
 
 /// The options of a command line that change its scenario.
 #[derive(Clone, Default)]

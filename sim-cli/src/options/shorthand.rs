@@ -136,7 +136,7 @@ pub static SHORTHANDS: [Shorthand; 11] = [
     Shorthand {
         flag: "--heartbeat",
         value_name: "TIME",
-        example: "1s",
+        example: "100ms",
         help: "Time between the heartbeats of a server, or off. Unless `heartbeat.failure_timeout` \
                is set, the failure timeout grows with it",
         parse: |text| parse_choices(text, |text| parse_time_or(OFF, text)),

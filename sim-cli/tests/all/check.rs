@@ -121,7 +121,7 @@ fn lists_can_be_filtered_and_piped() {
         ("sweep-keys", "axes"),
         ("policies", "two_choices"),
         ("policies", "envoy_least_request"),
-        ("faults", "crash"),
+        ("faults", "flap"),
         ("metrics", "latency_ms_p9999"),
     ] {
         let (code, stdout, _) = lbsim(ROOT, &format!("list {topic} --all"));

@@ -81,7 +81,7 @@ fn one_command_gives_a_table_a_figure_and_a_report() {
     sandbox.stdout("sweep out/fleet --metric p95");
     assert_contains(
         &sandbox.read("out/fleet/figure.svg"),
-        &[">p95 latency (ms)"],
+        &[">p95 latency in ms"],
     );
 }
 

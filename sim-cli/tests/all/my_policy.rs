@@ -77,8 +77,9 @@ fn errors_quote_the_words_of_the_policy() {
 #[cfg(target_os = "linux")]
 #[test]
 fn results_of_another_build_are_not_reused() {
-    let sandbox =
-        Sandbox::new("name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\n");
+    let sandbox = Sandbox::new(
+        "name = \"own\"\nbase = \"base.toml\"\naxes.policy = [\"memory\"]\naxes.seed = [1, 2]\n",
+    );
     let changed = sandbox.path("changed");
     std::fs::copy(program(), &changed).expect("copied");
     let mut file = std::fs::OpenOptions::new()

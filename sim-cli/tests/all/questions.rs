@@ -90,7 +90,7 @@ fn all_points_last_until_the_slowest_detection() {
 
     let (screen, durations) = ask(&format!("{options} --duration 30s"), "duration_s");
     assert_eq!(durations, [30.0, 30.0]);
-    assert_contains(&screen, &["The run ends at 30 s, but detecting the crash"]);
+    assert_contains(&screen, &["The run ends at 30 s, but detecting the fault"]);
 }
 
 #[test]
@@ -114,6 +114,23 @@ fn an_axis_applies_at_its_place_among_the_options() {
 }
 
 #[test]
+fn a_point_without_heartbeats_or_faults_stays_so() {
+    let options = "--duration 2s --heartbeat 100ms,off";
+    let (_, bytes) = ask(
+        &format!("{options} --set heartbeat.loss=5%"),
+        "control_bytes_per_s",
+    );
+    assert!(bytes[0] > 0.0 && bytes[1] <= 0.0, "{bytes:?}");
+    let with_design = format!("sweep {options} --design gossip");
+    Sandbox::with_files(&[]).assert_rejects(&with_design, "contradicts design");
+    let (_, errors) = ask(
+        "--duration 2s --fault crash,none --set faults.0.at=1s",
+        "errors",
+    );
+    assert!(errors[0] > 0.0 && errors[1] <= 0.0, "{errors:?}");
+}
+
+#[test]
 fn a_file_from_the_options_gives_the_same_results() {
     let sandbox = Sandbox::with_files(&[]);
     let options = format!(
@@ -123,7 +140,12 @@ fn a_file_from_the_options_gives_the_same_results() {
     sandbox.run_quietly("run fleet.toml --out file");
     sandbox.run_quietly(&format!("run {options} --out options"));
     let [file, options] = ["file", "options"].map(|it| sandbox.table(&format!("{it}/points.csv")));
-    for column in ["arrived", "errors", "latency_ms_mean", "control_bytes_per_s"] {
+    for column in [
+        "arrived",
+        "errors",
+        "latency_ms_mean",
+        "control_bytes_per_s",
+    ] {
         assert_eq!(file[0][column], options[0][column], "{column}");
     }
 }

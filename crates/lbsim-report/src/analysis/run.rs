@@ -358,13 +358,15 @@ pub enum Warning {
         /// Duration of the run.
         duration_ns: Nanos,
     },
-    /// The run can end before the load balancers have detected a crash.
+    /// The run can end before the load balancers have detected a fault.
     DetectionUnfinished {
         /// The latest time of the detection.
         detection_end_ns: Nanos,
         /// Duration of the run.
         duration_ns: Nanos,
     },
+    /// Some points finish their restart earlier, and the rest of their run dilutes its effect.
+    UnequalRestarts,
     /// A fault is over before the measurement window starts.
     FaultDuringWarmup {
         /// Start of the fault.
@@ -410,6 +412,10 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
         });
     }
     warnings.extend(check_durations(points));
+    let restart_ends_ns = points.iter().filter_map(|it| restart_end_ns(&it.scenario));
+    if unique(restart_ends_ns).len() > 1 {
+        warnings.push(Warning::UnequalRestarts);
+    }
     warnings.extend(
         points
             .iter()
@@ -458,8 +464,8 @@ pub fn unsettled_policies(results: &Results) -> Vec<String> {
     labels(&results.points, |point| point.is_settled == Some(false))
 }
 
-/// Warns of the restart and of the detection that outlast a run by most.
-fn check_durations(points: &[Point]) -> impl Iterator<Item = Warning> {
+/// Warns of the restart and of the detection that outlast a run by most. The points need no runs.
+pub fn check_durations(points: &[Point]) -> impl Iterator<Item = Warning> {
     let worst = |end_ns: fn(&Model) -> Option<Nanos>| {
         let times = points.iter().filter_map(|point| {
             let scenario = point.scenario.resolved_for(point.policy_index);

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sim_core::config::{FaultKind, Model};
+use sim_core::config::{Fanout, Fault, FaultKind, Model};
 use sim_core::util::time::Nanos;
 
 /// Returns the time at which the last server of a rolling restart is back, or `None` without a restart.
@@ -30,20 +30,86 @@ pub fn restart_end_ns(scenario: &Model) -> Option<Nanos> {
     last_ns
 }
 
-/// Returns the latest time at which missing heartbeats or failed health checks reveal a crash, or at
-/// which an undetected one ends. `scenario` must be resolved for one policy. Returns `None` without a
-/// crash, or if neither mechanism is on.
+/// Returns the time by which the load balancers know of the last fault that they can detect, or by which
+/// it has ended. `scenario` must be resolved for one policy. Returns `None` without such a fault.
 pub fn detection_end_ns(scenario: &Model) -> Option<Nanos> {
-    let heartbeat = &scenario.heartbeat;
-    let silence_ns = heartbeat.is_on.then_some(heartbeat.failure_timeout_ns);
-    let checks_ns = (scenario.health.health_checks).and_then(|checks| checks.max_detection_ns());
-    let delay_ns = silence_ns.into_iter().chain(checks_ns).min()?;
-    let crashes = (scenario.faults.iter()).filter(|it| matches!(it.kind, FaultKind::Crash { .. }));
-    crashes
-        .map(|crash| {
-            crash
-                .at_ns
-                .saturating_add(delay_ns.min(crash.for_ns.unwrap_or(Nanos::MAX)))
-        })
-        .max()
+    let end_ns = |fault: &Fault| {
+        let delay_ns = detection_delay_ns(scenario, &fault.kind)?;
+        Some((fault.at_ns).saturating_add(delay_ns.min(fault.for_ns.unwrap_or(Nanos::MAX))))
+    };
+    scenario.faults.iter().filter_map(end_ns).max()
+}
+
+/// Returns the time that heartbeats, health checks, a registry or the membership protocol take to
+/// reveal a fault, or `None` if none of them does.
+fn detection_delay_ns(scenario: &Model, kind: &FaultKind) -> Option<Nanos> {
+    let (heartbeat, health) = (&scenario.heartbeat, &scenario.health);
+    let has_registry = heartbeat.is_on && heartbeat.fanout == Fanout::Registry;
+    let push_ns = if has_registry {
+        health.discovery.delay_ns
+    } else {
+        Some(0)
+    };
+    let silence_ns = match push_ns {
+        Some(push_ns) if heartbeat.is_on => {
+            Some(heartbeat.failure_timeout_ns.saturating_add(push_ns))
+        }
+        _ => None,
+    };
+    let checks_ns = health.health_checks.and_then(|it| it.max_detection_ns());
+    match kind {
+        FaultKind::Crash { .. } | FaultKind::Pause { .. } | FaultKind::Partition { .. } => {
+            silence_ns.into_iter().chain(checks_ns).min()
+        }
+        FaultKind::HeartbeatLoss { .. } => silence_ns,
+        FaultKind::Add { .. } | FaultKind::Drain { .. } | FaultKind::Remove { .. } => {
+            if heartbeat.is_on {
+                Some(heartbeat.interval_ns.saturating_add(push_ns?))
+            } else {
+                health.discovery.delay_ns
+            }
+        }
+        FaultKind::NodeCrash { .. } => {
+            let membership = scenario.membership.as_ref()?;
+            Some(membership.usual_detection_ns(scenario.nodes.count))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lbsim_runner::study::Study;
+    use sim_core::util::time::SECOND;
+
+    use super::*;
+
+    #[test]
+    fn each_mechanism_has_its_detection_time() {
+        let slow = "heartbeat = { interval = '2s', failure_timeout = '9s' }";
+        let registry = format!("{slow}\ndesign = 'registry'\ndiscovery.delay = '20s'");
+        for (settings, fault, expected_s) in [
+            (slow, "crash = {}", Some(10)),
+            (slow, "crash = {}, for = '3s'", Some(4)),
+            (slow, "heartbeat_loss = {}", Some(10)),
+            (slow, "drain = {}", Some(3)),
+            (slow, "slow = {}", None),
+            (&registry, "crash = {}", Some(30)),
+            ("heartbeat = 'off'", "crash = {}", None),
+            (
+                "membership.probe_interval = '2s'",
+                "node_crash = {}",
+                Some(15),
+            ),
+        ] {
+            let text = format!(
+                "duration = '9s'\nnodes.count = 4\nworkload.arrivals.poisson.rate = '50%'\n{settings}
+                servers = [{{ count = 2, concurrency = 1, service_time.constant.mean = '1ms' }}]
+                faults = [{{ at = '1s', {fault} }}]"
+            );
+            let scenario = Study::parse(&text, &[], &|_| Err(String::new())).expect(&text);
+            let end_s = detection_end_ns(&scenario).map(|ns| ns / SECOND);
+            assert_eq!(end_s, expected_s, "{text}");
+        }
+    }
 }

@@ -43,7 +43,7 @@ pub fn conclude(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
     };
     let title = format!("{superlative} {}", metrics::label(metric));
     match (&slice.columns, leaders[0]) {
-        (Some(columns), _) => describe_leaders(&title, &slice.rows, columns, &leaders),
+        (Some(columns), _) => describe_leaders(&title, metric, &slice.rows, columns, &leaders),
         (None, Some(leader)) if leader.may_owe_latency_to_errors(metric) => {
             describe_biased_leader(&slice.rows, leader, metric)
         }
@@ -64,7 +64,11 @@ fn describe_point(point: &Point, metric: &Metric) -> String {
         format!("{rate} errors")
     });
     let (policy, label) = (&point.policy, metrics::label(metric));
-    let verb = if metrics::is_count(metric) { "are" } else { "is" };
+    let verb = if metrics::is_count(metric) {
+        "are"
+    } else {
+        "is"
+    };
     match point.estimate(metric) {
         _ if !point.is_steady() => format!("{policy} has {errors} and reaches no steady state."),
         Some(estimate) if !metrics::counts_errors(metric) => {
@@ -119,11 +123,11 @@ fn describe_leader(title: &str, rows: &Dimension<'_>, leader: Leader<'_>) -> Vec
 }
 
 /// Names the best points in the order of the rows, so that equal claims about several columns merge.
-fn name_best_points(rows: &Dimension<'_>, leader: &Leader<'_>) -> String {
+fn name_best_points(rows: &Dimension<'_>, leader: &Leader<'_>, metric: &Metric) -> String {
     let mut best = leader.best_points();
     best.sort_by_key(|point| rows.position(point));
     let names = best.into_iter().map(|point| {
-        if leader.has_more_errors(point) {
+        if leader.has_more_errors(point) && !metrics::counts_errors(metric) {
             format!("{} (with more errors)", name(rows, point))
         } else {
             name(rows, point)
@@ -134,6 +138,7 @@ fn name_best_points(rows: &Dimension<'_>, leader: &Leader<'_>) -> String {
 
 fn describe_leaders(
     title: &str,
+    metric: &Metric,
     rows: &Dimension<'_>,
     columns: &Dimension<'_>,
     leaders: &[Option<Leader<'_>>],
@@ -141,7 +146,7 @@ fn describe_leaders(
     let describe = |qualifier: &str, is_tie: bool| {
         let claims = leaders.iter().map(|leader| match leader {
             Some(leader) if (leader.margin == Margin::Indistinct) == is_tie => {
-                Some(name_best_points(rows, leader))
+                Some(name_best_points(rows, leader, metric))
             }
             _ => None,
         });

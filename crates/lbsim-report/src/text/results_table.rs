@@ -234,7 +234,11 @@ impl Builder<'_> {
             columns.extend(difference_column(points, self.metric));
         }
         for metric in &shown[1..] {
-            if metric.id.needs_steady_state() && points.iter().any(|it| Mark::of(it).contains(&Mark::Overload)) {
+            if metric.id.needs_steady_state()
+                && points
+                    .iter()
+                    .any(|it| Mark::of(it).contains(&Mark::Overload))
+            {
                 self.explain(UNSTEADY_SYMBOL, Mark::Overload.meaning());
             }
             let cells = points.iter().map(|point| metrics::cell(point, metric));

@@ -110,8 +110,8 @@ pub fn notes(results: &Results, skipped: &[SkippedLines], is_verbose: bool) -> F
     let health = per_policy(describe_false_failures).chain(per_policy(describe_healthy_ejections));
     let overload = run::overload_after_loss(&points[0]).map(|load| {
         format!(
-            "While servers are down, the load reaches about {} of the capacity of the others. No \
-             policy can serve all of it.",
+            "While servers are down, the load reaches about {} of the capacity of the others. The \
+             excess queues or fails under any policy.",
             percentage(load)
         )
     });
@@ -342,7 +342,8 @@ fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String>
     lines
 }
 
-pub(super) fn describe_warning(warning: &Warning) -> String {
+/// Says what the warning means, and what to do about it.
+pub fn describe_warning(warning: &Warning) -> String {
     match warning {
         Warning::NoSteadyState { policies } => format!(
             "The first half of the run has no steady state for {}. Raise `duration`, lower the \
@@ -365,10 +366,13 @@ pub(super) fn describe_warning(warning: &Warning) -> String {
             detection_end_ns,
             duration_ns,
         } => format!(
-            "The run ends at {}, but detecting the crash can take until {}. Raise `--duration`.",
+            "The run ends at {}, but detecting the fault can take until {}. Raise `--duration`.",
             number::duration(*duration_ns),
             number::duration(*detection_end_ns)
         ),
+        Warning::UnequalRestarts => "The time after a short restart dilutes its error rate and \
+                                     its p99. Compare the number of errors."
+            .to_owned(),
         Warning::FaultDuringWarmup {
             fault_ns,
             window_start_ns,
@@ -378,7 +382,7 @@ pub(super) fn describe_warning(warning: &Warning) -> String {
             number::duration(*window_start_ns)
         ),
         Warning::NoLoadReports { policies } => format!(
-            "This design carries no load reports, so only a load balancer's own requests count for \
+            "In a design without load reports, only a load balancer's own requests count for \
              {}. To send the load in responses, set `heartbeat.piggyback=true`.",
             join_with_and(policies)
         ),

@@ -238,7 +238,7 @@ pub fn tables(results: &Results) -> Vec<ResultTable> {
         "CALL",
         "CALLS PER REQUEST",
         "P99 (ms)",
-        "ERRORS",
+        "ERROR RATE",
         "POOL WAIT (ms)",
     ];
     vec![

@@ -308,7 +308,7 @@ mod tests {
             "workload.arrivals.constant.rate=9/s; heartbeat.loss=5%; gossip={}",
             "policy=['random', 'two_choices', 'lowest_latency']; policy.c3={}; expect={}",
             "policy.c3={}; policy.nginx.max_fails=2; expect={}",
-            "design=registry; heartbeat=off; policy=random; expect={}",
+            "design=registry; policy=random; expect={}",
             "servers.0={ concurrency = 1, count = 500, service_time.constant.mean = '1ms' }",
         ];
         for case in cases {

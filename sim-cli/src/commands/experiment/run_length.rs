@@ -51,10 +51,8 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
     let needed_ns = points.iter().map(needed_duration_ns).max()?;
     let mut times = Vec::new();
     if needed_ns > duration_ns {
-        times.push((
-            DURATION,
-            needed_ns.next_multiple_of(SETTLING_NS) + SETTLING_NS,
-        ));
+        let periods = needed_ns.div_ceil(SETTLING_NS) + 1;
+        times.push((DURATION, periods.saturating_mul(SETTLING_NS)));
     } else if warmup_ns == default_warmup_ns {
         return None;
     }
@@ -72,7 +70,8 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
 }
 
 /// Returns the scenario of each point with [`PROBE_DURATION`] and, if given, this warm-up. Returns
-/// `None` if a point is invalid, or if the sweep has durations of its own.
+/// `None` if a point is invalid, if the sweep varies the times, or if pilot runs will choose the
+/// warm-up from the duration.
 fn probe(setup: &Setup, warmup_ns: Option<Nanos>) -> Option<Vec<Model>> {
     let mut overrides = vec![(DURATION.to_owned(), PROBE_DURATION.to_owned())];
     overrides.extend(warmup_ns.map(|ns| (WARMUP.to_owned(), format_duration(ns))));
@@ -80,7 +79,11 @@ fn probe(setup: &Setup, warmup_ns: Option<Nanos>) -> Option<Vec<Model>> {
         file, specs, entry, ..
     } = setup.plan_with(&overrides).ok()?;
     let mut file_axes = file.axes.iter().filter(|axis| axis.option.is_none());
-    if entry.is_some() || file_axes.any(|it| [DURATION, WARMUP].contains(&&*it.keys[0].key)) {
+    let has_pilots = specs.iter().any(|it| it.scenario.warmup_auto);
+    if entry.is_some()
+        || has_pilots
+        || file_axes.any(|it| [DURATION, WARMUP].contains(&&*it.keys[0].key))
+    {
         return None;
     }
     let models = specs.iter().map(|it| {
@@ -92,7 +95,7 @@ fn probe(setup: &Setup, warmup_ns: Option<Nanos>) -> Option<Vec<Model>> {
     Some(models.collect())
 }
 
-/// Returns the shortest duration in which every fault starts, every crash is detected, every restart
+/// Returns the shortest duration in which every fault starts, every fault is detected, every restart
 /// ends, and the measurement is as long as the warm-up.
 fn needed_duration_ns(scenario: &Model) -> Nanos {
     let starts_ns = scenario.faults.iter().map(|fault| fault.at_ns + 1);

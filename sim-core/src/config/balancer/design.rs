@@ -94,7 +94,8 @@ impl Design {
 /// `root` describes without them.
 ///
 /// The keys of `root` take precedence, unless they belong to another design. If the design comes
-/// from a sweep or the command line, it replaces those. If it is in the file, they are errors.
+/// from a sweep or the command line, it replaces those. If it is in the file, they are errors. So is
+/// `heartbeat = "off"` from a sweep or the command line, whose point would get heartbeats unnoticed.
 pub(in crate::config) fn expand(
     design: Design,
     fleet: &Model,
@@ -111,7 +112,8 @@ pub(in crate::config) fn expand(
     remove(&mut given, "design");
     for key in DEFINING_KEYS {
         let Some(node) = given.at(key) else { continue };
-        if is_in_file && !design.allows(key, node) {
+        let is_turned_off = key == "heartbeat" && node.location.layer != SourceLayer::File;
+        if (is_in_file || is_turned_off) && !design.allows(key, node) {
             let problem = format!("contradicts design = \"{}\"", design.word());
             let error = reader.reject_at(key, Some(&node.location), problem);
             error.fix = Some("remove this key, or change or remove `design`".to_owned());

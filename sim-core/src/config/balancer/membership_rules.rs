@@ -36,6 +36,21 @@ pub(crate) struct MembershipTiming {
     pub sync_interval: u64,
 }
 
+impl MembershipConfig {
+    /// Returns the time in which `members` load balancers usually declare a crashed one dead: three
+    /// probe intervals to suspect it and to confirm that, and the shortest suspicion timeout.
+    pub fn usual_detection_ns(&self, members: u32) -> u64 {
+        let default_ns = default_suspicion_intervals(members) * self.probe_interval_ns as f64;
+        let suspicion_ns = self.suspicion_timeout_ns.unwrap_or(default_ns as u64);
+        suspicion_ns.saturating_add(3 * self.probe_interval_ns)
+    }
+}
+
+/// Returns the default of the shortest suspicion timeout, in probe intervals.
+fn default_suspicion_intervals(members: u32) -> f64 {
+    f64::from(SUSPICION_MULT) * libm::log10(f64::from(members.max(1))).max(1.0)
+}
+
 impl MembershipTiming {
     /// Derives the intervals from the probe interval in `config`.
     pub(crate) fn new(config: &MembershipConfig, ticks: &TimeGrid) -> Self {
@@ -66,8 +81,7 @@ impl MembershipTiming {
     /// Returns the suspicion timeout in quanta after `confirmed` confirmations:
     /// `max - (max - min) * ln(confirmed + 1) / ln(wanted + 1)`, at least `min`.
     pub(crate) fn suspicion_timeout(&self, members: u32, confirmed: u32) -> u64 {
-        let scale = libm::log10(f64::from(members.max(1))).max(1.0);
-        let default = f64::from(SUSPICION_MULT) * scale * self.probe_interval as f64;
+        let default = default_suspicion_intervals(members) * self.probe_interval as f64;
         let shortest = self.min_suspicion.map_or(default, |quanta| quanta as f64);
         let longest = shortest * f64::from(SUSPICION_MAX_MULT);
         let wanted = Self::confirmations(members);

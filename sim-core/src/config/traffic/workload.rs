@@ -267,7 +267,7 @@ impl HedgeAfter {
 
 /// A no-op visitor for `settings!` fields that are derived from other keys.
 #[doc(hidden)]
-pub fn no_keys<T>(_: &mut T, _: &mut KeyVisitor<'_, '_, '_>) {}
+pub(crate) fn no_keys<T>(_: &mut T, _: &mut KeyVisitor<'_, '_, '_>) {}
 
 /// Returns the failures that are retried by default. Timeouts are included only if attempts can
 /// time out.
