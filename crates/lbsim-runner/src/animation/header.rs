@@ -6,7 +6,9 @@
 use crate::study::Study;
 use serde::Serialize;
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::{Arrivals, Balancer, FRONT, Fault, FaultKind, Model, Slowdown, all_faults};
+use sim_core::config::{
+    Arrivals, Balancer, FRONT, Fault, FaultKind, Model, PolicyConfig, Slowdown, all_faults,
+};
 use sim_core::metrics::columns::policy_labels;
 use sim_core::model::node_frame::view_stride;
 use sim_core::settings::one_of::SettingsEnum as _;
@@ -100,10 +102,13 @@ struct Side {
 }
 
 /// Returns the name of the design by which the load balancers of a policy learn the state of the
-/// servers. It is `none` without load reports, and `partial` if the settings fit no design.
-fn sharing(scenario: &Model) -> &'static str {
+/// servers. It is `none` for a real proxy without load reports, whose design cannot change, and
+/// `partial` if the settings fit no design.
+fn sharing(scenario: &Model, policy: &PolicyConfig) -> &'static str {
     match scenario.effective_design() {
-        Some(design) if scenario.heartbeat.has_reports() => design.word(),
+        Some(design) if scenario.heartbeat.has_reports() || policy.system().is_none() => {
+            design.word()
+        }
         None if scenario.heartbeat.is_on => "partial",
         _ => "none",
     }
@@ -219,7 +224,7 @@ impl Side {
             policy: policy_labels(scenario).swap_remove(policy),
             about: config.description().to_owned(),
             heartbeat_ms: has_reports.then(|| milliseconds(scenario.heartbeat.interval_ns)),
-            sharing: sharing(&scenario.resolved_for(policy)),
+            sharing: sharing(&scenario.resolved_for(policy), config),
             timeout_ms: attempts.deadline_ns().map(milliseconds),
             retries: attempts.retries.max,
             policy_settings: policies.and_then(|policies| policies.get(config.name()).cloned()),
