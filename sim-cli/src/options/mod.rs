@@ -18,6 +18,7 @@ use lbsim_runner::sweep::values::{expand_range, parse_list, split_list};
 use sim_core::UserError;
 use sim_core::config::System;
 use sim_core::settings::Value;
+use sim_core::settings::prelude::OFF;
 
 pub use self::changes::Changes;
 use self::fault::FaultList;
@@ -268,7 +269,24 @@ impl Options {
                 }
             }
         }
+        self.check_heartbeats_stay_off(&changes)?;
         Ok(changes)
+    }
+
+    /// Fails if a key such as `heartbeat.loss` turns the heartbeats on after `--heartbeat off`. A later
+    /// interval may do so.
+    fn check_heartbeats_stay_off(&self, changes: &Changes) -> Result<(), UserError> {
+        let is_turned_off = self.arguments.iter().any(|argument| {
+            matches!(argument, Argument::Shorthand(_, choices) if matches!(&choices[..], [only] if only.label == OFF))
+                && argument.flag() == "--heartbeat"
+        });
+        match changes.scenario().get("heartbeat") {
+            Some(table) if is_turned_off && !table.entries().is_empty() && !table.has("interval") => {
+                Err(UserError::new("a key of `heartbeat` would undo `--heartbeat off`")
+                    .with_help("omit one of them; for load reports without heartbeats, set `heartbeat.periodic=false`"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the keys of `input` that the options change, and their values as `--set` takes them.

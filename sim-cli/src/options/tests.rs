@@ -73,6 +73,14 @@ fn the_later_value_of_an_option_or_a_key_wins() {
 }
 
 #[test]
+fn only_an_interval_turns_the_heartbeats_on_again() {
+    for (key, is_valid) in [("loss=5%", false), ("interval=1s", true)] {
+        let arguments = format!("--heartbeat off --set heartbeat.{key}");
+        assert_eq!(changes(&arguments, ONE_GROUP).is_ok(), is_valid, "{key}");
+    }
+}
+
+#[test]
 fn a_setting_of_a_fault_or_a_policy_can_come_before_it() {
     assert_overrides(&[
         (

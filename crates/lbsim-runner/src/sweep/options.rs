@@ -2,13 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use sim_core::config::{ConfigError, Origin};
+use sim_core::settings::Value;
 
 use super::file::{Axis, POLICY, SweepFile, forbidden_reason, overlap};
 use super::values::parse_value;
 use crate::results::Inputs;
 
 /// An axis that a command-line option defines.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OptionAxis {
     /// The option, such as `--balancers` or `--set`.
     pub option: String,
@@ -32,6 +33,28 @@ pub struct OptionValue {
 }
 
 impl OptionAxis {
+    /// Returns whether an override of `key` applies to the points of the value with this index.
+    ///
+    /// If only some values have the tables that lead to `key`, it applies only to those. Otherwise
+    /// `heartbeat.loss` would turn on the heartbeats of the value `off`, and `faults.0.slow.factor` would
+    /// replace the fault of the value `crash`.
+    pub(super) fn accepts(&self, index: usize, key: &str) -> bool {
+        let count_tables = |value: &OptionValue| {
+            let counts = value.overrides.iter().map(|(path, text)| {
+                let stated = Value::nested(path, parse_value(text));
+                let tables = key
+                    .match_indices('.')
+                    .filter_map(|(end, _)| stated.at(&key[..end]));
+                tables
+                    .filter(|it| matches!(it.value, Value::Table(_)))
+                    .count()
+            });
+            counts.max()
+        };
+        let count = count_tables(&self.values[index]);
+        self.values.iter().all(|other| count_tables(other) <= count)
+    }
+
     /// Returns whether an error lies in this axis or in one of its values.
     pub fn is_origin_of(&self, error: &ConfigError) -> bool {
         let mut overrides = self.values.iter().flat_map(|value| &value.overrides);
@@ -106,5 +129,41 @@ impl SweepFile {
             }
         }
         errors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_applies_to_the_values_that_have_its_table() {
+        let faults = ["faults=[]", "faults=[{crash={}}]", "faults=[{slow={}}]"];
+        let heartbeats = [
+            "heartbeat=off",
+            "heartbeat.interval=1s",
+            "heartbeat.interval=2s",
+        ];
+        for (overrides, key, expected) in [
+            (faults, "faults.0.at", [false, true, true]),
+            (faults, "faults.0.slow.factor", [false, false, true]),
+            (faults, "faults.1.lie", [true; 3]),
+            (faults, "nodes.count", [true; 3]),
+            (heartbeats, "heartbeat.loss", [false, true, true]),
+            (heartbeats, "heartbeat", [true; 3]),
+        ] {
+            let values = overrides.map(|text| {
+                let (key, value) = text.split_once('=').expect("KEY=VALUE");
+                OptionValue {
+                    label: text.to_owned(),
+                    overrides: vec![(key.to_owned(), value.to_owned())],
+                }
+            });
+            let axis = OptionAxis {
+                values: values.into(),
+                ..OptionAxis::default()
+            };
+            assert_eq!([0, 1, 2].map(|it| axis.accepts(it, key)), expected, "{key}");
+        }
     }
 }

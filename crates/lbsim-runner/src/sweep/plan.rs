@@ -18,8 +18,7 @@ use sim_core::config::{
 };
 use sim_core::metrics::columns::policy_labels;
 use sim_core::metrics::results::MetricIndex;
-use sim_core::settings::prelude::OFF;
-use sim_core::settings::{Overlay, Value, path_covers};
+use sim_core::settings::{Overlay, Value};
 
 use super::file::{Axis, KeyValues, POLICY, SweepFile, TRAFFIC, VARIANT, sweep_error};
 use super::fleets::{self, Candidate, Entry, FLEET};
@@ -27,7 +26,7 @@ use super::grid::{ErrorList, PlannedPoint};
 use super::identity;
 use super::replications::Replications;
 use super::shadowing::ShadowedAxes;
-use super::values::{Quantity, Unit, parse_value};
+use super::values::{Quantity, Unit};
 use crate::digest::{file_digest, value_digest};
 use crate::error::ConfigResult;
 use crate::execute::{Job, series_interval_ns};
@@ -266,11 +265,6 @@ fn find_base(directory: &Path, base: &str) -> PathBuf {
         Some(example) if !path.is_file() => example,
         _ => path,
     }
-}
-
-/// Returns whether a value turns a table off, or leaves a list empty.
-fn is_absent(value: &Value) -> bool {
-    value.as_str() == Some(OFF) || matches!(value, Value::List(items) if items.is_empty())
 }
 
 /// Applies the axis [`TRAFFIC`], if there is one. `values` has the index of each axis's value.
@@ -530,16 +524,13 @@ impl<'c> PlanBuilder<'c> {
                 overrides.extend(pairs.map(|pair| (option.position, pair)));
             }
         }
-        // A point that is labeled as having no heartbeats or no fault must not get them back from an
-        // option that sets one of their keys.
-        let absent: Vec<&str> = (overrides.iter())
-            .filter(|(_, (_, value))| is_absent(&parse_value(value)))
-            .map(|(_, (key, _))| key.as_str())
-            .collect();
         let fixed = self.inputs.overrides.iter().enumerate();
         overrides.extend(fixed.filter(|(_, (key, _))| !is_fleet_key(key)));
-        overrides
-            .retain(|(_, (key, _))| absent.iter().all(|it| key == it || !path_covers(it, key)));
+        for (axis, value) in file.axes.iter().zip(values) {
+            if let Some(option) = &axis.option {
+                overrides.retain(|(_, (key, _))| option.accepts(*value, key));
+            }
+        }
         overrides.sort_by_key(|(position, _)| *position);
         let overrides: Vec<_> = overrides.into_iter().map(|(_, it)| it.clone()).collect();
         for (axis, value) in file.axes.iter().zip(values) {
