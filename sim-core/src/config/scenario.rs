@@ -67,7 +67,7 @@ settings! {
         /// Initial period whose requests are simulated but not measured. `auto` finds it with a
         /// pilot run of each policy (MSER-5). If it is too short, the empty queues at the start
         /// make the results look better than they are.
-        "warmup" => warmup_ns: Nanos = duration_ns / 10, WARMUP, "10% of duration";
+        "warmup" => warmup_ns: Nanos = Model::default_warmup_ns(*duration_ns), WARMUP, "10% of duration";
         /// Whether a pilot run (`sim_core::metrics::warmup`) must determine the warmup before the
         /// scenario can run. If so, `warmup_ns` is a placeholder.
         "warmup" => warmup_auto: bool = false, IsAuto;
@@ -179,6 +179,11 @@ fn policy_keys(chosen: &mut Vec<PolicyConfig>, keys: &mut KeyVisitor<'_, '_, '_>
 }
 
 impl Model {
+    /// Returns the warm-up of a scenario that states only its duration.
+    pub const fn default_warmup_ns(duration_ns: Nanos) -> Nanos {
+        duration_ns / 10
+    }
+
     /// Parses and validates the model of a scenario file. The values of [`STUDY_KEYS`] are not
     /// validated.
     ///

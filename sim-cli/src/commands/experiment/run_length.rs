@@ -33,7 +33,8 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
     }
     let duration_ns = parse_duration(changes.scenario().get(DURATION)?.as_str()?).ok()?;
     // The default warm-up would grow with the duration, and move the faults that start at its end.
-    let default_warmup_ns = (!changes.scenario().has(WARMUP)).then_some(duration_ns / 10);
+    let default_warmup_ns =
+        (!changes.scenario().has(WARMUP)).then_some(Model::default_warmup_ns(duration_ns));
     let (mut warmup_ns, mut points) = (default_warmup_ns, probe(setup, default_warmup_ns)?);
 
     // A fault must not start before every server has sent a heartbeat.
