@@ -105,6 +105,16 @@ fn a_restart_ends_within_the_run_or_gets_a_warning() {
 }
 
 #[test]
+fn a_restart_includes_its_grace_and_its_startup() {
+    // The restart begins at 3 s, and the server is down for 5 s.
+    let check = "check --fault restart(servers=1,grace=20s,startup=60s) --duration 30s --warmup 3s";
+    assert_contains(
+        &Sandbox::with_files(&[]).stdout(check),
+        &["lasts until 88 s"],
+    );
+}
+
+#[test]
 fn an_axis_applies_at_its_place_among_the_options() {
     // The second group copies the first, and the setting changes each fault.
     let options = "--servers 4,8 --set servers.1.speed=1 --duration 2s";

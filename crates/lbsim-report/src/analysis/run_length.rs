@@ -6,12 +6,15 @@ use sim_core::config::{Fanout, Fault, FaultKind, Model};
 use sim_core::util::time::Nanos;
 
 /// Returns the time at which the last server of a rolling restart is back, or `None` without a restart.
+/// A shutdown without a stated `grace` counts as immediate.
 pub fn restart_end_ns(scenario: &Model) -> Option<Nanos> {
     let mut last_ns = None;
     for (index, fault) in scenario.faults.iter().enumerate() {
         if let FaultKind::Restart {
             every_ns,
+            grace_ns,
             down_ns,
+            startup_ns,
             batch,
             ..
         } = &fault.kind
@@ -20,10 +23,15 @@ pub fn restart_end_ns(scenario: &Model) -> Option<Nanos> {
             let servers = targets.iter().map(Range::len).sum();
             let batches = usize::div_ceil(servers, batch.size(servers)) as u64;
             let last_offset_ns = every_ns.saturating_mul(batches.saturating_sub(1));
-            let end_ns = fault
-                .at_ns
-                .saturating_add(last_offset_ns)
-                .saturating_add(*down_ns);
+            let phases_ns = [
+                last_offset_ns,
+                grace_ns.unwrap_or(0),
+                *down_ns,
+                startup_ns.unwrap_or(0),
+            ];
+            let end_ns = phases_ns
+                .into_iter()
+                .fold(fault.at_ns, Nanos::saturating_add);
             last_ns = last_ns.max(Some(end_ns));
         }
     }
