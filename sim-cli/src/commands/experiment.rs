@@ -123,11 +123,18 @@ impl Setup {
         let mut plan = self.plan_with(&[]).map_err(|errors| self.error(errors))?;
         // In a grid, a point that is too large fails alone, and reading a trace for each would be slow.
         if !plan.is_grid {
-            for spec in &mut plan.specs {
-                let scenario = Study::clone(&spec.scenario);
+            // The policies of a scenario share it, so its trace is read once.
+            for specs in plan
+                .specs
+                .chunk_by_mut(|a, b| Arc::ptr_eq(&a.scenario, &b.scenario))
+            {
+                let scenario = Study::clone(&specs[0].scenario);
                 let scenario = with_trace_statistics(scenario, &plan.path, &self.input.traces);
-                spec.scenario = Arc::new(scenario.map_err(|errors| self.input.error(&errors))?);
-                spec.job = Job::estimate(&spec.scenario.with_only_policy(spec.policy));
+                let scenario = Arc::new(scenario.map_err(|errors| self.input.error(&errors))?);
+                for spec in specs {
+                    spec.scenario = Arc::clone(&scenario);
+                    spec.job = Job::estimate(&spec.scenario.with_only_policy(spec.policy));
+                }
             }
         }
         let mut introduction = String::new();
