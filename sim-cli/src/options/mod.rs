@@ -276,17 +276,24 @@ impl Options {
     /// Fails if a key such as `heartbeat.loss` turns the heartbeats on after `--heartbeat off`. A later
     /// interval may do so.
     fn check_heartbeats_stay_off(&self, changes: &Changes) -> Result<(), UserError> {
-        let is_turned_off = self.arguments.iter().any(|argument| {
-            matches!(argument, Argument::Shorthand(_, choices) if matches!(&choices[..], [only] if only.label == OFF))
-                && argument.flag() == "--heartbeat"
-        });
-        match changes.scenario().get("heartbeat") {
-            Some(table) if is_turned_off && !table.entries().is_empty() && !table.has("interval") => {
-                Err(UserError::new("a key of `heartbeat` would undo `--heartbeat off`")
-                    .with_help("omit one of them; for load reports without heartbeats, set `heartbeat.periodic=false`"))
+        let is_turned_off = self.arguments.iter().any(|argument| match argument {
+            Argument::Shorthand(option, choices) if option.flag == "--heartbeat" => {
+                choices.iter().all(|choice| choice.label == OFF)
             }
-            _ => Ok(()),
+            _ => false,
+        });
+        if is_turned_off
+            && let Some(table) = changes.scenario().get("heartbeat")
+            && !table.entries().is_empty()
+            && !table.has("interval")
+        {
+            let help = "omit one of them. For load reports in responses only, use \
+                        `--set heartbeat.periodic=false --set heartbeat.piggyback=true`";
+            return Err(
+                UserError::new("a key of `heartbeat` would undo `--heartbeat off`").with_help(help),
+            );
         }
+        Ok(())
     }
 
     /// Returns the keys of `input` that the options change, and their values as `--set` takes them.
@@ -298,7 +305,10 @@ impl Options {
         match changes.axes().first() {
             Some(axis) if axis.values.len() > 1 => return Err(several_values(&axis.option)),
             Some(axis) => {
-                let error = UserError::new(format!("{} needs a plain value here", axis.option));
+                let error = UserError::new(format!(
+                    "{} cannot be a factor or a list in this command",
+                    axis.option
+                ));
                 return Err(error.with_help("`lbsim run` and `lbsim sweep` accept this one"));
             }
             None => {}

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use sim_core::config::{Fanout, Fault, FaultKind, Model};
+use sim_core::config::{Fault, FaultKind, Model};
 use sim_core::util::time::Nanos;
 
 /// Returns the time at which the last server of a rolling restart is back, or `None` without a restart.
@@ -52,8 +52,7 @@ pub fn detection_end_ns(scenario: &Model) -> Option<Nanos> {
 /// reveal a fault, or `None` if none of them does.
 fn detection_delay_ns(scenario: &Model, kind: &FaultKind) -> Option<Nanos> {
     let (heartbeat, health) = (&scenario.heartbeat, &scenario.health);
-    let has_registry = heartbeat.is_on && heartbeat.fanout == Fanout::Registry;
-    let push_ns = if has_registry {
+    let push_ns = if scenario.has_registry() {
         health.discovery.delay_ns
     } else {
         Some(0)

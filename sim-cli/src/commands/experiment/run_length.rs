@@ -19,8 +19,8 @@ const TIMING_KEYS: [&str; 5] = [FAULTS, "heartbeat", "health_checks", "design", 
 /// warm-up that would not fit into the duration of the file.
 const PROBE_DURATION: &str = "1h";
 
-/// A lengthened run continues for at least this time after the last detection or restart, so that the
-/// news can spread and the queues can drain. Its duration is a multiple of it.
+/// A lengthened run continues for at least this time after the last detection or restart, so that
+/// all load balancers learn of it and the queues can drain. Its duration is a multiple of it.
 const SETTLING_NS: Nanos = 5 * SECOND;
 
 /// Raises the warm-up and the duration of `setup` where the options need it, and returns a line that
