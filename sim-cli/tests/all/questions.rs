@@ -115,6 +115,15 @@ fn a_restart_includes_its_grace_and_its_startup() {
 }
 
 #[test]
+fn only_restarts_of_unequal_length_get_a_warning_about_rates() {
+    for (other, has_warning) in [("batch=5", true), ("batch=100%", false)] {
+        let options = format!("--service-time 1s --fault restart(batch=10),restart({other})");
+        let (screen, _) = ask(&options, "errors");
+        assert_eq!(screen.contains("dilutes"), has_warning, "{screen}");
+    }
+}
+
+#[test]
 fn an_axis_applies_at_its_place_among_the_options() {
     // The second group copies the first, and the setting changes each fault.
     let options = "--servers 4,8 --set servers.1.speed=1 --duration 2s";
