@@ -107,6 +107,14 @@ impl Csv {
         policies
     }
 
+    /// Returns whether all policies have the same p99, so that no claim may name two of them.
+    fn are_all_equal(&self, value: u32) -> bool {
+        let [first, _, last] = self
+            .sorted(value, P99)
+            .map(|policy| self.mean(value, policy, P99));
+        first.total_cmp(&last).is_eq()
+    }
+
     fn is_tie(&self, value: u32) -> bool {
         let [first, next, _] = self
             .sorted(value, P99)
@@ -182,7 +190,9 @@ proptest! {
             }
         }
         judged.sort_unstable();
-        prop_assert_eq!(judged, [1, 4, 16, 64]);
+        let mut expected = vec![1, 4, 16, 64];
+        expected.retain(|value| !csv.are_all_equal(*value));
+        prop_assert_eq!(judged, expected);
     }
 
     #[test]
