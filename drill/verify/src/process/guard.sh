@@ -1,1 +1,0 @@
-../../../../sim-cli/python/lbsim/guard.sh
