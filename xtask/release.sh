@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # Assembles in target/dist what .github/workflows/release.yml publishes, without publishing it: one
-# archive per platform in target/*/release, with both programs, man pages and completions, and the
-# directory that sim-cli/Dockerfile copies from. Wheels are in target/wheels. They and the container
-# hold only lbsim.
+# archive per platform in target/*/release, with the program, man pages and completions, and the
+# directory that sim-cli/Dockerfile copies from. Wheels are in target/wheels.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# In the workflow, other jobs have already built the programs for each platform.
+# In the workflow, other jobs have already built the program for each platform.
 if [ -z "${GITHUB_ACTIONS:-}" ]; then
     export CARGO_BUILD_TARGET
     CARGO_BUILD_TARGET=$(uname -m)-unknown-linux-musl
@@ -16,7 +15,6 @@ if [ -z "${GITHUB_ACTIONS:-}" ]; then
     fi
     rm -rf target/wheels
     cargo xtask wheel
-    cargo build --release --locked --package lbsim-drill
     unset CARGO_BUILD_TARGET
 fi
 cargo xtask man
@@ -35,7 +33,7 @@ for program in target/*-*/release/lbsim target/*-*/release/lbsim.exe; do
     name=lbsim-$version-$target
     cp -r $dist/pages "$dist/$name"
     # Artifacts of the workflow have lost their permissions.
-    install -m 755 "$program" "${program%lbsim*}lbsim-drill${program##*lbsim}" "$dist/$name"
+    install -m 755 "$program" "$dist/$name"
     case $target in
         *windows*) (cd $dist && python3 -m zipfile -c "$name.zip" "$name") ;;
         *) tar czf "$dist/$name.tar.gz" -C $dist "$name" ;;

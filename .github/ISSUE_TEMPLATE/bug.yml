@@ -1,5 +1,5 @@
 name: Bug report
-description: A wrong result, a bad recommendation, a crash or an unclear message.
+description: A wrong result, a crash or an unclear message.
 body:
   - type: markdown
     attributes:
@@ -10,7 +10,7 @@ body:
     id: version
     attributes:
       label: Version
-      description: The output of `lbsim --version` or `lbsim-drill --version`.
+      description: The output of `lbsim --version`.
     validations:
       required: true
   - type: input
@@ -24,9 +24,7 @@ body:
     id: scenario
     attributes:
       label: Scenario
-      description: >-
-        The scenario file, or the name of a sample. For logs and proxy configurations, paste the
-        output of `lbsim-drill import`.
+      description: The scenario file, or the name of a sample.
       render: toml
     validations:
       required: true

@@ -26,7 +26,6 @@ jobs:
       - uses: astral-sh/setup-uv@v6
       - run: rustup target add ${{ matrix.target }}
       - run: cargo xtask wheel
-      - run: cargo build --release --locked --package lbsim-drill
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
@@ -35,8 +34,6 @@ jobs:
             target/wheels/*.whl
             target/${{ matrix.target }}/release/lbsim
             target/${{ matrix.target }}/release/lbsim.exe
-            target/${{ matrix.target }}/release/lbsim-drill
-            target/${{ matrix.target }}/release/lbsim-drill.exe
   publish:
     needs: build
     runs-on: ubuntu-latest

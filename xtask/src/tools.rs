@@ -21,7 +21,7 @@ enum Source {
 /// The name that `steps.toml` uses for each tool, its source, and its package.
 ///
 /// Envoy comes from a third party's wheel because neither Debian nor conda-forge packages it.
-const TOOLS: [(&str, Source, &str); 15] = [
+const TOOLS: [(&str, Source, &str); 14] = [
     ("rustfmt", Source::RustupComponent, "rustfmt"),
     ("clippy", Source::RustupComponent, "clippy"),
     ("wasm32-wasip1", Source::RustupTarget, "wasm32-wasip1"),
@@ -35,7 +35,6 @@ const TOOLS: [(&str, Source, &str); 15] = [
     ("haproxy", Source::Debian, "haproxy"),
     ("nginx", Source::Debian, "nginx"),
     ("npm", Source::Debian, "npm"),
-    ("patch", Source::Debian, "patch"),
     ("xz", Source::Debian, "xz-utils"),
 ];
 

@@ -74,13 +74,7 @@ impl Case {
         if let Some(pattern) = self.hide.as_deref().map(regex) {
             output = pattern.replace_all(&output, "[varies]").into_owned();
         }
-        let (program, arguments) = crate::find_program(&self.run);
-        let program = program.file_stem().expect("a name").display();
-        writeln!(
-            transcript,
-            "$ {program} {arguments}\n{output}[exit {code}]\n"
-        )
-        .expect("a string");
+        writeln!(transcript, "$ lbsim {}\n{output}[exit {code}]\n", self.run).expect("a string");
         problems
     }
 }

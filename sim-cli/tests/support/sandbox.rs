@@ -1,7 +1,4 @@
 //! Helpers that run the real binary, usually in a temporary directory.
-//!
-//! The tests of the drill include the files of this directory too. Each test crate has a function
-//! `find_program`, which says what program a command line runs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -83,8 +80,7 @@ pub fn lbsim(folder: impl AsRef<Path>, arguments: &str) -> (i32, String, String)
 
 /// Builds an `lbsim` command that runs in `folder` with space-separated arguments.
 pub fn command(folder: impl AsRef<Path>, arguments: &str) -> Command {
-    let (program, arguments) = crate::find_program(arguments);
-    command_for(&program, folder, arguments)
+    command_for(Path::new(env!("CARGO_BIN_EXE_lbsim")), folder, arguments)
 }
 
 /// Builds a command for any binary. Single quotes are removed, since no shell is involved.
