@@ -1,7 +1,7 @@
 //! The `lbsim` command line: a simulator of distributed load balancers.
 //!
 //! The crate is also a library, so that [`main_with`] can build the same program with custom
-//! policies. The other public modules are what `lbsim-drill` shares with it.
+//! policies.
 
 #![warn(
     clippy::print_stderr,
@@ -10,15 +10,14 @@
 )]
 
 mod commands;
-pub mod input;
-pub mod listing;
-pub mod options;
-pub mod program;
+mod input;
+mod options;
+mod program;
 mod server;
-pub mod simulate;
-pub mod terminal;
+mod simulate;
+mod terminal;
 
-pub use commands::command;
+pub use program::command;
 pub use sim_core::policy::prelude as policy;
 
 use std::process::ExitCode;
@@ -33,10 +32,5 @@ use policy::CustomPolicy;
 /// # Panics
 /// If two policies have the same name.
 pub fn main_with(policies: impl IntoIterator<Item = CustomPolicy>) -> ExitCode {
-    program::run(
-        commands::HELP,
-        policies,
-        commands::dispatch,
-        commands::suggest,
-    )
+    program::run(&Vec::from_iter(policies))
 }

@@ -1,46 +1,39 @@
-//! What the programs `lbsim` and `lbsim-drill` share around their commands: the help, the tips for
-//! unknown options, and the way in which an error ends the process.
+//! What surrounds every command: the help, the tips for unknown options, and the way in which an error
+//! ends the process.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::iter;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::ErrorKind::{InvalidSubcommand, UnknownArgument};
 use clap::error::{ContextKind, ContextValue};
+use clap::{CommandFactory, FromArgMatches};
 use lbsim_report::error::{CliError, EXIT_BAD_INPUT, EXIT_CODES, EXIT_INTERNAL, EXIT_TEMPORARY};
 use lbsim_report::format::{max_width, set_terminal_width};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 
+use crate::commands::{Command, HELP, dispatch, suggest};
 use crate::terminal::{print_status, report_error};
 
-/// Parses the arguments of the process as an `A`, passes them to `dispatch`, and returns the exit
-/// code. `help` is the text of the program's `help.toml`. After invalid input, `suggest` can describe a
-/// similar command line that is valid.
+/// Runs the command in the arguments of the process, and returns the exit code. After invalid input,
+/// suggests a similar command line that is valid.
 ///
 /// # Panics
 /// If two of the custom `policies` have the same name.
-pub fn run<A: Parser>(
-    help: &str,
-    policies: impl IntoIterator<Item = CustomPolicy>,
-    dispatch: fn(A, &[CustomPolicy]) -> Result<ExitCode, CliError>,
-    suggest: fn(&[CustomPolicy]) -> Option<String>,
-) -> ExitCode {
-    let policies: Vec<CustomPolicy> = policies.into_iter().collect();
+pub fn run(policies: &[CustomPolicy]) -> ExitCode {
     for (i, CustomPolicy { name, .. }) in policies.iter().enumerate() {
         let is_new = policies[..i].iter().all(|earlier| earlier.name != *name);
         assert!(is_new, "two policies have the name `{name}`");
     }
     let execute = || {
         set_terminal_width(crate::terminal::width());
-        let arguments = match parse_arguments(help) {
+        let arguments = match parse_arguments() {
             Ok(arguments) => arguments,
-            Err(usage) => return print_usage(&with_option_tip(usage, &A::command(), help)),
+            Err(usage) => return print_usage(&with_option_tip(usage)),
         };
-        dispatch(arguments, &policies).unwrap_or_else(|error| {
+        dispatch(arguments, policies).unwrap_or_else(|error| {
             record_error(&error);
             print_json_error(&error.json);
             report_error(error)
@@ -49,7 +42,7 @@ pub fn run<A: Parser>(
     let execute_and_suggest = || {
         let code = execute();
         if code == ExitCode::from(EXIT_BAD_INPUT)
-            && let Some(suggestion) = suggest(&policies)
+            && let Some(suggestion) = suggest(policies)
         {
             print_status(format_args!("\n{suggestion}"));
         }
@@ -59,10 +52,10 @@ pub fn run<A: Parser>(
     catch_unwind(AssertUnwindSafe(execute_and_suggest)).unwrap_or(ExitCode::from(EXIT_INTERNAL))
 }
 
-fn parse_arguments<A: Parser>(help: &str) -> Result<A, clap::Error> {
-    let mut command = command::<A>(help).term_width(max_width());
+fn parse_arguments() -> Result<Command, clap::Error> {
+    let mut command = command().term_width(max_width());
     let matches = command.try_get_matches_from_mut(std::env::args_os())?;
-    A::from_arg_matches(&matches).map_err(|usage| usage.format(&mut command))
+    Command::from_arg_matches(&matches).map_err(|usage| usage.format(&mut command))
 }
 
 /// The environment variable that names a file for the error that ends a command. The Python module
@@ -90,9 +83,9 @@ fn print_json_error(document: &serde_json::Value) {
     }
 }
 
-/// The content of a program's `help.toml`.
+/// The content of `help.toml`.
 #[derive(Deserialize)]
-pub(crate) struct HelpTexts {
+pub struct HelpTexts {
     /// Example command lines, by the name of the command.
     examples: BTreeMap<String, String>,
     /// The options that `-h` shows, by the name of the command. Other commands show all.
@@ -104,12 +97,12 @@ pub(crate) struct HelpTexts {
 }
 
 impl HelpTexts {
-    pub(crate) fn parse(help: &str) -> Self {
-        toml::from_str(help).expect("help.toml is valid")
+    pub fn load() -> Self {
+        toml::from_str(HELP).expect("help.toml is valid")
     }
 
     /// Returns the option that a user probably means by `name`.
-    pub(crate) fn intended_option(&self, name: &str) -> Option<&str> {
+    pub fn intended_option(&self, name: &str) -> Option<&str> {
         let mut synonyms = self.synonyms.iter();
         let (option, _) = synonyms.find(|(_, names)| names.split(' ').any(|it| it == name))?;
         Some(option)
@@ -125,11 +118,10 @@ impl HelpTexts {
     }
 }
 
-/// Builds the parser of an `A`, with a short help for `-h` and a complete one for `--help`. `help` is
-/// the text of the program's `help.toml`.
-pub fn command<A: Parser>(help: &str) -> clap::Command {
-    let texts = HelpTexts::parse(help);
-    let command = A::command().mut_subcommands(|it| with_help(it, &texts));
+/// Builds the command-line parser of `lbsim`, with a short help for `-h` and a complete one for `--help`.
+pub fn command() -> clap::Command {
+    let texts = HelpTexts::load();
+    let command = Command::command().mut_subcommands(|it| with_help(it, &texts));
     let examples = section(&command, "Examples", &texts.examples[command.get_name()]);
     let exit_codes = EXIT_CODES.map(|(code, meaning)| format!("{code:<5}{meaning}"));
     let exit_codes = section(&command, "Exit codes", &exit_codes.join("\n"));
@@ -167,7 +159,7 @@ fn with_help(command: clap::Command, texts: &HelpTexts) -> clap::Command {
 
 /// If `usage` rejects an unknown option or command, says what to use. Clap would otherwise advise
 /// passing the option as a file name.
-fn with_option_tip(mut usage: clap::Error, program: &clap::Command, help: &str) -> clap::Error {
+fn with_option_tip(mut usage: clap::Error) -> clap::Error {
     let Some(ContextValue::String(option)) = usage
         .get(ContextKind::InvalidArg)
         .or(usage.get(ContextKind::InvalidSubcommand))
@@ -179,10 +171,10 @@ fn with_option_tip(mut usage: clap::Error, program: &clap::Command, help: &str) 
         let mut names = visible.filter_map(clap::Arg::get_long);
         names.any(|name| option.strip_prefix("--") == Some(name))
     };
-    let commands = iter::once(program).chain(program.get_subcommands());
-    let commands = commands.filter(has_option);
+    let program = Command::command();
+    let commands = program.get_subcommands().filter(has_option);
     let names: Vec<&str> = commands.map(clap::Command::get_name).collect();
-    let tip = match (usage.kind(), HelpTexts::parse(help).tip(option)) {
+    let tip = match (usage.kind(), HelpTexts::load().tip(option)) {
         (UnknownArgument | InvalidSubcommand, Some(tip)) => tip,
         (UnknownArgument, None) if !names.is_empty() => {
             format!("{option} is an option of: {}", names.join(", "))

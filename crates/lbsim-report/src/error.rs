@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use lbsim_runner::error::StoreError;
 use serde_json::Value;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, CustomPolicy};
+use sim_core::config::ConfigError;
 
 use crate::format::errors::{Source, render_all};
 use crate::format::{style, wrap, wrap_after};
@@ -66,12 +66,11 @@ impl CliError {
         base: Source,
         sweep: Source,
         errors: &[ConfigError],
-        custom: &[CustomPolicy],
     ) -> Self {
         Self {
             code: EXIT_BAD_INPUT,
-            text: render_all(base, sweep, errors, custom),
-            json: crate::json::errors::document(base, sweep, errors, custom),
+            text: render_all(base, sweep, errors),
+            json: crate::json::errors::document(base, sweep, errors),
             causes: errors.to_vec(),
         }
     }

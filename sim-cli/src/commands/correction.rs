@@ -12,7 +12,7 @@ use lbsim_report::format::shell_quote;
 use sim_core::config::{ConfigError, CustomPolicy, Origin, policy_known_as};
 use sim_core::settings::error::{ErrorKind as KeyErrorKind, QuickFix};
 
-use super::{Command, HELP};
+use super::Command;
 use crate::options::{SET, SHORTHANDS};
 use crate::program::HelpTexts;
 
@@ -165,7 +165,7 @@ fn repair_usage(words: &Words, error: &clap::Error) -> Option<Words> {
     let index = words.iter().position(|word| Some(&**word) == option)?;
     let option = &*words[index];
     if error.kind() == ErrorKind::UnknownArgument {
-        let help = HelpTexts::parse(HELP);
+        let help = HelpTexts::load();
         let intended = help
             .intended_option(option)
             .or(text(ContextKind::SuggestedArg));

@@ -109,15 +109,15 @@ impl Setup {
             errors,
         }: PlanErrors,
     ) -> CliError {
-        let (input, custom) = (&self.input, &self.input.custom_policies);
-        if let Some(error) = self.changes.describe_error(&errors, custom) {
+        let input = &self.input;
+        if let Some(error) = self.changes.describe_error(&errors) {
             CliError {
                 causes: errors,
                 ..error.into()
             }
         } else if is_sweep(&input.text) {
             let sweep = (&*input.file, &*input.text);
-            CliError::invalid_scenario((&base_path, &base), sweep, &errors, custom)
+            CliError::invalid_scenario((&base_path, &base), sweep, &errors)
         } else {
             input.error(&errors)
         }

@@ -6,15 +6,14 @@ use clap::ValueEnum;
 use lbsim_report::error::CliError;
 use lbsim_report::json::{scenario_schema, versioned_line};
 use lbsim_report::reference;
-use lbsim_report::text::list as text;
+use lbsim_report::reference::search::search;
+use lbsim_report::text::list::{self as text, Listed};
+use serde::Serialize;
 use serde_json::json;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
-use crate::listing::{Selection, name_of};
 use crate::terminal::print;
-
-const PROGRAM: &str = "lbsim";
 
 /// The arguments of `lbsim list`.
 #[derive(clap::Args)]
@@ -23,6 +22,37 @@ pub struct ListArgs {
     topic: Option<Topic>,
     #[command(flatten)]
     selection: Selection,
+}
+
+/// Which entries of a topic to print, and how.
+#[derive(clap::Args)]
+struct Selection {
+    /// Search the names for this word, or the descriptions if no name has it
+    word: Option<String>,
+    /// Show every entry. Without it, long lists have only the most common ones
+    #[arg(long, requires = "topic")]
+    all: bool,
+    /// Print every entry as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl Selection {
+    /// Formats the selected `entries` of a topic. Returns `None` if none matches.
+    fn format<T: Listed + Serialize>(&self, mut entries: Vec<T>, topic: &str) -> Option<String> {
+        if let Some(word) = &self.word {
+            entries = search(entries, word);
+        }
+        if entries.is_empty() {
+            return None;
+        }
+        Some(match &self.word {
+            _ if self.json => versioned_line(&json!({ topic.replace('-', "_"): entries })),
+            Some(word) => text::search_results(&entries, word),
+            None if self.all => T::overview(&entries),
+            None => text::common_entries(entries, &format!("lbsim list {topic}")),
+        })
+    }
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -44,16 +74,22 @@ enum Topic {
 }
 
 impl Topic {
+    /// Returns the name on the command line.
+    fn name(self) -> String {
+        let value = self.to_possible_value().expect("no topic is skipped");
+        value.get_name().to_owned()
+    }
+
     /// Formats the selected entries. Returns `None` if none matches.
     fn format(self, selection: &Selection, custom: &[CustomPolicy]) -> Option<String> {
-        let name = &name_of(&self);
+        let name = &self.name();
         match self {
-            Self::Examples => selection.format(reference::examples(), PROGRAM, name),
-            Self::Keys => selection.format(reference::scenario_keys(custom), PROGRAM, name),
-            Self::SweepKeys => selection.format(reference::sweep_keys(), PROGRAM, name),
-            Self::Policies => selection.format(reference::policies(custom), PROGRAM, name),
-            Self::Faults => selection.format(reference::faults(), PROGRAM, name),
-            Self::Metrics => selection.format(reference::metrics(), PROGRAM, name),
+            Self::Examples => selection.format(reference::examples(), name),
+            Self::Keys => selection.format(reference::scenario_keys(custom), name),
+            Self::SweepKeys => selection.format(reference::sweep_keys(), name),
+            Self::Policies => selection.format(reference::policies(custom), name),
+            Self::Faults => selection.format(reference::faults(), name),
+            Self::Metrics => selection.format(reference::metrics(), name),
             Self::Schema if selection.word.is_some() => None,
             Self::Schema => Some(format!("{:#}\n", scenario_schema::document(custom))),
         }
@@ -76,7 +112,7 @@ fn format_topics(as_json: bool) -> String {
     let describe = |topic: &Topic| {
         let value = topic.to_possible_value().expect("no topic is skipped");
         let description = value.get_help().expect("every topic has a doc comment");
-        (name_of(topic), description.to_string())
+        (topic.name(), description.to_string())
     };
     let topics: Vec<_> = Topic::value_variants().iter().map(describe).collect();
     if !as_json {
@@ -91,7 +127,7 @@ fn no_match_error(topic: Topic, selection: &Selection, custom: &[CustomPolicy]) 
     let word = selection.word.as_deref().unwrap_or_default();
     let others = Topic::value_variants().iter();
     let others = others.filter(|other| other.format(selection, custom).is_some());
-    let hints = others.map(|other| format!("try `lbsim list {} {word}`", name_of(other)));
-    let error = selection.no_match_error(PROGRAM, &name_of(&topic));
+    let hints = others.map(|other| format!("try `lbsim list {} {word}`", other.name()));
+    let error = UserError::new(format!("nothing in `lbsim list {}` matches `{word}`", topic.name()));
     hints.fold(error, UserError::with_help)
 }

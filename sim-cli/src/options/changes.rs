@@ -6,7 +6,7 @@ use lbsim_runner::sweep::file::{FAULTS, POLICY, TRAFFIC};
 use lbsim_runner::sweep::options::{OptionAxis, OptionValue};
 use lbsim_runner::sweep::values::parse_value;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, CustomPolicy, Origin};
+use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::overrides::UNSET;
 use sim_core::settings::{Value, path_covers};
 
@@ -152,7 +152,6 @@ impl Changes {
     pub fn describe_error(
         &self,
         errors: &[ConfigError],
-        custom: &[CustomPolicy],
     ) -> Option<UserError> {
         for error in errors
             .iter()
@@ -160,7 +159,7 @@ impl Changes {
         {
             for change in &self.changes {
                 if (change.option != SET || is_axis(change)) && change.is_origin_of(error) {
-                    return Some(option_error(&change.option, error, custom));
+                    return Some(option_error(&change.option, error));
                 }
             }
         }

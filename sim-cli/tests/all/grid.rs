@@ -274,7 +274,6 @@ fn each_mistake_gets_a_way_forward() {
         ("run --rate 4,200/s", "a comma separates values"),
         ("run small.toml --set gossip=true", "gossip.interval"),
         ("run small.toml --out results.csv", "`--out results`"),
-        ("drill small.toml", "`lbsim-drill`"),
         ("simulate", "`lbsim run`"),
         ("compare small.toml", "`lbsim sweep`"),
         ("sweep", "lbsim sweep quickstart"),
@@ -289,7 +288,7 @@ fn each_mistake_gets_a_way_forward() {
             "cannot be combined with other inputs",
         ),
         ("sweep empty", "contains no results"),
-        ("run empty", "lbsim-drill import empty | lbsim run -"),
+        ("run empty", "empty is not a scenario"),
         ("run small.toml base.toml", "several scenarios"),
         ("sweep none", "no such file or example"),
     ] {

@@ -55,7 +55,6 @@ fn every_command_knows_the_policy() {
     }
 }
 
-/// An excerpt hides the words that are not part of the scenario format.
 #[test]
 fn errors_quote_the_words_of_the_policy() {
     let sandbox = Sandbox::new("");

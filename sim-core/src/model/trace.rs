@@ -176,7 +176,6 @@ const UNIT: Words<Nanos> = Words(UNITS.split_at(1).1);
 
 impl TraceConfig {
     fn check(&self, checker: &mut Checker) {
-        // A URL can hold a password, and later errors about the trace name the file unmasked.
         let message = ErrorMessage::new("is a URL, but lbsim reads only local files")
             .help("download the file, and give its path");
         checker.check(!self.file.contains("://"), "file", &[], message);

@@ -5,12 +5,10 @@ use std::ops::Range;
 use std::path::Path;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
-use lbsim_redact::HIDDEN;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, CustomPolicy, Origin};
+use sim_core::config::{ConfigError, Origin};
 
 use super::error_hints::{clarify, with_hint};
-use super::excerpt::{Excerpt, Vocabulary, redact_error};
 use super::wrap::break_line;
 use super::{max_width, number};
 
@@ -21,27 +19,20 @@ const NOTE_PREFIX: &str = "     = note: ";
 pub type Source<'a> = (&'a Path, &'a str);
 
 /// Formats the errors in a `sweep` file and its `base` scenario, and counts them. For a single
-/// scenario, pass the same file twice. The names and keys of the policies `custom` are not hidden.
-pub fn render_all(
-    base: Source,
-    sweep: Source,
-    errors: &[ConfigError],
-    custom: &[CustomPolicy],
-) -> String {
-    let (vocabulary, errors) = (Vocabulary::with(custom), clarify(errors));
+/// scenario, pass the same file twice.
+pub fn render_all(base: Source, sweep: Source, errors: &[ConfigError]) -> String {
+    let errors = clarify(errors);
     let texts: String = errors
         .iter()
-        .map(|error| render(base, sweep, error, &vocabulary) + "\n\n")
+        .map(|error| render(base, sweep, error) + "\n\n")
         .collect();
     let count = number::pluralize(errors.len() as u64, "error");
     format!("{texts}{}: {count}\n", sweep.0.display())
 }
 
 /// Converts an error in the value of a command-line option, which has no file to quote.
-pub fn option_error(option: &str, error: &ConfigError, custom: &[CustomPolicy]) -> UserError {
-    let no_file = (Path::new(""), "");
-    let (_, text) = source_of(no_file, no_file, error);
-    let error = redact_error(text, &with_hint(error), &Vocabulary::with(custom));
+pub fn option_error(option: &str, error: &ConfigError) -> UserError {
+    let error = with_hint(error);
     let is_named = option.strip_prefix("--") == Some(&error.key);
     let problem = UserError::new(if is_named {
         error.problem.clone()
@@ -67,9 +58,8 @@ pub(crate) fn source_of<'a>(
     }
 }
 
-fn render(base: Source, sweep: Source, error: &ConfigError, vocabulary: &Vocabulary) -> String {
+fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     let (path, text) = source_of(base, sweep, error);
-    let error = &redact_error(text, error, vocabulary);
     let ConfigError {
         span,
         value_text,
@@ -80,21 +70,15 @@ fn render(base: Source, sweep: Source, error: &ConfigError, vocabulary: &Vocabul
     let path = path.to_string_lossy();
     let mut group =
         Group::with_title(Level::ERROR.primary_title(wrap_beside("error: ", &error.to_string())));
-    let excerpt =
-        (span.as_ref()).map(|span| Excerpt::new(text, visible_span(text, span), error, vocabulary));
-    if let Some(excerpt) = &excerpt {
-        let snippet = Snippet::source(&excerpt.text).line_start(excerpt.first_line);
-        let annotation = AnnotationKind::Primary.span(excerpt.span.clone());
+    if let Some(span) = span {
+        let snippet = Snippet::source(text).fold(true);
+        let annotation = AnnotationKind::Primary.span(visible_span(text, span));
         group = group.element(snippet.path(&*path).annotation(annotation));
     } else {
         group = group.element(annotate_snippets::Origin::path(&*path));
         if let Some(value_text) = value_text {
             group = group.element(Level::NOTE.message(format!("it is {value_text}")));
         }
-    }
-    if excerpt.as_ref().is_some_and(Excerpt::hides_text) {
-        let legend = format!("`{HIDDEN}` stands for text that could be secret");
-        group = group.element(Level::NOTE.message(legend));
     }
     if let Some(allowed) = allowed {
         group = group
@@ -139,10 +123,10 @@ mod tests {
             assert!(
                 errors
                     .iter()
-                    .all(|error| render(file, file, error, &Vocabulary::with(&[]))
+                    .all(|error| render(file, file, error)
                         .contains("x.toml"))
             );
-            let listed = document(file, file, &errors, &[]);
+            let listed = document(file, file, &errors);
             assert_eq!(
                 listed["errors"].as_array().map(Vec::len),
                 Some(clarify(&errors).len())
@@ -150,26 +134,24 @@ mod tests {
         }
     }
 
-    /// Returns the errors in `text` for the terminal, followed by those in JSON.
-    fn report(text: &str, errors: &[ConfigError]) -> String {
-        let file = ("x.toml".as_ref(), text);
-        let terminal = crate::format::style::plain(&render_all(file, file, errors, &[]));
-        terminal + &document(file, file, errors, &[]).to_string()
-    }
-
     #[test]
-    fn a_value_is_quoted_only_from_a_scenario_and_only_if_it_is_no_url() {
-        let scenario = "\nworkload.arrivals.poisson.rate = '1/s'";
-        for (line, is_url) in [
-            ("policy = 'hunter'", false),
-            ("duration = '5hunter'", false),
-            ("workload.timeout = \"\"\"\nhunter\n\"\"\"", false),
-            ("duration = 'postgres://bob:hunter@db'", true),
-            ("policy = 'bob:hunter@db'", true),
+    fn an_error_quotes_the_mistake_and_no_other_line() {
+        for (line, typo) in [
+            ("policy = 'leastconn2'", "`leastconn2`"),
+            ("policy.mine.lowest = 'active + latency_p99x'", "`latency_p99x`"),
+            ("faults = [{ crash.servers = 'backend2' }]", "`backend2`"),
         ] {
-            let has_value = |text: &str| report(text, &errors(text)).contains("hunter");
-            assert!(!has_value(line), "{line}");
-            assert_eq!(has_value(&format!("{line}{scenario}")), !is_url, "{line}");
+            let text = format!(
+                "duration = '9s' # above\n{line}\nseed = 1 # below\n\
+                 workload.arrivals.poisson.rate = '1/s'\n\
+                 servers = [{{ count = 4, concurrency = 2, service_time.constant.mean = '1ms' }}]"
+            );
+            let (file, errors) = (("x.toml".as_ref(), &*text), errors(&text));
+            let terminal = crate::format::style::plain(&render_all(file, file, &errors));
+            let json = document(file, file, &errors).to_string();
+            assert!(terminal.contains(&format!("2 | {line}")), "{terminal}");
+            assert!(terminal.contains(typo) && json.contains(typo), "{terminal}");
+            assert!(!terminal.contains('#'), "{terminal}");
         }
     }
 
@@ -177,7 +159,7 @@ mod tests {
     fn json_columns_count_characters() {
         let text = "name = \"x\"\nduration = \"1s\"\n\"sp\u{e9}ed\" = 1\nseed = \"\"\"\n1\"\"\"\n";
         let file = ("x.toml".as_ref(), text);
-        let json = document(file, file, &errors(text), &[]);
+        let json = document(file, file, &errors(text));
         for (title, expected) in [
             ("servers: is missing", [None; 4]),
             ("sp\u{e9}ed: unknown key", [3, 1, 3, 8].map(Some)),

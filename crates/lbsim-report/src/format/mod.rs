@@ -3,7 +3,6 @@
 pub mod chart;
 pub(crate) mod error_hints;
 pub mod errors;
-pub(crate) mod excerpt;
 pub mod facts;
 pub(crate) mod markup;
 pub mod metrics;
@@ -14,7 +13,6 @@ mod wrap;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-pub use excerpt::declare_keys;
 use sim_core::util::format::MAX_LISTED;
 pub use sim_core::util::format::join_truncated;
 pub(crate) use wrap::break_line;

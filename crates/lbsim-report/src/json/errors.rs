@@ -3,12 +3,12 @@
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;
-use sim_core::config::{ConfigError, CustomPolicy, Origin};
+use sim_core::config::{ConfigError, Origin};
 use sim_core::settings::error::QuickFix;
 
 use crate::format::error_hints::clarify;
 use crate::format::errors::{Source, source_of, visible_span};
-use crate::format::{excerpt, style};
+use crate::format::style;
 
 #[derive(Serialize)]
 struct ErrorsJson<'a> {
@@ -77,15 +77,8 @@ pub fn single(error: &UserError) -> Value {
 
 /// Returns `{"errors": [...]}` for the errors in a `sweep` file and its `base` scenario. For a
 /// single scenario, pass the same file twice.
-pub fn document(
-    base: Source,
-    sweep: Source,
-    errors: &[ConfigError],
-    custom: &[CustomPolicy],
-) -> Value {
-    let (vocabulary, errors) = (excerpt::Vocabulary::with(custom), clarify(errors));
-    let redact = |error| excerpt::redact_error(source_of(base, sweep, error).1, error, &vocabulary);
-    let errors: Vec<ConfigError> = errors.iter().map(redact).collect();
+pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
+    let errors = clarify(errors);
     let errors = errors.iter().map(|error| {
         let (file, text) = source_of(base, sweep, error);
         let is_in_file = !matches!(error.origin, Origin::Override(_));

@@ -26,11 +26,7 @@ pub fn document(custom: &[CustomPolicy]) -> Value {
         policies: &policies,
     };
     let names: Vec<&str> = policies.iter().map(|policy| policy.name).collect();
-    let mut top_level = builder.properties("");
-    top_level["properties"]["drill"] = json!({
-        "description": "The settings of `lbsim-drill`, which `lbsim` skips.",
-        "type": "object",
-    });
+    let top_level = builder.properties("");
     merged([
         json!({
             "$schema": "http://json-schema.org/draft-07/schema#",

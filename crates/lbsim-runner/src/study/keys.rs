@@ -55,8 +55,8 @@ pub fn is_declared(path: &str) -> bool {
             is_known_key(key) || POLICIES.iter().any(has_key)
         }
         ["faults", _, "add", key @ ..] if is_known_key(&[&["servers", "0"], key].concat()) => true,
-        // Another program declares the keys of `drill`. Those of the others are names of metrics.
-        ["drill" | "target" | "expect" | "slo", ..] => true,
+        // The keys of these tables are names of metrics.
+        ["target" | "expect" | "slo", ..] => true,
         _ => is_known_key(in_service),
     }
 }

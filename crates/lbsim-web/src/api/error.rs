@@ -66,7 +66,7 @@ impl Session {
         let invalid = invalid.into();
         let source = ("scenario".as_ref(), toml);
         let body = ScenarioErrors {
-            errors: json::errors::document(source, source, &invalid.errors, &self.custom_policies),
+            errors: json::errors::document(source, source, &invalid.errors),
             toml,
             too_large: invalid.is_too_large,
         };

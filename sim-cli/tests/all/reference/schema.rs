@@ -57,7 +57,6 @@ fn short_forms_are_valid() {
         "workload.arrivals.trace.format.access_log = {}",
         "expect = { 'random.ok' = '> 1', database.error_rate = '< 0.1' }",
         "faults = [{ add = { count = 1, service_time.constant.mean = '1ms' } }]",
-        "drill.tests = [{ id = 'x', faults = [{ crash.servers = '10%' }], set.seed = 2 }]",
     ] {
         assert_eq!(validate(text), Ok(()), "{text}");
     }
@@ -82,7 +81,6 @@ fn misspelled_keys_and_wrong_values_are_invalid() {
         "policy.haproxy.health_checks.fal = 1",
         "slo.eror_rate = '<= 0.01'",
         "faults = [{ add.cont = 1 }]",
-        "drill = 1",
     ] {
         assert!(validate(text).is_err(), "{text}");
     }
