@@ -62,11 +62,7 @@ pub struct CliError {
 impl CliError {
     /// Creates the error for an invalid `sweep` file and its `base` scenario. For a single
     /// scenario, pass the same file twice.
-    pub fn invalid_scenario(
-        base: Source,
-        sweep: Source,
-        errors: &[ConfigError],
-    ) -> Self {
+    pub fn invalid_scenario(base: Source, sweep: Source, errors: &[ConfigError]) -> Self {
         Self {
             code: EXIT_BAD_INPUT,
             text: render_all(base, sweep, errors),

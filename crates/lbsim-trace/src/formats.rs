@@ -9,7 +9,6 @@ use sim_core::util::rng;
 use sim_core::util::time::{Nanos, SECOND};
 
 use super::log::{Entry, LogFormat, NamedField, Part};
-use crate::REQUESTS_HEADER;
 
 /// A recorded request and its arrival time in nanoseconds, on the clock of the file. The arrival
 /// can be negative. The replay later fills in the record's own `at_ns`.
@@ -61,7 +60,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
             }
             let header = head.lines().next().ok_or("the file is empty")?;
             LogFormat::from_csv_header(header, &fields).map_err(|error| {
-                if LogFormat::recognize(head, &[]).is_err() {
+                if LogFormat::recognize(head, None).is_err() {
                     return error;
                 }
                 let advice = "if this is an access log, set format = \"access_log\"";
@@ -74,8 +73,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
             key,
         } => {
             let unit_ns = request_time_unit_ns.filter(|unit_ns| *unit_ns != AUTO_UNIT);
-            let took = unit_ns.map(|_| field(Part::Latency, "", unit_ns));
-            let mut log = LogFormat::recognize(head, took.as_slice())?;
+            let mut log = LogFormat::recognize(head, unit_ns)?;
             log.stamp = stamp.unwrap_or(log.stamp);
             log.key = Some(if *key == LogKey::Client {
                 Part::Client
@@ -84,9 +82,10 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
             });
             if request_time_unit_ns.is_none() {
                 log.drop_durations();
-            } else if !log.has(Part::Latency) {
-                return Err("the log has no response times; set format.access_log.request_time = \"none\" to use \
-                            the service_time of the servers".into());
+            } else if log.describe_service_times().is_none() {
+                return Err(UserError::new("the log has no response times").with_help(
+                    "state them with --service-time, or set format.access_log.request_time = \"none\"",
+                ));
             }
             Ok(log)
         }
@@ -95,19 +94,15 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
 
 /// Returns warnings about a trace file that starts with `head`, to be shown with the results.
 pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
-    let TraceFormat::Csv(columns) = format else {
-        let text = "if they include queueing, use `lbsim-drill import` to derive the service times";
-        let note = || {
-            format!(
-                "{}: {}; {text}",
-                log.name,
-                log.describe_response_time_field()
-            )
+    if !matches!(format, TraceFormat::Csv(_)) {
+        let Some(source) = log.describe_service_times() else {
+            return Vec::new();
         };
-        return Vec::from_iter(log.has(Part::Latency).then(note));
-    };
-    let is_used = columns.service_time.is_some() && columns.key.is_some();
-    let unused = "some columns are unused; set service_time = \"service_us\", key = \"key\"";
+        return vec![format!(
+            "the service times are the logged times ({source}). These include any queueing at the \
+             servers, which then counts twice. --service-time replaces them."
+        )];
+    }
     let times: Vec<(i64, Nanos)> = head
         .lines()
         .take(1_000)
@@ -117,24 +112,17 @@ pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
         .windows(2)
         .filter(|pair| pair[0] == pair[1] && pair[0].1 >= SECOND)
         .count();
-    let coarse =
-        "timestamps are whole seconds, so all requests of one second arrive simultaneously";
-    let notes = [
-        (head.starts_with(REQUESTS_HEADER) && !is_used, unused),
-        (simultaneous * 2 > times.len(), coarse),
-    ];
-    notes
-        .into_iter()
-        .filter(|(is_true, _)| *is_true)
-        .map(|(_, note)| note.to_owned())
-        .collect()
+    if simultaneous * 2 <= times.len() {
+        return Vec::new();
+    }
+    vec!["timestamps are whole seconds, so all requests of one second arrive simultaneously".into()]
 }
 
 /// Hashes a request key with FNV-1a, followed by a mixing step because its high bits are weak for
 /// short keys.
 ///
 /// The hasher of the standard library may change between Rust versions, which would change results.
-pub fn hash(key: &[u8]) -> u64 {
+fn hash(key: &[u8]) -> u64 {
     let fnv = key.iter().fold(0xCBF2_9CE4_8422_2325, |hash: u64, &byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3)
     });

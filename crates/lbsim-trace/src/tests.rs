@@ -252,7 +252,7 @@ fn unusable_files_are_rejected() {
         (
             "when,work\n",
             csv(),
-            "shop.csv: no field `at`; the fields are `when`, `work`",
+            "shop.csv: the first line names no field `at`",
         ),
         (
             "at,work,user\n5,1,a\n",
@@ -327,25 +327,17 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     writer.finish().expect("memory")
 }
 
-fn zstd(bytes: &[u8]) -> Vec<u8> {
-    ruzstd::encoding::compress_to_vec(bytes, ruzstd::encoding::CompressionLevel::Uncompressed)
-}
-
 /// Concatenated compressed streams are read to the end. A truncated one is an error.
 #[test]
 fn compressed_files_are_read() {
     let row = |i: u32| format!("{i},1,u{i}\n");
     let first = "at,work,user\n".to_owned() + &(0..40_000).map(row).collect::<String>();
     let second: String = (40_000..50_000).map(row).collect();
-    for compress in [gzip, zstd] {
-        let bytes = [compress(first.as_bytes()), compress(second.as_bytes())].concat();
-        let result = read(&bytes, &csv(), usize::MAX);
-        assert_eq!((result.times.len(), result.error), (50_000, None));
-        let error = read(&bytes[..bytes.len() / 2], &csv(), usize::MAX)
-            .error
-            .expect("cut off");
-        assert!(error.starts_with("shop.csv"), "{error}");
-    }
+    let bytes = [gzip(first.as_bytes()), gzip(second.as_bytes())].concat();
+    let result = read(&bytes, &csv(), usize::MAX);
+    assert_eq!((result.times.len(), result.error), (50_000, None));
+    let error = read(&bytes[..bytes.len() / 2], &csv(), usize::MAX).error;
+    assert!(error.expect("cut off").starts_with("shop.csv"));
 }
 
 /// Fragments of files in all formats. Some are invalid in every format.
@@ -376,14 +368,14 @@ proptest! {
             4 => proptest::sample::select(&PIECES[..]).prop_map(|text| text.as_bytes().to_vec()),
             1 => proptest::collection::vec(any::<u8>(), 0..40),
         ], 0..12),
-        compression in 0..3_usize,
+        is_compressed in any::<bool>(),
         damage in proptest::option::of((any::<prop::sample::Index>(), any::<u8>())),
         format in 0..TraceFormat::WORDS.len(),
         window in any::<bool>(),
         repeat in any::<bool>(),
     ) {
         let plain = pieces.concat();
-        let mut bytes = [<[u8]>::to_vec, gzip, zstd as fn(&[u8]) -> _][compression](&plain);
+        let mut bytes = if is_compressed { gzip(&plain) } else { plain };
         if let Some((index, byte)) = damage && !bytes.is_empty() {
             let index = index.index(bytes.len());
             bytes[index] = byte;

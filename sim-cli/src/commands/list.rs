@@ -128,6 +128,9 @@ fn no_match_error(topic: Topic, selection: &Selection, custom: &[CustomPolicy]) 
     let others = Topic::value_variants().iter();
     let others = others.filter(|other| other.format(selection, custom).is_some());
     let hints = others.map(|other| format!("try `lbsim list {} {word}`", other.name()));
-    let error = UserError::new(format!("nothing in `lbsim list {}` matches `{word}`", topic.name()));
+    let error = UserError::new(format!(
+        "nothing in `lbsim list {}` matches `{word}`",
+        topic.name()
+    ));
     hints.fold(error, UserError::with_help)
 }

@@ -149,10 +149,7 @@ impl Changes {
 
     /// Describes the first of `errors` that lies in an option. It would otherwise be reported as the
     /// error of a `--set` that the user never typed.
-    pub fn describe_error(
-        &self,
-        errors: &[ConfigError],
-    ) -> Option<UserError> {
+    pub fn describe_error(&self, errors: &[ConfigError]) -> Option<UserError> {
         for error in errors
             .iter()
             .filter(|it| matches!(it.origin, Origin::Override(_)))

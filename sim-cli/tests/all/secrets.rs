@@ -106,7 +106,11 @@ fn no_output_has_a_secret_of_a_log() {
             (run("skipped") + " --set expect={} --out out --verbose", 0),
             (run("rejected") + " --json", 2),
         ] {
-            assert_eq!(run_checked(&sandbox, &arguments), code, "{line}: {arguments}");
+            assert_eq!(
+                run_checked(&sandbox, &arguments),
+                code,
+                "{line}: {arguments}"
+            );
         }
     }
 }

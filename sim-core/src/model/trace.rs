@@ -5,10 +5,10 @@ use crate::util::error::UserError;
 use crate::util::time::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
 settings! {
-    /// A recorded workload in a file, plain or compressed with gzip or zstd.
+    /// A recorded workload in a file, plain or compressed with gzip.
     pub struct TraceConfig {
         /// File of recorded requests. They are assigned to the load balancers in turn.
-        "file" => file: String = "requests.csv".to_owned(), NonEmptyText("a file, plain, .gz or .zst"), "required";
+        "file" => file: String = "requests.csv".to_owned(), NonEmptyText("a file, plain or .gz"), "required";
         /// The format of the file.
         format: TraceFormat = TraceFormat::Csv(CsvColumns::default()), format_keys;
         /// Part of the trace to replay. The start of the window becomes time 0 of the run.
@@ -35,9 +35,6 @@ settings! {
             range: above(0.0),
             accepts_percent: false,
         });
-        /// The p99 of the recorded response times, which `lbsim run` shows next to the simulated
-        /// one. It does not affect results.
-        "measured_p99" => measured_p99_ns: Option<Nanos> = None, optional(TIME);
         => Self::check;
     }
 }
@@ -81,9 +78,8 @@ settings! {
     pub enum TraceFormat {
         /// A CSV file with a header and named columns.
         "csv" => Csv(columns: CsvColumns = CsvColumns::default(), NoKeys);
-        /// The access log of a load balancer, web server or service. The exact format is detected
-        /// from its lines. Response times are used as service times even though they include
-        /// queueing; `lbsim-drill import` separates the two.
+        /// An access log of NGINX, Apache, HAProxy or Envoy, JSON lines or CSV. The format is detected
+        /// from its lines. Response times are used as service times even though they include queueing.
         "access_log" => AccessLog {
             /// Whether a line's timestamp is the end of the request (NGINX) or its start (Apache).
             /// `auto`: follow the convention of the detected log format.

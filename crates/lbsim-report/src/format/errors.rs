@@ -123,8 +123,7 @@ mod tests {
             assert!(
                 errors
                     .iter()
-                    .all(|error| render(file, file, error)
-                        .contains("x.toml"))
+                    .all(|error| render(file, file, error).contains("x.toml"))
             );
             let listed = document(file, file, &errors);
             assert_eq!(
@@ -138,7 +137,10 @@ mod tests {
     fn an_error_quotes_the_mistake_and_no_other_line() {
         for (line, typo) in [
             ("policy = 'leastconn2'", "`leastconn2`"),
-            ("policy.mine.lowest = 'active + latency_p99x'", "`latency_p99x`"),
+            (
+                "policy.mine.lowest = 'active + latency_p99x'",
+                "`latency_p99x`",
+            ),
             ("faults = [{ crash.servers = 'backend2' }]", "`backend2`"),
         ] {
             let text = format!(

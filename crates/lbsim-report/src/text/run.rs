@@ -11,7 +11,6 @@ use crate::analysis::events::Period;
 use crate::analysis::run::{self, FalseAlarms, ServerShares, Warning};
 use lbsim_runner::results::{Point, Results};
 use lbsim_trace::SkippedLines;
-use sim_core::config::{Arrivals, TraceConfig};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::{self, ZoneMetrics};
 use sim_core::model::result::RunResult;
@@ -167,7 +166,6 @@ pub fn notes(results: &Results, skipped: &[SkippedLines]) -> Facts {
         .rows("Members", per_policy(points, describe_false_suspicions))
         .rows("Sessions", per_policy(points, describe_sticky_sessions))
         .rows("Scaling", per_policy(points, describe_scaling))
-        .rows("Trace", describe_measured_latency(&points[0]))
         .rows("Warning", describe_warnings(results, skipped))
 }
 
@@ -249,20 +247,6 @@ fn describe_scaling(point: &Point) -> Option<String> {
         let _ = write!(text, " For {duration}, more work arrives than it can do.");
     }
     Some(text)
-}
-
-/// States the p99 latency recorded in the trace. Returns `None` without a trace that has latencies.
-fn describe_measured_latency(point: &Point) -> Option<String> {
-    let Arrivals::Trace(TraceConfig {
-        measured_p99_ns, ..
-    }) = &point.scenario.workload.arrivals
-    else {
-        return None;
-    };
-    let measured = format_rounded_duration((*measured_p99_ns)? as f64);
-    Some(format!(
-        "The p99 latency recorded in the trace is {measured}, excluding failed requests."
-    ))
 }
 
 /// Describes everything that makes the results less trustworthy.

@@ -41,18 +41,15 @@ fn every_format_yields_the_same_requests() {
         ("HAProxy", MILLISECOND, true),
         ("Envoy", MILLISECOND, true),
         ("Envoy", MILLISECOND, true),
-        ("AWS ALB", MICROSECOND, true),
-        ("ingress-nginx", SECOND, true),
-        ("Traefik", SECOND, true),
-        ("application", MILLISECOND, false),
-        ("application", MICROSECOND, false),
-        ("application", 1, false),
+        ("NGINX", SECOND, true),
+        ("JSON", MILLISECOND, false),
+        ("JSON", MICROSECOND, false),
     ];
     for (Sample { title, lines }, (name, resolution_ns, has_server)) in
         samples().iter().zip(formats)
     {
         let log =
-            LogFormat::recognize(lines, &[]).unwrap_or_else(|error| panic!("{title}: {error}"));
+            LogFormat::recognize(lines, None).unwrap_or_else(|error| panic!("{title}: {error}"));
         assert_eq!(
             (log.name, log.resolution_ns),
             (name, resolution_ns),
@@ -81,12 +78,6 @@ fn every_format_yields_the_same_requests() {
                 .text(Part::Server)
                 .trim_end_matches(":8080")
                 .ends_with(server);
-            let is_post = start_ms == REQUESTS[4].0;
-            assert_eq!(
-                is_idempotent(entry.text(Part::Method)),
-                Some(!is_post),
-                "{title}"
-            );
             // A failed request may have been retried on another server.
             assert!(
                 !has_server || !is_success || is_server,
@@ -107,7 +98,7 @@ fn describe(log: &LogFormat, line: &str) -> String {
         Err(error) => format!("error: {error}"),
         Ok(None) => "no request".to_owned(),
         Ok(Some(entry)) => format!(
-            "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} backend={} server={} client={}",
+            "{} at_ms={} resolution_ns={} took_us={} at_server_us={} status={} server={} client={}",
             if log.stamp == Stamp::End {
                 "end"
             } else {
@@ -119,7 +110,6 @@ fn describe(log: &LogFormat, line: &str) -> String {
             us(entry.took_ns),
             us(entry.at_server_ns.filter(|_| entry.is_success())),
             entry.status,
-            entry.text(Part::Backend),
             entry.text(Part::Server),
             entry.text(Part::Client),
         ),
@@ -131,12 +121,8 @@ fn lines_are_parsed_as_in_the_table() {
     let cases: toml::Table = include_str!("tests.toml").parse().expect("TOML");
     for case in cases["log"].as_array().expect("a list") {
         let text = case["text"].as_str().expect("a text");
-        let fields = case
-            .get("fields")
-            .and_then(toml::Value::as_str)
-            .unwrap_or_default();
-        let fields: Result<Vec<_>, _> = fields.split_whitespace().map(str::parse).collect();
-        let log = LogFormat::recognize(text, &fields.expect("fields"));
+        let unit_ns = case.get("unit").and_then(|name| unit(name.as_str()?));
+        let log = LogFormat::recognize(text, unit_ns);
         let expectations = case["says"].as_array().expect("a list").iter().rev();
         // The extra empty line lets a case with an empty text check its error.
         for (expected, line) in expectations.zip(text.lines().rev().chain([""])) {
@@ -149,18 +135,5 @@ fn lines_are_parsed_as_in_the_table() {
                 "{line}: {actual}, not {expected}"
             );
         }
-    }
-}
-
-#[test]
-fn a_backend_that_is_a_url_is_named_by_its_host() {
-    for (text, expected) in [
-        ("https://bob:hunter2@shop:8443/hook/a1", "shop:8443"),
-        ("bob:hunter2@shop", "shop"),
-        ("shop/cart?key=hunter2", "shop"),
-        ("shop@docker", "shop@docker"),
-        ("default/shop:80", "default/shop:80"),
-    ] {
-        assert_eq!(super::backend_name(text), expected);
     }
 }
