@@ -17,6 +17,11 @@ pub struct CompletionsArgs {
 /// Runs `lbsim completions`.
 pub fn completions(args: &CompletionsArgs) -> Result<ExitCode, CliError> {
     let mut script = Vec::new();
-    generate(args.shell, &mut crate::program::command(), "lbsim", &mut script);
+    generate(
+        args.shell,
+        &mut crate::program::command(),
+        "lbsim",
+        &mut script,
+    );
     print(&String::from_utf8_lossy(&script))
 }

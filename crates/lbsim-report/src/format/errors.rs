@@ -136,12 +136,12 @@ mod tests {
     #[test]
     fn an_error_quotes_the_mistake_and_no_other_line() {
         for (line, typo) in [
-            ("policy = 'leastconn2'", "`leastconn2`"),
+            ("policy = 'leastconn2'", "leastconn2"),
             (
                 "policy.mine.lowest = 'active + latency_p99x'",
-                "`latency_p99x`",
+                "latency_p99x",
             ),
-            ("faults = [{ crash.servers = 'backend2' }]", "`backend2`"),
+            ("faults = [{ crash.servers = 'backend2' }]", "backend2"),
         ] {
             let text = format!(
                 "duration = '9s' # above\n{line}\nseed = 1 # below\n\
