@@ -13,7 +13,7 @@ jobs:
       matrix:
         steps: [statistics, notebooks, campaign --except statistics notebooks]
     runs-on: ubuntu-latest
-    # The same image as in ci.yml, for the same versions of the proxies.
+    # The same image as in ci.yml, for the same version of HAProxy.
     container:
       image: rust:1.95-bookworm
       # The steps `traffic`, `slurm` and `parallel` create namespaces.

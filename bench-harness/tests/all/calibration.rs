@@ -1,6 +1,6 @@
 //! Compares lbsim with the recorded runs of real proxies.
 
-use crate::recorded_cells;
+use crate::{error_handling, recorded_cells};
 
 #[test]
 fn latencies_match_real_proxies() {
@@ -20,4 +20,19 @@ fn failure_tests_match_real_proxies() {
 #[test]
 fn proxy_chains_match_real_proxies() {
     recorded_cells::check_proxy_chains(None);
+}
+
+#[test]
+fn retries_and_ejections_match_real_proxies() {
+    error_handling::check_file(None, "error_handling");
+}
+
+#[test]
+fn bad_urls_match_real_proxies() {
+    error_handling::check_file(None, "bad_url");
+}
+
+#[test]
+fn affinity_matches_real_proxies() {
+    error_handling::check_file(None, "affinity");
 }

@@ -1,8 +1,12 @@
 //! The integration tests of this crate. They share one binary to save link time.
 
 mod accuracy_page;
+mod applications;
 mod calibration;
+mod cell_files;
+mod error_handling;
 mod instructions;
+mod proxies;
 mod recorded_cells;
 mod scale;
 mod selftest;
@@ -10,3 +14,6 @@ mod serf;
 mod service_graph;
 mod validation;
 mod warmup;
+
+/// The root directory of the repository.
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

@@ -1,4 +1,4 @@
-# Cleans up after its owner, which is the lbsim binary or the Python module.
+# Cleans up after its owner, the Python module.
 #
 # Standard input is a pipe from the owner. The owner writes an empty line to ask for the cleanup. If
 # the owner dies, even from SIGKILL, the kernel closes the pipe, which has the same effect. The

@@ -1,0 +1,164 @@
+//! Compares retries, passive health checks and affinity with measurements of real proxies.
+
+use rayon::prelude::*;
+use serde::Deserialize;
+use sim_core::config::Model;
+use sim_core::config::fault_schedule::{CrashMode, ServerChange};
+use sim_core::config::params::RunParams;
+use sim_core::engine::simulation::{Options, simulate};
+use sim_core::metrics::columns::metric;
+use toml::Table;
+
+use crate::accuracy_page::{PAGE, assert_quoted, is_complete};
+use crate::cell_files::{build_scenario, is_named, read_cells, read_rows, tolerance};
+use crate::recorded_cells::{Cell, RealProxy, parse_scenario};
+
+/// The measured columns of a recording. Each is a percentage of the requests.
+const METRICS: [&str; 3] = ["failed_percent", "extra_percent", "duplicate_percent"];
+/// The number of simulated runs. The first has the same requests as the recording.
+const RUNS: u32 = 16;
+/// A recording is a single run, so it may also lie this many standard deviations of the simulated
+/// runs from their mean.
+const STANDARD_DEVIATIONS: f64 = 3.0;
+
+/// One run of a real proxy: a row of a CSV file.
+#[derive(Deserialize)]
+struct Recording {
+    cell: String,
+    test: String,
+    failed_percent: f64,
+    extra_percent: f64,
+    duplicate_percent: f64,
+    /// Why the simulation is known to differ. Empty if it agrees.
+    otherwise: String,
+}
+
+/// The value of one metric that other runs are compared with.
+struct Expectation {
+    mean: f64,
+    standard_deviation: f64,
+}
+
+impl Expectation {
+    fn from_runs(values: &[f64]) -> Self {
+        let count = values.len() as f64;
+        let mean = values.iter().sum::<f64>() / count;
+        let squares = values.iter().map(|value| (value - mean) * (value - mean));
+        Self {
+            mean,
+            standard_deviation: (squares.sum::<f64>() / (count - 1.0)).sqrt(),
+        }
+    }
+
+    /// Returns the largest difference between two runs that agree.
+    fn tolerance(&self) -> f64 {
+        tolerance(self.mean).max(STANDARD_DEVIATIONS * self.standard_deviation)
+    }
+}
+
+/// Simulates one run and returns its [`METRICS`].
+fn simulate_run(scenario: &Model, replication: u32) -> [f64; 3] {
+    let result = simulate(scenario, 0, replication, Options::default(), &|_| {}).expect("no trace");
+    let value = |name| {
+        metric(name)
+            .expect(name)
+            .compute(scenario, &result)
+            .unwrap_or(0.0)
+    };
+    // A hung server receives requests, but one that has exited does not.
+    let changes = RunParams::new(&scenario.resolved_for(0), 0, 0).plan.servers;
+    let exit = ServerChange::Crash(CrashMode::Exit);
+    let refused = if changes.iter().any(|planned| planned.change == exit) {
+        value("dispatched_dead_total")
+    } else {
+        0.0
+    };
+    let requests = result.measured.arrived as f64;
+    [
+        result.measured.error_rate(),
+        (value("dispatched_total") - refused) / requests - 1.0,
+        value("duplicates") / requests,
+    ]
+    .map(|fraction| 100.0 * fraction)
+}
+
+/// Compares a recording with the simulation, or with a new run of the real proxy. Returns the
+/// problem if there is one.
+fn check_recording(
+    proxy: Option<&RealProxy>,
+    file: &Table,
+    recording: &Recording,
+) -> Option<String> {
+    let label = format!("{},{}", recording.cell, recording.test);
+    let repeated = proxy.map(|proxy| {
+        let test = &file["tests"][&recording.test];
+        let fleet = parse_scenario(file["scenario"].as_str().expect("a text"), &[test]);
+        let cell = Cell {
+            file,
+            settings: &file["cells"][&recording.cell],
+            label: &label,
+        };
+        (proxy.measure)(cell, &fleet, &[], &METRICS)
+    });
+    let scenario = build_scenario(file, &recording.cell, &recording.test);
+    let runs: Vec<_> = (0..RUNS)
+        .map(|replication| simulate_run(&scenario, replication))
+        .collect();
+    let simulated = [0, 1, 2].map(|metric| {
+        Expectation::from_runs(&runs.iter().map(|run| run[metric]).collect::<Vec<_>>())
+    });
+    let recorded = [
+        recording.failed_percent,
+        recording.extra_percent,
+        recording.duplicate_percent,
+    ];
+    let measured = repeated.unwrap_or_else(|| {
+        let means = simulated.each_ref().map(|simulated| simulated.mean);
+        let tolerances = simulated.each_ref().map(Expectation::tolerance);
+        println!("{label}: {means:.2?} ± {tolerances:.2?} simulated, {recorded:.2?} recorded");
+        means.to_vec()
+    });
+    let differences: Vec<String> = (0..METRICS.len())
+        .filter(|&i| (measured[i] - recorded[i]).abs() > simulated[i].tolerance())
+        .map(|i| format!("{} is {:.2}, not {}", METRICS[i], measured[i], recorded[i]))
+        .collect();
+    let should_differ = proxy.is_none() && !recording.otherwise.is_empty();
+    match (differences.is_empty(), should_differ) {
+        (false, false) => Some(format!("{label}: {}", differences.join("; "))),
+        (true, true) => Some(format!("{label} agrees, so remove its `otherwise`")),
+        _ => None,
+    }
+}
+
+/// Checks the recordings in `NAME.csv`, whose cells are in `NAME.toml`.
+pub fn check_file(proxy: Option<&RealProxy>, name: &str) {
+    let file = read_cells(&format!("{name}.toml"));
+    let mut recordings: Vec<Recording> = read_rows(&format!("{name}.csv"));
+    let agreeing = recordings.iter().filter(|it| it.otherwise.is_empty());
+    let claim = format!("{} of {} runs", agreeing.count(), recordings.len());
+    assert_quoted(&claim, &[PAGE]);
+    recordings.retain(|Recording { cell, test, .. }| {
+        let name = format!("{cell} {test}");
+        match proxy {
+            Some(proxy) => (proxy.is_selected)(&name, &file["cells"][cell]),
+            None => is_named(&name),
+        }
+    });
+    if proxy.is_none() && !is_complete() && std::env::var_os("LBSIM_CASE").is_none() {
+        recordings = recordings.into_iter().step_by(5).collect();
+    }
+    // A real run takes seconds, so any idle thread must be able to take the next one.
+    let problems: Vec<String> = recordings
+        .par_iter()
+        .with_max_len(1)
+        .filter_map(|recording| check_recording(proxy, &file, recording))
+        .collect();
+    assert!(problems.is_empty(), "{problems:#?}");
+}
+
+#[test]
+fn the_tolerance_widens_if_runs_vary() {
+    let tolerance = |runs: [f64; 3]| Expectation::from_runs(&runs).tolerance();
+    assert!((tolerance([9.5, 10.0, 10.5]) - 2.0).abs() < 1e-9);
+    assert!((tolerance([9.0, 10.0, 11.0]) - 3.0).abs() < 1e-9);
+}
