@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Assembles in target/dist what .github/workflows/release.yml publishes, without publishing it: one
-# archive per platform in target/*/release, with the program, man pages and completions, and the
+# Assembles in target/publish what .github/workflows/release.yml publishes, without publishing it: one
+# archive per platform in target/*/dist, with the program, man pages and completions, and the
 # directory that sim-cli/Dockerfile copies from. Wheels are in target/wheels.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -19,7 +19,7 @@ if [ -z "${GITHUB_ACTIONS:-}" ]; then
 fi
 cargo xtask man
 
-dist=target/dist
+dist=target/publish
 rm -rf $dist
 mkdir -p $dist/pages/completions $dist/container
 cp -r target/man README.md LICENSE-* $dist/pages
@@ -27,7 +27,7 @@ for shell in bash elvish fish powershell zsh; do
     target/debug/lbsim completions $shell > $dist/pages/completions/lbsim.$shell
 done
 version=${GITHUB_REF_NAME:-v$(target/debug/lbsim --version | cut -d' ' -f2)}
-for program in target/*-*/release/lbsim target/*-*/release/lbsim.exe; do
+for program in target/*-*/dist/lbsim target/*-*/dist/lbsim.exe; do
     [ -f "$program" ] || continue
     target=$(echo "$program" | cut -d/ -f2)
     name=lbsim-$version-$target

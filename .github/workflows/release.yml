@@ -32,8 +32,8 @@ jobs:
           if-no-files-found: error
           path: |
             target/wheels/*.whl
-            target/${{ matrix.target }}/release/lbsim
-            target/${{ matrix.target }}/release/lbsim.exe
+            target/${{ matrix.target }}/dist/lbsim
+            target/${{ matrix.target }}/dist/lbsim.exe
   publish:
     needs: build
     runs-on: ubuntu-latest
@@ -57,12 +57,12 @@ jobs:
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
           docker buildx create --use
           docker buildx build --push --platform linux/amd64,linux/arm64 --file sim-cli/Dockerfile \
-            --tag "$image:$GITHUB_REF_NAME" --tag "$image:latest" target/dist/container
+            --tag "$image:$GITHUB_REF_NAME" --tag "$image:latest" target/publish/container
       - uses: pypa/gh-action-pypi-publish@release/v1
         with:
           packages-dir: target/wheels
           skip-existing: true
-      - run: gh release create "$GITHUB_REF_NAME" --generate-notes target/dist/lbsim-* target/dist/SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --generate-notes target/publish/lbsim-* target/publish/SHA256SUMS
   # The repository has to publish its pages from this workflow: Settings, Pages, Source.
   site:
     needs: publish
