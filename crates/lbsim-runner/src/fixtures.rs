@@ -18,7 +18,7 @@ nodes.count = {nodes}
 workload.arrivals.poisson.rate = "{rate}/s"
 heartbeat.interval = "100ms"
 policy = "{policy}"
-servers = [{{ count = {servers}, concurrency = 4, backlog = "unbounded", service_time.exponential.mean = "10ms" }}]
+servers = [{{ count = {servers}, concurrency = 4, backlog = "off", service_time.exponential.mean = "10ms" }}]
 "#
     );
     Study::parse(&text, &[], &|file| Err(format!("{file} is not read here")))

@@ -173,6 +173,8 @@ fn off_is_the_same_as_no_table() {
     for key in keys.split(' ') {
         assert!(parse(&[(key, "off")]) == parse(&[]), "{key}");
     }
+    let slow_start_off = parse(&[("discovery.slow_start.window", "off")]);
+    assert!(slow_start_off == parse(&[]));
     // It also overrides the default of a proxy, and survives being written.
     let proxy = parse(&[("policy", "aws_alb"), ("health_checks", "off")]);
     assert!(proxy.balancer(0).health.health_checks.is_none());

@@ -10,7 +10,7 @@ const QUICK: &str = "--set network.node_server.constant.mean=50ms";
 fn fleet(policy: &str, servers: &str, rate: u32) -> Sandbox {
     let text = format!(
         "name = 'a'\nduration = '10m'\nreplications = 1\npolicy.{policy}\nworkload.arrivals.poisson.rate = '{rate}/s'\n\
-         servers = [{{ backlog = 'unbounded', {servers} }}]"
+         servers = [{{ backlog = 'off', {servers} }}]"
     );
     Sandbox::with_files(&[("a.toml", &text)])
 }

@@ -85,7 +85,7 @@ fn traces_are_checked_before_a_run() {
 #[test]
 fn a_run_ends_before_the_memory_is_full() {
     let sandbox = Sandbox::with_files(&[]);
-    let heavy = "[[servers]]\nconcurrency = 1\nweight = 1e6\nbacklog = \"unbounded\"\n\
+    let heavy = "[[servers]]\nconcurrency = 1\nweight = 1e6\nbacklog = \"off\"\n\
                  service_time.constant = { mean = \"1ms\" }\n";
     let text = FLEET
         .replace("2s", "1h")

@@ -94,10 +94,10 @@ pub(super) fn mean_and_cv(moments: &mut Moments, keys: &mut KeyVisitor<'_, '_, '
         let (median_ns, sd_ns) = (&mut 0.0, &mut 0.0);
         rows! { keys;
             /// Median service time. Use `median` and `sd` as an alternative to `mean` and `cv`.
-            "median" => median_ns = 0.0, POSITIVE_TIME, "none";
+            "median" => median_ns = 0.0, POSITIVE_TIME, "unset";
             /// Standard deviation of the service time. Use it with `median`; a higher value also
             /// raises the mean.
-            "sd" => sd_ns = 0.0, POSITIVE_TIME, "none";
+            "sd" => sd_ns = 0.0, POSITIVE_TIME, "unset";
         }
     }
 }

@@ -34,7 +34,7 @@ const OPTIONAL_SETTINGS: &[&[&str]] = &[
     &["", "engine.quantum = '1ms'", "engine.quantum = '1500us'"],
     &["drain = '0s'", "drain = '100ms'", "drain = '1s'"],
     &["", "workload.timeout = '8ms'", "workload.timeout = '20ms'", "workload.timeout = '60ms'"],
-    &["", "", "workload.proxy_timeout = 'never'", "workload.proxy_timeout = '15ms'"],
+    &["", "", "workload.proxy_timeout = 'off'", "workload.proxy_timeout = '15ms'"],
     &["", "", "workload.retries.max = 1", "workload.retries = { max = 3, budget = 3, connect_timeout = '3ms' }", "workload.retries = { max = 2, attempt_timeout = '9ms', connect_timeout = '12ms', connects_in_pools = true, on = ['timed_out', 'failed', 'refused'], avoid = 'none', budget = 0.2 }", "workload.retries = { max = 4, attempt_timeout = '12ms', avoid = 'tried', budget = 0.2, backoff = { base = '2ms', max = '3ms', jitter = 0.2 } }", "workload.retries = { max = 3, concurrency = { share = 0, min = 1 }, backoff = { base = '500us', jitter = 0 } }", "workload.retries = { max = 3, avoid = 'others', on = ['refused', 'full', 'lost'], backoff = { base = '3ms', growth = 1, jitter = 0 } }", "workload.retries = { max = 5, avoid = { redraw = 2 }, connect_timeout = '2s' }", "workload.retries = { max = 3, attempt_timeout = '6ms', non_idempotent = ['refused', 'full'], deadline = '12ms', backoff = { base = '1ms' } }\nworkload.idempotent = 0.5"],
     &["", "", "workload.hedge = { after = '6ms', max = 2, budget = 1 }", "workload.hedge = { after = 'p90', cancel = false }"],
     &["", "", "workload.cancel_on_timeout = true"],
@@ -163,7 +163,7 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Model) {
     };
     let mut group = |name| {
         let (count, capacity) = (pick(&["1", "3", "10"]), pick(&["1", "4", "13"]));
-        let (backlog, speed) = (pick(&["0", "2", "'unbounded'"]), pick(&["1", "0.5"]));
+        let (backlog, speed) = (pick(&["0", "2", "'off'"]), pick(&["1", "0.5"]));
         format!(
             "{{ name = '{name}', count = {count}, concurrency = {capacity}, backlog = {backlog}, \
              speed = {speed}, weight = {speed}, service_time.{} }}",

@@ -71,7 +71,7 @@ const CASES: &[Case] = &[
     ("limited-calls", &[], SUCCESS_RATE, 0.5000, 0.01),
     ("limited-calls", &[("dependency.database.servers.0.service_time", "{ constant.mean = '200ms' }")], SUCCESS_RATE, 0.829, 0.01),
     // A request that is blocked on the database uses no CPU.
-    ("slow-database", &[("servers.0.discipline", "processor_sharing"), ("servers.0.concurrency", "1"), ("servers.0.backlog", "unbounded")], SUCCESS_RATE, 0.5, 0.01),
+    ("slow-database", &[("servers.0.discipline", "processor_sharing"), ("servers.0.concurrency", "1"), ("servers.0.backlog", "off")], SUCCESS_RATE, 0.5, 0.01),
     ("slow-database", &[("servers.0.slowdown", "{ knee = 8, slope = 1 }"), ("servers.0.concurrency", "1000")], SUCCESS_RATE, 0.5, 0.01),
     ("slow-database", &[("servers.0.autoscale", "{ target = '40%', min = 10, max = 30, start = '1s' }"), ("servers.0.concurrency", "64")], SERVERS, 10.0, 0.0),
     // M/M/4 plus the network delays.

@@ -58,8 +58,10 @@ fn detection_delay_ns(scenario: &Model, kind: &FaultKind) -> Option<Nanos> {
     } else {
         0
     };
-    let silence_ns =
-        (heartbeat.is_on).then(|| heartbeat.failure_timeout_ns.saturating_add(registry_ns));
+    let silence_ns = match heartbeat.failure_timeout_ns {
+        Some(ns) if heartbeat.is_on => Some(ns.saturating_add(registry_ns)),
+        _ => None,
+    };
     let checks_ns = health.health_checks.and_then(|it| it.max_detection_ns());
     match kind {
         FaultKind::Crash { .. } | FaultKind::Pause { .. } | FaultKind::Partition { .. } => {

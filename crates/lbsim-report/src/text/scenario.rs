@@ -315,7 +315,9 @@ fn describe_heartbeats(scenario: &Model) -> String {
         "every {} ({}x the mean service time), failure timeout {}{in_responses}",
         duration(heartbeat.interval_ns),
         number::plain(heartbeat.interval_ns as f64 / scenario.mean_service_ns()),
-        duration(heartbeat.failure_timeout_ns),
+        heartbeat
+            .failure_timeout_ns
+            .map_or("off".to_owned(), duration),
     )
 }
 
@@ -611,9 +613,12 @@ fn describe_detection(scenario: &Model) -> Option<String> {
     if scenario.reports.oracle {
         return Some("a failed server is marked as down immediately (`view.oracle`)".to_owned());
     }
-    let silence_ns = heartbeat.failure_timeout_ns;
-    let silence = (heartbeat.is_on && silence_ns < scenario.duration_ns)
-        .then(|| format!("after about {} without a heartbeat", duration(silence_ns)));
+    let silence = match heartbeat.failure_timeout_ns {
+        Some(ns) if heartbeat.is_on && ns < scenario.duration_ns => {
+            Some(format!("after about {} without a heartbeat", duration(ns)))
+        }
+        _ => None,
+    };
     let silence = match (silence, health.discovery.delay_ns) {
         (Some(text), Some(ns @ 1..)) if scenario.has_registry() => Some(format!(
             "{text}, plus {} for the registry (`discovery.delay`)",

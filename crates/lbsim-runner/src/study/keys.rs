@@ -63,12 +63,78 @@ pub fn is_declared(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use sim_core::config::ConfigError;
+
     use super::*;
+    use crate::study::tests::parse_with;
 
     #[test]
     fn no_key_is_listed_twice() {
         let paths: std::collections::BTreeSet<_> = KEYS.iter().map(|key| key.path).collect();
         assert_eq!(paths.len(), KEYS.len());
+    }
+
+    /// `lbsim list keys` and `--why` print these words, so a user will type them.
+    #[test]
+    fn a_default_of_one_word_is_valid_input() {
+        for key in KEYS.iter() {
+            let is_named = key.path.contains("NAME") || key.path.contains("METRIC");
+            if key.default.is_empty() || key.default.contains(' ') || key.is_required() || is_named
+            {
+                continue;
+            }
+            let path = key.path.replace(".N", ".0");
+            let errors = parse_with(&[(&path, key.default)])
+                .err()
+                .unwrap_or_default();
+            let is_unreadable = |error: &&ConfigError| error.key == path && error.allowed.is_some();
+            assert_eq!(errors.iter().find(is_unreadable), None, "{}", key.default);
+        }
+    }
+
+    #[test]
+    fn only_off_says_that_something_is_absent() {
+        let choices = [
+            "discovery.delay",
+            "outlier_detection.cap",
+            "outlier_detection.growth",
+            "workload.retries.avoid",
+        ];
+        for key in KEYS
+            .iter()
+            .filter(|key| !choices.contains(&key.path) && !key.path.contains(".trace."))
+        {
+            for word in ["none", "never", "unlimited", "unbounded", "forever"] {
+                assert!(
+                    key.default != word && !key.range.contains(word),
+                    "{}",
+                    key.path
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn on_is_a_table_without_keys_and_keeps_those_that_are_there() {
+        let tables = KEYS
+            .iter()
+            .filter(|key| key.range.starts_with("a table, on"));
+        let paths: Vec<String> = tables.map(|key| key.path.replace(".N", ".0")).collect();
+        assert!(paths.iter().any(|path| path == "heartbeat"), "{paths:?}");
+        assert!(
+            !paths.iter().any(|path| path == "workload.retries"),
+            "{paths:?}"
+        );
+        for path in &paths {
+            let on = parse_with(&[(path, "off"), (path, "on")]);
+            assert_eq!(on.ok(), parse_with(&[(path, "{}")]).ok(), "{path}");
+        }
+        let stated = ("health_checks.fall", "7");
+        for earlier in [stated, ("policy", "aws_alb")] {
+            let expected = parse_with(&[earlier]).expect("valid");
+            let actual = parse_with(&[earlier, ("health_checks", "on")]).expect("valid");
+            assert_eq!(actual.balancer(0), expected.balancer(0));
+        }
     }
 
     /// Ensures that a new load balancer key needs no entry in the listing order.

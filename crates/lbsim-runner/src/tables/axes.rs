@@ -79,7 +79,7 @@ mod tests {
             ("10,0", "a=10,0"),
             ("1,1.5", "a=1.0,1.5"),
             ("push,pull", "a=push,pull"),
-            ("1,unbounded", "a=1, a_text=,unbounded"),
+            ("1,off", "a=1, a_text=,off"),
             ("500us,1s,never", "a=500us,1s,never a_ms=0.5,1000.0,"),
             ("1_500/s,0.1/ms", "a=1_500/s,0.1/ms a_per_s=1500.0,100.0"),
             ("1x,1.5x", "a=1x,1.5x a_factor=1.0,1.5"),

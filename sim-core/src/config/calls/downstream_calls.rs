@@ -33,7 +33,7 @@ settings! {
         "on_miss" => on_miss: bool = false, Flag;
         /// Maximum calls of this entry in flight per server, such as the size of its connection
         /// pool or its circuit breaker limit.
-        "limit" => limit: Option<u32> = None, OrWord("unlimited", count(1..).with_unit("calls"));
+        "limit" => limit: Option<u32> = None, or_off(count(1..).with_unit("calls"));
         /// What a call does at the `limit`. `wait`: it queues while its request occupies the
         /// server. `fail`: it fails immediately.
         "when_full" => when_full: WhenBusy = WhenBusy::Wait, OneOf;

@@ -32,7 +32,7 @@ settings! {
         /// Mean duration of a fault (exponentially distributed).
         "for" => for_ns: Nanos = SECOND, INTERVAL;
         /// Seed for the random faults. Changing it gives different faults for the same requests.
-        "seed" => seed: Option<u64> = None, optional(WithRangeText("0 to 2^64 - 1", count(..))), "seed";
+        "seed" => seed: Option<u64> = None, optional(WithRangeText("0 to 2^64 - 1", count(..))), "as seed";
         }
 }
 
@@ -157,7 +157,9 @@ fn with_single_target(
         },
         FaultKind::HeartbeatDelay { .. } => FaultKind::HeartbeatDelay {
             servers,
-            by_ns: heartbeat.failure_timeout_ns,
+            by_ns: heartbeat
+                .failure_timeout_ns
+                .unwrap_or(heartbeat.interval_ns),
         },
         FaultKind::Lie { .. } => FaultKind::Lie {
             servers,

@@ -25,7 +25,7 @@ settings! {
         /// Ring points per unit of server weight, as in HAProxy and NGINX. `off`: use
         /// `minimum_ring_size` instead.
         "points_per_weight" => points_per_weight: Option<u32> = None,
-            OrWord("off", count(1..=10_000).with_unit("points"));
+            or_off(count(1..=10_000).with_unit("points"));
         /// The load bound and the capacity gate.
         .. keyed: HashPolicyConfig = HashPolicyConfig::default();
     }

@@ -20,7 +20,7 @@ settings! {
         /// Upper bound on a server's in-flight requests from one load balancer, as a percentage of
         /// its fair share by weight. A lower bound spreads hot keys over more servers.
         "hash_balance_factor" => hash_balance_factor: Option<u32> = None,
-            OrWord("off", count(100..=100_000).with_unit("%"));
+            or_off(count(100..=100_000).with_unit("%"));
         /// Where a request goes if its server is at the load bound. `next`: the next server in hash
         /// order, as in HAProxy. `jump`: a pseudo-random server that depends on the key, as in
         /// Envoy, which also admits one more request per server. `jump` keeps a hot server from

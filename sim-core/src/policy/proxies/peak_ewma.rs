@@ -25,12 +25,12 @@ settings! {
         /// Time constant with which old round-trip times decay. With a shorter one, slow servers
         /// are tried again sooner.
         "tau" => tau_ns: Nanos = 10 * SECOND, POSITIVE_TIME;
-        /// Round-trip time assumed for a server before its first response. `none`: send it one
+        /// Round-trip time assumed for a server before its first response. `off`: send it one
         /// request at a time until it responds.
-        "default_rtt" => default_rtt_ns: Option<Nanos> = None, OrWord("none", POSITIVE_TIME);
-        /// Round-trip time recorded for a failed attempt. `none`: its actual duration, so a server
+        "default_rtt" => default_rtt_ns: Option<Nanos> = None, or_off(POSITIVE_TIME);
+        /// Round-trip time recorded for a failed attempt. `off`: its actual duration, so a server
         /// that fails fast looks fast.
-        "failure_penalty" => failure_penalty_ns: Option<Nanos> = None, OrWord("none", POSITIVE_TIME);
+        "failure_penalty" => failure_penalty_ns: Option<Nanos> = None, or_off(POSITIVE_TIME);
         /// Skip servers whose estimated load has reached their capacity.
         "capacity_gate" => capacity_gate: bool = false, CapacityGate;
     }
