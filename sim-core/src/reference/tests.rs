@@ -179,6 +179,10 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Model) {
     if seed % 5 == 2 {
         servers = servers.replace("backlog", "handshake = '3ms', backlog");
     }
+    if seed % 3 == 1 {
+        // The limit is above or below the concurrency, in one group or in both.
+        servers = servers.replacen("backlog", "limit = 2, backlog", 1 + (seed % 2) as usize);
+    }
     if seed % 7 < 2 {
         let cpu = CPUS[(seed / 7) as usize % CPUS.len()];
         // Every other such scenario also has a group without cores.
