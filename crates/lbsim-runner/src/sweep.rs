@@ -2,14 +2,15 @@
 //!
 //! [`mod@file`] parses a sweep file, [`grid`] enumerates the combinations of its axes, and [`plan`]
 //! turns them into runs. [`identity`] gives each run an ID, and [`replications`] decides how many
-//! runs a point gets. [`fleets`] has what is special about a sweep of the generated fleets.
+//! runs a point gets. [`changes`] applies the command line to a point, and [`effects`] finds what its
+//! settings do unexpectedly. [`fleets`] has what is special about a sweep of the generated fleets.
 
+pub mod changes;
+pub mod effects;
 pub mod file;
 pub mod fleets;
 pub mod grid;
 pub mod identity;
-pub mod options;
 pub mod plan;
 pub mod replications;
-pub mod shadowing;
 pub mod values;

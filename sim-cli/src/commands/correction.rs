@@ -9,11 +9,12 @@ use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use lbsim_report::error::CliError;
 use lbsim_report::format::shell_quote;
+use lbsim_runner::sweep::changes::SET;
 use sim_core::config::{ConfigError, CustomPolicy, Origin, policy_known_as};
 use sim_core::settings::error::{ErrorKind as KeyErrorKind, QuickFix};
 
 use super::Command;
-use crate::options::{SET, SHORTHANDS};
+use crate::options::SHORTHANDS;
 use crate::program::HelpTexts;
 
 /// The most mistakes that are corrected in one command line.
@@ -206,14 +207,16 @@ fn with_unit(list: &str, unit: &str) -> String {
 
 /// Returns the command line with one error in an option corrected, if a correction is known.
 fn apply_fix(words: &Words, error: &ConfigError) -> Option<Words> {
-    let Origin::Override(written) = &error.origin else {
-        return None;
+    let written = match &error.origin {
+        Origin::Override(written) => written,
+        Origin::Option(_) => "",
+        Origin::File | Origin::Overlay => return None,
     };
     // `--set servers=30` means `--servers 30`.
     let flag = format!("--{}", error.key.replace('_', "-"));
     if let Some(index) = words
         .windows(2)
-        .position(|it| it[0] == SET && it[1] == *written)
+        .position(|it| it[0] == SET && it[1] == written)
         && SHORTHANDS.iter().any(|it| it.flag == flag)
         && error.kind != KeyErrorKind::Other
     {
@@ -224,7 +227,11 @@ fn apply_fix(words: &Words, error: &ConfigError) -> Option<Words> {
             &[&flag, written.split_once('=')?.1],
         ));
     }
-    let value = written.get(error.span.clone()?)?.trim_matches('"');
+    let value = error
+        .value_text
+        .as_deref()
+        .unwrap_or_default()
+        .trim_matches('"');
     let known_as = policy_known_as(value).map(|name| QuickFix::Replace(name.to_owned()));
     let (old, new) = match known_as.as_ref().or(error.quick_fixes.first())? {
         QuickFix::Replace(new) if error.kind == KeyErrorKind::UnknownKey => {

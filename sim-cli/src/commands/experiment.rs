@@ -6,13 +6,15 @@ mod run_length;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use lbsim_report::analysis::scenario::{Overrides, is_sweep, with_trace_statistics};
+use lbsim_report::analysis::scenario::{is_sweep, with_trace_statistics};
 use lbsim_report::error::CliError;
+use lbsim_report::format::errors::option_error;
 use lbsim_report::format::{style, wrap};
 use lbsim_runner::execute::Job;
 use lbsim_runner::files;
 use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
+use lbsim_runner::sweep::changes::{Change, Changes};
 use lbsim_runner::sweep::file::TRAFFIC;
 use lbsim_runner::sweep::plan::{Plan, PlanErrors};
 use sim_core::UserError;
@@ -20,7 +22,7 @@ use sim_core::config::{CustomPolicy, Origin};
 use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
-use crate::options::{Changes, Options, describe_assumed, several_values};
+use crate::options::{Options, describe_assumed};
 
 /// A scenario or a sweep file, and what the options change in it. It may be invalid.
 pub struct Setup {
@@ -84,14 +86,16 @@ impl Setup {
         Ok(setup)
     }
 
-    /// Plans the runs, with the `extra` overrides after those of the options.
-    fn plan_with(&self, extra: &Overrides) -> Result<Plan, PlanErrors> {
+    /// Plans the runs, with the `extra` changes after those of the options.
+    fn plan_with(&self, extra: &[Change]) -> Result<Plan, PlanErrors> {
         let ScenarioInput { file, text, .. } = &self.input;
         let mut inputs = Inputs {
-            axes: self.changes.axes(),
-            overrides: [&self.changes.overrides(), extra].concat(),
+            changes: self.changes.clone(),
             ..Inputs::default()
         };
+        for change in extra {
+            inputs.changes.push(change.clone());
+        }
         if is_sweep(text) {
             inputs.sweep = Some(text.clone());
         } else {
@@ -110,7 +114,11 @@ impl Setup {
         }: PlanErrors,
     ) -> CliError {
         let input = &self.input;
-        if let Some(error) = self.changes.describe_error(&errors) {
+        let in_option = errors.iter().find_map(|error| match &error.origin {
+            Origin::Option(option) => Some(option_error(option, error)),
+            _ => None,
+        });
+        if let Some(error) = in_option {
             CliError {
                 causes: errors,
                 ..error.into()
@@ -166,12 +174,16 @@ impl Setup {
     /// # Errors
     /// An option has several values or an invalid one.
     pub fn overrides(&self) -> Result<Vec<(String, String)>, CliError> {
-        let (mut overrides, axes) = (self.changes.overrides(), self.changes.axes());
+        let mut overrides: Vec<_> = self.changes.fixed().cloned().map(Into::into).collect();
+        let axes: Vec<_> = self.changes.axes().collect();
         if let Some(axis) = axes
             .iter()
             .find(|it| it.values.len() > 1 || it.key != TRAFFIC)
         {
-            return Err(several_values(&axis.option).into());
+            let error = UserError::new(format!("{} has several values", axis.option));
+            return Err(error
+                .with_help("give one, or compare them with `lbsim sweep`")
+                .into());
         }
         match self.plan_with(&[]) {
             Ok(_) if axes.is_empty() => {}

@@ -145,8 +145,10 @@ fn a_sweep_file_takes_an_example_ranges_and_options() {
 fn an_axis_without_effect_is_reported() {
     let sandbox = sandbox();
     let shadowed = "sweep small.toml --set policy.haproxy.health_checks.interval=100ms --set health_checks.interval=10ms,1s";
-    sandbox.assert_rejects(&format!("{shadowed} --policy haproxy"), "has no effect");
-    assert_contains(&sandbox.lbsim(shadowed).2, &["is overridden by", "2 of"]);
+    assert_contains(
+        &sandbox.stdout(shadowed),
+        &["`health_checks.interval` has no effect with"],
+    );
     for (policy, has_warning) in [("nginx", true), ("two_choices", false)] {
         let text = sandbox.stdout(&format!(
             "sweep small.toml --policy {policy} --set heartbeat.interval=10ms,100ms"

@@ -112,7 +112,7 @@ fn the_same_seed_gives_the_same_files_on_any_number_of_threads() {
     let manifest: Value = serde_json::from_slice(&manifest).expect("JSON");
     assert_eq!(manifest["inputs"]["scenario"], SMALL);
     assert_eq!(
-        manifest["inputs"]["overrides"],
+        manifest["inputs"]["changes"][0]["values"][0]["overrides"],
         serde_json::json!([["nodes.count", "3"]])
     );
     // The latency log has as many requests as the first row of the table.

@@ -25,7 +25,7 @@ pub mod units;
 pub(crate) mod value_types;
 pub(crate) mod values;
 
-pub use overrides::{Overlay, split_key};
+pub use overrides::{Overlay, Override, split_key};
 pub use reader::{Item, Section, SettingsReader, SourceTexts, join, list, path_covers};
 pub use schema::KeyDeclaration;
 pub use serde;

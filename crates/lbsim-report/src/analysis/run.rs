@@ -13,6 +13,7 @@ use sim_core::util::time::Nanos;
 
 use crate::analysis::dependencies::has_faults;
 use crate::analysis::run_length::{detection_end_ns, restart_end_ns};
+use crate::analysis::settings::{self, LimitBypass};
 
 /// Smallest change in moves per session, or in the cache hit ratio, that is reported.
 pub const MIN_NOTABLE_CHANGE: f64 = 0.01;
@@ -187,6 +188,20 @@ pub enum Warning {
         /// Labels of the affected policies.
         policies: Vec<String>,
     },
+    /// Some points do not read keys that the user has stated.
+    KeysNotRead {
+        /// The keys, or the options that set them.
+        keys: Vec<String>,
+        /// The settings of those points that are the reason, such as `design=health_checks`.
+        with: Vec<String>,
+    },
+    /// Load balancers can exceed `servers.N.limit`.
+    LimitExceeded {
+        /// Labels of the affected policies.
+        policies: Vec<String>,
+        /// The reason.
+        cause: LimitBypass,
+    },
     /// Little's law, which holds in every steady state, is violated. This indicates a bug in lbsim.
     LittlesLawViolated {
         /// Label of the policy.
@@ -200,7 +215,7 @@ pub enum Warning {
 pub fn warnings(results: &Results) -> Vec<Warning> {
     let points = &results.points;
     let scenario = &*points[0].scenario;
-    let mut warnings = Vec::new();
+    let mut warnings = settings::warnings(results);
     let policies = unsettled_policies(results);
     if !policies.is_empty() {
         warnings.push(Warning::NoSteadyState { policies });

@@ -104,7 +104,7 @@ fn key_that_turns_on(error: &ConfigError) -> Option<(&'static str, &'static str)
 
 /// Adds a fix if `error` is a common mistake.
 pub fn with_hint(error: &ConfigError) -> ConfigError {
-    let is_override = matches!(error.origin, Origin::Override(_));
+    let is_override = matches!(error.origin, Origin::Override(_) | Origin::Option(_));
     let fix = if let Some((key, example)) = intended_key(error) {
         if is_override {
             format!("write {key}={example}")
@@ -113,7 +113,7 @@ pub fn with_hint(error: &ConfigError) -> ConfigError {
         }
     } else if let Some((key, value)) = key_that_turns_on(error) {
         format!(
-            "write \"off\", or turn it on with a table or one of its keys, such as {key}={value}; see `lbsim list keys {}`",
+            "write \"off\", or turn it on with one of its keys, such as {key}={value}; see `lbsim list keys {}`",
             error.key
         )
     } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {

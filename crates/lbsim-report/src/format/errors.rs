@@ -33,13 +33,13 @@ pub fn render_all(base: Source, sweep: Source, errors: &[ConfigError]) -> String
 /// Converts an error in the value of a command-line option, which has no file to quote.
 pub fn option_error(option: &str, error: &ConfigError) -> UserError {
     let error = with_hint(error);
-    let is_named = option.strip_prefix("--") == Some(&error.key);
-    let problem = UserError::new(if is_named {
-        error.problem.clone()
+    let problem = if error.key.is_empty() {
+        UserError::new(error.problem.clone())
+    } else if option.strip_prefix("--") == Some(&error.key) {
+        UserError::new(error.problem.clone()).context(option)
     } else {
-        error.to_string()
-    })
-    .context(option);
+        UserError::new(error.to_string()).context(option)
+    };
     let allowed = error.allowed.map(|allowed| format!("allowed: {allowed}"));
     let problem = allowed.into_iter().fold(problem, UserError::with_note);
     error.fix.into_iter().fold(problem, UserError::with_help)
@@ -55,6 +55,7 @@ pub(crate) fn source_of<'a>(
         Origin::File => base,
         Origin::Overlay => sweep,
         Origin::Override(written) => ("--set".as_ref(), written),
+        Origin::Option(option) => (option.as_ref(), ""),
     }
 }
 
@@ -70,7 +71,9 @@ fn render(base: Source, sweep: Source, error: &ConfigError) -> String {
     let path = path.to_string_lossy();
     let mut group =
         Group::with_title(Level::ERROR.primary_title(wrap_beside("error: ", &error.to_string())));
-    if let Some(span) = span {
+    if let Some(span) = span
+        && !matches!(error.origin, Origin::Option(_))
+    {
         let snippet = Snippet::source(text).fold(true);
         let annotation = AnnotationKind::Primary.span(visible_span(text, span));
         group = group.element(snippet.path(&*path).annotation(annotation));

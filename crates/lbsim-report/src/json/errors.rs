@@ -81,7 +81,7 @@ pub fn document(base: Source, sweep: Source, errors: &[ConfigError]) -> Value {
     let errors = clarify(errors);
     let errors = errors.iter().map(|error| {
         let (file, text) = source_of(base, sweep, error);
-        let is_in_file = !matches!(error.origin, Origin::Override(_));
+        let is_in_file = !matches!(error.origin, Origin::Override(_) | Origin::Option(_));
         let span = error
             .span
             .as_ref()

@@ -12,5 +12,6 @@ pub mod results_table;
 pub mod run;
 pub mod scenario;
 pub mod services;
+pub mod settings;
 pub mod sweep;
 pub mod tiers;

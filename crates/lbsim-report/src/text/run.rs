@@ -17,7 +17,7 @@ use sim_core::model::result::RunResult;
 
 use super::conclusion::conclude;
 use super::results_table::{ResultsTable, describe_run_lengths, status};
-use super::{assertions, events, lower_bound, scenario, tiers};
+use super::{assertions, events, lower_bound, scenario, settings, tiers};
 use crate::format::facts::Facts;
 use crate::format::number::{self, format_rounded_duration, percentage};
 use crate::format::table::{Column, Table};
@@ -167,6 +167,7 @@ pub fn notes(results: &Results, skipped: &[SkippedLines]) -> Facts {
         .rows("Sessions", per_policy(points, describe_sticky_sessions))
         .rows("Scaling", per_policy(points, describe_scaling))
         .rows("Warning", describe_warnings(results, skipped))
+        .append(settings::notes(results, false))
 }
 
 fn describe_shares(point: &Point) -> Option<String> {
@@ -322,6 +323,10 @@ pub fn describe_warning(warning: &Warning) -> String {
             "The servers' weights have no effect on {}. `smooth_weighted_round_robin` uses them.",
             join_with_and(policies)
         ),
+        Warning::KeysNotRead { keys, with } => settings::describe_unread(keys, with),
+        Warning::LimitExceeded { policies, cause } => {
+            settings::describe_exceeded_limit(policies, *cause)
+        }
         Warning::LittlesLawViolated { policy, ratio } => format!(
             "Little's law does not hold for {policy} (little_ratio {ratio:.3}). This is a bug in \
              lbsim; please report it with this scenario."

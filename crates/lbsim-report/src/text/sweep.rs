@@ -37,25 +37,7 @@ pub fn plan_summary(plan: &Plan) -> Facts {
     Facts::new()
         .row("Sweep", size)
         .rows("Varies", axes)
-        .rows("Warning", describe_shadowed_axes(plan))
         .row("Run time", format!("about {time} on one core (estimate)"))
-}
-
-/// Names each axis that another key overrides in some of the points.
-pub fn describe_shadowed_axes(plan: &Plan) -> impl Iterator<Item = String> {
-    plan.shadowed.0.iter().map(|(key, shadowing)| {
-        let others: Vec<_> = shadowing
-            .by
-            .iter()
-            .map(|other| format!("`{other}`"))
-            .collect();
-        format!(
-            "`{key}` is overridden by {} in {} of {} points.",
-            join_truncated(&others),
-            shadowing.points,
-            plan.points.len()
-        )
-    })
 }
 
 /// Formats the results of a sweep: the setup, the first slice with its conclusions, and `footer`.
@@ -86,7 +68,9 @@ pub fn screen(grid: &Grid<'_>, is_verbose: bool, footer: Facts) -> String {
             footnotes(&[lower_bound::LEGEND.to_owned()])
         );
     }
-    let mut closing = notes(grid, metrics).append(footer);
+    let mut closing = notes(grid, metrics)
+        .append(super::settings::notes(grid.results, is_verbose))
+        .append(footer);
     for (number, slice) in (1..).zip(slices) {
         text.push('\n');
         if grid.slices.len() > 1 {

@@ -94,7 +94,9 @@ impl Entry {
     pub(super) fn new(file: &SweepFile, inputs: &Inputs) -> Self {
         let settings = file.settings.iter();
         let settings = settings.map(|it| (it.key.clone(), it.values[0].value.to_string()));
-        let mut changes: Vec<_> = settings.chain(inputs.overrides.clone()).collect();
+        let mut changes: Vec<_> = settings
+            .chain(inputs.changes.fixed().cloned().map(Into::into))
+            .collect();
         changes.retain(|(key, _)| key != FLEET && !path_covers(POLICY, key));
         Self {
             candidates: Vec::new(),

@@ -340,7 +340,7 @@ impl<'f> ErrorList<'f> {
                 .is_none_or(|(axis, value)| self.file.value_indices(**combination)[axis] == value)
         };
         let mut options = self.file.axes.iter().flat_map(|axis| &axis.option);
-        if !options.any(|option| option.is_origin_of(&error))
+        if !options.any(|option| option.origin() == error.origin)
             && repeated.count < self.visited.iter().filter(has_value).count()
         {
             let varied = axes()

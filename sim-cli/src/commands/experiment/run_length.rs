@@ -1,9 +1,11 @@
 //! Chooses one warm-up and one duration for all points, if the command line states no duration.
 
 use lbsim_report::analysis::run_length::{detection_end_ns, restart_end_ns};
+use lbsim_runner::sweep::changes::Change;
 use lbsim_runner::sweep::file::FAULTS;
 use lbsim_runner::sweep::plan::Plan;
 use sim_core::config::Model;
+use sim_core::settings::Override;
 use sim_core::settings::units::{format_duration, parse_duration};
 use sim_core::util::time::{Nanos, SECOND};
 
@@ -31,10 +33,11 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
     if changes.affects(DURATION) || !has_new_timing {
         return None;
     }
-    let duration_ns = parse_duration(changes.scenario().get(DURATION)?.as_str()?).ok()?;
+    let scenario = changes.preview(&setup.input.settings()?);
+    let duration_ns = parse_duration(scenario.get(DURATION)?.as_str()?).ok()?;
     // The default warm-up would grow with the duration, and move the faults that start at its end.
     let default_warmup_ns =
-        (!changes.scenario().has(WARMUP)).then_some(Model::default_warmup_ns(duration_ns));
+        (!scenario.has(WARMUP)).then_some(Model::default_warmup_ns(duration_ns));
     let (mut warmup_ns, mut points) = (default_warmup_ns, probe(setup, default_warmup_ns)?);
 
     // A fault must not start before every server has sent a heartbeat.
@@ -63,7 +66,7 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
         let (option, time) = (format!("--{key}"), format_duration(ns));
         options.push(format!("`{option} {time}`"));
         setup.times.push(format!("{option} {time}"));
-        setup.changes.set(&option, key, time);
+        setup.changes.push(set_time(key, &time));
     }
     Some(format!(
         "{}, to fit the heartbeats and faults",
@@ -71,12 +74,17 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
     ))
 }
 
+fn set_time(key: &str, time: &str) -> Change {
+    let option = format!("--{key}");
+    Change::single(&option, time, vec![Override::new(&option, key, time)])
+}
+
 /// Returns the scenario of each point with [`PROBE_DURATION`] and, if given, this warm-up. Returns
 /// `None` if a point is invalid, if the sweep varies the times, or if pilot runs will choose the
 /// warm-up from the duration.
 fn probe(setup: &Setup, warmup_ns: Option<Nanos>) -> Option<Vec<Model>> {
-    let mut overrides = vec![(DURATION.to_owned(), PROBE_DURATION.to_owned())];
-    overrides.extend(warmup_ns.map(|ns| (WARMUP.to_owned(), format_duration(ns))));
+    let mut overrides = vec![set_time(DURATION, PROBE_DURATION)];
+    overrides.extend(warmup_ns.map(|ns| set_time(WARMUP, &format_duration(ns))));
     let Plan {
         file, specs, entry, ..
     } = setup.plan_with(&overrides).ok()?;
