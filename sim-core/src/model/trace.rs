@@ -18,7 +18,7 @@ settings! {
                 range_text: "FROM..TO",
                 read: read_window,
                 write: |window| Some(format_window(*window).into()),
-            }), "all";
+            }), "the whole trace";
         /// Restart from the beginning when the trace or window ends.
         "loop" => repeat: bool = false, WithRangeText("true or false", Flag);
         /// Factor by which the arrival rate is multiplied.
