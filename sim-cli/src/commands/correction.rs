@@ -31,13 +31,6 @@ enum Mistake {
     Input(CliError),
 }
 
-/// A valid command line.
-struct Correction {
-    words: Words,
-    /// The option that had to be left out.
-    omitted: Option<String>,
-}
-
 /// Describes a valid command line in place of that of this process. Returns `None` if that is valid or
 /// no edit helps.
 pub fn suggest(custom: &[CustomPolicy]) -> Option<String> {
@@ -66,13 +59,9 @@ pub fn suggest(custom: &[CustomPolicy]) -> Option<String> {
         return None;
     }
     let mistake = validate(&words, custom).err()?;
-    let Correction { words, omitted } = correct(&words, &mistake, MAX_EDITS, custom)?;
+    let words = correct(&words, &mistake, MAX_EDITS, custom)?;
     let quoted: Vec<String> = words.iter().map(|word| shell_quote(word)).collect();
-    let heading = match omitted {
-        Some(option) => format!("Without {option}, the command is valid"),
-        None => "This command is valid".to_owned(),
-    };
-    Some(format!("{heading}:\n    {}", quoted.join(" ")))
+    Some(format!("This command is valid:\n    {}", quoted.join(" ")))
 }
 
 /// Does what a command does before it simulates or writes anything.
@@ -88,24 +77,21 @@ fn validate(words: &Words, custom: &[CustomPolicy]) -> Result<(), Mistake> {
     loaded.map_err(Mistake::Input)
 }
 
-/// Returns a valid command line that is at most `edits` edits from `words`. An edit that keeps the
-/// intent is preferred. Only the last edit may leave out an option.
+/// Returns a valid command line that is at most `edits` edits from `words`. No edit leaves out an
+/// option, because the command would then ask another question.
 fn correct(
     words: &Words,
     mistake: &Mistake,
     edits: usize,
     custom: &[CustomPolicy],
-) -> Option<Correction> {
+) -> Option<Words> {
     let repaired = match mistake {
         Mistake::Usage(error) => repair_usage(words, error),
         Mistake::Input(error) => error.causes.iter().find_map(|it| apply_fix(words, it)),
     };
     if let Some(repaired) = repaired {
         let corrected = match validate(&repaired, custom) {
-            Ok(()) => Some(Correction {
-                words: repaired,
-                omitted: None,
-            }),
+            Ok(()) => Some(repaired),
             Err(next) if edits > 1 => correct(&repaired, &next, edits - 1, custom),
             Err(_) => None,
         };
@@ -120,29 +106,7 @@ fn correct(
     {
         let words = replace(words, 1, 1, &["sweep"]);
         if validate(&words, custom).is_ok() {
-            return Some(Correction {
-                words,
-                omitted: None,
-            });
-        }
-    }
-    for index in (0..words.len())
-        .rev()
-        .filter(|it| words[*it].starts_with("--"))
-    {
-        let has_value = words.get(index + 1).is_some_and(|it| !it.starts_with("--"));
-        // Only of an unknown option is it unclear whether the next word is its value or a file.
-        let is_unknown =
-            matches!(mistake, Mistake::Usage(it) if it.kind() == ErrorKind::UnknownArgument);
-        let most = 1 + usize::from(has_value);
-        for count in if is_unknown { 1..=most } else { most..=most } {
-            let shorter = replace(words, index, count, &[]);
-            if validate(&shorter, custom).is_ok() {
-                return Some(Correction {
-                    words: shorter,
-                    omitted: Some(words[index].clone()),
-                });
-            }
+            return Some(words);
         }
     }
     None
@@ -301,8 +265,6 @@ mod tests {
                 "sweep --set heartbeat.interval=1s,2s",
             ),
             ("run --set servers=30", "run --servers 30"),
-            ("run --zzz herd", "run herd"),
-            ("run herd --metric zzz --seed 2", "run herd --seed 2"),
         ] {
             let words: Words = format!("lbsim {typed}")
                 .split(' ')
@@ -310,7 +272,7 @@ mod tests {
                 .collect();
             let mistake = validate(&words, &[]).expect_err(typed);
             let corrected = correct(&words, &mistake, MAX_EDITS, &[]).expect(typed);
-            assert_eq!(corrected.words[1..].join(" "), expected);
+            assert_eq!(corrected[1..].join(" "), expected);
         }
     }
 }

@@ -30,8 +30,6 @@ pub struct Setup {
     pub input: ScenarioInput,
     /// What lbsim chose in place of the user, one statement per line.
     pub assumed: String,
-    /// The options with which lbsim lengthened the runs, each with its value.
-    times: Vec<String>,
     changes: Changes,
 }
 
@@ -46,8 +44,6 @@ pub struct Experiment {
     pub introduction: String,
     /// See [`Setup::assumed`].
     pub assumed: String,
-    /// The options with which lbsim lengthened the runs, each with its value.
-    pub times: Vec<String>,
 }
 
 impl Setup {
@@ -75,7 +71,6 @@ impl Setup {
             changes: options.changes(settings.as_ref())?,
             input,
             assumed: String::new(),
-            times: Vec::new(),
         };
         let mut lines = Vec::from_iter(run_length::lengthen(&mut setup, is_built_in));
         if is_built_in && let Some(settings) = &settings {
@@ -164,7 +159,6 @@ impl Setup {
             scenario,
             introduction,
             assumed: self.assumed,
-            times: self.times,
         })
     }
 

@@ -20,7 +20,6 @@ use sim_core::config::CustomPolicy;
 use super::experiment::Experiment;
 use super::pipeline::{Outcome, SharedArgs};
 use super::sweep::is_results_directory;
-use super::why;
 use crate::terminal;
 
 #[derive(clap::Args)]
@@ -31,10 +30,6 @@ pub struct RunArgs {
     /// of each chosen server
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
-    /// Measure what would help the worst policy: simulate the same requests again, each time with one
-    /// change. It takes about ten times as long
-    #[arg(long, conflicts_with = "quiet")]
-    why: bool,
 }
 
 impl RunArgs {
@@ -76,7 +71,6 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         files::check_replaceable(log, request_log::HEADER)?;
     }
     let runs = shared.simulate(&experiment, shared.out.as_deref(), Shard::ALL)?;
-    let plan_to_explain = args.why.then(|| experiment.plan.clone());
     let outcome = Outcome::new(shared, experiment, &runs)?;
     let results = &outcome.results;
     let mut files = Vec::new();
@@ -92,25 +86,20 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         Some(_) => Vec::new(),
         None => assertions::evaluate(results),
     };
-    let explanation = match plan_to_explain {
-        Some(plan) => Some(why::explain(&outcome, &plan)?),
-        None => None,
-    };
     let text = if shared.json {
         let skipped = outcome.scenario.traces.skipped();
-        let document = json::run::document(results, &checks, &skipped, explanation.as_ref());
+        let why = outcome.explanation.as_ref();
+        let document = json::run::document(results, &checks, &skipped, &outcome.warnings(), why);
         format!("{document}\n")
     } else if shared.quiet {
         let failed = checks.iter().filter(|check| !check.pass);
         failed
             .map(|check| text::assertions::describe(check) + "\n")
             .collect()
-    } else if let Some(explanation) = &explanation {
-        let screen = outcome.screen(&checks, Facts::new().rows("Wrote", files));
-        let table = text::experiments::render(explanation, shared.verbose);
-        format!("{}\n\n{table}", screen.trim_end())
     } else {
-        let next = (outcome.why_command.clone()).unwrap_or_else(|| next_options(shared));
+        let next = outcome
+            .suggest_why()
+            .map_or_else(|| next_options(shared), str::to_owned);
         outcome.screen(&checks, Facts::new().rows("Wrote", files).row("Next", next))
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
@@ -119,6 +108,9 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
 
 /// Names the options that show more.
 fn next_options(args: &SharedArgs) -> String {
+    if args.why {
+        return String::new();
+    }
     let options = [
         (!args.verbose).then_some("--verbose for details"),
         args.out

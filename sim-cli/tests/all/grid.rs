@@ -28,7 +28,7 @@ fn options_without_a_file_build_the_scenario_of_new() {
     sandbox.stdout(&format!("new {FLEET}"));
     for command in ["run --policy lowest_latency", "sweep --balancers 1,4"] {
         let [options, file] = [FLEET, "fleet.toml"]
-            .map(|it| sandbox.stdout(&format!("{command} {it} {SHORT} --json")));
+            .map(|it| sandbox.stdout(&format!("{command} {it} {SHORT} --json --out out")));
         assert_eq!(options, file);
     }
 }
@@ -62,7 +62,7 @@ fn one_command_gives_a_table_a_figure_and_a_report() {
     insta::assert_snapshot!(
         "screen",
         sandbox.stdout(&format!(
-            "sweep {FLEET} {SHORT} --balancers 16,1,4 {policies}"
+            "sweep {FLEET} {SHORT} --balancers 16,1,4 {policies} --out out/fleet"
         ))
     );
     let figure = sandbox.read("out/fleet/figure.svg");
@@ -72,7 +72,7 @@ fn one_command_gives_a_table_a_figure_and_a_report() {
             ">p99 latency in ms",
             ">load balancers, logarithmic<",
             "#D55E00\" opacity=\"0.18",
-            ">has errors<",
+            ">too many errors<",
         ],
     );
     assert_contains(
@@ -153,11 +153,7 @@ fn an_axis_without_effect_is_reported() {
         let text = sandbox.stdout(&format!(
             "sweep small.toml --policy {policy} --set heartbeat.interval=10ms,100ms"
         ));
-        assert_eq!(
-            text.contains("do not use heartbeats"),
-            has_warning,
-            "{text}"
-        );
+        assert_eq!(text.contains("has no effect"), has_warning, "{text}");
     }
 }
 
@@ -210,11 +206,10 @@ fn saved_results_show_the_same_table_and_take_an_slo() {
     let text = sandbox.stdout(&format!("{sweep} --slo 5%,p99=100ms"));
     insta::assert_snapshot!("traffic", text);
     sandbox.stdout(sweep);
-    // Saved results do not know the path of their scenario, which the next command needs.
-    let (text, _) = text.split_once("Next").expect("a command");
+    let table = |screen: &str| screen.split_once("Wrote").expect(screen).0.to_owned();
     assert_eq!(
-        sandbox.stdout("sweep saved --slo 5%,p99=100ms"),
-        text.replace("points.csv, ", "")
+        table(&sandbox.stdout("sweep saved --slo 5%,p99=100ms")),
+        table(&text)
     );
 }
 

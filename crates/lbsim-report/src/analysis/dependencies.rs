@@ -7,7 +7,8 @@ mod pools;
 mod timeouts;
 
 use serde::Serialize;
-use sim_core::config::{Avoid, CallsConfig, Edge, Model, ServerGroup};
+use sim_core::config::fault_schedule::CrashMode;
+use sim_core::config::{Avoid, CallsConfig, Edge, Fault, FaultKind, Model, ServerGroup};
 use sim_core::model::failure::FailureKind;
 use sim_core::util::format::unique;
 
@@ -119,6 +120,21 @@ pub fn is_unlimited_proxy(scenario: &Model) -> bool {
 /// Returns whether any service of `front` has a fault.
 pub fn has_faults(front: &Model) -> bool {
     (0..front.service_count()).any(|service| !front.service(service).is_fault_free())
+}
+
+/// Returns the kind of a fault as `--fault` names it: a crash in the mode `hang` is `hang`.
+pub fn fault_name(fault: &Fault) -> &'static str {
+    match fault.kind {
+        FaultKind::Crash {
+            mode: CrashMode::Hang,
+            ..
+        } => "hang",
+        FaultKind::Crash {
+            mode: CrashMode::Unreachable,
+            ..
+        } => "unreachable",
+        _ => fault.kind.name(),
+    }
 }
 
 /// What limits the capacity of a system with dependencies.

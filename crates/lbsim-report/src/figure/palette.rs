@@ -34,6 +34,12 @@ impl Stroke {
         dashes: "3 3",
     };
 
+    /// The stroke of the limit of an SLO.
+    pub const LIMIT: Self = Self {
+        dashes: "10 4",
+        ..Self::REFERENCE
+    };
+
     /// Returns a solid stroke.
     pub const fn solid(color: &'static str) -> Self {
         Self {

@@ -19,15 +19,14 @@ pub struct Scale {
     pub(super) title: String,
     /// The value and the label of each tick, in ascending order.
     pub(super) ticks: Vec<(f64, String)>,
-    pub(super) kind: Kind,
+    kind: Kind,
     ends: [f64; 2],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+enum Kind {
     Linear,
     Logarithmic,
-    Categorical,
 }
 
 impl Scale {
@@ -107,16 +106,6 @@ impl Scale {
         }
     }
 
-    /// Creates an axis on which the `names` have the values 0, 1, 2 and so on.
-    pub(super) fn categorical(title: &str, names: Vec<String>) -> Self {
-        Self {
-            title: title.to_owned(),
-            ends: [-0.5, names.len() as f64 - 0.5],
-            ticks: (0..).map(f64::from).zip(names).collect(),
-            kind: Kind::Categorical,
-        }
-    }
-
     /// Returns the position of a value, from 0 to 1. Values beyond the ends are clamped.
     pub(super) fn position(&self, value: f64) -> f64 {
         let [low, high] = self.ends;
@@ -124,7 +113,7 @@ impl Scale {
         match self.kind {
             _ if high <= low => 0.5,
             Kind::Logarithmic => (value / low).log10() / (high / low).log10(),
-            Kind::Linear | Kind::Categorical => (value - low) / (high - low),
+            Kind::Linear => (value - low) / (high - low),
         }
     }
 }

@@ -3,7 +3,6 @@
 use lbsim_runner::results::Results;
 use lbsim_runner::study::Study;
 use sim_core::metrics::{Metric, MetricId};
-use sim_core::util::time::MILLISECOND;
 
 /// The metrics that every report shows, in addition to the ranking metric.
 const BASIC_METRICS: [MetricId; 3] = [
@@ -40,10 +39,5 @@ impl<'r> ReportContext<'r> {
     /// Returns the scenario, or `None` for a sweep.
     pub fn scenario(&self) -> Option<&'r Study> {
         self.results.scenario().map(|scenario| &**scenario)
-    }
-
-    /// Returns the longest time that a client waits, or `None` for a sweep or without a timeout.
-    pub fn timeout_ms(&self) -> Option<f64> {
-        Some(self.scenario()?.workload.attempts.deadline_ns()? as f64 / MILLISECOND as f64)
     }
 }

@@ -1,25 +1,19 @@
 //! The table of an HTML report with a single setting: one row per alternative, best first.
 
 use crate::analysis::assertions::is_rounding_error;
-use crate::analysis::comparison::find_best_points;
+use crate::analysis::comparison::{Reading, find_best_points};
 use lbsim_runner::results::Point;
 use sim_core::metrics::Metric;
-use sim_core::util::statistics::Interval;
-use sim_core::util::time::{MILLISECOND, Nanos};
 
 use super::context::ReportContext;
 use super::escape;
 use crate::format::metrics;
-use crate::format::number::{self, EstimateParts};
+use crate::format::number::EstimateParts;
 use crate::text::lower_bound;
 use crate::text::results_table::{BEST_SYMBOL, describe_best, describe_unsteady};
 
 /// Rows beyond this number go into a collapsed second table.
 const MAX_VISIBLE_ROWS: usize = 10;
-
-/// A latency above this fraction of the timeout is shown as "over" the timeout, because requests
-/// that time out are recorded with the timeout as their latency.
-const TIMEOUT_FRACTION: f64 = 0.999;
 
 const NOTE: &str = "A request that timed out counts with the time that its client \
     waited. Other failed requests have no latency, so a policy with clearly more errors is never \
@@ -35,10 +29,10 @@ pub(super) fn table(context: &ReportContext<'_>, points: &[&Point]) -> String {
     let best: Vec<_> = (columns.iter().map(|it| find_best_points(points, it))).collect();
     let row = |point: &&Point| {
         let cells = columns.iter().zip(&best).map(|(metric, best)| {
-            let Some(estimate) = point.estimate(*metric) else {
+            let Some(reading) = Reading::new(point, metric) else {
                 return "<td><small></small></td>".to_owned();
             };
-            let EstimateParts { mean, half_width } = format_value(context, metric, estimate);
+            let EstimateParts { mean, half_width } = format_value(metric, reading);
             let half_width = half_width.map_or_else(String::new, |text| format!("± {text}"));
             let is_best = best.iter().any(|other| std::ptr::eq(*other, *point));
             let mark = if is_best { BEST_SYMBOL } else { "" };
@@ -113,21 +107,10 @@ fn lower_bound_row(points: &[&Point], columns: &[&Metric]) -> String {
 }
 
 /// Formats a mean with its unit, and the half-width of its confidence interval unless that is 0.
-fn format_value(context: &ReportContext<'_>, metric: &Metric, estimate: Interval) -> EstimateParts {
-    let is_front_tier = metric.scope.is_none();
-    if is_front_tier
-        && metric.id.is_latency()
-        && let Some(timeout_ms) = context.timeout_ms()
-        && estimate.mean > TIMEOUT_FRACTION * timeout_ms
-    {
-        let timeout = number::duration((timeout_ms * MILLISECOND as f64) as Nanos);
-        return EstimateParts {
-            mean: format!("over {timeout}"),
-            half_width: None,
-        };
-    }
-    let has_unit = metric.unit != "ms" || estimate.is_lower_bound;
-    let EstimateParts { mean, half_width } = metrics::format_estimate(metric, estimate);
+fn format_value(metric: &Metric, reading: Reading) -> EstimateParts {
+    let estimate = reading.estimate;
+    let has_unit = metric.unit != "ms" || reading.is_timeout;
+    let EstimateParts { mean, half_width } = metrics::format_reading(metric, Some(reading));
     let is_exact = estimate
         .half_width
         .is_some_and(|half_width| is_rounding_error(half_width, estimate.mean));

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::analysis::comparison::{Capacity, Grid, Limit, find_best_points};
+use crate::analysis::comparison::{Capacity, Dimension, Grid, Limit, find_best_points};
+use lbsim_runner::results::Point;
 use serde::Serialize;
 use sim_core::metrics::Metric;
 
-/// What the tables of all slices show.
+/// What the table shows.
 #[derive(Serialize)]
 pub struct ConclusionsJson<'r> {
     metric: &'static str,
@@ -32,32 +33,34 @@ struct LimitJson<'r> {
 impl<'r> ConclusionsJson<'r> {
     /// Collects the conclusions about `metric`.
     pub fn new(grid: &Grid<'r>, metric: &Metric) -> Self {
-        let (mut best, mut limits) = (Vec::new(), Vec::new());
-        for slice in &grid.slices {
-            let rows = &slice.rows;
-            let setting = |last: Option<_>| slice.fixed.iter().copied().chain(last).collect();
-            for points in slice.points_by_column() {
-                let marked = find_best_points(&points, metric);
-                if rows.is_categorical() && !marked.is_empty() {
-                    let column = slice.columns.as_ref();
-                    best.push(BestJson {
-                        setting: setting(column.map(|it| (it.key, it.value_of(marked[0])))),
-                        values: marked.into_iter().map(|it| rows.value_of(it)).collect(),
-                    });
-                }
-            }
-            if let Some(capacity) = Capacity::find(slice, metric) {
-                let by_row = rows.values.iter().zip(capacity.limits);
-                limits.extend(by_row.map(|(row, limit)| LimitJson {
-                    setting: setting(Some((rows.key, *row))),
-                    limit,
-                }));
+        let setting = |point: &'r Point, varied: Option<&Dimension<'_>>| {
+            let others = grid
+                .dimensions()
+                .filter(|it| Some(it.key) != varied.map(|it| it.key));
+            others.map(|it| (it.key, it.value_of(point))).collect()
+        };
+        let mut best = Vec::new();
+        for points in grid.comparisons() {
+            let marked = find_best_points(&points, metric);
+            if let (Some(compared), Some(first)) = (grid.compared(), marked.first()) {
+                best.push(BestJson {
+                    setting: setting(first, Some(compared)),
+                    values: marked.iter().map(|it| compared.value_of(it)).collect(),
+                });
             }
         }
+        let limits = Capacity::find(grid, metric).map_or_else(Vec::new, |it| it.limits);
+        let limits = grid
+            .row_points()
+            .zip(limits)
+            .map(|(point, limit)| LimitJson {
+                setting: setting(point, grid.columns.as_ref()),
+                limit,
+            });
         Self {
             metric: metric.name,
             best,
-            limits,
+            limits: limits.collect(),
         }
     }
 }

@@ -1,13 +1,15 @@
-//! The field `why` in the output of `lbsim run --why --json`.
+//! The field `why` in the output of `--why --json`.
 
 use crate::analysis::experiments::{Effect, Experiment, Explanation, Group, Score};
 use serde::Serialize;
 
 use crate::text::experiments::{argument, describe};
 
-/// The experiments on one policy.
+/// The experiments on one point.
 #[derive(Serialize)]
-pub(super) struct ExplanationJson<'a> {
+pub struct ExplanationJson<'a> {
+    /// The position of the point among all points.
+    point: usize,
     policy: &'a str,
     /// Whether there is anything to explain. If not, there are no experiments.
     is_problem: bool,
@@ -23,6 +25,7 @@ pub(super) struct ExplanationJson<'a> {
 struct ScoreJson {
     failed_or_slow: f64,
     error_rate: f64,
+    good_responses: f64,
     latency_ms_p99: Option<f64>,
 }
 
@@ -57,13 +60,15 @@ impl ScoreJson {
         Self {
             failed_or_slow: score.bad_share(),
             error_rate: score.error_rate,
-            latency_ms_p99: score.p99_ms.map(|it| it.mean),
+            good_responses: score.good_responses(),
+            latency_ms_p99: score.p99_ms.map(|it| it.estimate.mean),
         }
     }
 }
 
 impl<'a> ExplanationJson<'a> {
-    pub(super) fn new(explanation: &'a Explanation) -> Self {
+    /// Collects the results of the experiments.
+    pub fn new(explanation: &'a Explanation) -> Self {
         let to_json = |experiment: &'a Experiment| {
             let mut common = explanation.common.clone();
             common.retain(|(key, _)| experiment.assignments.iter().all(|(other, _)| other != key));
@@ -89,6 +94,7 @@ impl<'a> ExplanationJson<'a> {
             reason,
         });
         Self {
+            point: explanation.point,
             policy: &explanation.policy,
             is_problem: explanation.is_problem,
             slow_ms: explanation.slow_ms,

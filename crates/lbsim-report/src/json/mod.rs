@@ -2,7 +2,7 @@
 
 pub mod comparison;
 pub mod errors;
-mod experiments;
+pub mod experiments;
 pub mod league;
 pub mod point;
 pub mod run;

@@ -34,6 +34,8 @@ struct RunJson<'a> {
     /// The lines of each trace that could not be read.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     traces: &'a [SkippedLines],
+    /// The warnings of the screen. Their wording may change.
+    warnings: &'a [String],
     /// The experiments of `--why`.
     #[serde(skip_serializing_if = "Option::is_none")]
     why: Option<ExplanationJson<'a>>,
@@ -56,6 +58,7 @@ impl<'a> RunJson<'a> {
                 .map(|point| (point.policy.as_str(), PointJson::new(point, &metrics)))
                 .collect(),
             traces: skipped,
+            warnings: &[],
             why: None,
         }
     }
@@ -66,9 +69,11 @@ pub fn document(
     results: &Results,
     assertions: &[Assertion],
     skipped: &[SkippedLines],
+    warnings: &[String],
     explanation: Option<&Explanation>,
 ) -> Value {
     super::versioned(&RunJson {
+        warnings,
         why: explanation.map(ExplanationJson::new),
         ..RunJson::new(results, assertions, skipped)
     })

@@ -1,6 +1,6 @@
 //! States the smallest fleet or the highest load in a table that meets the SLO.
 
-use crate::analysis::comparison::{Capacity, CapacityAxis, Limit, Slice};
+use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit};
 use lbsim_runner::study::Expectation;
 use sim_core::metrics::{Metric, metric};
 use sim_core::util::format::unique;
@@ -10,53 +10,65 @@ use super::labels;
 use crate::format::metrics;
 
 /// Returns the conclusion from a table of `metric`. Most tables have none.
-pub fn conclude(slice: &Slice<'_>, metric: &Metric) -> Vec<String> {
-    if let Some(capacity) = Capacity::find(slice, metric) {
-        describe_capacity(slice, &capacity)
-    } else if slice.points().all(|point| point.mean(metric).is_none()) {
+pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
+    if let Some(capacity) = Capacity::find(grid, metric) {
+        describe_capacity(grid, &capacity)
+    } else if grid.points().all(|point| point.mean(metric).is_none()) {
         vec![format!("No run has a value for {}.", metric.name)]
     } else {
         Vec::new()
     }
 }
 
-fn describe_capacity(slice: &Slice<'_>, capacity: &Capacity<'_>) -> Vec<String> {
-    let limits = unique(capacity.limits.iter());
-    let describe = |limit: &&Limit<'_>| {
-        let value = match limit {
-            Limit::At(value) => *value,
-            Limit::Uncertain { at: None, possibly } => &format!("possibly {possibly}"),
-            Limit::Uncertain {
-                at: Some(at),
-                possibly,
-            } => &format!("{at} (possibly {possibly})"),
-            Limit::None => "none",
-            Limit::Irregular => "no clear limit",
-        };
-        if limits.len() == 1 {
-            return value.to_owned();
-        }
-        let rows = slice.rows.values.iter().zip(&capacity.limits);
-        let names = rows
-            .filter(|(_, other)| other == limit)
-            .map(|(row, _)| labels::row(slice, row));
-        format!("{value} for {}", names.collect::<Vec<_>>().join(", "))
-    };
+fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
     let subject = match capacity.axis {
         CapacityAxis::Load => "Highest tested load",
         CapacityAxis::Servers => "Smallest tested size",
     };
+    let limits: Vec<String> = capacity.limits.iter().map(describe_limit).collect();
     let source = capacity
         .baseline
         .map(|value| format!(" (2x the lowest at {value})"));
     let bounds: Vec<_> = capacity.slo.iter().map(describe_bound).collect();
+    let dimensions = grid.deciding_rows(&capacity.limits);
+    let names = grid
+        .row_points()
+        .map(|it| labels::point(grid, &dimensions, it));
+    let rows: Vec<(&String, String)> = unique(limits.iter().zip(names));
+    let describe = |limit: &String, separator| {
+        let names = rows.iter().filter(|(other, _)| *other == limit);
+        let names: Vec<&str> = names.map(|(_, name)| name.as_str()).collect();
+        format!("{limit} for {}", names.join(separator))
+    };
+    let distinct = unique(limits.iter()).into_iter();
+    let answer = match dimensions.len() {
+        0 => format!(" {}.", limits[0]),
+        1 => {
+            let parts: Vec<_> = distinct.map(|it| describe(it, ", ")).collect();
+            format!(" {}.", parts.join("; "))
+        }
+        _ => {
+            let lines: Vec<_> = distinct.map(|it| describe(it, "; ")).collect();
+            format!("\n  {}", lines.join("\n  "))
+        }
+    };
     vec![
-        format!(
-            "{subject} that meets the SLO: {}.",
-            limits.iter().map(describe).collect::<Vec<_>>().join("; ")
-        ),
+        format!("{subject} that meets the SLO:{answer}"),
         format!("SLO: {}{}.", bounds.join(", "), source.unwrap_or_default()),
     ]
+}
+
+fn describe_limit(limit: &Limit<'_>) -> String {
+    match limit {
+        Limit::At(value) => (*value).to_owned(),
+        Limit::Uncertain { at: None, possibly } => format!("possibly {possibly}"),
+        Limit::Uncertain {
+            at: Some(at),
+            possibly,
+        } => format!("{at} (possibly {possibly})"),
+        Limit::None => "none".to_owned(),
+        Limit::Irregular => "no clear limit".to_owned(),
+    }
 }
 
 fn describe_bound(bound: &Expectation) -> String {

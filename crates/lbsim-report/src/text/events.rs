@@ -1,16 +1,17 @@
 //! Formats the table of a scenario with faults: the results of each period between them.
 
+use crate::analysis::comparison::Reading;
 use crate::analysis::events::{Period, PeriodSummary, ServiceEvent};
 use lbsim_runner::results::Point;
 use sim_core::config::Model;
+use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
-use sim_core::util::statistics::Interval;
 use sim_core::util::time::Nanos;
 
-use super::results_table::{BEST_SYMBOL, describe_best};
-use crate::format;
+use super::results_table::{BEST_SYMBOL, PASSED_OVER_LEGEND, describe_best};
 use crate::format::number::{self, EstimateParts, percentage};
 use crate::format::table::{Column, Table};
+use crate::format::{self, metrics};
 
 /// Formats the `periods` of one scenario, whose policies are `points`, with a legend.
 ///
@@ -34,7 +35,7 @@ pub fn render(periods: &[Period], points: &[Point]) -> String {
     symbols.push("P99 in ms".to_owned());
     let mut legend = vec![symbols.join("   ")];
     if summaries.iter().any(|it| is_lowest_p99_passed_over(it)) {
-        legend.push("A policy with clearly more errors never has the best P99".to_owned());
+        legend.push(PASSED_OVER_LEGEND.to_owned());
     }
     legend.push(
         "NOTICED: the time until all load balancers had marked the machines as up or down"
@@ -47,7 +48,7 @@ pub fn render(periods: &[Period], points: &[Point]) -> String {
 fn is_lowest_p99_passed_over(summaries: &[PeriodSummary]) -> bool {
     let lowest_ms = |is_best: bool| {
         let policies = summaries.iter().filter(|it| it.has_best_p99 == is_best);
-        let values = policies.filter_map(|it| Some(it.p99_ms?.mean));
+        let values = policies.filter_map(|it| Some(it.p99_ms?.estimate.mean));
         values.reduce(f64::min)
     };
     matches!((lowest_ms(false), lowest_ms(true)), (Some(other), Some(best)) if other < best)
@@ -144,30 +145,31 @@ fn time(seconds: Option<f64>) -> String {
 
 /// Builds the columns of the results. A row without a summary stays empty.
 fn result_columns(rows: &[Option<&PeriodSummary>]) -> [Column; 3] {
-    let column = |header: &str, get: fn(&PeriodSummary) -> (Option<Interval>, bool)| {
-        let to_cell = |row: Option<&PeriodSummary>| match row.map(get) {
-            None => EstimateParts::default(),
-            Some((None, _)) => EstimateParts {
-                mean: "-".to_owned(),
-                half_width: None,
-            },
-            Some((Some(estimate), is_best)) => {
-                let mut parts = number::estimate(estimate);
-                // In front, the mark needs no room in a column of short numbers.
-                parts
-                    .mean
-                    .insert_str(0, if is_best { BEST_SYMBOL } else { "" });
-                parts
-            }
+    let column =
+        |header: &str, id: MetricId, get: fn(&PeriodSummary) -> (Option<Reading>, bool)| {
+            let to_cell = |row: Option<&PeriodSummary>| match row.map(get) {
+                None => EstimateParts::default(),
+                Some((reading, is_best)) => {
+                    let mut parts = metrics::format_reading(id.metric(), reading);
+                    // In front, the mark needs no room in a column of short numbers.
+                    parts
+                        .mean
+                        .insert_str(0, if is_best { BEST_SYMBOL } else { "" });
+                    parts
+                }
+            };
+            Column::numbers(header, number::align(rows.iter().copied().map(to_cell)))
         };
-        Column::numbers(header, number::align(rows.iter().copied().map(to_cell)))
-    };
     let rate =
         |row: Option<&PeriodSummary>| row.map_or(String::new(), |it| percentage(it.error_rate));
     [
-        column("ERRORS", |it| (it.errors, it.has_best_errors)),
+        column("ERRORS", MetricId::Errors, |it| {
+            (it.errors, it.has_best_errors)
+        }),
         Column::numbers("RATE", rows.iter().copied().map(rate)),
-        column("P99", |it| (it.p99_ms, it.has_best_p99)),
+        column("P99", MetricId::LatencyMsP99, |it| {
+            (it.p99_ms, it.has_best_p99)
+        }),
     ]
 }
 

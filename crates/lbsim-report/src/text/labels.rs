@@ -1,19 +1,20 @@
 //! The names of axes, of their values and of policy parameters in tables and figures.
 
-use crate::analysis::comparison::{Dimension, Slice};
+use crate::analysis::comparison::{Dimension, Grid};
+use crate::analysis::dependencies::fault_name;
 use lbsim_runner::results::Point;
 use lbsim_runner::sweep::file::FAULTS;
-use sim_core::config::PolicyConfig;
+use lbsim_runner::sweep::values::parse_value;
+use sim_core::config::{Fault, Model, PolicyConfig};
+use sim_core::settings::{TomlNode, Value, join};
 use sim_core::util::format::unique;
 
 /// A value that is a table or a list is replaced by a number if it has more characters than this.
 const MAX_VALUE_CHARS: usize = 24;
 
-/// Names an axis of a slice in words. An uncommon axis keeps its key.
-pub fn axis<'k>(key: &'k str, slice: &Slice<'_>) -> &'k str {
-    let has_one_group = slice
-        .points()
-        .all(|point| point.scenario.servers.len() == 1);
+/// Names an axis of a grid in words. An uncommon axis keeps its key.
+pub fn axis<'k>(key: &'k str, grid: &Grid<'_>) -> &'k str {
+    let has_one_group = grid.points().all(|point| point.scenario.servers.len() == 1);
     match key {
         "nodes.count" => "load balancers",
         "heartbeat.interval" => "heartbeat interval",
@@ -28,8 +29,14 @@ pub fn axis<'k>(key: &'k str, slice: &Slice<'_>) -> &'k str {
     }
 }
 
-/// Formats a value of a dimension. A long table becomes a number, which [`footnotes`] explains.
-pub fn value(dimension: &Dimension<'_>, value: &str) -> String {
+/// Formats a value of a dimension. A fault is named by its kind and by what differs, and a long table
+/// becomes a number. [`footnotes`] spells them out.
+pub fn value(grid: &Grid<'_>, dimension: &Dimension<'_>, value: &str) -> String {
+    if dimension.key == FAULTS
+        && let Some(name) = name_faults(grid, dimension, value)
+    {
+        return name;
+    }
     let text = compact(value);
     match dimension.values.iter().position(|other| *other == value) {
         Some(index) if value.starts_with(['{', '[']) && text.chars().count() > MAX_VALUE_CHARS => {
@@ -39,60 +46,115 @@ pub fn value(dimension: &Dimension<'_>, value: &str) -> String {
     }
 }
 
-/// Names a row of a slice. A bare number would look like a column, so it gets its axis.
-pub fn row(slice: &Slice<'_>, text: &str) -> String {
-    let label = value(&slice.rows, text);
-    if slice.rows.is_categorical() {
-        label
+/// Names the values that a point has in `dimensions`: `round_robin, fault=crash`. Only the
+/// alternatives speak for themselves.
+pub fn point(grid: &Grid<'_>, dimensions: &[&Dimension<'_>], point: &Point) -> String {
+    let name = |dimension: &&Dimension<'_>| {
+        let label = value(grid, dimension, dimension.value_of(point));
+        if dimension.is_alternative() {
+            label
+        } else {
+            format!("{}={label}", axis(dimension.key, grid))
+        }
+    };
+    dimensions.iter().map(name).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the kind of each fault of a scenario.
+pub fn fault_kinds(scenario: &Model) -> Vec<String> {
+    let names = scenario.faults.iter().map(fault_name);
+    names.map(str::to_owned).collect()
+}
+
+/// Names the faults of one value of their axis: their kinds, with the settings in which they differ
+/// from other values of the same kinds. Returns `None` if that does not tell them apart.
+fn name_faults(grid: &Grid<'_>, axis: &Dimension<'_>, value: &str) -> Option<String> {
+    let scenario = |value: &str| {
+        let point = grid.points().find(|point| axis.value_of(point) == value)?;
+        Some(&point.scenario.model)
+    };
+    let settings = |scenario: &Model| -> Vec<Vec<String>> {
+        let written = scenario.to_value();
+        let tables = written.get(FAULTS).map_or(&[][..], |it| it.items());
+        let list = |(fault, table): (&Fault, &TomlNode)| {
+            let prefix = format!("{}.", fault.kind.name());
+            let all = flatten("", table).into_iter().filter(|it| it.contains('='));
+            all.map(|it| it.trim_start_matches(&prefix).to_owned())
+                .collect()
+        };
+        scenario.faults.iter().zip(tables).map(list).collect()
+    };
+    let kinds = fault_kinds(scenario(value)?);
+    let others = axis
+        .values
+        .iter()
+        .filter(|it| **it != value)
+        .filter_map(|it| scenario(it));
+    let others: Vec<_> = others
+        .filter(|it| fault_kinds(it) == kinds)
+        .map(settings)
+        .collect();
+    let mut differences = settings(scenario(value)?);
+    if others.contains(&differences) {
+        return None;
+    }
+    let mut names = Vec::new();
+    for (index, (kind, differences)) in kinds.iter().zip(&mut differences).enumerate() {
+        differences.retain(|it| others.iter().any(|other| !other[index].contains(it)));
+        names.push(match &differences[..] {
+            [] => kind.clone(),
+            _ => format!("{kind}({})", differences.join(",")),
+        });
+    }
+    Some(if names.is_empty() {
+        "none".to_owned()
     } else {
-        format!("{}={label}", axis(slice.rows.key, slice))
+        names.join("+")
+    })
+}
+
+/// Lists the keys below `path` as `key=value`, and an empty table as its path.
+fn flatten(path: &str, value: &Value) -> Vec<String> {
+    match value {
+        Value::Table(entries) if entries.is_empty() => vec![path.to_owned()],
+        Value::Table(entries) => {
+            let below = entries
+                .iter()
+                .map(|it| flatten(&join(path, &it.key), &it.node));
+            below.flatten().collect()
+        }
+        Value::Float(number) => vec![format!("{path}={number}")],
+        _ => vec![format!("{path}={value}").replace('"', "")],
     }
 }
 
 /// Shortens `{ random = { size = 8 } }` to `random.size=8`, and an empty table to `on`.
-fn compact(value: &str) -> String {
-    fn flatten(path: &str, value: &toml::Value) -> String {
-        match value {
-            toml::Value::Table(table) if table.is_empty() && path.is_empty() => "on".to_owned(),
-            toml::Value::Table(table) if table.is_empty() => path.to_owned(),
-            toml::Value::Table(table) => {
-                let entries = table
-                    .iter()
-                    .map(|(key, value)| flatten(&sim_core::settings::join(path, key), value));
-                entries.collect::<Vec<_>>().join(",")
-            }
-            value => format!("{path}={value}").replace('"', ""),
-        }
+fn compact(text: &str) -> String {
+    let value = parse_value(text);
+    if value == Value::default() {
+        "on".to_owned()
+    } else if value.entries().is_empty() {
+        text.to_owned()
+    } else {
+        flatten("", &value).join(",")
     }
-    match value.parse::<toml::Value>() {
-        Ok(table) if table.is_table() => flatten("", &table),
-        _ => value.to_owned(),
-    }
-}
-
-/// Names the values that distinguish a slice from the others: `gossip = off, nodes.count = 4`.
-pub fn slice(slice: &Slice<'_>) -> String {
-    let parts = slice
-        .fixed
-        .iter()
-        .map(|(key, value)| format!("{key} = {}", compact(value)));
-    parts.collect::<Vec<_>>().join(", ")
 }
 
 /// Spells out the values that are shown as numbers, and names the policy parameters that are not
 /// the defaults.
-pub fn footnotes(slice: &Slice<'_>) -> Vec<String> {
+pub fn footnotes(grid: &Grid<'_>) -> Vec<String> {
     let mut lines = Vec::new();
-    for dimension in slice.columns.iter().chain([&slice.rows]) {
+    let followers = grid.dimensions().flat_map(|it| grid.followers(it));
+    for dimension in grid.dimensions().chain(followers) {
         for text in &dimension.values {
-            let label = value(dimension, text);
-            if label != compact(text) {
-                lines.push(format!("{} {label} is {text}", dimension.key));
+            let label = value(grid, dimension, text);
+            if label.len() < compact(text).len() {
+                lines.push(format!("{} {label} is {text}", axis(dimension.key, grid)));
             }
         }
     }
-    for policy in unique(slice.points().map(|point| &point.policy)) {
-        let mut points = slice.points().filter(|point| point.policy == *policy);
+    for policy in unique(grid.points().map(|point| &point.policy)) {
+        let mut points = grid.points().filter(|point| point.policy == *policy);
         let mut parameters = points.next().map(changed_parameters).unwrap_or_default();
         // The others are the values of an axis, or part of the policy's label.
         for other in points.map(changed_parameters) {

@@ -1,6 +1,6 @@
 //! The lower bound of the latency in tables and figures.
 
-use crate::analysis::comparison::Slice;
+use crate::analysis::comparison::Grid;
 use lbsim_runner::results::Point;
 use sim_core::metrics::{LowerBound, Metric};
 use sim_core::util::statistics::Interval;
@@ -27,12 +27,11 @@ pub fn value_ms(points: &[&Point], metric: &Metric) -> Option<f64> {
 
 /// Returns the bound of each column, if all have one. Other rows than policies may differ in their
 /// servers, so they have none.
-pub fn by_column(slice: &Slice<'_>, metric: &Metric) -> Option<Vec<f64>> {
-    if !slice.rows.is_policy() {
+pub fn by_column(grid: &Grid<'_>, metric: &Metric) -> Option<Vec<f64>> {
+    if !grid.has_policy_rows() {
         return None;
     }
-    slice
-        .points_by_column()
+    grid.points_by_column()
         .map(|points| value_ms(&points, metric))
         .collect()
 }

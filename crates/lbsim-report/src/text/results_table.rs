@@ -3,62 +3,43 @@
 use std::iter::once;
 
 use crate::analysis::comparison::{
-    Capacity, CapacityAxis, Dimension, Slice, best_first, error_rate, find_best_points, meets_slo,
+    Capacity, CapacityAxis, DEFAULT_MAX_ERROR_RATE, Dimension, Grid, Reading, best_first,
+    error_rate, find_best_points, meets_slo,
 };
 use lbsim_runner::results::Point;
 use lbsim_runner::study::Expectation;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::settings::units::format_duration;
+use sim_core::util::format::unique;
 
 use super::{labels, lower_bound};
 use crate::format::number::{self, EstimateParts, percentage, pluralize};
 use crate::format::table::{Column, Table};
-use crate::format::{metrics, style};
+use crate::format::{join_truncated, metrics, style};
 
-/// A reason to read the value of a point with care.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
-    /// Requests failed, and most failed requests have no latency.
-    Errors,
-    /// The queues kept growing, so the value depends on the length of the run.
-    Overload,
-    /// The runs are too short for their confidence interval to hold.
-    TooShort,
-}
-
-impl Mark {
-    /// Returns the marks of a point.
-    pub fn of(point: &Point) -> Vec<Self> {
-        let is_overloaded = point.verdict().is_some_and(|verdict| !verdict.is_steady());
-        let marks = [
-            (error_rate(point) > 0.0).then_some(Self::Errors),
-            is_overloaded.then_some(Self::Overload),
-            // Queues that grow below capacity may level off in a longer run.
-            (point.verdict() != Some(Verdict::Overloaded) && point.too_short())
-                .then_some(Self::TooShort),
-        ];
-        marks.into_iter().flatten().collect()
-    }
-
-    /// Returns the words for the mark in a legend.
-    pub const fn meaning(self) -> &'static str {
-        match self {
-            Self::Errors => "has errors",
-            Self::Overload => "no steady state",
-            Self::TooShort => "runs too short",
-        }
-    }
-}
-
-/// Marks the best values of a column.
+/// Marks the best of the policies, variants or designs.
 pub const BEST_SYMBOL: &str = "*";
-const ERRORS_SYMBOL: &str = "!";
-/// A latency is put in parentheses instead.
-const OVERLOAD_SYMBOL: &str = "^";
-const UNSTEADY_SYMBOL: &str = "( )";
 const TOO_SHORT_SYMBOL: &str = "~";
-const MISSED_SLO_SYMBOL: &str = "x";
+/// Explains the sign before a lower bound.
+pub const LOWER_BOUND_LEGEND: &str = "> still growing when the run ends";
+
+/// Explains why the lowest latency has no [`BEST_SYMBOL`].
+pub const PASSED_OVER_LEGEND: &str = "A latency with clearly more errors is never the best.";
+
+/// Returns whether the runs of a point are too short for their confidence intervals to hold. Queues
+/// that grow below capacity may level off in a longer run, but an overload does not.
+pub fn is_too_short(point: &Point) -> bool {
+    point.verdict() != Some(Verdict::Overloaded) && point.too_short()
+}
+
+/// Returns whether a point has more errors than its SLO allows, or than the default SLO if its own
+/// sets no limit.
+pub fn exceeds_error_limit(point: &Point) -> bool {
+    let mut bounds = point.scenario.slo.iter();
+    let stated = bounds.find(|bound| bound.metric == MetricId::ErrorRate.name());
+    error_rate(point) > stated.map_or(DEFAULT_MAX_ERROR_RATE, |it| it.bound)
+}
 
 /// Returns the meaning of [`BEST_SYMBOL`] in a table of `points`.
 pub fn describe_best<'p>(mut points: impl Iterator<Item = &'p Point>) -> &'static str {
@@ -78,7 +59,7 @@ pub const fn describe_unsteady(verdict: Verdict) -> Option<&'static str> {
     }
 }
 
-/// A slice of the results, formatted.
+/// A grid, formatted.
 pub struct ResultsTable {
     /// What the cells show, if the headers do not say it.
     pub title: Option<String>,
@@ -86,62 +67,58 @@ pub struct ResultsTable {
     pub table: Table,
     /// The explanations of its marks and labels.
     pub footnotes: Vec<String>,
+    /// Whether it fits its width with all intervals.
+    has_room: bool,
 }
 
 impl ResultsTable {
-    /// Returns whether a slice has one row per point, with room for several metrics.
-    pub const fn is_list(slice: &Slice<'_>) -> bool {
-        slice.columns.is_none() || slice.cells.len() == 1
+    /// Returns whether a grid has one row per point, with room for several metrics.
+    pub const fn is_list(grid: &Grid<'_>) -> bool {
+        grid.columns.is_none() || grid.rows.is_empty()
     }
 
-    /// Formats the first of `shown` for each point of a slice. A list shows the others too.
-    /// Intervals and minor columns are left out if the table would be wider than `width`.
-    pub fn new(slice: &Slice<'_>, shown: &[&'static Metric], width: usize) -> Self {
-        let metric = shown[0];
-        let capacity = Capacity::find(slice, metric);
-        let mut builder = Builder {
-            slice,
-            metric,
+    /// Formats the `shown` metrics of all points: as one list, or as one matrix per metric.
+    /// Intervals and minor columns are left out if a table would be wider than `width`.
+    pub fn all(grid: &Grid<'_>, shown: &[&'static Metric], width: usize) -> Vec<Self> {
+        let capacity = Capacity::find(grid, shown[0]);
+        let new_builder = || Builder {
+            grid,
             slo: capacity.as_ref().map(|it| &it.slo[..]),
+            width,
             legend: Vec::new(),
+            explained: 0,
         };
-        let has_intervals = slice
-            .points()
-            .any(|point| metrics::cell(point, metric).half_width.is_some());
-        let (title, columns) = match &slice.columns {
-            Some(axis) if Self::is_list(slice) => (
-                None,
-                builder.list(axis, &slice.points().collect::<Vec<_>>(), shown),
-            ),
-            Some(axis) => {
-                let mut title = metrics::label_with_unit(metric);
-                let mut columns = builder.matrix(axis, true);
-                if Column::total_width(&columns) > width {
-                    columns = builder.matrix(axis, false);
-                } else if has_intervals {
-                    title += " ± 95% confidence interval";
-                }
-                if !slice.rows.is_policy() && slice.rows.is_categorical() {
-                    title.extend([", one row per ", labels::axis(slice.rows.key, slice)]);
-                }
-                (Some(title), columns)
+        let mut tables = Vec::new();
+        if let Some(axis) = &grid.columns
+            && !Self::is_list(grid)
+        {
+            tables = new_builder().matrices(axis, shown);
+            // Names are long and few, so they read better as rows than as a table in pieces.
+            if axis.is_categorical() && tables.iter().any(|it| !it.has_room) {
+                tables.clear();
             }
-            None => (
-                None,
-                builder.list(&slice.rows, &best_first(slice.points(), metric), shown),
-            ),
-        };
-        if title.is_none() && has_intervals {
-            builder.explain("±", "95% confidence interval");
         }
-        builder.legend.sort();
-        let legend = (!builder.legend.is_empty()).then(|| builder.legend.join("   "));
-        Self {
-            title,
-            table: Table::fitting(columns, width),
-            footnotes: legend.into_iter().chain(labels::footnotes(slice)).collect(),
+        if tables.is_empty() {
+            tables.push(new_builder().list(shown));
         }
+        if let Some(last) = tables.last_mut() {
+            last.footnotes.extend(labels::footnotes(grid));
+        }
+        tables
     }
+}
+
+/// Returns whether a latency is the best of its comparison although another is lower.
+fn is_lowest_passed_over(grid: &Grid<'_>, metric: &Metric) -> bool {
+    let lowest = |points: &[&Point]| {
+        points
+            .iter()
+            .filter_map(|it| it.mean(metric))
+            .reduce(f64::min)
+    };
+    let mut comparisons = grid.comparisons().into_iter();
+    metric.id.is_latency()
+        && comparisons.any(|all| lowest(&all) < lowest(&find_best_points(&all, metric)))
 }
 
 /// Returns the warnings about the length of the runs of `points`.
@@ -153,10 +130,10 @@ pub fn describe_run_lengths<'p>(points: impl Iterator<Item = &'p Point>) -> Vec<
         .collect()
 }
 
-/// Says how long the runs should be, if any of `points` has the mark [`Mark::TooShort`].
+/// Says how long the runs should be, if [`is_too_short`] holds for any of `points`.
 fn describe_short_runs(points: &[&Point]) -> Option<String> {
     let mut marked = points.to_vec();
-    marked.retain(|point| Mark::of(point).contains(&Mark::TooShort));
+    marked.retain(|point| is_too_short(point));
     let is_at_capacity = |point: &&Point| {
         let scenario = &point.scenario;
         !scenario.is_autoscaled() && scenario.offered_per_s() >= Some(scenario.capacity_per_s())
@@ -204,135 +181,243 @@ fn describe_unequal_runs(points: &[&Point]) -> Option<String> {
 }
 
 struct Builder<'a> {
-    slice: &'a Slice<'a>,
-    metric: &'static Metric,
+    grid: &'a Grid<'a>,
     /// The SLO of a question about capacity. It replaces that of the scenario.
     slo: Option<&'a [Expectation]>,
+    /// The width that the table should not exceed.
+    width: usize,
     /// The symbols that the cells use, with their meanings.
     legend: Vec<String>,
+    /// How many entries of the legend are below earlier tables.
+    explained: usize,
 }
 
 impl Builder<'_> {
     /// Builds one row per point, and one column per metric.
-    fn list(
-        &mut self,
-        dimension: &Dimension<'_>,
-        points: &[&Point],
-        shown: &[&'static Metric],
-    ) -> Vec<Column> {
+    fn list(mut self, shown: &[&'static Metric]) -> ResultsTable {
+        let grid = self.grid;
+        let is_one_scenario = grid.columns.is_none() && grid.has_policy_rows();
+        let is_ranking = grid.comparisons().len() == 1;
+        let points = &if is_ranking {
+            best_first(grid.points(), shown[0])
+        } else {
+            grid.groups_along(grid.innermost()).concat()
+        };
+        let has_bound = is_one_scenario && lower_bound::cell(points, shown[0]).is_some();
         let bound = |metric| {
-            if dimension.is_policy() {
+            if has_bound {
                 lower_bound::cell(points, metric)
             } else {
                 None
             }
         };
-        let has_bound = bound(self.metric).is_some();
-        let names = points
-            .iter()
-            .map(|point| labels::value(dimension, dimension.value_of(point)));
-        let header = if dimension.is_policy() {
-            "POLICY"
-        } else {
-            labels::axis(dimension.key, self.slice)
-        };
+        let mut columns = self.label_columns(grid.dimensions(), points, has_bound);
+        let label_count = columns.len();
         let cells: Vec<_> = points.iter().copied().map(Some).collect();
-        let mut columns = vec![
-            Column::text(
-                header,
-                names.chain(has_bound.then(|| style::dim(lower_bound::LABEL))),
-            ),
-            self.column(
-                (&metrics::header(self.metric), self.metric),
-                &cells,
-                bound(self.metric),
-                true,
-            ),
-        ];
-        if self.slice.columns.is_none() && points.len() > 1 {
-            columns.extend(difference_column(points, self.metric));
-        }
-        for metric in &shown[1..] {
-            let header = metrics::header(metric);
-            columns.push(self.column((&header, metric), &cells, None, true));
+        for (index, metric) in shown.iter().enumerate() {
+            let style = CellStyle {
+                best: &grid.best(metric),
+                marks_short_runs: index == 0,
+                ..CellStyle::plain(metric)
+            };
+            columns.push(self.column(&metrics::header(metric), &style, &cells, bound(metric)));
+            if index == 0 && is_ranking {
+                columns.extend(difference_column(points, &style));
+            }
         }
         let is_new = |metric: &Metric| shown.iter().all(|other| other.name != metric.name);
-        let means = |metric: &'static Metric| {
-            let cells = points.iter().map(|point| metrics::mean_cell(point, metric));
-            Column::numbers(
-                metrics::header(metric),
-                cells.chain(if has_bound { bound(metric) } else { None }),
-            )
-        };
-        let secondary = metrics::secondary(&points[0].scenario).into_iter();
-        columns.extend(
-            secondary
-                .filter(|it| is_new(it))
-                .map(|it| means(it).optional()),
-        );
-        if CapacityAxis::from_key(dimension.key).is_some() && is_new(MetricId::Utilization.metric())
-        {
+        for metric in metrics::secondary(&points[0].scenario) {
+            if is_new(metric) {
+                let cells = points.iter().map(|point| metrics::mean_cell(point, metric));
+                let column = Column::numbers(metrics::header(metric), cells.chain(bound(metric)));
+                columns.push(column.optional());
+            }
+        }
+        let varies_capacity = grid
+            .dimensions()
+            .any(|it| CapacityAxis::from_key(it.key).is_some());
+        if varies_capacity && is_new(MetricId::Utilization.metric()) {
             let cells = points
                 .iter()
                 .map(|point| highest_utilization(point).unwrap_or_default());
             columns.push(Column::numbers("UTILIZATION", cells));
         }
-        if is_new(MetricId::ErrorRate.metric()) {
-            columns.push(means(MetricId::ErrorRate.metric()));
+        let errors = MetricId::ErrorRate.metric();
+        if is_new(errors) {
+            let style = CellStyle::plain(errors);
+            columns.push(self.column(&metrics::header(errors), &style, &cells, None));
         }
-        if let Some(results) = points
-            .iter()
-            .map(|point| self.meets_slo(point))
-            .collect::<Option<Vec<_>>>()
-        {
-            let word = |is_met| {
-                if is_met {
-                    style::pass("met")
-                } else {
-                    style::warn("missed")
-                }
-            };
-            columns.push(Column::text("SLO", results.into_iter().map(word)));
+        let verdict = |point: &&Point| match self.meets_slo(point) {
+            Some(true) => style::pass("met"),
+            Some(false) => style::warn("missed"),
+            None => String::new(),
+        };
+        columns.extend(text_column("SLO", points.iter().map(verdict)));
+        columns.extend(text_column("STATUS", points.iter().map(|it| status(it))));
+        let mut with_intervals = shown.iter().chain([&errors]);
+        if with_intervals.any(|metric| self.has_intervals(metric)) {
+            self.explain("± 95% confidence interval".to_owned());
         }
-        let statuses: Vec<String> = points.iter().map(|point| status(point)).collect();
-        if statuses.iter().any(|status| !status.is_empty()) {
-            columns.push(Column::text("STATUS", statuses));
-        }
-        columns
+        let table = Table::fitting(columns, self.width).labels(label_count);
+        self.finish(table, shown)
     }
 
-    /// Builds one column per value of `axis`, and one with the errors of each row.
-    fn matrix(&mut self, axis: &Dimension<'_>, has_intervals: bool) -> Vec<Column> {
-        let Slice { rows, cells, .. } = self.slice;
-        let bounds = lower_bound::by_column(self.slice, self.metric);
-        let names = rows
-            .values
-            .iter()
-            .map(|value| labels::row(self.slice, value));
-        let bound_name = bounds.is_some().then(|| style::dim(lower_bound::LABEL));
-        let mut columns = vec![Column::text(
-            labels::axis(axis.key, self.slice),
-            names.chain(bound_name),
-        )];
-        for (index, value) in axis.values.iter().enumerate() {
-            let points: Vec<_> = cells.iter().map(|row| row[index]).collect();
-            let bound = bounds
-                .as_ref()
-                .map(|bounds| lower_bound::format(bounds[index]));
-            let header = labels::value(axis, value);
-            columns.push(self.column((&header, self.metric), &points, bound, has_intervals));
+    /// Builds one matrix per metric. A latency can be low because requests fail, so the errors are
+    /// always shown: in a column while they are within the SLO, and otherwise in a matrix.
+    fn matrices(mut self, axis: &Dimension<'_>, shown: &[&Metric]) -> Vec<ResultsTable> {
+        let lacks_errors = !shown.iter().any(|it| metrics::counts_errors(it));
+        let adds_errors = lacks_errors && self.grid.points().any(exceeds_error_limit);
+        let mut summary = self.summarize_rows(axis, lacks_errors && !adds_errors);
+        let mut tables = Vec::new();
+        for metric in shown {
+            let style = CellStyle {
+                best: &self.grid.best(metric),
+                marks_short_runs: tables.is_empty(),
+                ..CellStyle::plain(metric)
+            };
+            tables.push(self.matrix(axis, style, &std::mem::take(&mut summary)));
         }
-        if !self.shows_errors() && self.slice.points().any(|point| error_rate(point) > 0.0) {
+        if adds_errors {
+            tables.push(self.matrix(axis, CellStyle::plain(MetricId::ErrorRate.metric()), &[]));
+        }
+        tables
+    }
+
+    /// Builds one column per value of `axis`, followed by those of `summary`.
+    fn matrix(
+        &mut self,
+        axis: &Dimension<'_>,
+        style: CellStyle<'_>,
+        summary: &[Column],
+    ) -> ResultsTable {
+        let metric = style.metric;
+        let grid = self.grid;
+        let bounds = lower_bound::by_column(grid, metric);
+        let rows: Vec<_> = grid.row_points().collect();
+        let names = self.label_columns(grid.rows.iter(), &rows, bounds.is_some());
+        let mut build = |has_intervals| {
+            let style = CellStyle {
+                has_intervals,
+                ..style
+            };
+            let mut columns = names.clone();
+            for (index, value) in axis.values.iter().enumerate() {
+                let points: Vec<_> = grid.cells.iter().map(|row| row[index]).collect();
+                let bound = bounds.as_ref().map(|it| lower_bound::format(it[index]));
+                columns.push(self.column(
+                    &labels::value(grid, axis, value),
+                    &style,
+                    &points,
+                    bound,
+                ));
+            }
+            columns.extend_from_slice(summary);
+            Table::fitting(columns, self.width)
+                .labels(names.len())
+                .group(names.len(), labels::axis(axis.key, grid))
+        };
+        let [mut table, without_intervals] = [true, false].map(&mut build);
+        let has_room = table.width() <= self.width;
+        let mut title = metrics::label_with_unit(metric);
+        if !has_room {
+            table = without_intervals;
+        } else if self.has_intervals(metric) {
+            title += " ± 95% confidence interval";
+        }
+        ResultsTable {
+            title: Some(title),
+            has_room,
+            ..self.finish(table, &[metric])
+        }
+    }
+
+    /// Builds the columns that say what the cells of a matrix cannot: the errors of each row if
+    /// `shows_errors`, and the values of `axis` at which it misses the SLO or has a status.
+    fn summarize_rows(&self, axis: &Dimension<'_>, shows_errors: bool) -> Vec<Column> {
+        let grid = self.grid;
+        let rows = || {
+            grid.cells
+                .iter()
+                .map(|row| row.iter().flatten().copied().collect::<Vec<_>>())
+        };
+        // Says where in a row `text` holds, unless it does everywhere.
+        let locate = |text: &str, row: &[&Point], holds: &dyn Fn(&Point) -> bool| {
+            let values: Vec<String> = (row.iter().filter(|point| holds(point)))
+                .map(|point| labels::value(grid, axis, axis.value_of(point)))
+                .collect();
+            if values.len() == row.len() {
+                text.to_owned()
+            } else {
+                format!("{text} at {}", join_truncated(&values))
+            }
+        };
+        let verdict = |row: Vec<&Point>| {
+            let misses = |point: &Point| self.meets_slo(point) == Some(false);
+            if row.iter().any(|point| misses(point)) {
+                locate(&style::warn("missed"), &row, &misses)
+            } else if self.meets_slo(row[0]).is_some() {
+                style::pass("met")
+            } else {
+                String::new()
+            }
+        };
+        let statuses = |row: Vec<&Point>| {
+            let texts = unique(
+                row.iter()
+                    .map(|point| status(point))
+                    .filter(|it| !it.is_empty()),
+            );
+            let located = texts
+                .iter()
+                .map(|text| locate(text, &row, &|it| status(it) == *text));
+            located.collect::<Vec<_>>().join("; ")
+        };
+        let mut columns = Vec::new();
+        if shows_errors && grid.points().any(|point| error_rate(point) > 0.0) {
+            let highest = |row: Vec<&Point>| row.into_iter().map(error_rate).fold(0.0, f64::max);
             columns.push(Column::numbers(
-                metrics::header(MetricId::ErrorRate.metric()),
-                cells.iter().map(|row| describe_errors(row)),
+                "MAX ERROR RATE",
+                rows().map(highest).map(percentage),
             ));
         }
+        columns.extend(text_column("SLO", rows().map(verdict)));
+        columns.extend(text_column("STATUS", rows().map(statuses)));
         columns
     }
 
-    fn shows_errors(&self) -> bool {
-        metrics::counts_errors(self.metric)
+    /// Builds the columns that name `points`: one per dimension, and one per key that follows it. A
+    /// value is left out while it and those before it are the same as in the row above.
+    fn label_columns<'d>(
+        &'d self,
+        dimensions: impl Iterator<Item = &'d Dimension<'d>>,
+        points: &[&Point],
+        has_bound: bool,
+    ) -> Vec<Column> {
+        let grid = self.grid;
+        let mut repeats: Vec<bool> = (0..points.len()).map(|row| row > 0).collect();
+        let mut columns = Vec::new();
+        for dimension in dimensions {
+            for (repeats, [above, point]) in repeats[1..].iter_mut().zip(points.array_windows()) {
+                *repeats &= dimension.value_of(above) == dimension.value_of(point);
+            }
+            for shown in once(dimension).chain(grid.followers(dimension)) {
+                let names = points.iter().zip(&repeats).map(|(point, repeats)| {
+                    if *repeats {
+                        String::new()
+                    } else {
+                        labels::value(grid, shown, shown.value_of(point))
+                    }
+                });
+                let header = if shown.is_policy() {
+                    "POLICY"
+                } else {
+                    labels::axis(shown.key, grid)
+                };
+                let bound = has_bound.then(|| style::dim(lower_bound::LABEL));
+                columns.push(Column::text(header, names.chain(bound)));
+            }
+        }
+        columns
     }
 
     /// Returns `None` if there is no SLO.
@@ -341,39 +426,33 @@ impl Builder<'_> {
         (!slo.is_empty()).then(|| meets_slo(point, slo))
     }
 
+    fn has_intervals(&self, metric: &Metric) -> bool {
+        let mut cells = self.grid.points().map(|point| metrics::cell(point, metric));
+        cells.any(|cell| cell.half_width.is_some())
+    }
+
     /// Formats a metric of each point with its marks, followed by `bound`.
     fn column(
         &mut self,
-        (header, metric): (&str, &Metric),
+        header: &str,
+        style: &CellStyle<'_>,
         points: &[Option<&Point>],
         bound: Option<String>,
-        has_intervals: bool,
     ) -> Column {
         let without_interval = |mean| EstimateParts {
             mean,
             half_width: None,
         };
         let estimates = points.iter().map(|point| match point {
-            Some(point) if has_intervals => metrics::cell(point, metric),
-            Some(point) => without_interval(metrics::mean_cell(point, metric)),
+            Some(point) if style.has_intervals => metrics::cell(point, style.metric),
+            Some(point) => without_interval(metrics::mean_cell(point, style.metric)),
             None => EstimateParts::default(),
         });
         let estimates = number::align(estimates.chain(bound.map(without_interval)));
-        let (mut best, mut symbols) = (Vec::new(), Vec::new());
-        if self.slice.rows.is_categorical() && self.slice.cells.len() > 1 {
-            let present: Vec<&Point> = points.iter().flatten().copied().collect();
-            best = find_best_points(&present, metric);
-        }
-        for point in points {
-            let mut text = String::new();
-            if let Some(point) = point {
-                if best.iter().any(|other| std::ptr::eq(*other, *point)) {
-                    text += self.explain(BEST_SYMBOL, describe_best(self.slice.points()));
-                }
-                text += &self.symbols(point, metric);
-            }
-            symbols.push(text);
-        }
+        let symbols: Vec<String> = points
+            .iter()
+            .map(|point| point.map_or_else(String::new, |point| self.symbols(point, style)))
+            .collect();
         let Some(width @ 1..) = symbols.iter().map(String::len).max() else {
             return Column::numbers(header, estimates);
         };
@@ -386,63 +465,90 @@ impl Builder<'_> {
         Column::numbers(format!("{header} {:width$}", ""), cells)
     }
 
-    /// Returns the symbols that follow the value of a point, and adds them to the legend.
-    fn symbols(&mut self, point: &Point, metric: &Metric) -> String {
-        // A list has columns for the errors and the SLO.
-        let is_matrix = !ResultsTable::is_list(self.slice);
-        let mut symbols = String::new();
-        for mark in Mark::of(point) {
-            match mark {
-                Mark::Errors if is_matrix && !self.shows_errors() => {
-                    symbols += self.explain(ERRORS_SYMBOL, mark.meaning());
-                }
-                Mark::Overload if metric.id.needs_steady_state() => {
-                    self.explain(UNSTEADY_SYMBOL, mark.meaning());
-                }
-                Mark::Overload if is_matrix => {
-                    symbols += self.explain(OVERLOAD_SYMBOL, mark.meaning());
-                }
-                Mark::TooShort if metric.name == self.metric.name => symbols += TOO_SHORT_SYMBOL,
-                Mark::Errors | Mark::Overload | Mark::TooShort => {}
-            }
+    /// Returns the symbols that follow the value of a point, and adds its marks to the legend.
+    fn symbols(&mut self, point: &Point, style: &CellStyle<'_>) -> String {
+        let reading = Reading::new(point, style.metric);
+        if reading.is_some_and(|it| it.estimate.is_lower_bound && !it.is_timeout) {
+            self.explain(LOWER_BOUND_LEGEND.to_owned());
         }
-        if is_matrix && self.meets_slo(point) == Some(false) {
-            symbols += self.explain(MISSED_SLO_SYMBOL, "misses the SLO");
+        let mut symbols = String::new();
+        if style.is_best(point) {
+            symbols += BEST_SYMBOL;
+            let meaning = describe_best(self.grid.points());
+            self.explain(format!("{BEST_SYMBOL} {meaning}"));
+        }
+        if style.marks_short_runs && is_too_short(point) {
+            symbols += TOO_SHORT_SYMBOL;
         }
         symbols
     }
 
-    fn explain(&mut self, symbol: &'static str, meaning: &str) -> &'static str {
-        let entry = format!("{symbol} {meaning}");
+    fn explain(&mut self, entry: String) {
         if !self.legend.contains(&entry) {
             self.legend.push(entry);
         }
-        symbol
+    }
+
+    /// Adds the notes to a table of `shown`. Each symbol is explained below the first table that has it.
+    fn finish(&mut self, table: Table, shown: &[&Metric]) -> ResultsTable {
+        let mut entries = self.legend[self.explained..].to_vec();
+        self.explained = self.legend.len();
+        entries.sort();
+        let mut footnotes = Vec::from_iter((!entries.is_empty()).then(|| entries.join("   ")));
+        if shown.iter().any(|it| is_lowest_passed_over(self.grid, it)) {
+            footnotes.push(PASSED_OVER_LEGEND.to_owned());
+        }
+        ResultsTable {
+            title: None,
+            table,
+            footnotes,
+            has_room: true,
+        }
     }
 }
 
-/// Formats the range of the error rates in a row: `0.5% to 1.8%`.
-fn describe_errors(row: &[Option<&Point>]) -> String {
-    let rates = row.iter().flatten().map(|point| error_rate(point));
-    let [low, high] =
-        [f64::min, f64::max].map(|select| percentage(rates.clone().reduce(select).unwrap_or(0.0)));
-    if low == high {
-        low
-    } else {
-        format!("{low} to {high}")
+/// What the cells of a column show.
+#[derive(Clone, Copy)]
+struct CellStyle<'a> {
+    metric: &'a Metric,
+    /// The points that get [`BEST_SYMBOL`].
+    best: &'a [&'a Point],
+    has_intervals: bool,
+    marks_short_runs: bool,
+}
+
+impl<'a> CellStyle<'a> {
+    /// Shows estimates with their intervals, and no marks after them.
+    const fn plain(metric: &'a Metric) -> Self {
+        Self {
+            metric,
+            best: &[],
+            has_intervals: true,
+            marks_short_runs: false,
+        }
     }
+
+    fn is_best(&self, point: &Point) -> bool {
+        self.best.iter().any(|other| std::ptr::eq(*other, point))
+    }
+}
+
+/// Returns a left-aligned column, or `None` if all its cells are empty.
+fn text_column(header: &str, cells: impl Iterator<Item = String>) -> Option<Column> {
+    let cells: Vec<String> = cells.collect();
+    let has_text = cells.iter().any(|cell| !cell.is_empty());
+    has_text.then(|| Column::text(header, cells))
 }
 
 /// Relates each value to that of the first point, which has the lowest. Returns `None` if that is 0 or
 /// is not the best.
-fn difference_column(points: &[&Point], metric: &Metric) -> Option<Column> {
-    if !std::ptr::eq(*find_best_points(points, metric).first()?, points[0]) {
+fn difference_column(points: &[&Point], style: &CellStyle<'_>) -> Option<Column> {
+    if !style.is_best(points[0]) {
         return None;
     }
     let exact = |point: &Point| {
-        let estimate = point.estimate(metric)?;
-        (!estimate.is_lower_bound && (point.is_steady() || !metric.id.needs_steady_state()))
-            .then_some(estimate.mean)
+        let reading = Reading::new(point, style.metric)?;
+        reading.is_final().then_some(reading.estimate.mean)
     };
     let best = exact(points[0]).filter(|best| *best > 0.0)?;
     let cell = |point: &&Point| {

@@ -5,8 +5,7 @@
 use std::fmt::Write;
 
 use crate::analysis::assertions::Assertion;
-use crate::analysis::comparison::Grid;
-use crate::analysis::comparison::meets_slo;
+use crate::analysis::comparison::{Grid, Reading, meets_slo};
 use crate::analysis::events::Period;
 use crate::analysis::run::{self, FalseAlarms, ServerShares, Warning};
 use lbsim_runner::results::{Point, Results};
@@ -17,6 +16,7 @@ use sim_core::model::result::RunResult;
 
 use super::conclusion::conclude;
 use super::results_table::{ResultsTable, describe_run_lengths, status};
+use super::sweep::describe_missed_failures;
 use super::{assertions, events, lower_bound, scenario, settings, tiers};
 use crate::format::facts::Facts;
 use crate::format::number::{self, format_rounded_duration, percentage};
@@ -73,13 +73,14 @@ impl RunScreen<'_> {
         if periods.len() > 1 {
             let _ = write!(text, "\n{}", events::render(&periods, points));
         }
-        let slice = &Grid::new(results).slices[0];
+        let grid = &Grid::new(results);
         let has_totals = periods.len() < 2 || self.is_verbose || !results.extra_metrics.is_empty();
         let (mut legend, mut tail) = (Vec::new(), Facts::new());
         if has_totals {
-            let totals = ResultsTable::new(slice, &shown, max_width());
-            let _ = write!(text, "\n{}", totals.table);
-            legend = totals.footnotes;
+            for totals in ResultsTable::all(grid, &shown, max_width()) {
+                let _ = write!(text, "\n{}", totals.table);
+                legend = totals.footnotes;
+            }
         } else {
             tail = (tail.rows("Status", per_policy(points, |it| Some(status(it)))))
                 .rows("SLO", per_policy(points, describe_slo));
@@ -104,7 +105,7 @@ impl RunScreen<'_> {
             tail = tail.append(errors(points));
         }
         let expectations = self.assertions.iter().map(assertions::describe);
-        let tail = (tail.rows("Result", conclude(slice, shown[0])))
+        let tail = (tail.rows("Result", conclude(grid, shown[0])))
             .append(self.notes)
             .rows("Expected", expectations)
             .append(self.footer);
@@ -251,13 +252,14 @@ fn describe_scaling(point: &Point) -> Option<String> {
 }
 
 /// Describes everything that makes the results less trustworthy.
-fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String> {
+pub fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String> {
     let point = &results.points[0];
     let mut lines: Vec<String> = run::warnings(results)
         .iter()
         .map(describe_warning)
         .collect();
     lines.extend(describe_run_lengths(results.points.iter()));
+    lines.extend(describe_missed_failures(results, &metrics::shown(results)));
     if let Some(end_ns) = run::early_trace_end_ns(point) {
         let [end, duration] = [end_ns, point.scenario.duration_ns].map(number::duration);
         lines.push(format!(
@@ -355,7 +357,8 @@ fn metric_table(results: &Results) -> Table {
     let column = |point: &Point| {
         let zone_cells = zone_rows().map(|(index, _, id, get)| {
             let value = |run: &RunResult| get(&columns::zones(&point.scenario, run)[index]);
-            metrics::cell_with(point, id.metric(), point.estimate_with(value))
+            let read = |estimate| Reading::from_estimate(point, id.metric(), estimate);
+            metrics::format_reading(id.metric(), point.estimate_with(value).map(read))
         });
         let cells = selected.iter().map(|metric| metrics::cell(point, metric));
         Column::numbers(&point.policy, number::align(cells.chain(zone_cells)))

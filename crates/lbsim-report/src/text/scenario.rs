@@ -94,7 +94,7 @@ pub(super) fn common_groups(scenarios: &[&Model]) -> Option<String> {
 }
 
 /// Describes the faults of a sweep. Returns no lines unless all its scenarios have the same.
-pub(super) fn common_faults(scenarios: &[&Model]) -> Vec<String> {
+pub(crate) fn common_faults(scenarios: &[&Model]) -> Vec<String> {
     truncate(common(scenarios, tiers::describe_faults).unwrap_or_default())
 }
 
@@ -507,7 +507,7 @@ fn describe_stickiness(scenario: &Model) -> Option<&'static str> {
 }
 
 /// Warns of settings that are valid but probably do not do what the user wants.
-fn describe_mistakes(scenario: &Model) -> Vec<String> {
+pub fn describe_mistakes(scenario: &Model) -> Vec<String> {
     let names = |include: fn(&PolicyConfig) -> bool| {
         let policies = scenario.policies.iter().filter(|policy| include(policy));
         policies

@@ -2,21 +2,23 @@
 
 use std::fmt::Write;
 
-use crate::analysis::comparison::{Capacity, Grid, Slice};
-use crate::analysis::dependencies::has_faults;
-use lbsim_runner::results::Point;
+use crate::analysis::comparison::{Capacity, Grid};
+use lbsim_runner::results::{Point, Results};
 use lbsim_runner::sweep::plan::Plan;
-use sim_core::config::is_in_tables;
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::util::format::unique;
 
 use super::conclusion::conclude;
 use super::results_table::{ResultsTable, describe_run_lengths};
-use super::{labels, lower_bound, run, scenario};
+use super::{labels, lower_bound, run, scenario, settings};
 use crate::format::facts::Facts;
 use crate::format::number::{self, pluralize};
 use crate::format::table::Table;
 use crate::format::{footnotes, join_truncated, max_width, metrics, style, wrap};
+
+/// The caveat of [`omits_missed_failures`].
+pub(crate) const MISSED_FAILURES: &str =
+    "The detection times leave out failures that were never detected.";
 
 /// Describes what a sweep will simulate and how long that takes.
 pub fn plan_summary(plan: &Plan) -> Facts {
@@ -40,17 +42,12 @@ pub fn plan_summary(plan: &Plan) -> Facts {
         .row("Run time", format!("about {time} on one core (estimate)"))
 }
 
-/// Formats the results of a sweep: the setup, the first slice with its conclusions, and `footer`.
-/// With `is_verbose`, it has all slices and describes the policies.
+/// Formats the results of a sweep: the setup, the tables, the conclusions and `footer`. With
+/// `is_verbose`, it has more metrics and describes the policies.
 pub fn screen(grid: &Grid<'_>, is_verbose: bool, footer: Facts) -> String {
     let metrics = &select_metrics(grid, is_verbose);
     let mut text = wrap(&setup(grid));
     let points = &grid.results.points;
-    let slices = if is_verbose {
-        &grid.slices[..]
-    } else {
-        &grid.slices[..1]
-    };
     if is_verbose {
         let scenarios: Vec<_> = points.iter().map(|point| &point.scenario.model).collect();
         let details = Facts::new()
@@ -68,60 +65,26 @@ pub fn screen(grid: &Grid<'_>, is_verbose: bool, footer: Facts) -> String {
             footnotes(&[lower_bound::LEGEND.to_owned()])
         );
     }
-    let mut closing = notes(grid, metrics)
-        .append(super::settings::notes(grid.results, is_verbose))
-        .append(footer);
-    for (number, slice) in (1..).zip(slices) {
+    for results in ResultsTable::all(grid, metrics, max_width()) {
         text.push('\n');
-        if grid.slices.len() > 1 {
-            let others = if is_verbose {
-                ""
-            } else {
-                " (--verbose shows all)"
-            };
-            text += &wrap(&format!(
-                "Slice {number} of {}: {}{others}",
-                grid.slices.len(),
-                labels::slice(slice)
-            ));
-        }
-        let per_table = if ResultsTable::is_list(slice) {
-            metrics.len()
-        } else {
-            1
-        };
-        let mut explained = Vec::new();
-        for shown in metrics.chunks(per_table) {
-            let mut results = ResultsTable::new(slice, shown, max_width());
-            results.footnotes.retain(|note| !explained.contains(note));
-            explained.extend(results.footnotes.iter().cloned());
-            text.extend(results.title.map(|title| wrap(&title)));
-            let _ = writeln!(
-                text,
-                "{}{}",
-                results.table,
-                footnotes(&results.footnotes).trim_start()
-            );
-        }
-        let mut facts = findings(slice, metrics[0]);
-        if number == slices.len() {
-            facts = facts.append(std::mem::take(&mut closing));
-        }
-        let _ = write!(text, "{facts}");
+        text.extend(results.title.map(|title| wrap(&title)));
+        let notes = footnotes(&results.footnotes);
+        let _ = write!(text, "{}{}", results.table, notes.trim_start());
     }
-    text
+    let facts = findings(grid, metrics).append(settings::notes(grid.results, is_verbose));
+    format!("{text}\n{}", facts.append(footer))
 }
 
 /// Returns the metrics of the screen. A sweep file names metrics for its CSV files, so only the first
 /// is shown if each would need a table.
-fn select_metrics(grid: &Grid<'_>, is_verbose: bool) -> Vec<&'static Metric> {
+pub fn select_metrics(grid: &Grid<'_>, is_verbose: bool) -> Vec<&'static Metric> {
     let results = grid.results;
     if is_verbose {
         return metrics::shown_in_detail(results);
     }
     let mut shown = metrics::shown(results);
     let are_from_file = results.extra_metrics.is_empty() && !results.metrics.is_empty();
-    if are_from_file && grid.slices[0].columns.is_some() {
+    if are_from_file && grid.columns.is_some() {
         shown.truncate(1);
     }
     shown
@@ -145,77 +108,79 @@ pub fn describe_points(points: &[&Point]) -> String {
     }
 }
 
-/// Returns the conclusion from a table of `metric`, and its caveats.
-pub fn findings(slice: &Slice<'_>, metric: &Metric) -> Facts {
+/// Returns the conclusion about the first of `metrics`, and what the reader must know about the sweep.
+pub fn findings(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
     let mut notes = Vec::new();
-    if slice.has_unequal_load() {
+    if grid.has_unequal_load() {
         notes.push(
-            "The request rate changes with the capacity. For a fixed rate, add `--rate N/s`.",
+            "The request rate is a percentage of the capacity, so it changes along a row."
+                .to_owned(),
         );
     }
-    if Capacity::find(slice, metric).is_some()
-        && !slice.points().any(|point| has_faults(&point.scenario))
-    {
-        notes.push("Set the limits with --slo.");
+    if Capacity::find(grid, metrics[0]).is_some_and(|it| it.baseline.is_some()) {
+        notes.push("Set the limits with --slo.".to_owned());
     }
-    Facts::new()
-        .rows("Result", conclude(slice, metric))
-        .rows("Warning", describe_run_lengths(slice.points()))
-        .rows("Warning", describe_missed_failures(slice, metric))
-        .rows("Note", notes)
-}
-
-/// Warns that a table of detection times looks better where failures were never detected.
-fn describe_missed_failures(slice: &Slice<'_>, metric: &Metric) -> Option<String> {
-    let omits_them = matches!(
-        metric.id,
-        MetricId::DetectionMsMean | MetricId::DetectionMsP99
-    );
-    let has_missed = |point: &Point| point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
-    (omits_them && slice.points().any(has_missed)).then(|| {
-        "These times leave out failures that were never detected. See `--metric missed_failures_total`.".to_owned()
-    })
-}
-
-/// Returns what the reader must know about the sweep as a whole.
-pub fn notes(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
-    let results = grid.results;
-    let are_proxies = results
-        .points
-        .iter()
-        .all(|point| point.config().system().is_some());
-    let ineffective = grid.ineffective_axes(metrics).into_iter().map(|key| {
-        let reason = if are_proxies && is_in_tables(key, &["heartbeat", "gossip", "design"]) {
-            "real proxies do not use heartbeats. Try `--policy adaptive`"
-        } else {
-            "all of its values give the same results"
-        };
-        format!("`{key}` has no effect here: {reason}.")
-    });
-    let adds_load =
-        |key: &String| key.contains("workload.retries") || key.contains("workload.hedge");
-    let overload = (results.axes.iter().any(adds_load)
-        && results.points.iter().all(Point::is_steady))
-    .then(|| {
-        "Retries and hedges can make an overload worse. Test one with `--rate 1x,2x`.".to_owned()
-    });
-    let linked = grid
-        .linked
-        .iter()
-        .map(|(key, other)| format!("`{key}` varies together with `{other}`."));
-    let failed = results.failed_runs();
+    if let (Some(axis), false) = (&grid.columns, ResultsTable::is_list(grid)) {
+        for follower in grid.followers(axis) {
+            let columns = grid.points_by_column();
+            let values = columns.map(|it| labels::value(grid, follower, follower.value_of(it[0])));
+            notes.push(format!(
+                "`{}` varies with the columns: {}.",
+                follower.key,
+                values.collect::<Vec<_>>().join(", ")
+            ));
+        }
+    }
+    let failed = grid.results.failed_runs();
     let failed = (failed > 0).then(|| {
         style::fail(format!(
             "{failed} of {} runs; see the column `error` of runs.csv",
-            results.runs().count()
+            grid.results.runs().count()
         ))
     });
-    let warnings = crate::analysis::run::warnings(results);
-    let warnings = warnings.iter().map(run::describe_warning);
     Facts::new()
-        .rows("Warning", warnings.chain(ineffective))
-        .rows("Note", linked.chain(overload))
+        .rows("Result", conclude(grid, metrics[0]))
+        .rows("Warning", warnings(grid, metrics))
+        .rows("Note", notes)
         .rows("Failed", failed)
+}
+
+/// Describes everything that makes a table of `metrics` less trustworthy.
+pub fn warnings(grid: &Grid<'_>, metrics: &[&Metric]) -> Vec<String> {
+    let mut lines = describe_run_lengths(grid.points());
+    lines.extend(describe_missed_failures(grid.results, metrics));
+    let warnings = crate::analysis::run::warnings(grid.results);
+    lines.extend(warnings.iter().map(run::describe_warning));
+    for key in grid.ineffective_axes(metrics) {
+        // A key that is not read already has a warning.
+        if grid.results.effects.unread.iter().all(|it| it.key != key) {
+            lines.push(format!(
+                "`{key}` has no effect here: all of its values give the same results."
+            ));
+        }
+    }
+    lines
+}
+
+/// Returns whether one of `metrics` is a detection time that looks better because some failures were
+/// never detected.
+pub(crate) fn omits_missed_failures(results: &Results, metrics: &[&Metric]) -> bool {
+    let omitting = [MetricId::DetectionMsMean, MetricId::DetectionMsP99];
+    let has_missed = |point: &Point| point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
+    metrics.iter().any(|it| omitting.contains(&it.id)) && results.points.iter().any(has_missed)
+}
+
+/// Warns if [`omits_missed_failures`], and names the metric that counts them unless it is shown.
+pub(super) fn describe_missed_failures(results: &Results, metrics: &[&Metric]) -> Option<String> {
+    let hint = if metrics
+        .iter()
+        .any(|it| it.id == MetricId::MissedFailuresTotal)
+    {
+        ""
+    } else {
+        " Add `--metric missed_failures`."
+    };
+    omits_missed_failures(results, metrics).then(|| format!("{MISSED_FAILURES}{hint}"))
 }
 
 #[cfg(test)]
@@ -235,8 +200,8 @@ mod tests {
         ] {
             let csv = format!("x,policy,missed_failures_total\n1,a,0\n2,a,{missed}");
             let results = results_from_csv(&csv);
-            let slice = &Grid::new(&results).slices[0];
-            let text = findings(slice, metric.metric()).to_string();
+            let shown = [MetricId::Errors, metric].map(MetricId::metric);
+            let text = warnings(&Grid::new(&results), &shown).concat();
             assert_eq!(text.contains("never detected"), has_warning, "{text}");
         }
     }

@@ -65,7 +65,6 @@ pub(super) fn lengthen(setup: &mut Setup, is_built_in: bool) -> Option<String> {
     for (key, ns) in times {
         let (option, time) = (format!("--{key}"), format_duration(ns));
         options.push(format!("`{option} {time}`"));
-        setup.times.push(format!("{option} {time}"));
         setup.changes.push(set_time(key, &time));
     }
     Some(format!(

@@ -5,9 +5,11 @@ use std::path::Path;
 
 use lbsim_report::analysis::comparison::Grid;
 use lbsim_report::format::facts::Facts;
+use lbsim_report::format::metrics::shown;
 use lbsim_report::format::number::pluralize;
 use lbsim_report::format::style;
 use lbsim_report::json::comparison::ConclusionsJson;
+use lbsim_report::json::experiments::ExplanationJson;
 use lbsim_report::json::point::PointJson;
 use lbsim_report::json::versioned_line;
 use lbsim_runner::memory;
@@ -16,8 +18,8 @@ use lbsim_runner::sweep::plan::Plan;
 use lbsim_runner::sweep::replications::Shard;
 use serde::Serialize;
 use sim_core::UserError;
-use sim_core::metrics::Metric;
 
+use crate::commands::pipeline::Outcome;
 use crate::terminal::print_status;
 
 /// The maximum number of failed runs that are listed.
@@ -34,6 +36,11 @@ struct SweepSummary<'a> {
     points: Vec<SweepPoint<'a>>,
     #[serde(flatten)]
     conclusions: ConclusionsJson<'a>,
+    /// The warnings of the screen. Their wording may change.
+    warnings: Vec<String>,
+    /// The experiments of `--why`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<ExplanationJson<'a>>,
 }
 
 /// One point of a [`SweepSummary`].
@@ -73,8 +80,8 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
 }
 
 /// Formats the results as one line of JSON.
-pub fn json(grid: &Grid<'_>, metric: &Metric, out: &Path) -> String {
-    let results = grid.results;
+pub fn json(outcome: &Outcome<'_>, out: &Path) -> String {
+    let results = &outcome.results;
     let metrics = results.reported_metrics();
     let points = results
         .points
@@ -94,7 +101,9 @@ pub fn json(grid: &Grid<'_>, metric: &Metric, out: &Path) -> String {
         runs: results.runs().count(),
         failed: results.failed_runs(),
         points: points.collect(),
-        conclusions: ConclusionsJson::new(grid, metric),
+        conclusions: ConclusionsJson::new(&Grid::new(results), shown(results)[0]),
+        warnings: outcome.warnings(),
+        why: outcome.explanation.as_ref().map(ExplanationJson::new),
     })
 }
 

@@ -3,7 +3,6 @@
 
 use std::fmt::Write;
 
-use crate::analysis::comparison::Grid;
 use crate::analysis::comparison::fixtures::results_from_csv;
 use lbsim_runner::results::Results;
 use lbsim_runner::tables::write_runs_csv;
@@ -54,10 +53,7 @@ fn invent(key: &str, points: &[Invented]) -> Results {
 }
 
 fn sentences(results: &Results) -> Vec<String> {
-    let lines = conclude(
-        &Grid::new(results).slices[0],
-        MetricId::LatencyMsP99.metric(),
-    );
+    let lines = conclude(&Grid::new(results), MetricId::LatencyMsP99.metric());
     assert!(lines.len() <= 2, "{lines:?}");
     lines
         .iter()

@@ -1,0 +1,117 @@
+//! Draws a bar chart. The bars are horizontal, so that names of any length are too.
+
+use super::palette::Stroke;
+use super::scale::Scale;
+use super::svg::{
+    AXIS, BOLD, CHARACTER_WIDTH, Canvas, END, GRID, INK, LINE_HEIGHT, MIDDLE, Panel, text_width,
+};
+
+const PLOT_WIDTH: f64 = 440.0;
+const BAR_HEIGHT: f64 = 16.0;
+/// The distance from one bar to the next.
+const ROW_HEIGHT: f64 = 22.0;
+
+/// A bar chart with intervals.
+pub(super) struct BarChart {
+    pub title: String,
+    /// A linear axis that includes zero.
+    pub scale: Scale,
+    pub groups: Vec<BarGroup>,
+    /// The limit of the SLO, in the unit of the axis.
+    pub limit: Option<f64>,
+}
+
+/// Adjacent bars.
+pub(super) struct BarGroup {
+    /// What they have in common, or empty if that is the same for all groups.
+    pub title: String,
+    pub bars: Vec<Bar>,
+}
+
+pub(super) struct Bar {
+    pub label: String,
+    pub color: &'static str,
+    /// The length in the unit of the axis. Without one, only the text is drawn.
+    pub value: Option<f64>,
+    pub half_width: f64,
+    /// Whether the value is a measurement. A lower bound or a timeout is pale.
+    pub is_final: bool,
+    /// The value in words.
+    pub text: String,
+}
+
+impl BarChart {
+    pub(super) fn draw(&self) -> Panel {
+        let mut bars = Canvas::default();
+        let labels = self.groups.iter().flat_map(|group| &group.bars);
+        let widest = labels.map(|bar| text_width(&bar.label)).fold(0.0, f64::max);
+        let left = -widest - 2.0 * CHARACTER_WIDTH;
+        let mut right = PLOT_WIDTH + 3.0 * CHARACTER_WIDTH;
+        let mut y = 0.0;
+        for group in &self.groups {
+            if !group.title.is_empty() {
+                y += ROW_HEIGHT + 4.0;
+                bars.label((left, y - 7.0), BOLD, &group.title);
+                right = right.max(left + 1.1 * text_width(&group.title));
+            }
+            for bar in &group.bars {
+                right = right.max(self.draw_bar(&mut bars, bar, y + ROW_HEIGHT / 2.0));
+                y += ROW_HEIGHT;
+            }
+        }
+        y += 4.0;
+        let mut canvas = Canvas::default();
+        let mut free_from = f64::NEG_INFINITY;
+        for (tick, label) in &self.scale.ticks {
+            let x = self.to_x(*tick);
+            canvas.path(&format!("M{x:.1} 0V{y}"), GRID, 1.0);
+            if x - text_width(label) / 2.0 >= free_from {
+                canvas.text((x, y + LINE_HEIGHT), MIDDLE, label);
+                free_from = x + text_width(label) / 2.0 + CHARACTER_WIDTH;
+            }
+        }
+        canvas.path(&format!("M0 {y}H{PLOT_WIDTH}"), AXIS, 1.0);
+        if let Some(limit) = self.limit {
+            let x = self.to_x(limit);
+            canvas.path(&format!("M{x:.1} 0V{y}"), Stroke::LIMIT, 1.5);
+            canvas.text((x, -4.0), MIDDLE, "SLO");
+        }
+        let bottom = y + 2.3 * LINE_HEIGHT;
+        canvas.text((PLOT_WIDTH / 2.0, bottom), MIDDLE, &self.scale.title);
+        canvas.place(&bars, 0.0, 0.0);
+        Panel {
+            title: self.title.clone(),
+            canvas,
+            left,
+            right,
+            bottom,
+        }
+    }
+
+    fn to_x(&self, value: f64) -> f64 {
+        PLOT_WIDTH * self.scale.position(value)
+    }
+
+    /// Draws a bar whose middle is at `y`. Returns the right edge of its text.
+    fn draw_bar(&self, canvas: &mut Canvas, bar: &Bar, y: f64) -> f64 {
+        canvas.text((-CHARACTER_WIDTH, y + 4.0), END, &bar.label);
+        let zero = self.to_x(0.0);
+        let mut end = zero;
+        if let Some(value) = bar.value {
+            let top = y - BAR_HEIGHT / 2.0;
+            let outline = format!(
+                "M{zero:.1} {top}H{:.1}v{BAR_HEIGHT}H{zero:.1}z",
+                self.to_x(value)
+            );
+            canvas.fill(&outline, bar.color, if bar.is_final { 0.85 } else { 0.3 });
+            let [low, high] = [-1.0, 1.0].map(|side| self.to_x(value + side * bar.half_width));
+            if high - low >= 1.0 {
+                let whiskers = format!("M{low:.1} {y}H{high:.1}m0-4v8M{low:.1} {y}m0-4v8");
+                canvas.path(&whiskers, Stroke::solid(INK), 1.2);
+            }
+            end = end.max(high);
+        }
+        canvas.label((end + CHARACTER_WIDTH, y + 4.0), "", &bar.text);
+        end + CHARACTER_WIDTH + text_width(&bar.text)
+    }
+}
