@@ -13,6 +13,25 @@ pub trait Entry {
 
     /// Returns the text that is searched if no name matches.
     fn description(&self) -> &str;
+
+    /// Returns whether the entry groups others, so that its description names a whole feature.
+    fn is_table(&self) -> bool {
+        false
+    }
+}
+
+impl Entry for Key {
+    fn name(&self) -> &str {
+        self.path
+    }
+
+    fn description(&self) -> &str {
+        self.description
+    }
+
+    fn is_table(&self) -> bool {
+        self.shape.is_table()
+    }
 }
 
 /// Implements [`Entry`] for types with a `description` field, given the field that is the name.
@@ -29,13 +48,14 @@ macro_rules! entries {
         })+
     };
 }
-entries!(Example.name, Key.path, Policy.name, Fault.name, Metric.name);
+entries!(Example.name, Policy.name, Fault.name, Metric.name);
 
 /// Returns the entries whose name contains `word`, ignoring case. If there are none, returns those
 /// whose description contains it, or that a service registry calls so.
 ///
 /// Names that have `word` as a whole dotted segment come first, so that `slo` finds `slo.METRIC`
-/// before `discovery.slow_start`. So does a policy that has `word` as another name.
+/// before `discovery.slow_start`. So does a policy that has `word` as another name. If there is no such
+/// name, the tables whose description has the word come first: `ejection` finds `outlier_detection`.
 pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
     // A user's `servers.0.count` is listed as `servers.N.count`.
     let segments =
@@ -50,9 +70,15 @@ pub fn search<T: Entry>(mut entries: Vec<T>, word: &str) -> Vec<T> {
     let is_meant = |entry: &T| policy_known_as(word) == Some(entry.name());
     let is_in_name = |entry: &T| is_meant(entry) || entry.name().to_lowercase().contains(&path);
     if entries.iter().any(is_in_name) {
-        entries.retain(is_in_name);
         let whole = format!(".{path}.");
-        entries.sort_by_key(|entry| !format!(".{}.", entry.name().to_lowercase()).contains(&whole));
+        let is_segment = |entry: &T| format!(".{}.", entry.name().to_lowercase()).contains(&whole);
+        let has_segment = entries.iter().any(is_segment);
+        let is_feature = |entry: &T| {
+            let mut words = entry.description().split(|c: char| !c.is_alphanumeric());
+            !has_segment && entry.is_table() && words.any(|it| it.eq_ignore_ascii_case(word))
+        };
+        entries.retain(|entry| is_in_name(entry) || is_feature(entry));
+        entries.sort_by_key(|entry| !is_segment(entry) && !is_feature(entry));
         entries.sort_by_key(|entry| !is_meant(entry));
     } else {
         let word = word.to_lowercase();
@@ -74,6 +100,7 @@ mod tests {
         for (word, expected) in [
             ("slo", "slo.METRIC"),
             ("SERVERS.0.backlog", "servers.N.backlog"),
+            ("ejection", "outlier_detection"),
             ("MSER", "warmup"),
             ("lease-renewal-interval-in-seconds", "heartbeat.interval"),
             ("self-preservation", "panic_threshold"),

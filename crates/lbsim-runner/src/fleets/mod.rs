@@ -41,8 +41,9 @@ pub const RIVALS: [&str; 11] = [
     "random",
 ];
 
-/// The label and the policy of one more rival, which runs with [`Fleet::ejection`].
-pub const EJECTING_RIVAL: (&str, &str) = ("least_connections+ejection", "least_connections");
+/// The label and the policy of one more rival, which runs with [`Fleet::ejection`]. The label
+/// has spaces, because it is no name that `--policy` takes.
+pub const EJECTING_RIVAL: (&str, &str) = ("least_connections with ejection", "least_connections");
 
 /// The rival against which harm is measured: the less loaded of two random servers.
 pub const HARM_BASELINE: &str = "least_request";
