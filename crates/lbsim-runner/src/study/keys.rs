@@ -63,8 +63,6 @@ pub fn is_declared(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::config::ConfigError;
-
     use super::*;
     use crate::study::tests::parse_with;
 
@@ -77,19 +75,19 @@ mod tests {
     /// `lbsim list keys` and `--why` print these words, so a user will type them.
     #[test]
     fn a_default_of_one_word_is_valid_input() {
+        let mut refused = Vec::new();
         for key in KEYS.iter() {
             let is_named = key.path.contains("NAME") || key.path.contains("METRIC");
-            if key.default.is_empty() || key.default.contains(' ') || key.is_required() || is_named
-            {
-                continue;
+            let is_word = !key.default.is_empty() && !key.default.contains(' ');
+            if is_word && !key.is_required() && !is_named {
+                let path = key.path.replace(".N", ".0");
+                let parsed = parse_with(&[("nodes.count", "4"), (&path, key.default)]);
+                // Other keys that a table requires may be missing.
+                let errors = parsed.err().into_iter().flatten();
+                refused.extend(errors.filter(|error| error.key == path && error.allowed.is_some()));
             }
-            let path = key.path.replace(".N", ".0");
-            let errors = parse_with(&[(&path, key.default)])
-                .err()
-                .unwrap_or_default();
-            let is_unreadable = |error: &&ConfigError| error.key == path && error.allowed.is_some();
-            assert_eq!(errors.iter().find(is_unreadable), None, "{}", key.default);
         }
+        assert_eq!(refused, []);
     }
 
     #[test]
