@@ -41,8 +41,10 @@ FRACTIONS = re.compile(r"herd_index|(success|error|duplicate|failed)_rate$|(_sha
 # An axis is logarithmic if its largest value is more than this many times its smallest.
 LOG_SPAN = 5
 BOUND_LABEL = "lower bound"
-# The marks of a point and their shapes, as in the `figure.svg` of a sweep.
-MARKS = {"has errors": "M-1-1L1 1M1-1L-1 1", "no steady state": "triangle-up", "runs too short": "circle"}
+# A line with more samples than this has no dots.
+MAX_DOTS = 50
+# The marks of a point and their shapes.
+MARKS = {"over 1% errors": "M-1-1L1 1M1-1L-1 1", "still growing": "triangle-up", "runs too short": "circle"}
 # The size of the label of a line, and its distance from the line, in pixels.
 LABEL_HEIGHT, LETTER_WIDTH, LABEL_GAP = 14, 6.5, 15
 
@@ -68,6 +70,8 @@ def theme():
 
 # JupyterLab shows a stored SVG or interactive chart only after you have run or trusted the notebook.
 alt.renderers.enable("png", ppi=108)
+# A time series can exceed the default limit of 5,000 rows, which protects only interactive charts.
+alt.data_transformers.disable_max_rows()
 
 
 def title_of(column):
@@ -187,8 +191,8 @@ def place_labels(curves):
 
 def find_marks(points, metric):
     """Returns an expression for the list of the `MARKS` of each point. A figure of errors needs no mark for them."""
-    checks = {"errors": pl.col("errors") > 0, "error_rate": pl.col("error_rate") > 0, "success_rate": pl.col("success_rate") < 1}
-    errors = [check for column, check in checks.items() if column in points.columns and metric not in checks]
+    checks = {"error_rate": pl.col("error_rate") > 0.01, "success_rate": pl.col("success_rate") < 0.99}
+    errors = [check for column, check in checks.items() if column in points.columns and metric.startswith("latency")]
     applies = [
         pl.any_horizontal(pl.lit(False), *errors),
         pl.col("verdict").is_in(["backlogged", "overloaded"]),
@@ -205,12 +209,25 @@ def describe(keys):
 
 
 def bars(data, y, label):
-    """Plots the column `y` with one bar per row, in the color of its policy. The column `label` names the bars."""
-    return alt.Chart(data.select("policy", value=y, label=label), width=400).mark_bar().encode(
-        x=alt.X("value:Q", title=title_of(y)),
-        y=alt.Y("label:N", sort=None, title=None, axis=alt.Axis(labelLimit=600)),
-        color=alt.Color("policy:N", scale=color_scale(data["policy"]), legend=None),
-    )
+    """Plots the column `y` of `points.csv` with one bar per row, and its interval. The column `label` names the bars."""
+    low, high = (pl.col(f"{y}_ci_{end}").cast(pl.Float64) for end in ("low", "high"))
+    rows = data.select("policy", value=y, label=label, low=low.clip(lower_bound=0), high=high)
+    base = alt.Chart(rows, width=400).encode(y=alt.Y("label:N", sort=None, title=None, axis=alt.Axis(labelLimit=600)))
+    axis = {"title": title_of(y), "axis": alt.Axis(format="~%" if FRACTIONS.search(y) else ",~f")}
+    color = alt.Color("policy:N", scale=color_scale(data["policy"]), legend=None)
+    return base.mark_bar().encode(x=alt.X("value:Q", **axis), color=color) + base.mark_rule().encode(x=alt.X("low:Q", **axis), x2="high:Q")
+
+
+def lines_by_axes(data, x, y, axes, **options):
+    """Plots one line per policy or, with one policy, per value of the last of `axes`. The other axes get panels."""
+    has_policies = data["policy"].n_unique() > 1 or not axes
+    outer = axes if has_policies else axes[:-1]
+    data = data.with_columns(line=pl.col("policy") if has_policies else describe(axes[-1:]), panel=describe(outer))
+    values = data[y].cast(pl.Float64).drop_nulls()
+    if len(values) and 0 < values.max() <= LOG_SPAN * values.min():
+        # A linear axis starts at zero, so that small differences look small.
+        options["y_axis"] = {"low": 0, "high": 1.1 * values.max()}
+    return lines(data, x, y, "line", panel="panel" if outer else None, **options)
 
 
 def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, references={}, bound=None, shade=None, has_marks=False, title="", size=None):
@@ -252,7 +269,7 @@ def lines(data, x, y, by="policy", *, panel=None, x_axis={}, y_axis={}, referenc
         if shade:
             period = alt.Chart(pl.DataFrame({"x": [shade[0]], "end": [shade[1]]}))
             layers.insert(0, period.mark_rect(color=GRAY, opacity=0.18).encode(x=horizontal, x2="end:Q"))
-        else:
+        elif len(x_values) <= MAX_DOTS:
             layers.append(base.mark_circle(size=32, opacity=1, clip=True).encode(y=vertical))
         marks = part.filter(pl.col("marks").list.len() > 0).explode("marks")
         if len(marks):

@@ -71,16 +71,21 @@ def read_points(directory):
 
 
 def read_setup(directory):
-    """Returns the metric of a sweep's figure, and its axes apart from the policy.
+    """Returns the first two metrics of a sweep, and its axes apart from the policy.
 
-    The recorded results have no manifest. For them, it returns the first metric and the first axis of `points.csv`.
+    If its figure has only one metric, the second is the error rate, or the mean latency if nothing failed.
+    The recorded results have no manifest. For them, the first metric and the first axis of `points.csv` count.
     """
-    columns = read(directory / "points.csv").columns
-    if not (directory / "manifest.json").exists():
-        return next(column for column in columns if f"{column}_ci_low" in columns), columns[1:2]
-    manifest = json.loads((directory / "manifest.json").read_text(encoding="utf-8"))
-    metrics = manifest.get("shown_metrics") or manifest["metrics"] or ["latency_ms_p99"]
-    return metrics[0], [axis for axis in manifest["axes"] if axis in columns and axis != "policy"]
+    points = read(directory / "points.csv")
+    estimated = [column for column in points.columns if f"{column}_ci_low" in points.columns]
+    shown, axes = estimated[:1], points.columns[1:2]
+    if (directory / "manifest.json").exists():
+        manifest = json.loads((directory / "manifest.json").read_text(encoding="utf-8"))
+        shown = manifest.get("shown_metrics") or manifest["metrics"] or ["latency_ms_p99"]
+        axes = [axis for axis in manifest["axes"] if axis in points.columns and axis != "policy"]
+    errors = ["error_rate"] if "error_rate" in estimated and points["error_rate"].max() else []
+    candidates = dict.fromkeys([*shown, *errors, "latency_ms_mean", *estimated])
+    return [metric for metric in candidates if metric in estimated][:2], axes
 
 
 def numeric_column(points, key):
