@@ -158,7 +158,7 @@ fn new_fleet<'a>(params: &'a RunParams, scenario: &Model, trace: &[TraceRecord])
     };
     let (mut cookies, rate) = (
         LastServers::default(),
-        scenario.workload.arrivals.mean_rate(scenario.duration_ns),
+        scenario.mean_arrival_rate(scenario.duration_ns),
     );
     for node in &mut reference.nodes {
         if let Some(sessions) = &mut node.sessions {

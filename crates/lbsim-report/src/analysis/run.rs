@@ -85,7 +85,10 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
         FaultKind::FailFast { share, .. } => {
             share < MAX_HEALTHY_ERROR_RATE && fault.affects_all(scenario, index)
         }
-        FaultKind::BadRequests { .. } | FaultKind::Add { .. } | FaultKind::Reconnect { .. } => true,
+        FaultKind::BadRequests { .. }
+        | FaultKind::Add { .. }
+        | FaultKind::Reconnect { .. }
+        | FaultKind::Spike { .. } => true,
         ref kind => kind.targets_nodes() || kind.affects_only_heartbeats(),
     };
     let are_healthy = scenario.chaos.is_none()

@@ -22,7 +22,9 @@ pub fn restart_end_ns(scenario: &Model) -> Option<Nanos> {
             let (_, targets) = fault.labeled_targets(scenario, index);
             let servers = targets.iter().map(Range::len).sum();
             let batches = usize::div_ceil(servers, batch.size(servers)) as u64;
-            let last_offset_ns = every_ns.saturating_mul(batches.saturating_sub(1));
+            let last_offset_ns = every_ns
+                .unwrap_or(0)
+                .saturating_mul(batches.saturating_sub(1));
             let phases_ns = [
                 last_offset_ns,
                 grace_ns.unwrap_or(0),

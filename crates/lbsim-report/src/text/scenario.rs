@@ -682,7 +682,7 @@ mod tests {
     #[test]
     fn only_a_notable_peak_is_mentioned() {
         let overviews = [
-            "{ burst = { rate = '50%', peak = '150%', at = '1s', for = '200ms' } }",
+            "{ diurnal = { mean = '60%', amplitude = 0.9, period = '2s' } }",
             "{ ramp = { from = '20%', to = '90%', over = '2s' } }",
             "{ ramp = { from = '70%', to = '71%', over = '2s' } }",
         ]

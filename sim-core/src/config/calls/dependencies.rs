@@ -429,6 +429,12 @@ pub(crate) fn read(
             );
             Some(reader.locate(error.fix("move the clients to the front tier")))
         }));
+        let is_spike = |fault: &Fault| matches!(fault.kind, FaultKind::Spike { .. });
+        if let Some(index) = scenario.faults.iter().position(is_spike) {
+            let problem = "a dependency gets its requests from its callers";
+            let error = ConfigError::new(format!("faults.{index}"), problem);
+            fleet_errors.push(reader.locate(error.fix("move the spike to the front tier")));
+        }
         // Errors in inherited or derived keys are already reported for the front tier.
         let is_local = |key: &str| {
             !is_in_tables(key, &INHERITED_KEYS)

@@ -28,7 +28,7 @@ settings! {
         /// Kinds of fault to draw from, all equally likely.
         "kinds" => kinds: Vec<FaultKind> =
             ["crash", "slow"].into_iter().filter_map(FaultKind::named).collect::<Vec<_>>(),
-            WithRangeText("kinds of fault, without add, remove, restart, node_join and others that do not last", ListOf(FAULT_KIND)), "required";
+            WithRangeText("kinds of fault, without spike, add, remove, restart, node_join and others that do not last", ListOf(FAULT_KIND)), "required";
         /// Mean duration of a fault (exponentially distributed).
         "for" => for_ns: Nanos = SECOND, INTERVAL;
         /// Seed for the random faults. Changing it gives different faults for the same requests.
@@ -50,7 +50,9 @@ fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKi
         .iter()
         .filter_map(|word| FaultKind::named(word));
     let words = kinds
-        .filter(|kind| kind.no_duration_hint().is_none())
+        .filter(|kind| {
+            kind.no_duration_hint().is_none() && !matches!(kind, FaultKind::Spike { .. })
+        })
         .map(|kind| kind.word());
     FaultKind::named(word(reader, item, words)?)
 }
