@@ -11,6 +11,7 @@ pub fn scenario(servers: u32, nodes: u32, policy: &str, requests: u64) -> Study 
         r#"
 name = "fleet"
 duration = "{duration_us}us"
+warmup = "{duration_us}00ns"
 replications = 1
 engine = {{ tick = "500us", quantum = "500us", sample_interval = "99500us" }}
 network.node_server.constant.mean = "500us"

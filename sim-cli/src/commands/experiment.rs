@@ -1,8 +1,6 @@
 //! Reads what a command line describes: a scenario or a sweep file, changed by options. `run`, `sweep`,
 //! `check`, `ui` and `new` all start here.
 
-mod run_length;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -16,9 +14,10 @@ use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
 use lbsim_runner::sweep::changes::{Change, Changes};
 use lbsim_runner::sweep::file::TRAFFIC;
-use lbsim_runner::sweep::plan::{Plan, PlanErrors};
+use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, Origin};
+use sim_core::settings::units::format_duration;
 use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
@@ -60,7 +59,7 @@ impl Setup {
         )
     }
 
-    /// Applies the options to `input`, and makes the runs long enough for what they ask.
+    /// Applies the options to `input`.
     pub fn new(
         input: ScenarioInput,
         options: &Options,
@@ -72,12 +71,9 @@ impl Setup {
             input,
             assumed: String::new(),
         };
-        let mut lines = Vec::from_iter(run_length::lengthen(&mut setup, is_built_in));
         if is_built_in && let Some(settings) = &settings {
-            lines.insert(0, describe_assumed(settings, &setup.changes));
+            setup.assumed = describe_assumed(settings, &setup.changes);
         }
-        lines.retain(|line| !line.is_empty());
-        setup.assumed = lines.join("\n");
         Ok(setup)
     }
 
@@ -154,11 +150,13 @@ impl Setup {
             text: plan.inputs.scenario.clone(),
             ..self.input
         };
+        let mut assumed = vec![self.assumed, describe_default_times(&plan)];
+        assumed.retain(|line| !line.is_empty());
         Ok(Experiment {
             plan,
             scenario,
             introduction,
-            assumed: self.assumed,
+            assumed: assumed.join("\n"),
         })
     }
 
@@ -196,6 +194,26 @@ impl Setup {
         }
         Ok(overrides)
     }
+}
+
+/// Names the times that lbsim chose: `` `--duration` 30s to 42s, `--warmup 3s` ``.
+fn describe_default_times(plan: &Plan) -> String {
+    let describe = |key: &&str| {
+        let time_ns = |spec: &RunSpec| match *key {
+            DURATION => spec.scenario.duration_ns,
+            _ => spec.scenario.warmup_ns,
+        };
+        let shortest_ns = plan.specs.iter().map(time_ns).min().unwrap_or(0);
+        let longest_ns = plan.specs.iter().map(time_ns).max().unwrap_or(0);
+        let [shortest, longest] = [shortest_ns, longest_ns].map(format_duration);
+        if shortest_ns == longest_ns {
+            format!("`--{key} {shortest}`")
+        } else {
+            format!("`--{key}` {shortest} to {longest}")
+        }
+    };
+    let times: Vec<String> = plan.default_times.iter().map(describe).collect();
+    times.join(", ")
 }
 
 /// Adds an override for each value below `path` that `after` has and `before` does not.

@@ -35,6 +35,9 @@ settings! {
             range: above(0.0),
             accepts_percent: false,
         });
+        /// Time of the last request of the file or window, before `scale_rate`. It gives the default of
+        /// `duration`.
+        "length" => length_ns: Option<Nanos> = None, optional(TIME), "read from the file";
         => Self::check;
     }
 }

@@ -6,13 +6,12 @@ use std::ops::RangeInclusive;
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::sweep::replications::Replications;
 use serde::Serialize;
-use sim_core::config::{Arrivals, Fault, FaultKind, Model, PolicyConfig, ServerGroup};
+use sim_core::config::{Fault, FaultKind, Model, PolicyConfig, ServerGroup};
 use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
 use crate::analysis::dependencies::has_faults;
-use crate::analysis::run_length::{detection_end_ns, restart_end_ns};
 use crate::analysis::settings::{self, LimitBypass};
 
 /// Smallest change in moves per session, or in the cache hit ratio, that is reported.
@@ -26,10 +25,6 @@ const MIN_NOTABLE_SHARE_RATIO: f64 = 1.5;
 const SHARE_NOISE_FACTOR: f64 = 7.0;
 /// Servers that all return errors at the same rate count as healthy below this rate.
 const MAX_HEALTHY_ERROR_RATE: f64 = 0.1;
-
-/// A trace has ended early if no request arrives in this final share of the run. A shorter pause
-/// may be chance.
-const MIN_TRAILING_SILENCE: f64 = 0.05;
 
 /// Accepted values of `little_ratio`, whose ideal is 1. The range leaves room for chance and for
 /// effects at both ends of the measurement window.
@@ -153,22 +148,13 @@ pub enum Warning {
         /// Number of replications that were run.
         replications: usize,
     },
-    /// A rolling restart lasts beyond the end of the run.
-    RestartUnfinished {
-        /// When the last server would be back.
-        restart_end_ns: Nanos,
+    /// The run ends before its trace does, or before the load balancers can know of its last change.
+    RunEndsEarly {
+        /// The end of the trace, or the last change plus the delays.
+        required_ns: Nanos,
         /// Duration of the run.
         duration_ns: Nanos,
     },
-    /// The run can end before the load balancers have detected a fault.
-    DetectionUnfinished {
-        /// The latest time of the detection.
-        detection_end_ns: Nanos,
-        /// Duration of the run.
-        duration_ns: Nanos,
-    },
-    /// Some points finish their restart earlier, and the rest of their run dilutes its effect.
-    UnequalRestarts,
     /// A fault is over before the measurement window starts.
     FaultDuringWarmup {
         /// Start of the fault.
@@ -233,10 +219,6 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
         });
     }
     warnings.extend(check_durations(points));
-    let restart_ends_ns = points.iter().filter_map(|it| restart_end_ns(&it.scenario));
-    if unique(restart_ends_ns).len() > 1 {
-        warnings.push(Warning::UnequalRestarts);
-    }
     warnings.extend(
         points
             .iter()
@@ -293,29 +275,18 @@ pub fn unsettled_policies(results: &Results) -> Vec<String> {
     labels(&results.points, |point| point.is_settled == Some(false))
 }
 
-/// Warns of the restart and of the detection that outlast a run by most. The points need no runs.
-pub fn check_durations(points: &[Point]) -> impl Iterator<Item = Warning> {
-    let worst = |end_ns: fn(&Model) -> Option<Nanos>| {
-        let times = points.iter().filter_map(|point| {
-            let scenario = point.scenario.resolved_for(point.policy_index);
-            Some((end_ns(&scenario)?, scenario.duration_ns))
-        });
-        times
-            .filter(|(end_ns, duration_ns)| end_ns > duration_ns)
-            .max()
-    };
-    let restart =
-        worst(restart_end_ns).map(|(restart_end_ns, duration_ns)| Warning::RestartUnfinished {
-            restart_end_ns,
-            duration_ns,
-        });
-    let detection = worst(detection_end_ns).map(|(detection_end_ns, duration_ns)| {
-        Warning::DetectionUnfinished {
-            detection_end_ns,
-            duration_ns,
-        }
+/// Warns of the point that needs the longest run, if it does not get it. The points need no runs.
+pub fn check_durations(points: &[Point]) -> Option<Warning> {
+    let times = points.iter().filter_map(|point| {
+        let required_ns = point.scenario.required_duration_ns(point.policy_index)?;
+        Some((required_ns, point.scenario.duration_ns))
     });
-    restart.into_iter().chain(detection)
+    let early = times.filter(|(required_ns, duration_ns)| required_ns > duration_ns);
+    let (required_ns, duration_ns) = early.max()?;
+    Some(Warning::RunEndsEarly {
+        required_ns,
+        duration_ns,
+    })
 }
 
 fn check_fault_times(scenario: &Model) -> Option<Warning> {
@@ -355,20 +326,6 @@ fn check_littles_law(point: &Point) -> Option<Warning> {
         policy: point.policy.clone(),
         ratio,
     })
-}
-
-/// Returns the time at which the requests of a trace ended, if that was well before the end of the
-/// run.
-pub fn early_trace_end_ns(point: &Point) -> Option<Nanos> {
-    let scenario = &point.scenario;
-    if !matches!(scenario.workload.arrivals, Arrivals::Trace(_)) {
-        return None;
-    }
-    let series = &point.details().next()?.series;
-    let last_bin = series.iter().rposition(|bin| bin.counts.arrived > 0)? as u64;
-    let end_ns = (last_bin + 1) * scenario.engine.sample_interval_ns;
-    let silence = 1.0 - end_ns as f64 / scenario.duration_ns as f64;
-    (silence >= MIN_TRAILING_SILENCE).then_some(end_ns)
 }
 
 #[cfg(test)]

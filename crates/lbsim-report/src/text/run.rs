@@ -253,20 +253,12 @@ fn describe_scaling(point: &Point) -> Option<String> {
 
 /// Describes everything that makes the results less trustworthy.
 pub fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<String> {
-    let point = &results.points[0];
     let mut lines: Vec<String> = run::warnings(results)
         .iter()
         .map(describe_warning)
         .collect();
     lines.extend(describe_run_lengths(results.points.iter()));
     lines.extend(describe_missed_failures(results, &metrics::shown(results)));
-    if let Some(end_ns) = run::early_trace_end_ns(point) {
-        let [end, duration] = [end_ns, point.scenario.duration_ns].map(number::duration);
-        lines.push(format!(
-            "The trace ends at {end}, but the run lasts {duration}. Set \
-             `workload.arrivals.trace.loop = true` to repeat it."
-        ));
-    }
     let skipped = skipped.iter().filter(|trace| trace.is_worth_reporting());
     lines.extend(skipped.map(|trace| format!("Trace {trace}")));
     lines
@@ -284,25 +276,15 @@ pub fn describe_warning(warning: &Warning) -> String {
             "The precision in `[target]` is not reached after {replications} replications. Raise \
              `replications_max`."
         ),
-        Warning::RestartUnfinished {
-            restart_end_ns,
+        Warning::RunEndsEarly {
+            required_ns,
             duration_ns,
         } => format!(
-            "The run ends at {}, but the restart lasts until {}. Raise `--duration`.",
+            "The run ends at {}, but its trace or its faults and their detection last until {}. \
+             Raise `--duration`.",
             number::duration(*duration_ns),
-            number::duration(*restart_end_ns)
+            number::duration(*required_ns)
         ),
-        Warning::DetectionUnfinished {
-            detection_end_ns,
-            duration_ns,
-        } => format!(
-            "The run ends at {}, but detecting the fault can take until {}. Raise `--duration`.",
-            number::duration(*duration_ns),
-            number::duration(*detection_end_ns)
-        ),
-        Warning::UnequalRestarts => "The time after a short restart dilutes its error rate and \
-                                     its p99. Compare the number of errors."
-            .to_owned(),
         Warning::FaultDuringWarmup {
             fault_ns,
             window_start_ns,

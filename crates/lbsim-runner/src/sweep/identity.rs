@@ -38,6 +38,7 @@ pub fn model_id(scenario: &Model, trace: Option<&str>) -> String {
         // The content of the trace matters, but its path does not.
         "trace.csv".clone_into(&mut trace.file);
         trace.rate = None;
+        trace.length_ns = None;
     }
     let metrics: Vec<&str> = METRICS.iter().map(|metric| metric.name).collect();
     let is_custom = |policy: &PolicyConfig| matches!(policy.underlying(), PolicyConfig::Custom(_));

@@ -110,11 +110,15 @@ impl DependencyTable {
         join("dependency", &toml_tree::format_key(&self.name))
     }
 
-    /// Adds the settings that are derived from other fleets: the engine's time steps, the arrival
-    /// rate, and the defaults of the idempotent requests and the load balancers.
+    /// Adds the settings that are derived from other fleets: the warm-up, the engine's time steps,
+    /// the arrival rate, and the defaults of the idempotent requests and the load balancers.
     fn complete(&mut self, front: &Model) {
         let callers = || self.callers.iter().map(|&caller| front.service(caller));
         let rate = format!("{:?}/s", front.calls_per_s(&self.name, &self.callers));
+        if !front.warmup_auto {
+            let warmup = format!("{}ns", front.warmup_ns);
+            self.tree.merge(&Value::nested("warmup", warmup));
+        }
         self.tree
             .merge(&Value::nested("engine", to_value(&front.engine)));
         self.tree

@@ -85,19 +85,30 @@ fn faults_outside_the_measurement_window_cause_warnings() {
     );
     assert_eq!(warn("at = '1s', for = '10s', crash.servers = '0..1'"), []);
 
-    // The restart of four servers takes 35 s.
-    let restart = "restart = { servers = '100%', every = '10s', down = '5s' }";
-    let unfinished = Warning::RestartUnfinished {
-        restart_end_ns: 101 * SECOND,
+    // The restart of four servers takes 35 s, the failure timeout 0.35 s and the failover 1 s.
+    let restart = "restart = { every = '10s', down = '5s', grace = '0s' }";
+    let unfinished = Warning::RunEndsEarly {
+        required_ns: 100_350_000_000,
         duration_ns: 100 * SECOND,
     };
-    assert_eq!(warn(&format!("at = '65s', {restart}")), []);
-    assert_eq!(warn(&format!("at = '66s', {restart}")), [unfinished]);
+    assert_eq!(warn(&format!("at = '63650ms', {restart}")), []);
+    assert_eq!(warn(&format!("at = '64s', {restart}")), [unfinished]);
+}
 
-    // In two batches, it takes 15 s.
-    let restart = "restart = { servers = '100%', every = '10s', down = '5s', batch = 3 }";
-    assert_eq!(warn(&format!("at = '85s', {restart}")), []);
-    assert_eq!(warn(&format!("at = '86s', {restart}")).len(), 1);
+#[test]
+fn a_run_that_ends_before_its_trace_causes_a_warning() {
+    for (keys, warns) in [
+        ("'99s'", false),
+        ("'100s'", true),
+        ("'999s', loop = true", false),
+    ] {
+        let trace = format!("workload.arrivals = {{ trace = {{ file = 'f', length = {keys} }} }}");
+        assert_eq!(
+            check_durations(&[point(&trace, &[])]).is_some(),
+            warns,
+            "{keys}"
+        );
+    }
 }
 
 #[test]
@@ -130,24 +141,6 @@ fn littles_law_is_only_checked_with_enough_data() {
             warns,
             "{ratio} {requests} {service_ms}"
         );
-    }
-}
-
-#[test]
-fn a_trace_ends_early_if_the_last_five_percent_are_silent() {
-    let changes = "workload.arrivals = { trace = { file = 'trace.csv', rate = '100/s' } }
-                   engine.sample_interval = '1s'";
-    for (busy_s, expected) in [(95, Some(95 * SECOND)), (96, None)] {
-        let mut series = vec![SeriesBin::default(); 100];
-        series[busy_s - 1].counts.arrived = 1;
-        let point = with_details(
-            point(changes, &[]),
-            RunResult {
-                series,
-                ..RunResult::default()
-            },
-        );
-        assert_eq!(early_trace_end_ns(&point), expected);
     }
 }
 
