@@ -3,7 +3,7 @@
 use crate::sandbox::{SMALL, SWEEP, Sandbox, assert_contains, run};
 
 const FLEET: &str = "--servers 6 --concurrency 2 --service-time 20ms --rate 450";
-const SHORT: &str = "--duration 3s --replications 2";
+const SHORT: &str = "--duration 3s --warmup 300ms --replications 2";
 
 fn sandbox() -> Sandbox {
     let sandbox = Sandbox::new(SWEEP);

@@ -9,7 +9,7 @@ const QUICK: &str = "--set network.node_server.constant.mean=50ms";
 /// second.
 fn fleet(policy: &str, servers: &str, rate: u32) -> Sandbox {
     let text = format!(
-        "name = 'a'\nduration = '10m'\nreplications = 1\npolicy.{policy}\nworkload.arrivals.poisson.rate = '{rate}/s'\n\
+        "name = 'a'\nduration = '10m'\nwarmup = '1m'\nreplications = 1\npolicy.{policy}\nworkload.arrivals.poisson.rate = '{rate}/s'\n\
          servers = [{{ backlog = 'off', {servers} }}]"
     );
     Sandbox::with_files(&[("a.toml", &text)])
@@ -37,7 +37,7 @@ fn connection_limits_handshakes_and_request_kinds_show_in_the_results() {
     let run = |keys: &str| {
         sandbox
             .lbsim(&format!(
-                "run a.toml {QUICK} --set duration=30s --set {keys}"
+                "run a.toml {QUICK} --set duration=30s --set warmup=3s --set {keys}"
             ))
             .1
     };

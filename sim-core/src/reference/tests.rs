@@ -56,7 +56,7 @@ const OPTIONAL_SETTINGS: &[&[&str]] = &[
     &["", "on_no_server = 'least_bad'", "on_no_server.queue = { limit = 20, timeout = '15ms' }", "on_no_server.queue = { paced = false, only_full = true }", "on_no_server.queue = { per_server = true, limit = 30, timeout = '25ms' }", "on_no_server.queue = { per_server = true, paced = false, only_full = true }"],
     &["", "", "", "", "", "", "", "faults = [{ at = '40ms', for = '30ms', pause.servers = '50%' }, { at = '72ms', pause.servers = '0..1' }, { at = '50ms', bad_requests = { response = 'server_error', nodes = '0..1', count = 6, every = '20ms' } }]", "faults = [{ at = '40ms', for = '120ms', bad_requests = { response.slow = '25ms', count = 2, every = '30ms' } }, { at = '60ms', for = '20ms', pause.servers = '100%' }]", "faults = [{ at = '40ms', for = '15ms', pause.nodes = '0..1' }, { at = '55ms', for = '30ms', pause.nodes = '100%' }, { at = '190ms', pause.nodes = '0..1' }]"],
     &["", "", "chaos = { rate = '30/s', for = '30ms', kinds = ['crash', 'slow', 'fail_fast', 'flap', 'concurrency', 'drain'] }", "chaos = { rate = '50/s', for = '40ms', kinds = ['heartbeat_loss', 'heartbeat_delay', 'lie', 'inconsistent', 'registry_crash'] }", "chaos = { rate = '20/s', for = '25ms', seed = 7, kinds = ['node_crash', 'node_leave', 'partition', 'crash'] }"],
-    &["", "", "faults = [{ at = '50ms', for = '30ms', spike.factor = 5 }]", "faults = [{ at = '40ms', partition = { a = { nodes = '0..1' }, b = { servers = '50%' } }, for = '50ms' }]", "faults = [{ at = '50ms', crash = { servers = '100%', mode = 'hang' }, for = '30ms' }]", "faults = [{ at = '50ms', crash = { servers = '50%', mode = 'unreachable' }, for = '40ms' }]", "faults = [{ at = '40ms', add = { group = 'a', count = 2 } }, { at = '90ms', remove = { servers = '0..1' } }, { at = '60ms', node_join = { nodes = '1..2' } }]", "faults = [{ at = '40ms', restart = { servers = '0..2', every = '15ms', down = '10ms' } }]", "faults = [{ at = '40ms', restart = { servers = '50%', every = '9ms', batch = 2, grace = '0s', down = '25ms', startup = '8ms' } }]", "faults = [{ at = '30ms', flap = { servers = '0..1', period = '20ms', up = 0.3, mode = 'hang' } , for = '90ms' }, { at = '70ms', slow = { servers = '1..2', service_time = '11ms' } }]", "faults = [{ at = '50ms', add = { name = 'c', concurrency = 2, speed = 2.0, weight = 2.0, service_time.constant.mean = '4ms' } }, { at = '90ms', remove = { servers = '0..1', grace = '2ms' } }, { at = '100ms', node_leave = { nodes = '0..1' } }]", "faults = [{ at = '40ms', heartbeat_loss = { servers = '50%', share = 0.5 } }, { at = '60ms', lie = { servers = '0..1', load = 0.5 } }]", "faults = [{ at = '40ms', fail_fast = { servers = '100%', checks = 'pass' }, for = '40ms' }]", "faults = [{ at = '40ms', fail_fast = { servers = '50%', share = 0.5, error = 'gateway' } }]"],
+    &["", "", "faults = [{ at = '40ms', partition = { a = { nodes = '0..1' }, b = { servers = '50%' } }, for = '50ms' }]", "faults = [{ at = '50ms', crash = { servers = '100%', mode = 'hang' }, for = '30ms' }]", "faults = [{ at = '50ms', crash = { servers = '50%', mode = 'unreachable' }, for = '40ms' }]", "faults = [{ at = '40ms', add = { group = 'a', count = 2 } }, { at = '90ms', remove = { servers = '0..1' } }, { at = '60ms', node_join = { nodes = '1..2' } }]", "faults = [{ at = '40ms', restart = { servers = '0..2', every = '15ms', down = '10ms' } }]", "faults = [{ at = '40ms', restart = { servers = '50%', every = '9ms', batch = 2, grace = '0s', down = '25ms', startup = '8ms' } }]", "faults = [{ at = '30ms', flap = { servers = '0..1', period = '20ms', up = 0.3, mode = 'hang' } , for = '90ms' }, { at = '70ms', slow = { servers = '1..2', service_time = '11ms' } }]", "faults = [{ at = '50ms', add = { name = 'c', concurrency = 2, speed = 2.0, weight = 2.0, service_time.constant.mean = '4ms' } }, { at = '90ms', remove = { servers = '0..1', grace = '2ms' } }, { at = '100ms', node_leave = { nodes = '0..1' } }]", "faults = [{ at = '40ms', heartbeat_loss = { servers = '50%', share = 0.5 } }, { at = '60ms', lie = { servers = '0..1', load = 0.5 } }]", "faults = [{ at = '40ms', fail_fast = { servers = '100%', checks = 'pass' }, for = '40ms' }]", "faults = [{ at = '40ms', fail_fast = { servers = '50%', share = 0.5, error = 'gateway' } }]"],
     &["", "", "", "workload.sessions = { count = 8 }", "workload.sessions = { count = 30, requests = 5 }"],
     &["", "sticky.by = 'cookie'", "sticky = { by = 'table', idle = '30ms' }", "sticky = { by = 'cookie', life = '40ms', when_full = 'move', draining = 'move' }"],
     &["", "", "", "workload.connections = { per_node = 1 }", "workload.connections = { per_node = 4, max_age = '40ms' }"],
@@ -122,11 +122,14 @@ const CPUS: &[&str] = &[
     "cores = 0.05, cpu_time = '1ms'",
 ];
 
+/// The arrivals that get a spike in addition to any other faults.
+const BEFORE_SPIKE: &str = "poisson.rate = '40%'";
+
 const ARRIVALS: &[&str] = &[
     "trace.file = 'memory'",
     "trace = { file = 'memory', service_time = 'service' }",
     "constant.rate = '2000/s'",
-    "poisson.rate = '40%'",
+    BEFORE_SPIKE,
     "ramp = { from = '30%', to = '150%', over = '100ms' }",
     "diurnal = { mean = '80%', amplitude = 0.8, period = '70ms' }",
     "poisson.rate = '20/s'",
@@ -213,6 +216,14 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Model) {
         if let Some(parsed) = parse(&extended) {
             (text, scenario) = (extended, parsed);
         }
+    }
+    if text.contains(BEFORE_SPIKE) {
+        let spike = "{ at = '50ms', for = '30ms', spike.factor = 5 }";
+        text = match text.split_once("faults = [") {
+            Some((before, after)) => format!("{before}faults = [{spike}, {after}"),
+            None => format!("{text}faults = [{spike}]\n"),
+        };
+        scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
     }
     (text, scenario)
 }

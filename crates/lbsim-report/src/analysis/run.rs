@@ -154,6 +154,8 @@ pub enum Warning {
         required_ns: Nanos,
         /// Duration of the run.
         duration_ns: Nanos,
+        /// Whether `required_ns` is the end of the trace.
+        is_trace: bool,
     },
     /// A fault is over before the measurement window starts.
     FaultDuringWarmup {
@@ -277,15 +279,15 @@ pub fn unsettled_policies(results: &Results) -> Vec<String> {
 
 /// Warns of the point that needs the longest run, if it does not get it. The points need no runs.
 pub fn check_durations(points: &[Point]) -> Option<Warning> {
-    let times = points.iter().filter_map(|point| {
-        let required_ns = point.scenario.required_duration_ns(point.policy_index)?;
-        Some((required_ns, point.scenario.duration_ns))
-    });
-    let early = times.filter(|(required_ns, duration_ns)| required_ns > duration_ns);
-    let (required_ns, duration_ns) = early.max()?;
+    let required_ns = |point: &Point| point.scenario.required_duration_ns(point.policy_index);
+    let early = points
+        .iter()
+        .filter(|point| required_ns(point) > Some(point.scenario.duration_ns));
+    let point = early.max_by_key(|point| required_ns(point))?;
     Some(Warning::RunEndsEarly {
-        required_ns,
-        duration_ns,
+        required_ns: required_ns(point)?,
+        duration_ns: point.scenario.duration_ns,
+        is_trace: required_ns(point) == point.scenario.trace_end_ns(),
     })
 }
 

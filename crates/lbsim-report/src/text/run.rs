@@ -279,11 +279,16 @@ pub fn describe_warning(warning: &Warning) -> String {
         Warning::RunEndsEarly {
             required_ns,
             duration_ns,
+            is_trace,
         } => format!(
-            "The run ends at {}, but its trace or its faults and their detection last until {}. \
-             Raise `--duration`.",
+            "The run ends at {}, but {} until {}. Raise `--duration`.",
             number::duration(*duration_ns),
-            number::duration(*required_ns)
+            if *is_trace {
+                "the trace lasts"
+            } else {
+                "the faults and their detection can last"
+            },
+            format_rounded_duration(*required_ns as f64)
         ),
         Warning::FaultDuringWarmup {
             fault_ns,

@@ -90,6 +90,7 @@ fn faults_outside_the_measurement_window_cause_warnings() {
     let unfinished = Warning::RunEndsEarly {
         required_ns: 100_350_000_000,
         duration_ns: 100 * SECOND,
+        is_trace: false,
     };
     assert_eq!(warn(&format!("at = '63650ms', {restart}")), []);
     assert_eq!(warn(&format!("at = '64s', {restart}")), [unfinished]);
