@@ -157,7 +157,7 @@ fn metric(name: &str, run: &TrialResult, program: &Program, params: &RunParams) 
         "detection_ms_p99" => ms(detection_time_ns(run, &program.out, params, |change| {
             matches!(change, ServerChange::Crash(_))
         })),
-        "recovery_ms_max" => ms(detection_time_ns(run, &program.back, params, |change| {
+        "discovery_ms_max" => ms(detection_time_ns(run, &program.back, params, |change| {
             change == ServerChange::Recover
         })),
         _ => panic!("{name} cannot be measured"),

@@ -16,9 +16,10 @@ use hdrhistogram::serialization::interval_log::{
 };
 use sim_core::config::Model;
 use sim_core::metrics::LowerBound;
+use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::tables::{
     BASELINE_KEY, CENSORED_SUFFIX, LOWER_BOUND_KEYS, PAIRED_KEYS, PAIRED_SUFFIXES, POINT_KEY,
-    POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RUN_KEYS,
+    POINT_KEYS, POINT_SUFFIXES, QUANTILE_KEYS, RECOVERY_SUFFIXES, RUN_KEYS,
 };
 use sim_core::metrics::columns::{
     DETAIL_KEYS, Feature, KeyColumn, Metric, NODE_COLUMNS, PERIOD_COLUMNS, PartColumn,
@@ -172,12 +173,18 @@ impl<'w> Table<'w> {
     }
 }
 
-/// Returns the names of `keys`, followed by those of each metric with each suffix. A latency also
-/// gets [`CENSORED_SUFFIX`].
+/// Returns the names of `keys`, followed by those of each metric with each suffix. One that can be a
+/// lower bound also gets [`CENSORED_SUFFIX`].
 fn column_names(keys: &[KeyColumn], metrics: &[&Metric], suffixes: &[KeyColumn]) -> Vec<String> {
     let mut names: Vec<String> = keys.iter().map(|key| key.name.to_owned()).collect();
     for metric in metrics {
-        let censored = metric.id.is_latency().then_some(&CENSORED_SUFFIX);
+        let censored = metric.id.can_be_censored().then_some(&CENSORED_SUFFIX);
+        let is_median = metric.id == MetricId::TimeToRecoveryS && suffixes == POINT_SUFFIXES;
+        let suffixes = if is_median {
+            &RECOVERY_SUFFIXES
+        } else {
+            suffixes
+        };
         let suffixes = suffixes.iter().chain(censored);
         names.extend(suffixes.map(|suffix| format!("{}{}", metric.name, suffix.name)));
     }
@@ -223,7 +230,7 @@ pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> 
                 let located = values.zip(MetricIndex::resolve(&point.scenario, metric.into()));
                 let value = located.and_then(|(run, index)| run.value_at(index));
                 cells.push(number_cell(value, metric.is_integer));
-                if metric.id.is_latency() {
+                if metric.id.can_be_censored() {
                     cells.push(
                         located
                             .is_some_and(|(run, index)| index.is_censored(run))
@@ -256,6 +263,12 @@ pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
             point.verdict_name(),
             point.too_short().to_string(),
             seconds_cell(point.suggested_duration_ns().unwrap_or(duration_ns)),
+            point
+                .slo_verdict()
+                .map_or_else(String::new, |it| it.to_string()),
+            point
+                .recovery()
+                .map_or_else(String::new, |it| it.recovered_runs.to_string()),
         ]);
         let bound = point.lower_bound();
         cells.extend(
@@ -264,8 +277,15 @@ pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
         );
         for &metric in &metrics {
             let estimate = point.estimate(metric);
-            cells.extend(estimate_cells(estimate, metric.unit == "share"));
-            if metric.id.is_latency() {
+            if metric.id == MetricId::TimeToRecoveryS {
+                let times_s = point
+                    .recovery_of(metric)
+                    .map(|it| [it.median_s, it.min_s, it.max_s]);
+                cells.extend([0, 1, 2].map(|index| float_cell(times_s.map(|it| it[index]))));
+            } else {
+                cells.extend(estimate_cells(estimate, metric.unit == "share"));
+            }
+            if metric.id.can_be_censored() {
                 cells.push(estimate.is_some_and(|it| it.is_lower_bound).to_string());
             }
         }
@@ -342,7 +362,7 @@ fn write_paired_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
                 ..difference.interval
             })));
             cells.push(float_cell(difference.and_then(|it| it.variance_reduction)));
-            if metric.id.is_latency() {
+            if metric.id.can_be_censored() {
                 cells.push(is_censored.to_string());
             }
         }

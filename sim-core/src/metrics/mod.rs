@@ -6,6 +6,7 @@
 
 pub mod columns;
 pub mod edges;
+pub mod incident;
 mod lower_bound;
 pub mod memory;
 mod mser;

@@ -6,9 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::columns::{Distribution, METRICS, Metric, MetricId, MetricRef};
 use super::edges::EdgeMetrics;
+use super::incident::{RecoveryEstimate, errors_go_on};
 use super::run_length::{BatchMeans, count_service_times};
 use super::stability::QueueGrowth;
 use crate::config::Model;
+use crate::model::incident::IncidentResult;
 use crate::model::result::{KindResult, Outcome, RunResult};
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::statistics::pooled::PooledRuns;
@@ -58,6 +60,8 @@ pub struct RunMetrics {
     pub service_times: Option<f64>,
     /// How the queues grew during the run, which the verdict needs.
     pub growth: QueueGrowth,
+    /// The measurements of the incident, if the run has one.
+    pub incident: Option<Arc<IncidentResult>>,
     /// The metrics of each dependency in scenario order, followed by those of each request kind.
     #[serde(rename = "behind")]
     pub scoped: Vec<Self>,
@@ -116,6 +120,7 @@ impl RunMetrics {
             batches,
             service_times,
             growth: QueueGrowth::from_result(scenario, result),
+            incident: result.incident.clone().map(Arc::new),
             scoped: dependencies.chain(kinds).collect(),
             edges: EdgeMetrics::from_result(scenario, result),
         }
@@ -164,8 +169,16 @@ impl RunMetrics {
     }
 
     fn is_censored(&self, id: MetricId) -> bool {
-        self.value(id)
-            .is_some_and(|value| self.is_lower_bound(id, value))
+        match id {
+            MetricId::Errors => errors_go_on(&[self]),
+            MetricId::TimeToRecoveryS => self
+                .incident
+                .as_ref()
+                .is_some_and(|it| it.recovery.is_censored()),
+            _ => self
+                .value(id)
+                .is_some_and(|value| self.is_lower_bound(id, value)),
+        }
     }
 
     /// Returns whether `value` is only a lower bound of the metric, because some requests were
@@ -181,7 +194,7 @@ impl RunMetrics {
                 .map_or(0.0, |(unfinished, arrived)| unfinished / arrived);
             return unfinished_share * waited_ms > MAX_UNFINISHED_CONTRIBUTION * value;
         }
-        id.is_latency() && value >= waited_ms
+        id.error_rate_of_latency().is_some() && value >= waited_ms
     }
 }
 
@@ -225,7 +238,8 @@ impl MetricIndex {
     }
 
     /// Estimates the metric with its 95% confidence interval. A percentile is that of all `runs`
-    /// together, and any other metric is their mean. Returns `None` if no run has a value.
+    /// together, the time to recovery is their median, and any other metric is their mean.
+    /// Returns `None` if no run has a value.
     pub fn estimate<'r>(self, runs: impl Iterator<Item = &'r RunMetrics>) -> Option<Interval> {
         let runs: Vec<&RunMetrics> = runs.map(|run| run.scope(self.scope)).collect();
         if let Some((distribution, rank)) = self.metric.percentile()
@@ -238,17 +252,23 @@ impl MetricIndex {
                 rank.quantile(),
             ));
         }
+        if self.metric == MetricId::TimeToRecoveryS {
+            return RecoveryEstimate::for_runs(&runs).map(|it| it.median());
+        }
         let values: Vec<f64> = runs
             .iter()
             .filter_map(|run| run.value(self.metric))
             .collect();
         Some(Interval {
-            is_lower_bound: runs.iter().any(|run| run.is_censored(self.metric)),
+            is_lower_bound: match self.metric {
+                MetricId::Errors => errors_go_on(&runs),
+                metric => runs.iter().any(|run| run.is_censored(metric)),
+            },
             ..mean_interval(&values, CONFIDENCE)?
         })
     }
 
-    /// Returns whether unfinished requests make the value in one run a lower bound.
+    /// Returns whether the end of the run makes its value a lower bound.
     pub fn is_censored(self, run: &RunMetrics) -> bool {
         run.scope(self.scope).is_censored(self.metric)
     }

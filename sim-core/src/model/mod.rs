@@ -9,6 +9,7 @@ pub(crate) mod distribution_settings;
 pub mod events;
 pub mod failure;
 pub(crate) mod hashing;
+pub mod incident;
 pub(crate) mod key_cache;
 pub mod key_popularity;
 pub mod node_frame;

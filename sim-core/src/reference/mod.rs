@@ -40,6 +40,7 @@ use crate::messages::REGISTRY_ID;
 use crate::model::arrivals::TraceRecord;
 use crate::model::result::{CallResult, Outcome, RunResult};
 use crate::node::actual_state::ActualState;
+use crate::node::by_arrival::ByArrival;
 use crate::node::cluster::PeerContext;
 use crate::node::counters::CoarseHistogram;
 use crate::node::health::detection::{ControlStep, MismatchEnd};
@@ -83,6 +84,7 @@ struct Reference<'a> {
     /// Latencies of the requests that arrived in the measurement window.
     latency: LatencyHistogram,
     recent: CoarseHistogram,
+    by_arrival: ByArrival,
 }
 
 /// Autoscaler decisions that are not yet part of a fleet's fault schedule.
@@ -155,6 +157,7 @@ fn new_fleet<'a>(params: &'a RunParams, scenario: &Model, trace: &[TraceRecord])
         recorders: Recorders::new(params),
         latency: LatencyHistogram::default(),
         recent: CoarseHistogram::default(),
+        by_arrival: ByArrival::new(params.arrival_bins.as_deref()),
     };
     let (mut cookies, rate) = (
         LastServers::default(),
@@ -430,10 +433,14 @@ impl Reference<'_> {
     /// Moves the latencies that the nodes have buffered into the histograms.
     fn record_latencies(&mut self) {
         for node in &mut self.nodes {
-            for (is_measured, latency_ns) in node.latencies_ns.drain(..) {
+            for (time_ns, outcome) in node.ended.drain(..) {
+                let latency_ns = time_ns.end - time_ns.start;
                 self.recent.record(bucket_index(latency_ns));
-                if is_measured {
+                if self.params.window().contains(&time_ns.start) {
                     self.latency.record(latency_ns);
+                }
+                if let Some(bins) = &self.params.arrival_bins {
+                    self.by_arrival.record(bins, time_ns, outcome);
                 }
             }
         }
@@ -468,7 +475,9 @@ impl Reference<'_> {
             queued: node.waiting.len(),
         });
         recorders.record_control_traffic(params, at_ns, samples.clone());
-        recorders.record_period(params, at_ns, samples.clone(), [&self.latency].into_iter());
+        if let Some(bins) = &params.arrival_bins {
+            ByArrival::set_default_limit(&mut [&mut self.by_arrival], bins, at_ns);
+        }
         recorders.record_event_shares(params, at_ns, |server| {
             servers[server as usize].arrived_total
         });
@@ -692,10 +701,11 @@ impl Reference<'_> {
         result.latency = self.latency;
         self.nodes
             .iter_mut()
-            .for_each(|node| node.finish(&step, result));
+            .for_each(|node| node.finish(&step, result, &mut self.by_arrival));
         collect::assemble(
             params,
             self.recorders,
+            &self.by_arrival,
             &self.totals.until(quantum),
             in_transit,
         )

@@ -1,8 +1,8 @@
 //! The table of an HTML report with a single setting: one row per alternative, best first.
 
-use crate::analysis::assertions::is_rounding_error;
 use crate::analysis::comparison::{Reading, find_best_points};
 use lbsim_runner::results::Point;
+use lbsim_runner::study::is_rounding_error;
 use sim_core::metrics::Metric;
 
 use super::context::ReportContext;

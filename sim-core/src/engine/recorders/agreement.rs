@@ -3,6 +3,10 @@
 //! A change is *known* once every live node has seen it. It is *missed* if the same node changes
 //! again, or the run ends, before that.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::config::events::Observers;
 use crate::config::params::RunParams;
 use crate::model::events::{EventResult, Notices};
 use crate::model::result::MembershipResult;
@@ -19,6 +23,9 @@ pub(crate) struct Agreement {
     ended: Vec<Progress>,
     /// When the initial nodes first knew each other.
     formed_ns: Option<Nanos>,
+    /// The time until all observers of an event agreed with it, by the index of the event. `None` until
+    /// they do.
+    agreed_ns: BTreeMap<usize, Option<Nanos>>,
 }
 
 /// How far one change has propagated.
@@ -83,6 +90,50 @@ impl Agreement {
         if was_forming && !is_forming(&self.pending) {
             self.formed_ns = Some(quantum * params.ticks.quantum_ns);
         }
+        self.update_observers(params, quantum * params.ticks.quantum_ns, statuses, nodes);
+    }
+
+    /// Records the pauses of nodes, and the ends of pauses and partitions, that all observers know of.
+    fn update_observers(
+        &mut self,
+        params: &RunParams,
+        now_ns: Nanos,
+        statuses: &NodeStatuses,
+        nodes: &[ClusterView],
+    ) {
+        for (index, event) in params.events.iter().enumerate() {
+            let is_current =
+                event.at_ns <= now_ns && (event.is_end || now_ns < event.silence_ns.end);
+            if event.observers.is_empty() || !is_current {
+                continue;
+            }
+            let agree = |Observers {
+                             nodes: ids,
+                             subjects,
+                         }: &Observers| {
+                let running = |ids: &[Range<u32>]| -> Vec<u32> {
+                    ids.iter()
+                        .cloned()
+                        .flatten()
+                        .filter(|&id| statuses.is_up(id))
+                        .collect()
+                };
+                let subjects = running(subjects);
+                running(ids)
+                    .into_iter()
+                    .filter(|id| !subjects.contains(id))
+                    .all(|id| {
+                        let view = &nodes[id as usize];
+                        subjects
+                            .iter()
+                            .all(|&subject| view.considers_alive(subject) == event.is_end)
+                    })
+            };
+            let agreed_ns = self.agreed_ns.entry(index).or_default();
+            if agreed_ns.is_none() && event.observers.iter().all(agree) {
+                *agreed_ns = Some(now_ns - event.at_ns);
+            }
+        }
     }
 
     /// Returns the result, and adds each change to the one of `events` that made it. Changes that
@@ -92,6 +143,12 @@ impl Agreement {
             formed_ns: self.formed_ns,
             ..MembershipResult::default()
         };
+        for (event, agreed_ns) in self.agreed_ns {
+            // No message is that fast, so no node had to change its belief.
+            if agreed_ns != Some(0) {
+                events[event].notices.record(agreed_ns);
+            }
+        }
         let all = self.ended.into_iter().chain(self.pending);
         for Progress {
             change,

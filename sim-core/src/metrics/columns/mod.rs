@@ -59,7 +59,7 @@ fn control_bytes(scenario: &Model, traffic: &ControlTraffic) -> u64 {
 }
 
 /// A CSV column that identifies or describes a row, rather than holding a metric.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyColumn {
     /// The column's header.
     pub name: &'static str,
@@ -136,6 +136,21 @@ impl MetricId {
             || self.latency_percentile().is_some()
     }
 
+    /// Returns the error rate of the requests whose latency this is, or `None` if it is no latency.
+    pub fn error_rate_of_latency(self) -> Option<Self> {
+        match self {
+            Self::DuringLatencyMsP99 => Some(Self::DuringErrorRate),
+            Self::AfterwardLatencyMsP99 => Some(Self::AfterwardErrorRate),
+            _ => self.is_latency().then_some(Self::ErrorRate),
+        }
+    }
+
+    /// Returns whether the end of a run can make the value a lower bound.
+    pub fn can_be_censored(self) -> bool {
+        self.error_rate_of_latency().is_some()
+            || matches!(self, Self::Errors | Self::TimeToRecoveryS)
+    }
+
     /// Returns which percentile of the request latency this is, or `None` for any other metric.
     pub const fn latency_percentile(self) -> Option<Percentile> {
         match self.percentile() {
@@ -158,7 +173,8 @@ impl MetricId {
             Self::ConvergenceMsP50 => (Distribution::Convergence, 500_000),
             Self::ConvergenceMsP99 => (Distribution::Convergence, 990_000),
             Self::DetectionMsP99 => (Distribution::Detection, 990_000),
-            Self::RecoveryMsP99 => (Distribution::Recovery, 990_000),
+            Self::DuringLatencyMsP99 => (Distribution::During, 990_000),
+            Self::AfterwardLatencyMsP99 => (Distribution::Afterward, 990_000),
             Self::DiscoveryMsP99 => (Distribution::Discovery, 990_000),
             _ => return None,
         };
@@ -170,7 +186,10 @@ impl MetricId {
         self.is_latency()
             || matches!(
                 self,
-                Self::ZoneLatencyMsMax | Self::WaitMsMean | Self::BalancerWaitMsMean
+                Self::AfterwardLatencyMsP99
+                    | Self::ZoneLatencyMsMax
+                    | Self::WaitMsMean
+                    | Self::BalancerWaitMsMean
             )
     }
 
