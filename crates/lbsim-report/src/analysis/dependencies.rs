@@ -117,11 +117,6 @@ pub fn is_unlimited_proxy(scenario: &Model) -> bool {
     is_proxy(scenario) && groups.all(|group| group.concurrency >= PROXY_CONCURRENCY)
 }
 
-/// Returns whether any service of `front` has a fault.
-pub fn has_faults(front: &Model) -> bool {
-    (0..front.service_count()).any(|service| !front.service(service).is_fault_free())
-}
-
 /// Returns the kind of a fault as `--fault` names it: a crash in the mode `hang` is `hang`.
 pub fn fault_name(fault: &Fault) -> &'static str {
     match fault.kind {

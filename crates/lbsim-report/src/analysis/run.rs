@@ -11,7 +11,6 @@ use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
 
-use crate::analysis::dependencies::has_faults;
 use crate::analysis::settings::{self, LimitBypass};
 
 /// Smallest change in moves per session, or in the cache hit ratio, that is reported.
@@ -319,7 +318,7 @@ fn check_littles_law(point: &Point) -> Option<Warning> {
             .engine
             .sample_interval_ns
             .is_multiple_of(scenario.heartbeat.interval_ns);
-    let is_checkable = !has_faults(scenario)
+    let is_checkable = !scenario.has_any_faults()
         && !samples_follow_heartbeats
         && point.is_steady()
         && served.min(sampled) >= LITTLE_MIN_REQUESTS

@@ -47,6 +47,14 @@ impl Scale {
         )
     }
 
+    /// Creates a linear axis that ends exactly at `low` and `high`.
+    pub(super) fn between(title: &str, low: f64, high: f64) -> Self {
+        let mut scale = Self::linear(title, low, high);
+        scale.ticks.retain(|(tick, _)| (low..=high).contains(tick));
+        scale.ends = [low, high];
+        scale
+    }
+
     fn logarithmic(title: &str, low: f64, high: f64) -> Self {
         let numbers: Vec<f64> = round_numbers(low, high).collect();
         let first = numbers.iter().rposition(|it| *it <= low).unwrap_or(0);

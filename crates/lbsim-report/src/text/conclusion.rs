@@ -1,4 +1,4 @@
-//! States the smallest fleet or the highest load in a table that meets the SLO.
+//! States the smallest fleet or the highest load in a table that meets the SLO, and how an incident ends.
 
 use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit};
 use lbsim_runner::study::Expectation;
@@ -6,18 +6,48 @@ use sim_core::metrics::{Metric, metric};
 use sim_core::util::format::unique;
 use sim_core::util::statistics::Interval;
 
-use super::labels;
+use super::{incident, labels};
 use crate::format::metrics;
 
 /// Returns the conclusion from a table of `metric`. Most tables have none.
 pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
-    if let Some(capacity) = Capacity::find(grid, metric) {
-        describe_capacity(grid, &capacity)
-    } else if grid.points().all(|point| point.mean(metric).is_none()) {
-        vec![format!("No run has a value for {}.", metric.name)]
-    } else {
-        Vec::new()
+    let capacity = Capacity::find(grid, metric);
+    let mut lines = match &capacity {
+        Some(capacity) => describe_capacity(grid, capacity),
+        None if grid.points().all(|point| point.mean(metric).is_none()) => {
+            return vec![format!("No run has a value for {}.", metric.name)];
+        }
+        None => Vec::from_iter(incident::describe_recovery(grid)),
+    };
+    lines.extend(incident::describe_earlier_misses(grid));
+    lines.extend(incident::describe_hidden_states(grid));
+    let first = &grid.results.points[0].scenario.slo;
+    match &capacity {
+        Some(Capacity {
+            slo,
+            baseline: Some(value),
+            ..
+        }) => {
+            lines.push(format!(
+                "SLO: {} (2x the lowest at {value}).",
+                describe_bounds(slo)
+            ));
+        }
+        None if !incident::is_judged(grid.results) => {}
+        _ if grid.points().any(|point| point.scenario.slo != *first) => {}
+        _ if first.is_empty() => {
+            lines.push(format!("SLO: {}.", incident::describe_default_slo(grid)))
+        }
+        _ => lines.push(format!("SLO: {}.", describe_bounds(first))),
     }
+    lines
+}
+
+fn describe_bounds(slo: &[Expectation]) -> String {
+    slo.iter()
+        .map(describe_bound)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
@@ -26,10 +56,6 @@ fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
         CapacityAxis::Servers => "Smallest tested size",
     };
     let limits: Vec<String> = capacity.limits.iter().map(describe_limit).collect();
-    let source = capacity
-        .baseline
-        .map(|value| format!(" (2x the lowest at {value})"));
-    let bounds: Vec<_> = capacity.slo.iter().map(describe_bound).collect();
     let dimensions = grid.deciding_rows(&capacity.limits);
     let names = grid
         .row_points()
@@ -52,10 +78,11 @@ fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
             format!("\n  {}", lines.join("\n  "))
         }
     };
-    vec![
-        format!("{subject} that meets the SLO:{answer}"),
-        format!("SLO: {}{}.", bounds.join(", "), source.unwrap_or_default()),
-    ]
+    let has_incident = grid.points().any(|point| point.incident().is_some());
+    let when = if has_incident { " after recovery" } else { "" };
+    let mut lines = vec![format!("{subject} that meets the SLO{when}:{answer}")];
+    lines.extend(incident::describe_costs(grid, capacity));
+    lines
 }
 
 fn describe_limit(limit: &Limit<'_>) -> String {

@@ -37,6 +37,9 @@ pub fn render(periods: &[Period], points: &[Point]) -> String {
     if summaries.iter().any(|it| is_lowest_p99_passed_over(it)) {
         legend.push(PASSED_OVER_LEGEND.to_owned());
     }
+    if summaries.iter().flatten().any(|it| it.recovery.is_some()) {
+        legend.push("TTR: the time to recovery in s, from the start of the period".to_owned());
+    }
     legend.push(
         "NOTICED: the time until all load balancers had marked the machines as up or down"
             .to_owned(),
@@ -56,9 +59,10 @@ fn is_lowest_p99_passed_over(summaries: &[PeriodSummary]) -> bool {
 
 /// Describes each fault of a period on one line, with the time until the load balancers noticed it.
 pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
+    let front = &points[0].scenario;
     let mut lines = Vec::new();
     for fault in &period.faults {
-        let text = describe_fault(&points[0].scenario, period, fault);
+        let text = describe_fault(front, period, fault, front.window().start);
         let times: Vec<_> = (points.iter().map(|it| fault.known_to_all_s(it))).collect();
         if times.iter().all(|it| time(*it) == time(times[0])) {
             lines.push(
@@ -72,6 +76,25 @@ pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Describes each fault on one line, if all `points` have the same faults.
+pub fn describe_common_faults(points: &[Point]) -> Vec<String> {
+    let describe = |point: &Point| {
+        let front = &point.scenario;
+        let mut lines = Vec::new();
+        for period in Period::all(front) {
+            let starts = period.faults.iter().filter(|it| !it.event.is_end);
+            lines.extend(starts.map(|it| describe_fault(front, &period, it, front.window().start)));
+        }
+        lines
+    };
+    let first = describe(&points[0]);
+    if points.iter().all(|point| describe(point) == first) {
+        first
+    } else {
+        Vec::new()
+    }
 }
 
 fn describe_notice(seconds: Option<f64>) -> Option<String> {
@@ -90,14 +113,22 @@ pub fn describe(front: &Model, ServiceEvent { service, event, .. }: &ServiceEven
     }
 }
 
-/// Describes a fault with its length, and with its start if that was in the warm-up.
-fn describe_fault(front: &Model, period: &Period, start: &ServiceEvent) -> String {
+/// Describes a fault with its length, and with its start unless that is `shown_start_ns`.
+fn describe_fault(
+    front: &Model,
+    period: &Period,
+    start: &ServiceEvent,
+    shown_start_ns: Nanos,
+) -> String {
     let mut text = describe(front, start);
     let Some(index) = start.event.fault else {
         return text;
     };
     let fault = &front.service(start.service).faults[index];
-    if start.event.at_ns < front.window().start {
+    if start.event.is_end {
+        return format!("{text} at {} s", rounded_seconds(start.event.at_ns));
+    }
+    if start.event.at_ns != shown_start_ns {
         text = format!("{text} at {} s", rounded_seconds(fault.at_ns));
     }
     match fault.for_ns {
@@ -116,7 +147,9 @@ fn rounded_seconds(ns: Nanos) -> f64 {
 /// Returns the cells that name a period.
 fn label(period: &Period, front: &Model) -> [String; 2] {
     let faults = period.faults.iter();
-    let mut lines: Vec<_> = faults.map(|it| describe_fault(front, period, it)).collect();
+    let mut lines: Vec<_> = faults
+        .map(|it| describe_fault(front, period, it, period.time_ns.start))
+        .collect();
     if lines.is_empty() {
         lines.push("none yet".to_owned());
     }
@@ -160,13 +193,25 @@ fn result_columns(rows: &[Option<&PeriodSummary>]) -> [Column; 3] {
             };
             Column::numbers(header, number::align(rows.iter().copied().map(to_cell)))
         };
-    let rate =
-        |row: Option<&PeriodSummary>| row.map_or(String::new(), |it| percentage(it.error_rate));
+    // The error rate of an incident would depend on the length of its period.
+    let has_recovery = rows.iter().flatten().any(|it| it.recovery.is_some());
+    let recovery_or_rate =
+        |row: Option<&PeriodSummary>| match row.map(|it| (it.recovery, it.error_rate)) {
+            None => String::new(),
+            Some((Some(recovery), _)) => {
+                metrics::format_estimate(MetricId::TimeToRecoveryS.metric(), recovery.median()).mean
+            }
+            Some((None, _)) if has_recovery => "-".to_owned(),
+            Some((None, error_rate)) => percentage(error_rate),
+        };
     [
         column("ERRORS", MetricId::Errors, |it| {
             (it.errors, it.has_best_errors)
         }),
-        Column::numbers("RATE", rows.iter().copied().map(rate)),
+        Column::numbers(
+            if has_recovery { "TTR" } else { "RATE" },
+            rows.iter().copied().map(recovery_or_rate),
+        ),
         column("P99", MetricId::LatencyMsP99, |it| {
             (it.p99_ms, it.has_best_p99)
         }),

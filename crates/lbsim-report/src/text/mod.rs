@@ -4,6 +4,7 @@ pub mod assertions;
 mod conclusion;
 pub mod events;
 pub mod experiments;
+pub mod incident;
 pub(crate) mod labels;
 pub mod league;
 pub mod list;

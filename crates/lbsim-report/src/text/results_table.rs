@@ -4,10 +4,11 @@ use std::iter::once;
 
 use crate::analysis::comparison::{
     Capacity, CapacityAxis, DEFAULT_MAX_ERROR_RATE, Dimension, Grid, Reading, best_first,
-    error_rate, find_best_points, meets_slo,
+    error_rate, find_best_points,
 };
 use lbsim_runner::results::Point;
 use lbsim_runner::study::Expectation;
+use sim_core::metrics::incident::SloVerdict;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::settings::units::format_duration;
@@ -16,7 +17,7 @@ use sim_core::util::format::unique;
 use super::{labels, lower_bound};
 use crate::format::number::{self, EstimateParts, percentage, pluralize};
 use crate::format::table::{Column, Table};
-use crate::format::{join_truncated, metrics, style};
+use crate::format::{join_truncated, join_with_and, metrics, style};
 
 /// Marks the best of the policies, variants or designs.
 pub const BEST_SYMBOL: &str = "*";
@@ -50,7 +51,7 @@ pub fn describe_best<'p>(mut points: impl Iterator<Item = &'p Point>) -> &'stati
     }
 }
 
-/// Describes a verdict that is no steady state. Returns `None` for the others.
+/// Describes a verdict under which the servers do not keep up. Returns `None` for the others.
 pub const fn describe_unsteady(verdict: Verdict) -> Option<&'static str> {
     match verdict {
         Verdict::Backlogged => Some("queues keep growing"),
@@ -99,12 +100,26 @@ impl ResultsTable {
             }
         }
         if tables.is_empty() {
-            tables.push(new_builder().list(shown));
+            let mut list = new_builder().list(shown, true);
+            if list.table.width() > width {
+                list = new_builder().list(shown, false);
+            }
+            tables.push(list);
         }
         if let Some(last) = tables.last_mut() {
             last.footnotes.extend(labels::footnotes(grid));
         }
         tables
+    }
+}
+
+/// Returns the metric that shows the errors beside other metrics. The error rate of a run with an
+/// incident would depend on its length.
+fn error_metric(grid: &Grid<'_>) -> &'static Metric {
+    if grid.points().any(|point| point.incident().is_some()) {
+        MetricId::Errors.metric()
+    } else {
+        MetricId::ErrorRate.metric()
     }
 }
 
@@ -117,17 +132,23 @@ fn is_lowest_passed_over(grid: &Grid<'_>, metric: &Metric) -> bool {
             .reduce(f64::min)
     };
     let mut comparisons = grid.comparisons().into_iter();
-    metric.id.is_latency()
+    metric.id.error_rate_of_latency().is_some()
         && comparisons.any(|all| lowest(&all) < lowest(&find_best_points(&all, metric)))
 }
 
 /// Returns the warnings about the length of the runs of `points`.
-pub fn describe_run_lengths<'p>(points: impl Iterator<Item = &'p Point>) -> Vec<String> {
+pub fn describe_run_lengths<'p>(
+    points: impl Iterator<Item = &'p Point>,
+    shown: &[&Metric],
+) -> Vec<String> {
     let points: Vec<&Point> = points.collect();
-    [describe_short_runs(&points), describe_unequal_runs(&points)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        describe_short_runs(&points),
+        describe_unequal_runs(&points, shown),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// Says how long the runs should be, if [`is_too_short`] holds for any of `points`.
@@ -165,17 +186,25 @@ fn describe_short_runs(points: &[&Point]) -> Option<String> {
     ))
 }
 
-/// Warns if a precision target may have lengthened the runs of only some points.
-fn describe_unequal_runs(points: &[&Point]) -> Option<String> {
-    let with_target = points
-        .iter()
-        .filter(|point| !point.scenario.target.is_empty());
-    let durations_ns = with_target.map(|point| point.scenario.duration_ns);
+/// Warns if the runs differ in length, and that changes one of the `shown` metrics.
+fn describe_unequal_runs(points: &[&Point], shown: &[&Metric]) -> Option<String> {
+    let durations_ns = points.iter().map(|point| point.scenario.duration_ns);
     let [shortest, longest] =
         [durations_ns.clone().min()?, durations_ns.max()?].map(number::duration);
-    (shortest != longest).then(|| {
+    let depends = |metric: &&&Metric| {
+        points
+            .iter()
+            .any(|it| metrics::depends_on_duration(metric, it))
+    };
+    let names: Vec<String> = shown
+        .iter()
+        .filter(depends)
+        .map(|it| metrics::label(it))
+        .collect();
+    (shortest != longest && !names.is_empty()).then(|| {
         format!(
-            "With `target`, the runs last from {shortest} to {longest}. Compare rates, not counts."
+            "The runs last from {shortest} to {longest}, which affects the {}. Set one `--duration`.",
+            join_with_and(&names)
         )
     })
 }
@@ -193,12 +222,21 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    /// Builds one row per point, and one column per metric.
-    fn list(mut self, shown: &[&'static Metric]) -> ResultsTable {
+    /// Builds one row per point, and one column per metric. The state during an incident and afterward
+    /// has confidence intervals if `has_state_intervals`.
+    fn list(mut self, shown: &[&'static Metric], has_state_intervals: bool) -> ResultsTable {
         let grid = self.grid;
         let is_one_scenario = grid.columns.is_none() && grid.has_policy_rows();
         let is_ranking = grid.comparisons().len() == 1;
-        let points = &if is_ranking {
+        let is_incident = metrics::shows_incident(grid.results);
+        let points = &if is_ranking && is_incident {
+            // Each later metric breaks the ties of those before it.
+            shown
+                .iter()
+                .rfold(grid.points().collect(), |points: Vec<_>, it| {
+                    best_first(points, it)
+                })
+        } else if is_ranking {
             best_first(grid.points(), shown[0])
         } else {
             grid.groups_along(grid.innermost()).concat()
@@ -214,19 +252,41 @@ impl Builder<'_> {
         let mut columns = self.label_columns(grid.dimensions(), points, has_bound);
         let label_count = columns.len();
         let cells: Vec<_> = points.iter().copied().map(Some).collect();
+        let mut groups = Vec::new();
         for (index, metric) in shown.iter().enumerate() {
+            let mut header = metrics::header(metric);
+            let state = [
+                ("DURING", metrics::DURING),
+                ("AFTERWARD", metrics::AFTERWARD),
+            ]
+            .into_iter()
+            .find(|(_, ids)| is_incident && ids.contains(&metric.id));
+            if let Some((title, [p99, _])) = state {
+                let id = if metric.id == p99 {
+                    MetricId::LatencyMsP99
+                } else {
+                    MetricId::ErrorRate
+                };
+                header = metrics::header(id.metric());
+                if groups.last().is_none_or(|(_, last)| *last != title) {
+                    groups.push((columns.len(), title));
+                }
+            } else if !groups.is_empty() {
+                groups.push((columns.len(), "WHOLE RUN"));
+            }
             let style = CellStyle {
+                metric,
                 best: &grid.best(metric),
+                has_intervals: has_state_intervals || state.is_none(),
                 marks_short_runs: index == 0,
-                ..CellStyle::plain(metric)
             };
-            columns.push(self.column(&metrics::header(metric), &style, &cells, bound(metric)));
-            if index == 0 && is_ranking {
+            columns.push(self.column(&header, &style, &cells, bound(metric)));
+            if index == 0 && is_ranking && !is_incident {
                 columns.extend(difference_column(points, &style));
             }
         }
         let is_new = |metric: &Metric| shown.iter().all(|other| other.name != metric.name);
-        for metric in metrics::secondary(&points[0].scenario) {
+        for metric in metrics::secondary(points[0]) {
             if is_new(metric) {
                 let cells = points.iter().map(|point| metrics::mean_cell(point, metric));
                 let column = Column::numbers(metrics::header(metric), cells.chain(bound(metric)));
@@ -236,21 +296,20 @@ impl Builder<'_> {
         let varies_capacity = grid
             .dimensions()
             .any(|it| CapacityAxis::from_key(it.key).is_some());
-        if varies_capacity && is_new(MetricId::Utilization.metric()) {
+        if varies_capacity && !is_incident && is_new(MetricId::Utilization.metric()) {
             let cells = points
                 .iter()
                 .map(|point| highest_utilization(point).unwrap_or_default());
             columns.push(Column::numbers("UTILIZATION", cells));
         }
-        let errors = MetricId::ErrorRate.metric();
+        let errors = error_metric(grid);
         if is_new(errors) {
             let style = CellStyle::plain(errors);
             columns.push(self.column(&metrics::header(errors), &style, &cells, None));
         }
-        let verdict = |point: &&Point| match self.meets_slo(point) {
-            Some(true) => style::pass("met"),
-            Some(false) => style::warn("missed"),
-            None => String::new(),
+        let verdict = |point: &&Point| {
+            self.slo_verdict(point)
+                .map_or_else(String::new, format_verdict)
         };
         columns.extend(text_column("SLO", points.iter().map(verdict)));
         columns.extend(text_column("STATUS", points.iter().map(|it| status(it))));
@@ -258,7 +317,16 @@ impl Builder<'_> {
         if with_intervals.any(|metric| self.has_intervals(metric)) {
             self.explain("± 95% confidence interval".to_owned());
         }
-        let table = Table::fitting(columns, self.width).labels(label_count);
+        if shown
+            .iter()
+            .any(|metric| metric.id == MetricId::TimeToRecoveryS)
+        {
+            self.explain(format!("RECOVERY{}", self.explain_recovery()));
+        }
+        let mut table = Table::fitting(columns, self.width).labels(label_count);
+        for (column, title) in groups {
+            table = table.group(column, title);
+        }
         self.finish(table, shown)
     }
 
@@ -266,7 +334,11 @@ impl Builder<'_> {
     /// always shown: in a column while they are within the SLO, and otherwise in a matrix.
     fn matrices(mut self, axis: &Dimension<'_>, shown: &[&Metric]) -> Vec<ResultsTable> {
         let lacks_errors = !shown.iter().any(|it| metrics::counts_errors(it));
-        let adds_errors = lacks_errors && self.grid.points().any(exceeds_error_limit);
+        let is_harmed = |point: &Point| match point.incident() {
+            Some(_) => error_rate(point) > 0.0,
+            None => exceeds_error_limit(point),
+        };
+        let adds_errors = lacks_errors && self.grid.points().any(is_harmed);
         let mut summary = self.summarize_rows(axis, lacks_errors && !adds_errors);
         let mut tables = Vec::new();
         for metric in shown {
@@ -278,7 +350,7 @@ impl Builder<'_> {
             tables.push(self.matrix(axis, style, &std::mem::take(&mut summary)));
         }
         if adds_errors {
-            tables.push(self.matrix(axis, CellStyle::plain(MetricId::ErrorRate.metric()), &[]));
+            tables.push(self.matrix(axis, CellStyle::plain(error_metric(self.grid)), &[]));
         }
         tables
     }
@@ -321,6 +393,8 @@ impl Builder<'_> {
         let mut title = metrics::label_with_unit(metric);
         if !has_room {
             table = without_intervals;
+        } else if metric.id == MetricId::TimeToRecoveryS {
+            title += &self.explain_recovery();
         } else if self.has_intervals(metric) {
             title += " ± 95% confidence interval";
         }
@@ -352,14 +426,16 @@ impl Builder<'_> {
             }
         };
         let verdict = |row: Vec<&Point>| {
-            let misses = |point: &Point| self.meets_slo(point) == Some(false);
-            if row.iter().any(|point| misses(point)) {
-                locate(&style::warn("missed"), &row, &misses)
-            } else if self.meets_slo(row[0]).is_some() {
-                style::pass("met")
-            } else {
-                String::new()
+            let mut verdicts = unique(row.iter().filter_map(|point| self.slo_verdict(point)));
+            if verdicts.len() > 1 {
+                verdicts.retain(|verdict| *verdict != SloVerdict::Met);
             }
+            let located = verdicts.into_iter().map(|verdict| {
+                locate(&format_verdict(verdict), &row, &|it| {
+                    self.slo_verdict(it) == Some(verdict)
+                })
+            });
+            located.collect::<Vec<_>>().join("; ")
         };
         let statuses = |row: Vec<&Point>| {
             let texts = unique(
@@ -420,10 +496,20 @@ impl Builder<'_> {
         columns
     }
 
-    /// Returns `None` if there is no SLO.
-    fn meets_slo(&self, point: &Point) -> Option<bool> {
-        let slo = self.slo.unwrap_or(&point.scenario.slo);
-        (!slo.is_empty()).then(|| meets_slo(point, slo))
+    /// Returns `None` if there is neither a stated SLO nor a question about capacity.
+    fn slo_verdict(&self, point: &Point) -> Option<SloVerdict> {
+        match self.slo {
+            Some(slo) => Some(point.judge(slo)),
+            None if point.scenario.slo.is_empty() => None,
+            None => point.slo_verdict(),
+        }
+    }
+
+    /// Returns what follows the name of the time to recovery in its legend.
+    fn explain_recovery(&self) -> String {
+        let has_range = self.grid.points().any(|point| point.runs.len() > 1);
+        let statistic = if has_range { ": median (range)" } else { "" };
+        format!(" from the start of the fault{statistic}")
     }
 
     fn has_intervals(&self, metric: &Metric) -> bool {
@@ -533,6 +619,14 @@ impl<'a> CellStyle<'a> {
     }
 }
 
+/// Formats a verdict on the SLO in its color.
+pub(super) fn format_verdict(verdict: SloVerdict) -> String {
+    match verdict {
+        SloVerdict::Met => style::pass(verdict),
+        _ => style::warn(verdict),
+    }
+}
+
 /// Returns a left-aligned column, or `None` if all its cells are empty.
 fn text_column(header: &str, cells: impl Iterator<Item = String>) -> Option<Column> {
     let cells: Vec<String> = cells.collect();
@@ -565,9 +659,15 @@ fn difference_column(points: &[&Point], style: &CellStyle<'_>) -> Option<Column>
     )
 }
 
-/// Says that a point has no steady state, and how many of its runs failed. It is otherwise empty.
+/// Says that the servers of a point do not keep up, and how many of its runs failed. It is otherwise empty.
 pub(super) fn status(point: &Point) -> String {
-    let verdict = point.verdict().and_then(describe_unsteady).map(style::warn);
+    let is_backlogged = point.incident().is_some() && !point.is_steady();
+    let verdict = if is_backlogged {
+        Some(Verdict::Backlogged)
+    } else {
+        point.verdict()
+    };
+    let verdict = verdict.and_then(describe_unsteady).map(style::warn);
     let failed = point.failed_runs() as u64;
     let failed = (failed > 0).then(|| style::fail(format!("{} failed", pluralize(failed, "run"))));
     verdict

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 
 use crate::analysis::assertions::Assertion;
-use crate::analysis::comparison::{Grid, Reading, meets_slo};
+use crate::analysis::comparison::{Grid, Reading};
 use crate::analysis::events::Period;
 use crate::analysis::run::{self, FalseAlarms, ServerShares, Warning};
 use lbsim_runner::results::{Point, Results};
@@ -54,8 +54,8 @@ pub struct RunScreen<'a> {
 impl RunScreen<'_> {
     /// Formats the output: what was simulated, the tables, and the notes.
     ///
-    /// If faults divide the run into periods, their table replaces that of the totals, which would mix
-    /// them. `--metric` and `--verbose` show both.
+    /// If several faults divide the run into periods, their table replaces that of the totals, which
+    /// would mix them. `--metric` and `--verbose` show both.
     pub fn render(self) -> String {
         let (results, points) = (self.results, &self.results.points);
         let (scenario, shown) = (&points[0].scenario, metrics::shown(results));
@@ -66,15 +66,19 @@ impl RunScreen<'_> {
             scenario::overview(scenario, &scenario::common_setup(&all))
         };
         let periods = Period::all(scenario);
-        if let [only] = &periods[..] {
+        let with_faults: Vec<&Period> = periods.iter().filter(|it| !it.faults.is_empty()).collect();
+        // The totals of a single incident do not depend on the time before it.
+        let is_one_incident = with_faults.len() == 1 && points[0].incident().is_some();
+        let has_periods = periods.len() > 1 && (!is_one_incident || self.is_verbose);
+        if let ([only], false) = (&with_faults[..], has_periods) {
             setup = setup.rows("Fault", events::describe_faults(only, points));
         }
         let mut text = setup.to_string();
-        if periods.len() > 1 {
+        if has_periods {
             let _ = write!(text, "\n{}", events::render(&periods, points));
         }
         let grid = &Grid::new(results);
-        let has_totals = periods.len() < 2 || self.is_verbose || !results.extra_metrics.is_empty();
+        let has_totals = !has_periods || self.is_verbose || !results.extra_metrics.is_empty();
         let (mut legend, mut tail) = (Vec::new(), Facts::new());
         if has_totals {
             for totals in ResultsTable::all(grid, &shown, max_width()) {
@@ -100,8 +104,7 @@ impl RunScreen<'_> {
                 .collect();
             let _ = write!(text, "\n{}", chart::latencies(&latencies));
         }
-        let incidents = periods.iter().filter(|it| !it.faults.is_empty()).count();
-        if has_totals || incidents == 1 {
+        if has_totals || with_faults.len() == 1 {
             tail = tail.append(errors(points));
         }
         let expectations = self.assertions.iter().map(assertions::describe);
@@ -127,13 +130,14 @@ fn per_policy(points: &[Point], describe: fn(&Point) -> Option<String>) -> Vec<S
 }
 
 fn describe_slo(point: &Point) -> Option<String> {
-    let slo = &point.scenario.slo;
-    let word = if meets_slo(point, slo) {
-        "met"
-    } else {
-        "missed"
-    };
-    (!slo.is_empty()).then(|| format!("{word} over the whole run"))
+    if point.scenario.slo.is_empty() {
+        return None;
+    }
+    let verdict = point.slo_verdict()?;
+    Some(match point.incident() {
+        Some(_) => verdict.to_string(),
+        None => format!("{verdict} over the whole run"),
+    })
 }
 
 /// Returns the row that counts the errors of each policy by outcome.
@@ -257,7 +261,10 @@ pub fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<Str
         .iter()
         .map(describe_warning)
         .collect();
-    lines.extend(describe_run_lengths(results.points.iter()));
+    lines.extend(describe_run_lengths(
+        results.points.iter(),
+        &metrics::shown(results),
+    ));
     lines.extend(describe_missed_failures(results, &metrics::shown(results)));
     let skipped = skipped.iter().filter(|trace| trace.is_worth_reporting());
     lines.extend(skipped.map(|trace| format!("Trace {trace}")));

@@ -10,7 +10,7 @@ use sim_core::util::format::unique;
 
 use super::conclusion::conclude;
 use super::results_table::{ResultsTable, describe_run_lengths};
-use super::{labels, lower_bound, run, scenario, settings};
+use super::{events, labels, lower_bound, run, scenario, settings};
 use crate::format::facts::Facts;
 use crate::format::number::{self, pluralize};
 use crate::format::table::Table;
@@ -64,6 +64,10 @@ pub fn screen(grid: &Grid<'_>, is_verbose: bool, footer: Facts) -> String {
             "{details}\n{policies}{}",
             footnotes(&[lower_bound::LEGEND.to_owned()])
         );
+    } else {
+        text += &Facts::new()
+            .rows("Fault", events::describe_common_faults(points))
+            .to_string();
     }
     for results in ResultsTable::all(grid, metrics, max_width()) {
         text.push('\n');
@@ -82,7 +86,11 @@ pub fn select_metrics(grid: &Grid<'_>, is_verbose: bool) -> Vec<&'static Metric>
     if is_verbose {
         return metrics::shown_in_detail(results);
     }
-    let mut shown = metrics::shown(results);
+    let mut shown = if ResultsTable::is_list(grid) {
+        metrics::shown(results)
+    } else {
+        metrics::notable(results)
+    };
     let are_from_file = results.extra_metrics.is_empty() && !results.metrics.is_empty();
     if are_from_file && grid.columns.is_some() {
         shown.truncate(1);
@@ -147,7 +155,7 @@ pub fn findings(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
 
 /// Describes everything that makes a table of `metrics` less trustworthy.
 pub fn warnings(grid: &Grid<'_>, metrics: &[&Metric]) -> Vec<String> {
-    let mut lines = describe_run_lengths(grid.points());
+    let mut lines = describe_run_lengths(grid.points(), metrics);
     lines.extend(describe_missed_failures(grid.results, metrics));
     let warnings = crate::analysis::run::warnings(grid.results);
     lines.extend(warnings.iter().map(run::describe_warning));
