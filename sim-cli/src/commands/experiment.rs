@@ -196,7 +196,7 @@ impl Setup {
     }
 }
 
-/// Names the times that lbsim chose: `` `--duration` 30s to 42s, `--warmup 3s` ``.
+/// Names the times that lbsim chose: `` `--duration` 30s to 42s `--warmup 3s` ``.
 fn describe_default_times(plan: &Plan) -> String {
     let describe = |key: &&str| {
         let time_ns = |spec: &RunSpec| match *key {
@@ -213,7 +213,7 @@ fn describe_default_times(plan: &Plan) -> String {
         }
     };
     let times: Vec<String> = plan.default_times.iter().map(describe).collect();
-    times.join(", ")
+    times.join(" ")
 }
 
 /// Adds an override for each value below `path` that `after` has and `before` does not.

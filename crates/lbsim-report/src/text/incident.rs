@@ -73,12 +73,26 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
     let times = grid.points().filter_map(|point| point.estimate(metric));
     let longest = times.max_by(|a, b| a.mean.total_cmp(&b.mean))?;
     let time = metrics::format_with_unit(metric, longest);
+    let has_several = |point: &Point| {
+        point
+            .scenario
+            .events()
+            .iter()
+            .filter(|it| !it.is_end)
+            .count()
+            > 1
+    };
+    let fault = if grid.points().any(has_several) {
+        "first fault"
+    } else {
+        "fault"
+    };
     Some(if longest.mean == 0.0 {
         "The service stays within the SLO.".to_owned()
     } else if grid.results.points.len() == 1 {
-        format!("The service recovers {time} after the start of the fault.")
+        format!("The service recovers {time} after the start of the {fault}.")
     } else {
-        format!("Every setting recovers, at most {time} after the start of the fault.")
+        format!("Every setting recovers, at most {time} after the start of the {fault}.")
     })
 }
 

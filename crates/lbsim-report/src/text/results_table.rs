@@ -317,12 +317,6 @@ impl Builder<'_> {
         if with_intervals.any(|metric| self.has_intervals(metric)) {
             self.explain("± 95% confidence interval".to_owned());
         }
-        if shown
-            .iter()
-            .any(|metric| metric.id == MetricId::TimeToRecoveryS)
-        {
-            self.explain(format!("RECOVERY{}", self.explain_recovery()));
-        }
         let mut table = Table::fitting(columns, self.width).labels(label_count);
         for (column, title) in groups {
             table = table.group(column, title);
@@ -394,7 +388,7 @@ impl Builder<'_> {
         if !has_room {
             table = without_intervals;
         } else if metric.id == MetricId::TimeToRecoveryS {
-            title += &self.explain_recovery();
+            title += self.recovery_statistic();
         } else if self.has_intervals(metric) {
             title += " ± 95% confidence interval";
         }
@@ -505,11 +499,13 @@ impl Builder<'_> {
         }
     }
 
-    /// Returns what follows the name of the time to recovery in its legend.
-    fn explain_recovery(&self) -> String {
-        let has_range = self.grid.points().any(|point| point.runs.len() > 1);
-        let statistic = if has_range { ": median (range)" } else { "" };
-        format!(" from the start of the fault{statistic}")
+    /// Names the statistic of the time to recovery, if there are several runs.
+    fn recovery_statistic(&self) -> &'static str {
+        if self.grid.points().any(|point| point.runs.len() > 1) {
+            ": median (range)"
+        } else {
+            ""
+        }
     }
 
     fn has_intervals(&self, metric: &Metric) -> bool {
@@ -581,6 +577,25 @@ impl Builder<'_> {
         self.explained = self.legend.len();
         entries.sort();
         let mut footnotes = Vec::from_iter((!entries.is_empty()).then(|| entries.join("   ")));
+        if let Some(metric) = shown.iter().find(|it| it.id == MetricId::TimeToRecoveryS) {
+            let statistic = if shown.len() > 1 {
+                self.recovery_statistic()
+            } else {
+                ""
+            };
+            let has_zero = self
+                .grid
+                .points()
+                .any(|point| point.mean(*metric) == Some(0.0));
+            let zero = if has_zero {
+                "   0: within the SLO throughout"
+            } else {
+                ""
+            };
+            footnotes.push(format!(
+                "Recovery counts from the start of the fault{statistic}{zero}"
+            ));
+        }
         if shown.iter().any(|it| is_lowest_passed_over(self.grid, it)) {
             footnotes.push(PASSED_OVER_LEGEND.to_owned());
         }
