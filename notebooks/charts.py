@@ -195,8 +195,8 @@ def find_marks(points, metric):
     errors = [check for column, check in checks.items() if column in points.columns and metric.startswith("latency")]
     applies = [
         pl.any_horizontal(pl.lit(False), *errors),
-        pl.col("verdict").is_in(["backlogged", "overloaded"]),
-        pl.col("too_short") & (pl.col("verdict") != "overloaded"),
+        pl.col("verdict") == "backlogged",
+        pl.col("too_short"),
     ]
     return pl.concat_list(pl.when(condition).then(pl.lit(mark)) for mark, condition in zip(MARKS, applies)).list.drop_nulls()
 

@@ -8,6 +8,7 @@ use lbsim_runner::results::Point;
 use serde::Serialize;
 use serde_json::Value;
 use sim_core::metrics::edges::EdgeMetric;
+use sim_core::metrics::incident::SloVerdict;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{LowerBound, METRICS, Metric};
 use sim_core::util::statistics::Interval;
@@ -16,8 +17,11 @@ use sim_core::util::time::seconds;
 /// The verdict and the metrics of a point.
 #[derive(Clone, Debug, Serialize)]
 pub struct PointJson {
-    /// `null` if all runs failed.
+    /// `null` with an incident, or if all runs failed.
     verdict: Option<Verdict>,
+    /// Absent with neither an SLO nor an incident.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    slo: Option<SloVerdict>,
     /// Whether the runs are too short for the confidence intervals to hold.
     too_short: bool,
     /// The length of each run. A precision target can raise it above the scenario's `duration`.
@@ -81,7 +85,7 @@ struct MetricJson {
     mean: Option<f64>,
     ci_low: Option<f64>,
     ci_high: Option<f64>,
-    /// Present if unfinished requests make `mean` a lower bound. There is then no interval.
+    /// Present if the end of the runs makes `mean` a lower bound. There is then no interval.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     censored: bool,
 }
@@ -114,6 +118,7 @@ impl PointJson {
                 .filter_map(bounded)
                 .collect(),
             verdict: point.verdict(),
+            slo: point.slo_verdict(),
             too_short: point.too_short(),
             duration_s: seconds(point.scenario.duration_ns),
             suggested_duration_s: point.suggested_duration_ns().map(seconds),
