@@ -87,19 +87,24 @@ fn is_duration_for_distribution(error: &ConfigError) -> bool {
         && KEYS.iter().any(|key| key.path.ends_with(&mean))
 }
 
-/// Returns a key of the table that `error` is about, with a value, if the table can be `"off"` and
-/// was given as something other than a table.
-fn key_that_turns_on(error: &ConfigError) -> Option<(&'static str, &'static str)> {
+/// Says how to turn the table that `error` is about on or off, if it can be `"off"` and was given as
+/// something other than a table.
+fn describe_switch(error: &ConfigError) -> Option<String> {
     let index = KEYS.iter().position(|key| key.path == error.key)?;
-    let can_be_off = matches!(
-        KEYS[index].shape,
-        Shape::Either(Shape::Words(_), Shape::Table)
-    );
-    if !can_be_off || error.kind != ErrorKind::WrongType {
+    let Shape::Either(Shape::Words(words), Shape::Table) = KEYS[index].shape else {
+        return None;
+    };
+    if error.kind != ErrorKind::WrongType {
         return None;
     }
     let first = KEYS.get(index + 1)?;
-    Some((first.path, first.default_toml.unwrap_or("VALUE")))
+    Some(format!(
+        "write \"{}\", or set one of its keys, such as {}={}; see `lbsim list keys {}`",
+        words.join("\" or \""),
+        first.path,
+        first.default_toml.unwrap_or("VALUE"),
+        error.key
+    ))
 }
 
 /// Adds a fix if `error` is a common mistake.
@@ -111,11 +116,8 @@ pub fn with_hint(error: &ConfigError) -> ConfigError {
         } else {
             format!("the key is `{key}`")
         }
-    } else if let Some((key, value)) = key_that_turns_on(error) {
-        format!(
-            "write \"off\", or turn it on with one of its keys, such as {key}={value}; see `lbsim list keys {}`",
-            error.key
-        )
+    } else if let Some(fix) = describe_switch(error) {
+        fix
     } else if error.key == "warmup" && error.origin == Origin::File && error.fix.is_none() {
         return error.clone().fix("change it here, or with --warmup TIME");
     } else if is_duration_for_distribution(error) {

@@ -31,13 +31,20 @@ fn describe_rules(rules: &[ImpliedRule]) -> Vec<String> {
     tables.into_iter().map(describe).collect()
 }
 
-fn describe_default(VariedDefault { key, values, .. }: &VariedDefault) -> String {
+fn describe_default(
+    VariedDefault {
+        key, axis, values, ..
+    }: &VariedDefault,
+) -> String {
     let describe = |DefaultValue { value, labels }: &DefaultValue| match &labels[..] {
         [] => value.clone(),
         _ => format!("{value} ({})", join_truncated(labels)),
     };
     let values: Vec<String> = values.iter().map(describe).collect();
-    format!("`{key}` differs: {}.", join_truncated(&values))
+    let by_axis = axis
+        .as_ref()
+        .map_or(String::new(), |axis| format!(" by `{axis}`"));
+    format!("`{key}` differs{by_axis}: {}.", join_truncated(&values))
 }
 
 /// Says that `keys` are not read in the points that have one of the settings `with`.
