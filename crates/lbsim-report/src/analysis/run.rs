@@ -185,6 +185,20 @@ pub enum Warning {
         /// The settings of those points that are the reason, such as `design=health_checks`.
         with: Vec<String>,
     },
+    /// Outlier detection may eject less than one server.
+    NoEjection {
+        /// The value of `outlier_detection.max_ejected`.
+        max_ejected: f64,
+        /// Number of servers.
+        servers: u32,
+    },
+    /// A subset is at least as large as the fleet.
+    SubsetHasAllServers {
+        /// Minimum number of servers in a subset.
+        size: u32,
+        /// Number of servers.
+        servers: u32,
+    },
     /// Load balancers can exceed `servers.N.limit`.
     LimitExceeded {
         /// Labels of the affected policies.

@@ -1,20 +1,26 @@
 //! Warns of stated settings that do not take effect. This needs no runs.
 
+use std::mem::discriminant;
+
 use lbsim_runner::results::Results;
 use lbsim_runner::sweep::effects::UnreadKey;
 use serde::Serialize;
-use sim_core::config::{Model, OnNoServer, PolicyConfig, WhenFull};
-use sim_core::settings::Value;
+use sim_core::config::{EjectionCap, Model, OnNoServer, OutlierAction, PolicyConfig, WhenFull};
+use sim_core::settings::toml_tree::format_key;
+use sim_core::settings::{Value, join};
 use sim_core::util::format::unique;
 
 use super::run::Warning;
 
 /// Why a load balancer can exceed `servers.N.limit`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitBypass {
     /// The policy has a `capacity_gate`, which is off.
-    GateIsOff,
+    GateIsOff {
+        /// The path of that key for each policy.
+        keys: Vec<String>,
+    },
     /// The policy has no `capacity_gate`.
     NoGate,
     /// `on_no_server = "least_bad"` uses a server that is at its limit.
@@ -25,25 +31,72 @@ pub enum LimitBypass {
     Sticky,
 }
 
-/// Lists the stated keys that some points do not read, and the limits that a policy can exceed.
+/// Lists the stated keys that some points do not read, and the settings that cannot do their job.
 pub fn warnings(results: &Results) -> Vec<Warning> {
     let mut warnings = group_unread_keys(&results.effects.unread);
-    let mut bypasses = Vec::new();
+    let changes = &results.inputs.changes;
+    let mut futile = Vec::new();
     for point in &results.points {
         let front = point.scenario.resolved_for(point.policy_index);
-        bypasses.extend(find_bypass(&front, point.config()).map(|it| (it, &*point.policy)));
+        if let Some(cause) = find_bypass(&front, point.config(), "") {
+            add_bypass(&mut warnings, &point.policy, cause);
+        }
         for dependency in &point.scenario.dependencies {
             let policy = &dependency.scenario.policies[0];
-            let bypass = find_bypass(&dependency.scenario.resolved_for(0), policy);
-            bypasses.extend(bypass.map(|it| (it, policy.name())));
+            let path = join("dependency", &format_key(&dependency.name));
+            if let Some(cause) = find_bypass(&dependency.scenario.resolved_for(0), policy, &path) {
+                add_bypass(&mut warnings, policy.name(), cause);
+            }
+        }
+        if changes.affects("outlier_detection") {
+            futile.extend(check_ejection(&front));
+        }
+        if changes.affects("subset") || changes.affects("design") {
+            futile.extend(check_subset(&front));
         }
     }
-    for cause in unique(bypasses.iter().map(|(cause, _)| *cause)) {
-        let affected = bypasses.iter().filter(|(other, _)| *other == cause);
-        let policies = unique(affected.map(|(_, policy)| (*policy).to_owned()));
-        warnings.push(Warning::LimitExceeded { policies, cause });
-    }
+    warnings.extend(unique(futile.into_iter()));
     warnings
+}
+
+/// Adds `policy` to the warning that has this kind of cause, or starts one.
+fn add_bypass(warnings: &mut Vec<Warning>, policy: &str, cause: LimitBypass) {
+    for warning in warnings.iter_mut() {
+        if let Warning::LimitExceeded {
+            policies,
+            cause: known,
+        } = warning
+            && discriminant(known) == discriminant(&cause)
+        {
+            *policies = unique(policies.drain(..).chain([policy.to_owned()]));
+            if let (LimitBypass::GateIsOff { keys }, LimitBypass::GateIsOff { keys: more }) =
+                (known, cause)
+            {
+                *keys = unique(keys.drain(..).chain(more));
+            }
+            return;
+        }
+    }
+    let policies = vec![policy.to_owned()];
+    warnings.push(Warning::LimitExceeded { policies, cause });
+}
+
+fn check_ejection(model: &Model) -> Option<Warning> {
+    let ejection = model.health.outlier_detection?;
+    let servers = model.server_count();
+    let is_futile = ejection.action == OutlierAction::Eject
+        && ejection.cap == EjectionCap::Never
+        && ejection.max_ejected * f64::from(servers) < 1.0;
+    is_futile.then_some(Warning::NoEjection {
+        max_ejected: ejection.max_ejected,
+        servers,
+    })
+}
+
+fn check_subset(model: &Model) -> Option<Warning> {
+    let size = model.subset?.size();
+    let servers = model.server_count();
+    (size >= servers).then_some(Warning::SubsetHasAllServers { size, servers })
 }
 
 /// Makes one warning of all keys that go unread for the same reasons.
@@ -64,8 +117,9 @@ fn group_unread_keys(unread: &[UnreadKey]) -> Vec<Warning> {
     groups.into_iter().map(group).collect()
 }
 
-/// Returns why `policy` can exceed a limit of `model`, which has the settings of that policy.
-fn find_bypass(model: &Model, policy: &PolicyConfig) -> Option<LimitBypass> {
+/// Returns why `policy` can exceed a limit of `model`, which has the settings of that policy. `path` is
+/// that of its service.
+fn find_bypass(model: &Model, policy: &PolicyConfig, path: &str) -> Option<LimitBypass> {
     let has_limit = model.groups_by_id().any(|(_, group)| group.limit.is_some());
     if !has_limit || model.health.has_server_queues() {
         return None;
@@ -73,7 +127,12 @@ fn find_bypass(model: &Model, policy: &PolicyConfig) -> Option<LimitBypass> {
     let settings = Value::table(policy.underlying().to_key_values());
     match settings.get("capacity_gate").map(|it| &it.value) {
         None => Some(LimitBypass::NoGate),
-        Some(Value::Bool(false)) => Some(LimitBypass::GateIsOff),
+        Some(Value::Bool(false)) => {
+            let key = format!("policy.{}.capacity_gate", format_key(policy.name()));
+            Some(LimitBypass::GateIsOff {
+                keys: vec![join(path, &key)],
+            })
+        }
         _ if model.health.on_no_server == OnNoServer::LeastBad => Some(LimitBypass::LeastBad),
         _ if model.workload.attempts.connections.is_some() => Some(LimitBypass::Connections),
         _ if model

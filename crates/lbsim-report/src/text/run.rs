@@ -320,8 +320,17 @@ pub fn describe_warning(warning: &Warning) -> String {
             join_with_and(policies)
         ),
         Warning::KeysNotRead { keys, with } => settings::describe_unread(keys, with),
+        Warning::NoEjection {
+            max_ejected,
+            servers,
+        } => format!(
+            "`outlier_detection.max_ejected={max_ejected}` lets none of {servers} servers be ejected. Raise it."
+        ),
+        Warning::SubsetHasAllServers { size, servers } => format!(
+            "A subset of {size} has all {servers} servers. To make it smaller, see `lbsim list keys subset`."
+        ),
         Warning::LimitExceeded { policies, cause } => {
-            settings::describe_exceeded_limit(policies, *cause)
+            settings::describe_exceeded_limit(policies, cause)
         }
         Warning::LittlesLawViolated { policy, ratio } => format!(
             "Little's law does not hold for {policy} (little_ratio {ratio:.3}). This is a bug in \

@@ -24,7 +24,9 @@ pub fn notes(results: &Results, is_verbose: bool) -> Facts {
 fn describe_rules(rules: &[ImpliedRule]) -> Vec<String> {
     let describe = |table: &str| {
         let of_table = rules.iter().filter(|rule| rule.table == table);
-        let settings: Vec<String> = of_table.map(|rule| format!("`{}`", rule.setting)).collect();
+        let settings: Vec<String> = of_table
+            .map(|rule| format!("`{}={}`", rule.key, rule.value))
+            .collect();
         format!("{}, by default with `{table}`.", join_with_and(&settings))
     };
     let tables = unique(rules.iter().map(|rule| &*rule.table));
@@ -33,18 +35,23 @@ fn describe_rules(rules: &[ImpliedRule]) -> Vec<String> {
 
 fn describe_default(
     VariedDefault {
-        key, axis, values, ..
+        key, axes, values, ..
     }: &VariedDefault,
 ) -> String {
-    let describe = |DefaultValue { value, labels }: &DefaultValue| match &labels[..] {
-        [] => value.clone(),
-        _ => format!("{value} ({})", join_truncated(labels)),
+    let describe = |it: &DefaultValue| {
+        let labels = join_truncated(&it.labels);
+        if it.is_by_checks {
+            format!("up to {} by checks ({labels})", it.value)
+        } else {
+            format!("{} ({labels})", it.value)
+        }
     };
     let values: Vec<String> = values.iter().map(describe).collect();
-    let by_axis = axis
-        .as_ref()
-        .map_or(String::new(), |axis| format!(" by `{axis}`"));
-    format!("`{key}` differs{by_axis}: {}.", join_truncated(&values))
+    format!(
+        "`{key}` differs by `{}`: {}.",
+        axes.join("`/`"),
+        join_truncated(&values)
+    )
 }
 
 /// Says that `keys` are not read in the points that have one of the settings `with`.
@@ -59,23 +66,30 @@ pub(super) fn describe_unread(keys: &[String], with: &[String]) -> String {
 }
 
 /// Says that `policies` can exceed `servers.N.limit`, and how to prevent it.
-pub(super) fn describe_exceeded_limit(policies: &[String], cause: LimitBypass) -> String {
-    const QUEUE: &str = "Set `on_no_server.queue.per_server=true`.";
+pub(super) fn describe_exceeded_limit(policies: &[String], cause: &LimitBypass) -> String {
+    const QUEUE: &str = "`on_no_server.queue.per_server=true`";
     let (reason, fix) = match cause {
-        LimitBypass::GateIsOff => (
-            "`capacity_gate` is false",
-            "Set `policy.NAME.capacity_gate=true`.",
+        LimitBypass::GateIsOff { keys } => {
+            let settings: Vec<String> = keys.iter().map(|key| format!("`{key}=true`")).collect();
+            let fix = format!(
+                "{}. With `on_no_server=queue`, requests then wait",
+                join_with_and(&settings)
+            );
+            ("`capacity_gate` is false", fix)
+        }
+        LimitBypass::NoGate => ("there is no `capacity_gate`", QUEUE.to_owned()),
+        LimitBypass::LeastBad => (
+            "of `on_no_server=least_bad`",
+            "`on_no_server=queue`".to_owned(),
         ),
-        LimitBypass::NoGate => ("there is no `capacity_gate`", QUEUE),
-        LimitBypass::LeastBad => ("of `on_no_server=least_bad`", "Set `on_no_server=queue`."),
-        LimitBypass::Connections => ("requests follow their connection", QUEUE),
+        LimitBypass::Connections => ("requests follow their connection", QUEUE.to_owned()),
         LimitBypass::Sticky => (
             "requests follow their session",
-            "Set `sticky.when_full=move`.",
+            "`sticky.when_full=move`".to_owned(),
         ),
     };
     format!(
-        "`servers.N.limit` does not hold for {}, because {reason}. {fix}",
+        "`servers.N.limit` does not hold for {}, because {reason}. Set {fix}.",
         join_with_and(policies)
     )
 }

@@ -120,7 +120,7 @@ mod tests {
         let paths: Vec<String> = tables.map(|key| key.path.replace(".N", ".0")).collect();
         assert!(paths.iter().any(|path| path == "heartbeat"), "{paths:?}");
         assert!(
-            !paths.iter().any(|path| path == "workload.retries"),
+            !paths.iter().any(|path| path == "workload.hedge"),
             "{paths:?}"
         );
         for path in &paths {

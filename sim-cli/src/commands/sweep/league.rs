@@ -18,7 +18,7 @@ pub fn check_options(args: &SharedArgs) -> Result<(), UserError> {
     let options = [
         (!args.metric.is_empty()).then_some("--metric"),
         args.why.then_some("--why"),
-        args.options.slo().is_some().then_some("--slo"),
+        args.options.slos().next().is_some().then_some("--slo"),
     ];
     match options.into_iter().flatten().next() {
         Some(option) => Err(UserError::new(format!(
