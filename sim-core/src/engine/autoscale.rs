@@ -16,8 +16,8 @@ use crate::config::{Autoscale, ScaledGroup};
 use crate::util::time::Nanos;
 use crate::util::time_grid::TimeGrid;
 
-/// Without a scale-up policy, one decision can grow a group to twice its size or to this many
-/// servers, whichever is more. This is the HPA's default limit.
+/// A group can double at once. A small one can grow to this many servers, or with a scale-up policy
+/// by this many. Both are defaults of the HPA.
 const MIN_SCALE_UP_LIMIT: u32 = 4;
 
 /// The autoscaler of one server group. Times without a unit in their name are in quanta.
@@ -134,7 +134,7 @@ impl Autoscaler {
         due.map(planned).collect()
     }
 
-    /// Returns the new size of the group, after the stabilization windows and all limits.
+    /// Returns the new size of the group, after the stabilization window and all limits.
     /// `latest_ns` is the current cumulative busy time of each server.
     fn size(&mut self, quantum: u64, latest_ns: Vec<Option<Nanos>>) -> u32 {
         let [from_ns, to_ns] = &self.busy_ns;
@@ -162,30 +162,21 @@ impl Autoscaler {
         let Autoscale {
             up, down_after_ns, ..
         } = self.group.config;
-        let up_after = self.ticks.quantum_from(up.map_or(0, |up| up.after_ns));
         let down_after = self.ticks.quantum_from(down_after_ns);
         self.recommendations
-            .retain(|&(at, _)| at + up_after.max(down_after) >= quantum);
-        let within = |window: u64| {
-            let recent = self
-                .recommendations
-                .iter()
-                .filter(move |&&(at, _)| at + window >= quantum);
-            recent.map(|&(_, desired)| desired)
-        };
-        // Scaling down follows the highest recent recommendation, and scaling up the lowest.
-        let highest = within(down_after).max().unwrap_or(desired);
-        let lowest = within(up_after).min().unwrap_or(desired);
+            .retain(|&(at, _)| at + down_after >= quantum);
+        // Scaling down follows the highest recent recommendation.
+        let recent = self.recommendations.iter().map(|&(_, desired)| desired);
+        let highest = recent.max().unwrap_or(desired);
         let size = match up {
             None => highest.min(MIN_SCALE_UP_LIMIT.max(2 * servers)),
             Some(up) => {
                 let interval = self.ticks.quantum_from(up.every_ns);
                 self.added.retain(|&(at, _)| at + interval > quantum);
                 let before = servers.saturating_sub(self.added.iter().map(|added| added.1).sum());
-                let share = u64::from(before) * u64::from(up.share_percent);
-                let limit = before + up.servers.max(share.div_ceil(100) as u32);
-                if lowest > servers {
-                    lowest.min(limit.max(servers))
+                let limit = before + before.max(MIN_SCALE_UP_LIMIT);
+                if desired > servers {
+                    desired.min(limit.max(servers))
                 } else {
                     highest.min(servers)
                 }

@@ -270,8 +270,7 @@ impl<'a> Server<'a> {
         };
         let checks = self.params.health.health_checks.as_ref();
         // A crash resets the connections of queued checks even during a pause.
-        let waits =
-            checks.is_some_and(HealthChecks::need_running_process) && status != Status::Lost;
+        let waits = checks.is_some_and(HealthChecks::are_requests) && status != Status::Lost;
         let paused_ns = self.resumes_ns.saturating_sub(events.now_ns);
         let wait_ns = (paused_ns + self.core_delay_ns()) * Nanos::from(waits);
         events.add_after(wait_ns + check.response_delay_ns, response);

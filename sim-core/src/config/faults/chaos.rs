@@ -137,7 +137,6 @@ fn with_single_target(
             share: 1.0,
             passes_checks: false,
             error: ErrorClass::Application,
-            ends_on_restart: false,
         },
         FaultKind::Flap { .. } => {
             let period_ns = for_ns / 5;

@@ -30,43 +30,25 @@ settings! {
         => Self::check;
     }
 
-    /// The HPA's `behavior.scaleUp`. The larger of the two limits applies.
+    /// The HPA's `behavior.scaleUp`, with its default limits.
     #[derive(Copy, Eq)]
     pub struct ScaleUp {
-        /// Maximum number of servers added per `every`. The larger of this and `share` applies.
-        "servers" => servers: u32 = 4, count(..).with_unit("servers");
-        /// Maximum growth per `every`, as a percentage of the servers at the start of that period.
-        "share" => share_percent: u32 = 100, GROWTH;
-        /// Period over which `servers` and `share` are measured.
+        /// Period in which the group can at most double, or grow by 4 servers if that is more.
         "every" => every_ns: Nanos = 15 * SECOND, POSITIVE_TIME;
-        /// Scale-up stabilization window: servers are added only if they have been needed for this
-        /// long.
-        "after" => after_ns: Nanos = 0, TIME;
     }
 }
-
-/// A growth percentage, which can exceed 100.
-const GROWTH: CustomType<u32> = CustomType {
-    unit: "",
-    range_text: "0% to 10000%",
-    read: percent::<0, 10_000>,
-    write: |percent| Some(format!("{percent}%").into()),
-};
 
 /// A utilization percentage.
 const PERCENT: CustomType<u32> = CustomType {
     unit: "in use",
     range_text: "1% to 100%",
-    read: percent::<1, 100>,
+    read: percent,
     write: |percent| Some(format!("{percent}%").into()),
 };
 
-/// Reads a whole percentage from `MIN` to `MAX`, such as `"60%"`. Kubernetes has no fractional
+/// Reads a whole percentage from 1 to 100, such as `"60%"`. Kubernetes has no fractional
 /// ones.
-fn percent<const MIN: u32, const MAX: u32>(
-    reader: &mut SettingsReader<'_>,
-    item: &Item<'_>,
-) -> Option<u32> {
+fn percent(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<u32> {
     let (parsed, suggestion) = match &item.node.value {
         Value::Text(text) => (
             text.strip_suffix('%').and_then(|n| n.trim().parse().ok()),
@@ -76,10 +58,10 @@ fn percent<const MIN: u32, const MAX: u32>(
         Value::Float(share) if *share >= 0.0 => (None, Some((share * 100.0).round() as u32)),
         _ => (None, None),
     };
-    let [parsed, suggestion] = [parsed, suggestion].map(|n| n.filter(|n| (MIN..=MAX).contains(n)));
+    let [parsed, suggestion] = [parsed, suggestion].map(|n| n.filter(|n| (1..=100).contains(n)));
     if parsed.is_none() {
         let error = reader.reject(item, "must be a whole percentage");
-        error.allowed = Some(format!("\"{MIN}%\" to \"{MAX}%\""));
+        error.allowed = Some("\"1%\" to \"100%\"".to_owned());
         error.fix = suggestion.map(|n| format!("write \"{n}%\""));
     }
     parsed
