@@ -1,6 +1,7 @@
 //! States the smallest fleet or the highest load in a table that meets the SLO, and how an incident ends.
 
 use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit};
+use lbsim_runner::results::Point;
 use lbsim_runner::study::Expectation;
 use sim_core::metrics::{Metric, metric};
 use sim_core::util::format::unique;
@@ -20,6 +21,7 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
         None => Vec::from_iter(incident::describe_recovery(grid)),
     };
     lines.extend(incident::describe_earlier_misses(grid));
+    lines.extend(incident::describe_unmeasured_faults(grid));
     lines.extend(incident::describe_hidden_states(grid));
     let first = &grid.results.points[0].scenario.slo;
     match &capacity {
@@ -35,12 +37,27 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
         }
         None if !incident::is_judged(grid.results) => {}
         _ if grid.points().any(|point| point.scenario.slo != *first) => {}
-        _ if first.is_empty() => {
-            lines.push(format!("SLO: {}.", incident::describe_default_slo(grid)))
-        }
-        _ => lines.push(format!("SLO: {}.", describe_bounds(first))),
+        _ => lines.push(describe_slo(grid, first, capacity.is_some())),
     }
     lines
+}
+
+/// Describes a stated SLO or the default. With an incident, it says when the limits of a verdict apply.
+fn describe_slo(grid: &Grid<'_>, slo: &[Expectation], is_capacity: bool) -> String {
+    if grid.points().all(|point| point.incident().is_none()) {
+        return format!("SLO: {}.", describe_bounds(slo));
+    }
+    let (limits, costs): (Vec<_>, Vec<_>) =
+        slo.iter().cloned().partition(|it| it.limit().is_some());
+    let default = incident::describe_default_slo(grid);
+    let (when, whole) = ("in the last third of each period", describe_bounds(&costs));
+    match (limits.is_empty(), costs.is_empty()) {
+        (true, true) if is_capacity => format!("SLO: {default}, {when}."),
+        (true, true) => format!("SLO: {default}."),
+        (true, false) => format!("SLO: {whole}. Recovery means {default}."),
+        (false, true) => format!("SLO: {}, {when}.", describe_bounds(&limits)),
+        (false, false) => format!("SLO: {}, {when}; {whole}.", describe_bounds(&limits)),
+    }
 }
 
 fn describe_bounds(slo: &[Expectation]) -> String {
@@ -78,8 +95,13 @@ fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
             format!("\n  {}", lines.join("\n  "))
         }
     };
-    let has_incident = grid.points().any(|point| point.incident().is_some());
-    let when = if has_incident { " after recovery" } else { "" };
+    let is_permanent = |point: &Point| point.incident().is_some_and(|it| it.periods.is_empty());
+    let has_limits = capacity.slo.iter().all(|bound| bound.limit().is_some());
+    let when = if has_limits && grid.points().all(is_permanent) {
+        " after recovery"
+    } else {
+        ""
+    };
     let mut lines = vec![format!("{subject} that meets the SLO{when}:{answer}")];
     lines.extend(incident::describe_costs(grid, capacity));
     lines

@@ -12,7 +12,7 @@ use crate::analysis::comparison::{Capacity, Grid};
 use crate::format::number::{self, percentage};
 use crate::format::{join_truncated, metrics};
 
-/// A run that ends too early is repeated with this many times its duration.
+/// A run that ends too early is repeated with this many times its duration, or at least the default.
 const LONGER_RUN_FACTOR: u64 = 3;
 
 /// Returns whether the screen shows a time to recovery, whose meaning depends on the SLO.
@@ -87,9 +87,11 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
     } else {
         "fault"
     };
-    Some(if longest.mean == 0.0 {
-        "The service stays within the SLO.".to_owned()
-    } else if grid.results.points.len() == 1 {
+    if longest.mean == 0.0 {
+        let is_met = |point: &Point| point.slo_verdict().is_none_or(|it| it == SloVerdict::Met);
+        return (grid.points().all(is_met)).then(|| "The service stays within the SLO.".to_owned());
+    }
+    Some(if grid.results.points.len() == 1 {
         format!("The service recovers {time} after the start of the {fault}.")
     } else {
         format!("Every setting recovers, at most {time} after the start of the {fault}.")
@@ -104,6 +106,20 @@ pub(super) fn describe_earlier_misses(grid: &Grid<'_>) -> Option<String> {
     let names = name_points(grid, Point::misses_slo_before_fault)?;
     Some(state_for(
         "The SLO is already missed before the fault",
+        &names,
+    ))
+}
+
+/// Says that a stated warm-up hides the start of a fault. One at 0 s is a part of the setup.
+pub(super) fn describe_unmeasured_faults(grid: &Grid<'_>) -> Option<String> {
+    let names = name_points(grid, |point| {
+        let scenario = &point.scenario;
+        let services = (0..scenario.service_count()).map(|number| scenario.service(number));
+        let mut faults = services.flat_map(|service| &service.faults);
+        faults.any(|fault| (1..scenario.warmup_ns).contains(&fault.at_ns))
+    })?;
+    Some(state_for(
+        "The start of a fault is in the warm-up, and is not measured",
         &names,
     ))
 }
@@ -156,12 +172,13 @@ pub(super) fn describe_costs(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<St
         let time = metrics::format_with_unit(MetricId::TimeToRecoveryS.metric(), time?);
         let mark = if errors?.is_lower_bound { "> " } else { "" };
         let errors = number::count(errors?.mean);
+        let noun = if errors == "1" { "request" } else { "requests" };
         let name = match labels::point(grid, &Vec::from_iter(&grid.rows), point) {
             name if name.is_empty() => name,
             name => format!(" for {name}"),
         };
         Some(format!(
-            "At {value}{name}, the fault costs {mark}{errors} requests, and recovery takes {time}."
+            "At {value}{name}, the fault costs {mark}{errors} {noun}, and recovery takes {time}."
         ))
     };
     let rows = grid.cells.iter().zip(&capacity.limits);
@@ -169,7 +186,7 @@ pub(super) fn describe_costs(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<St
         .collect()
 }
 
-/// Describes the SLO of an incident that states none. A fault at the start has no limit on the latency.
+/// Describes the SLO of an incident that states none. A fault near the start has no limit on the latency.
 pub(super) fn describe_default_slo(grid: &Grid<'_>) -> String {
     let errors = format!("error rate <= {}", percentage(DEFAULT_MAX_ERROR_RATE));
     if grid
@@ -189,8 +206,12 @@ pub fn suggest_longer_run(results: &Results) -> Option<String> {
         is_unrecovered(point) && point.slo_verdict() != Some(SloVerdict::MissedBefore)
     };
     let points = results.points.iter().filter(is_open);
-    let duration_ns = points.map(|point| point.scenario.duration_ns).max()?;
-    let longer = format_duration(duration_ns.saturating_mul(LONGER_RUN_FACTOR));
+    let longer_ns = |point: &Point| {
+        let scenario = &point.scenario;
+        let default_ns = scenario.default_duration_ns(point.policy_index);
+        default_ns.max(scenario.duration_ns.saturating_mul(LONGER_RUN_FACTOR))
+    };
+    let longer = format_duration(points.map(longer_ns).max()?);
     is_judged(results)
         .then(|| format!("Use `--duration {longer}` to see whether the service recovers later."))
 }
