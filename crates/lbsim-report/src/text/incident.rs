@@ -82,19 +82,19 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
             .count()
             > 1
     };
-    let fault = if grid.points().any(has_several) {
-        "first fault"
+    let (how, fault) = if grid.points().any(has_several) {
+        (" for good", "first fault")
     } else {
-        "fault"
+        ("", "fault")
     };
     if longest.mean == 0.0 {
         let is_met = |point: &Point| point.slo_verdict().is_none_or(|it| it == SloVerdict::Met);
         return (grid.points().all(is_met)).then(|| "The service stays within the SLO.".to_owned());
     }
     Some(if grid.results.points.len() == 1 {
-        format!("The service recovers {time} after the start of the {fault}.")
+        format!("The service recovers{how} {time} after the start of the {fault}.")
     } else {
-        format!("Every setting recovers, at most {time} after the start of the {fault}.")
+        format!("Every setting recovers{how}, at most {time} after the start of the {fault}.")
     })
 }
 

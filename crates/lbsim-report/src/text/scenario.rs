@@ -47,8 +47,13 @@ pub fn common_setup(points: &[&Point]) -> String {
         (min, max) if min == max => pluralize(max, "run"),
         (min, max) => format!("{min} to {max} runs"),
     };
-    let duration_ns = common(scenarios, |scenario| scenario.duration_ns);
-    runs.extend(duration_ns.map(|ns| format!(" of {}", duration(ns))));
+    let durations_ns = || scenarios.iter().map(|scenario| scenario.duration_ns);
+    runs.extend(match durations_ns().min().zip(durations_ns().max()) {
+        Some((min, max)) if min < max => {
+            Some(format!(" of {} to {}", duration(min), duration(max)))
+        }
+        equal => equal.map(|(ns, _)| format!(" of {}", duration(ns))),
+    });
     parts.push(runs);
     parts.join(", ")
 }
