@@ -63,9 +63,20 @@ impl CliError {
     /// Creates the error for an invalid `sweep` file and its `base` scenario. For a single
     /// scenario, pass the same file twice.
     pub fn invalid_scenario(base: Source, sweep: Source, errors: &[ConfigError]) -> Self {
+        // An error in a file that the scenario names has no line of the scenario to quote.
+        let text = match errors {
+            [
+                ConfigError {
+                    cause: Some(cause),
+                    span: None,
+                    ..
+                },
+            ] => Self::from((**cause).clone()).text,
+            _ => render_all(base, sweep, errors),
+        };
         Self {
             code: EXIT_BAD_INPUT,
-            text: render_all(base, sweep, errors),
+            text,
             json: crate::json::errors::document(base, sweep, errors),
             causes: errors.to_vec(),
         }

@@ -16,11 +16,11 @@ pub type Request = (i64, TraceRecord);
 
 /// Converts a log entry into a request. Only a successful request has a service time.
 pub fn request(entry: &Entry<'_>) -> Request {
-    // A duration below the log's resolution is logged as 0.
-    let service_ns = entry
-        .at_server_ns
-        .filter(|_| entry.is_success())
-        .map(|ns| ns.max(1));
+    let service_ns = match entry.at_server_ns {
+        // A duration below the log's resolution is logged as 0.
+        Some(ns) if entry.is_success() && entry.log.has_service_times => Some(ns.max(1)),
+        _ => None,
+    };
     let key = entry.log.key.map(|part| hash(entry.text(part).as_bytes()));
     (
         entry.arrived_ns(),
@@ -81,10 +81,10 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
                 Part::Key
             });
             if request_time_unit_ns.is_none() {
-                log.drop_durations();
+                log.has_service_times = false;
             } else if log.describe_service_times().is_none() {
                 return Err(UserError::new("the log has no response times").with_help(
-                    "state them with --service-time, or set format.access_log.request_time = \"none\"",
+                    "state them with --service-time, or set format.access_log.request_time = \"off\"",
                 ));
             }
             Ok(log)

@@ -1,7 +1,7 @@
 //! Reads what a command line describes: a scenario or a sweep file, changed by options. `run`, `sweep`,
 //! `check`, `ui` and `new` all start here.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use lbsim_report::analysis::scenario::{is_sweep, with_trace_statistics};
@@ -14,7 +14,7 @@ use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
 use lbsim_runner::sweep::changes::{Change, Changes};
 use lbsim_runner::sweep::file::TRAFFIC;
-use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec};
+use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, Origin};
 use sim_core::settings::units::format_duration;
@@ -66,6 +66,10 @@ impl Setup {
         is_built_in: bool,
     ) -> Result<Self, UserError> {
         let settings = input.settings();
+        let mut options = options.clone();
+        if is_sweep(&input.text) || input.file.parent() != Some(Path::new("")) {
+            options = options.with_absolute_trace();
+        }
         let mut setup = Self {
             changes: options.changes(settings.as_ref())?,
             input,
@@ -183,7 +187,9 @@ impl Setup {
             Ok(plan) => {
                 let unscaled = self.input.parse_settings(&overrides);
                 let unscaled = unscaled.map_err(|errors| self.input.error(&errors))?;
-                let [before, after] = [&unscaled, &plan.specs[0].scenario].map(|scenario| {
+                let scaled = plan.scale_traffic(&plan.points[0], unscaled.clone());
+                let scaled = scaled.map_err(|errors| self.input.error(&errors))?;
+                let [before, after] = [&unscaled, &scaled].map(|scenario| {
                     Document::parse(&scenario.to_toml(), &[]).expect("lbsim wrote it")
                 });
                 list_differences("", before.root(), after.root(), &mut overrides);
@@ -212,7 +218,15 @@ fn describe_default_times(plan: &Plan) -> String {
             format!("`--{key}` {shortest} to {longest}")
         }
     };
-    let times: Vec<String> = plan.default_times.iter().map(describe).collect();
+    let mut keys = plan.default_times.clone();
+    let lasts_as_its_trace = |spec: &RunSpec| spec.scenario.trace_end_ns().is_some();
+    if plan.specs.iter().all(lasts_as_its_trace) {
+        keys.remove(DURATION);
+        if plan.specs.iter().all(|spec| spec.scenario.warmup_ns == 0) {
+            keys.remove(WARMUP);
+        }
+    }
+    let times: Vec<String> = keys.iter().map(describe).collect();
     times.join(" ")
 }
 

@@ -81,11 +81,6 @@ fn run_checked(sandbox: &Sandbox, arguments: &str) -> i32 {
     code
 }
 
-/// Returns the options that replay the file `name`.
-fn replay(name: &str) -> String {
-    format!("--set workload.arrivals={{trace={{file=\"{name}\",format=\"access_log\"}}}}")
-}
-
 #[test]
 fn no_output_has_a_secret_of_a_log() {
     for (header, line) in LOGS {
@@ -96,18 +91,19 @@ fn no_output_has_a_secret_of_a_log() {
         let log = |count: u32| header.to_owned() + &(0..count).map(line_at).collect::<String>();
         let bad_line = line_at(0).replace("200", "\"CANARYstatus\"");
         let sandbox = Sandbox::with_files(&[
-            ("small.toml", SMALL),
             ("skipped", &(log(200) + &bad_line)),
             ("rejected", &(log(30) + &bad_line)),
         ]);
-        let run = |name| format!("run small.toml {} --duration 61s", replay(name));
         for (arguments, code) in [
-            ("run skipped".to_owned(), 2),
-            (run("skipped") + " --set expect={} --out out --verbose", 0),
-            (run("rejected") + " --json", 2),
+            ("run skipped", 2),
+            (
+                "run --trace skipped --servers 2 --policy random --out out --verbose",
+                0,
+            ),
+            ("run --trace rejected --json", 2),
         ] {
             assert_eq!(
-                run_checked(&sandbox, &arguments),
+                run_checked(&sandbox, arguments),
                 code,
                 "{line}: {arguments}"
             );
@@ -127,7 +123,7 @@ fn no_error_quotes_a_file_that_is_not_a_scenario() {
             format!("sweep {name}"),
             format!("new --from {name}"),
             "check sweep.toml --json".to_owned(),
-            format!("check small.toml {}", replay(name)),
+            format!("check --trace {name}"),
             format!("check small.toml --set workload.arrivals={{trace.{file}}}"),
             format!("check small.toml --set servers.0.service_time={{empirical.{file}}}"),
         ] {

@@ -38,6 +38,9 @@ settings! {
         /// Time of the last request of the file or window, before `scale_rate`. It gives the default of
         /// `duration`.
         "length" => length_ns: Option<Nanos> = None, optional(TIME), "read from the file";
+        /// Mean of the recorded service times, before `scale_service_time`. It gives the capacity, and the
+        /// defaults that follow from the service time.
+        "mean_service_time" => mean_service_ns: Option<Nanos> = None, optional(POSITIVE_TIME), "read from the file";
         => Self::check;
     }
 }
@@ -87,10 +90,10 @@ settings! {
             /// Whether a line's timestamp is the end of the request (NGINX) or its start (Apache).
             /// `auto`: follow the convention of the detected log format.
             "stamp" => stamp: Option<Stamp> = None, WithRangeText("end, start or auto", OrWord("auto", OneOf));
-            /// Unit of the logged request duration. `auto`: infer it from the values. `none`:
+            /// Unit of the logged request duration. `auto`: infer it from the values. `off`:
             /// ignore the durations and use the servers' service time distributions.
             "request_time" => request_time_unit_ns: Option<Nanos> = Some(AUTO_UNIT),
-                WithRangeText("auto, ns, us, ms, s, min, none", OrWord("none", LOG_UNIT));
+                WithRangeText("auto, ns, us, ms, s, min, off", OrWord(OFF, LOG_UNIT));
             /// Field that is used as the request key: the request path or the client address.
             "key" => key: LogKey = LogKey::Path, WithRangeText("path or client", OneOf);
         };
