@@ -34,7 +34,7 @@ pub(super) struct Bar {
     /// The length in the unit of the axis. Without one, only the text is drawn.
     pub value: Option<f64>,
     pub half_width: f64,
-    /// Whether the value is a measurement. A lower bound or a timeout is pale.
+    /// Whether the value is a measurement. A lower bound or a timeout is pale, and may be cut off.
     pub is_final: bool,
     /// The value in words.
     pub text: String,

@@ -20,6 +20,8 @@ pub fn axis<'k>(key: &'k str, grid: &Grid<'_>) -> &'k str {
         "heartbeat.interval" => "heartbeat interval",
         "heartbeat.failure_timeout" => "failure timeout",
         FAULTS => "fault",
+        "workload.timeout" => "timeout",
+        "workload.retries.max" => "retries",
         "gossip.interval" => "gossip interval",
         "workload.arrivals.poisson.rate" | "workload.arrivals.constant.rate" => "request rate",
         "servers.0.count" if has_one_group => "servers",
@@ -100,7 +102,14 @@ fn name_faults(grid: &Grid<'_>, axis: &Dimension<'_>, value: &str) -> Option<Str
     }
     let mut names = Vec::new();
     for (index, (kind, differences)) in kinds.iter().zip(&mut differences).enumerate() {
-        differences.retain(|it| others.iter().any(|other| !other[index].contains(it)));
+        // A setting says nothing if most values have it, and the others name their own.
+        differences.retain(|setting| {
+            let key = setting.split_inclusive('=').next().unwrap_or_default();
+            let lists = || others.iter().map(|other| &other[index]);
+            let sharing = lists().filter(|list| list.contains(setting)).count();
+            2 * sharing < others.len()
+                || !lists().all(|list| list.iter().any(|it| it.starts_with(key)))
+        });
         names.push(match &differences[..] {
             [] => kind.clone(),
             _ => format!("{kind}({})", differences.join(",")),

@@ -1,11 +1,9 @@
 //! The CSV columns of the axes of a sweep.
 
-use sim_core::settings::units::parse_duration;
-use sim_core::settings::{RawRate, parse_rate};
 use sim_core::util::format::unique;
-use sim_core::util::time::MILLISECOND;
 
 use super::float_cell;
+use crate::sweep::values::{Quantity, Unit};
 
 /// A column with one cell per point.
 pub(super) struct AxisColumn {
@@ -57,16 +55,15 @@ pub(super) fn columns(key: &str, texts: &[&str]) -> Vec<AxisColumn> {
 
 /// Parses a duration, a rate, a percentage or a factor to the suffix of its column and its number.
 fn quantity(text: &str) -> Option<(&'static str, f64)> {
-    if let Ok(ns) = parse_duration(text) {
-        return Some(("_ms", ns as f64 / MILLISECOND as f64));
-    }
-    if let Some(factor) = text.strip_suffix('x') {
-        return Some(("_factor", factor.parse().ok()?));
-    }
-    Some(match parse_rate(text).ok()? {
-        RawRate::Percent(percent) => ("_percent", percent),
-        RawRate::PerSecond(rate) => ("_per_s", rate),
-    })
+    let Quantity { number, unit } = Quantity::parse(text)?;
+    let suffix = match unit {
+        Unit::None => return None,
+        Unit::Milliseconds => "_ms",
+        Unit::PerSecond => "_per_s",
+        Unit::Percent => "_percent",
+        Unit::Factor => "_factor",
+    };
+    Some((suffix, number))
 }
 
 #[cfg(test)]
@@ -82,6 +79,7 @@ mod tests {
             ("1,off", "a=1, a_text=,off"),
             ("500us,1s,never", "a=500us,1s,never a_ms=0.5,1000.0,"),
             ("1_500/s,0.1/ms", "a=1_500/s,0.1/ms a_per_s=1500.0,100.0"),
+            ("0%,30%", "a=0%,30% a_percent=0.0,30.0"),
             ("1x,1.5x", "a=1x,1.5x a_factor=1.0,1.5"),
             ("50%,6/s", "a=50%,6/s a_percent=50.0, a_per_s=,6.0"),
         ] {
