@@ -1,6 +1,6 @@
 //! States the smallest fleet or the highest load in a table that meets the SLO, and how an incident ends.
 
-use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit};
+use crate::analysis::comparison::{Capacity, CapacityAxis, Grid, Limit, meets_slo};
 use lbsim_runner::results::Point;
 use lbsim_runner::study::Expectation;
 use sim_core::metrics::{Metric, metric};
@@ -18,7 +18,10 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
         None if grid.points().all(|point| point.mean(metric).is_none()) => {
             return vec![format!("No run has a value for {}.", metric.name)];
         }
-        None => Vec::from_iter(incident::describe_recovery(grid)),
+        None => describe_misses(grid)
+            .into_iter()
+            .chain(incident::describe_recovery(grid))
+            .collect(),
     };
     lines.extend(incident::describe_earlier_misses(grid));
     lines.extend(incident::describe_unmeasured_faults(grid));
@@ -35,7 +38,7 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
                 describe_bounds(slo)
             ));
         }
-        None if !incident::is_judged(grid.results) => {}
+        None if (lines.is_empty() || first.is_empty()) && !incident::is_judged(grid.results) => {}
         _ if grid.points().any(|point| point.scenario.slo != *first) => {}
         _ => lines.push(describe_slo(grid, first, capacity.is_some())),
     }
@@ -78,36 +81,68 @@ fn describe_capacity(grid: &Grid<'_>, capacity: &Capacity<'_>) -> Vec<String> {
         .row_points()
         .map(|it| labels::point(grid, &dimensions, it));
     let rows: Vec<(&String, String)> = unique(limits.iter().zip(names));
-    let describe = |limit: &String, separator| {
+    let describe = |limit: &String| {
         let names = rows.iter().filter(|(other, _)| *other == limit);
         let names: Vec<&str> = names.map(|(_, name)| name.as_str()).collect();
-        format!("{limit} for {}", names.join(separator))
+        format!("{limit} for {}", names.join(", "))
     };
     let distinct = unique(limits.iter()).into_iter();
-    let answer = match dimensions.len() {
-        0 => format!(" {}.", limits[0]),
-        1 => {
-            let parts: Vec<_> = distinct.map(|it| describe(it, ", ")).collect();
-            format!(" {}.", parts.join("; "))
-        }
-        _ => {
-            let lines: Vec<_> = distinct.map(|it| describe(it, "; ")).collect();
-            format!("\n  {}", lines.join("\n  "))
-        }
+    let answer = if dimensions.is_empty() {
+        limits[0].clone()
+    } else if needs_limit_column(grid, capacity) {
+        format!("it differs by row; see {}", limit_header(capacity))
+    } else {
+        distinct.map(describe).collect::<Vec<_>>().join("; ")
     };
-    let is_permanent = |point: &Point| point.incident().is_some_and(|it| it.periods.is_empty());
+    let mut incidents = grid.points().filter_map(Point::incident).peekable();
+    let are_permanent = incidents.peek().is_some() && incidents.all(|it| it.periods.is_empty());
     let has_limits = capacity.slo.iter().all(|bound| bound.limit().is_some());
-    let when = if has_limits && grid.points().all(is_permanent) {
+    let when = if has_limits && are_permanent {
         " after recovery"
     } else {
         ""
     };
-    let mut lines = vec![format!("{subject} that meets the SLO{when}:{answer}")];
-    lines.extend(incident::describe_costs(grid, capacity));
+    let mut lines = vec![format!("{subject} that meets the SLO{when}: {answer}.")];
+    // A long table has these costs in its cells.
+    if grid.rows.len() <= 1 {
+        lines.extend(incident::describe_costs(grid, capacity));
+    }
     lines
 }
 
-fn describe_limit(limit: &Limit<'_>) -> String {
+/// Returns whether the limits depend on several axes, so that a sentence could not name their rows.
+pub(super) fn needs_limit_column(grid: &Grid<'_>, capacity: &Capacity<'_>) -> bool {
+    grid.deciding_rows(&capacity.limits).len() > 1
+}
+
+/// Returns the header of the column that has the limit of each row.
+pub(super) const fn limit_header(capacity: &Capacity<'_>) -> &'static str {
+    match capacity.axis {
+        CapacityAxis::Load => "HIGHEST LOAD",
+        CapacityAxis::Servers => "SMALLEST SIZE",
+    }
+}
+
+/// Says which points of a sweep miss the SLO, if they all state one.
+fn describe_misses(grid: &Grid<'_>) -> Option<String> {
+    if !grid.results.is_grid || grid.points().any(|point| point.scenario.slo.is_empty()) {
+        return None;
+    }
+    let misses = |point: &Point| !meets_slo(point, &point.scenario.slo);
+    let may_miss = |point: &Point| point.may_miss(&point.scenario.slo);
+    Some(
+        match (
+            incident::name_points(grid, misses),
+            incident::name_points(grid, may_miss),
+        ) {
+            (Some(names), _) => incident::state_for("The SLO is missed", &names),
+            (None, Some(names)) => incident::state_for("The SLO may be missed", &names),
+            (None, None) => "Every setting meets the SLO.".to_owned(),
+        },
+    )
+}
+
+pub(super) fn describe_limit(limit: &Limit<'_>) -> String {
     match limit {
         Limit::At(value) => (*value).to_owned(),
         Limit::Uncertain { at: None, possibly } => format!("possibly {possibly}"),

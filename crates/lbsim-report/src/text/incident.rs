@@ -23,7 +23,7 @@ pub(super) fn is_judged(results: &Results) -> bool {
 
 /// Names the points for which `holds` is true, by the dimensions that decide it. Returns `None` if
 /// there are none, and an empty text if it holds for all.
-fn name_points(grid: &Grid<'_>, holds: impl Fn(&Point) -> bool) -> Option<String> {
+pub(super) fn name_points(grid: &Grid<'_>, holds: impl Fn(&Point) -> bool) -> Option<String> {
     let (chosen, others): (Vec<&Point>, Vec<&Point>) =
         grid.points().partition(|point| holds(point));
     chosen.first()?;
@@ -46,7 +46,7 @@ fn name_points(grid: &Grid<'_>, holds: impl Fn(&Point) -> bool) -> Option<String
 }
 
 /// Completes a statement with the points for which it holds, unless it does for all.
-fn state_for(statement: &str, names: &str) -> String {
+pub(super) fn state_for(statement: &str, names: &str) -> String {
     if names.is_empty() {
         format!("{statement}.")
     } else {

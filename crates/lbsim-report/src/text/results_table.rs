@@ -3,17 +3,17 @@
 use std::iter::once;
 
 use crate::analysis::comparison::{
-    Capacity, CapacityAxis, DEFAULT_MAX_ERROR_RATE, Dimension, Grid, Reading, best_first,
-    error_rate, find_best_points,
+    Capacity, CapacityAxis, Dimension, Grid, Reading, best_first, error_rate, exceeds_error_limit,
+    find_best_points,
 };
 use lbsim_runner::results::Point;
-use lbsim_runner::study::Expectation;
 use sim_core::metrics::incident::SloVerdict;
 use sim_core::metrics::stability::Verdict;
 use sim_core::metrics::{Metric, MetricId};
 use sim_core::settings::units::format_duration;
 use sim_core::util::format::unique;
 
+use super::conclusion::{describe_limit, limit_header, needs_limit_column};
 use super::{labels, lower_bound};
 use crate::format::number::{self, EstimateParts, percentage, pluralize};
 use crate::format::table::{Column, Table};
@@ -25,21 +25,13 @@ const TOO_SHORT_SYMBOL: &str = "~";
 /// Explains the sign before a lower bound.
 pub const LOWER_BOUND_LEGEND: &str = "> still growing when the run ends";
 
-/// Explains why the lowest latency has no [`BEST_SYMBOL`].
+/// Explains why a lower latency has no [`BEST_SYMBOL`].
 pub const PASSED_OVER_LEGEND: &str = "A latency with clearly more errors is never the best.";
 
 /// Returns whether the runs of a point are too short for their confidence intervals to hold. Queues
 /// that grow below capacity may level off in a longer run, but an overload does not.
 pub fn is_too_short(point: &Point) -> bool {
     point.verdict() != Some(Verdict::Overloaded) && point.too_short()
-}
-
-/// Returns whether a point has more errors than its SLO allows, or than the default SLO if its own
-/// sets no limit.
-pub fn exceeds_error_limit(point: &Point) -> bool {
-    let mut bounds = point.scenario.slo.iter();
-    let stated = bounds.find(|bound| bound.metric == MetricId::ErrorRate.name());
-    error_rate(point) > stated.map_or(DEFAULT_MAX_ERROR_RATE, |it| it.bound)
 }
 
 /// Returns the meaning of [`BEST_SYMBOL`] in a table of `points`.
@@ -84,7 +76,7 @@ impl ResultsTable {
         let capacity = Capacity::find(grid, shown[0]);
         let new_builder = || Builder {
             grid,
-            slo: capacity.as_ref().map(|it| &it.slo[..]),
+            capacity: capacity.as_ref(),
             width,
             legend: Vec::new(),
             explained: 0,
@@ -123,17 +115,18 @@ fn error_metric(grid: &Grid<'_>) -> &'static Metric {
     }
 }
 
-/// Returns whether a latency is the best of its comparison although another is lower.
-fn is_lowest_passed_over(grid: &Grid<'_>, metric: &Metric) -> bool {
-    let lowest = |points: &[&Point]| {
-        points
+/// Returns whether a latency is among the best of its comparison although a lower one is not.
+fn is_lower_passed_over(grid: &Grid<'_>, metric: &Metric) -> bool {
+    let is_passed_over = |all: &Vec<&Point>| {
+        let best = find_best_points(all, metric);
+        let highest = best
             .iter()
             .filter_map(|it| it.mean(metric))
-            .reduce(f64::min)
+            .reduce(f64::max);
+        let means = all.iter().filter_map(|it| it.mean(metric));
+        means.filter(|mean| Some(*mean) <= highest).count() > best.len()
     };
-    let mut comparisons = grid.comparisons().into_iter();
-    metric.id.error_rate_of_latency().is_some()
-        && comparisons.any(|all| lowest(&all) < lowest(&find_best_points(&all, metric)))
+    metric.id.error_rate_of_latency().is_some() && grid.comparisons().iter().any(is_passed_over)
 }
 
 /// Returns the warnings about the length of the runs of `points`.
@@ -211,8 +204,8 @@ fn describe_unequal_runs(points: &[&Point], shown: &[&Metric]) -> Option<String>
 
 struct Builder<'a> {
     grid: &'a Grid<'a>,
-    /// The SLO of a question about capacity. It replaces that of the scenario.
-    slo: Option<&'a [Expectation]>,
+    /// The question about capacity. Its SLO replaces that of the scenario.
+    capacity: Option<&'a Capacity<'a>>,
     /// The width that the table should not exceed.
     width: usize,
     /// The symbols that the cells use, with their meanings.
@@ -307,10 +300,7 @@ impl Builder<'_> {
             let style = CellStyle::plain(errors);
             columns.push(self.column(&metrics::header(errors), &style, &cells, None));
         }
-        let verdict = |point: &&Point| {
-            self.slo_verdict(point)
-                .map_or_else(String::new, format_verdict)
-        };
+        let verdict = |point: &&Point| self.judge(point).map_or_else(String::new, Judgment::format);
         columns.extend(text_column("SLO", points.iter().map(verdict)));
         columns.extend(text_column("STATUS", points.iter().map(|it| status(it))));
         let mut with_intervals = shown.iter().chain([&errors]);
@@ -420,13 +410,13 @@ impl Builder<'_> {
             }
         };
         let verdict = |row: Vec<&Point>| {
-            let mut verdicts = unique(row.iter().filter_map(|point| self.slo_verdict(point)));
+            let mut verdicts = unique(row.iter().filter_map(|point| self.judge(point)));
             if verdicts.len() > 1 {
-                verdicts.retain(|verdict| *verdict != SloVerdict::Met);
+                verdicts.retain(|verdict| *verdict != Judgment::Clear(SloVerdict::Met));
             }
             let located = verdicts.into_iter().map(|verdict| {
-                locate(&format_verdict(verdict), &row, &|it| {
-                    self.slo_verdict(it) == Some(verdict)
+                locate(&verdict.format(), &row, &|it| {
+                    self.judge(it) == Some(verdict)
                 })
             });
             located.collect::<Vec<_>>().join("; ")
@@ -450,7 +440,13 @@ impl Builder<'_> {
                 rows().map(highest).map(percentage),
             ));
         }
-        columns.extend(text_column("SLO", rows().map(verdict)));
+        match self.capacity {
+            Some(capacity) if needs_limit_column(grid, capacity) => {
+                let limits = capacity.limits.iter().map(describe_limit);
+                columns.push(Column::text(limit_header(capacity), limits));
+            }
+            _ => columns.extend(text_column("SLO", rows().map(verdict))),
+        }
         columns.extend(text_column("STATUS", rows().map(statuses)));
         columns
     }
@@ -491,12 +487,16 @@ impl Builder<'_> {
     }
 
     /// Returns `None` if there is neither a stated SLO nor a question about capacity.
-    fn slo_verdict(&self, point: &Point) -> Option<SloVerdict> {
-        match self.slo {
-            Some(slo) => Some(point.judge(slo)),
-            None if point.scenario.slo.is_empty() => None,
-            None => point.slo_verdict(),
-        }
+    fn judge(&self, point: &Point) -> Option<Judgment> {
+        let slo = match self.capacity {
+            Some(capacity) => &capacity.slo,
+            None if point.scenario.slo.is_empty() => return None,
+            None => &point.scenario.slo,
+        };
+        Some(match point.judge(slo) {
+            SloVerdict::Met if point.may_miss(slo) => Judgment::PossiblyMet,
+            verdict => Judgment::Clear(verdict),
+        })
     }
 
     /// Names the statistic of the time to recovery, if there are several runs.
@@ -596,7 +596,7 @@ impl Builder<'_> {
                 "Recovery counts from the start of the fault{statistic}{zero}"
             ));
         }
-        if shown.iter().any(|it| is_lowest_passed_over(self.grid, it)) {
+        if shown.iter().any(|it| is_lower_passed_over(self.grid, it)) {
             footnotes.push(PASSED_OVER_LEGEND.to_owned());
         }
         ResultsTable {
@@ -604,6 +604,23 @@ impl Builder<'_> {
             table,
             footnotes,
             has_room: true,
+        }
+    }
+}
+
+/// What the column `SLO` says about a point.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Judgment {
+    Clear(SloVerdict),
+    /// The estimates meet the SLO, but the runs leave a doubt.
+    PossiblyMet,
+}
+
+impl Judgment {
+    fn format(self) -> String {
+        match self {
+            Self::Clear(verdict) => format_verdict(verdict),
+            Self::PossiblyMet => style::warn("possibly met"),
         }
     }
 }

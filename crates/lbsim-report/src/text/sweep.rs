@@ -16,9 +16,9 @@ use crate::format::number::{self, pluralize};
 use crate::format::table::Table;
 use crate::format::{footnotes, join_truncated, max_width, metrics, style, wrap};
 
-/// The caveat of [`omits_missed_failures`].
-pub(crate) const MISSED_FAILURES: &str =
-    "The detection times leave out failures that were never detected.";
+/// The caveat of a grid that [`Grid::has_unequal_load`].
+pub(crate) const UNEQUAL_LOAD: &str =
+    "The request rate is a percentage of the capacity, so it changes with it.";
 
 /// Describes what a sweep will simulate and how long that takes.
 pub fn plan_summary(plan: &Plan) -> Facts {
@@ -120,10 +120,7 @@ pub fn describe_points(points: &[&Point]) -> String {
 pub fn findings(grid: &Grid<'_>, metrics: &[&Metric]) -> Facts {
     let mut notes = Vec::new();
     if grid.has_unequal_load() {
-        notes.push(
-            "The request rate is a percentage of the capacity, so it changes along a row."
-                .to_owned(),
-        );
+        notes.push(UNEQUAL_LOAD.to_owned());
     }
     if Capacity::find(grid, metrics[0]).is_some_and(|it| it.baseline.is_some()) {
         notes.push("Set the limits with --slo.".to_owned());
@@ -170,25 +167,14 @@ pub fn warnings(grid: &Grid<'_>, metrics: &[&Metric]) -> Vec<String> {
     lines
 }
 
-/// Returns whether one of `metrics` is a detection time that looks better because some failures were
-/// never detected.
-pub(crate) fn omits_missed_failures(results: &Results, metrics: &[&Metric]) -> bool {
-    let omitting = [MetricId::DetectionMsMean, MetricId::DetectionMsP99];
-    let has_missed = |point: &Point| point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
-    metrics.iter().any(|it| omitting.contains(&it.id)) && results.points.iter().any(has_missed)
-}
-
-/// Warns if [`omits_missed_failures`], and names the metric that counts them unless it is shown.
+/// Warns that detection times look better where failures were never detected.
 pub(super) fn describe_missed_failures(results: &Results, metrics: &[&Metric]) -> Option<String> {
-    let hint = if metrics
-        .iter()
-        .any(|it| it.id == MetricId::MissedFailuresTotal)
-    {
-        ""
-    } else {
-        " Add `--metric missed_failures`."
-    };
-    omits_missed_failures(results, metrics).then(|| format!("{MISSED_FAILURES}{hint}"))
+    let shows = |id| metrics.iter().any(|metric| metric.id == id);
+    let has_missed = |point: &Point| point.mean(MetricId::MissedFailuresTotal) > Some(0.0);
+    let omits_them = shows(MetricId::DetectionMsMean) || shows(MetricId::DetectionMsP99);
+    (omits_them && results.points.iter().any(has_missed)).then(|| {
+        "The detection times leave out failures that were never detected. `missed_failures` counts them.".to_owned()
+    })
 }
 
 #[cfg(test)]
