@@ -6,7 +6,7 @@
 //!
 //! Cost: O(log servers). Source: Winston 1977; `FULL_SCAN` in Envoy's least request policy.
 
-use super::two_choices::TwoChoicesConfig;
+use super::two_choices::{LoadMetric, TwoChoicesConfig};
 use crate::policy::common::ranking::Ranking;
 use crate::policy::prelude::*;
 
@@ -34,6 +34,10 @@ impl Policy for LeastLoaded {
 
     fn on_state_change(&mut self, server: ServerId, state: &ServerState) {
         self.ranking.tracker.mark_view_change(server, state);
+    }
+
+    fn tracks_reports(&self) -> bool {
+        self.config.capacity_gate || self.config.signal != LoadMetric::Own
     }
 
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {

@@ -110,6 +110,10 @@ impl Policy for Lsq {
         self.ranking.tracker.mark_view_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.config.capacity_gate
+    }
+
     fn on_response(&mut self, server: ServerId, _: &ServerState, _: &AttemptResult) {
         self.ranking.tracker.mark(server);
     }

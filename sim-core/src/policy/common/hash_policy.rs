@@ -103,6 +103,10 @@ impl<T: HashTable + std::fmt::Debug + Send + Sync> Policy for HashPolicy<T> {
         self.tracker.mark_view_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.capacity_gate
+    }
+
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.bound.iter_mut().for_each(LoadBound::record_send);
         self.tracker.mark(server);

@@ -49,6 +49,10 @@ impl Policy for LeastConnectionsInTurns {
         self.0.on_state_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.0.tracks_reports()
+    }
+
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.0.record_send(server);
     }

@@ -140,6 +140,10 @@ impl Policy for LeastRequest {
         self.unweighted.on_state_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.unweighted.tracks_reports()
+    }
+
     fn on_send(&mut self, server: ServerId, state: &ServerState, at_ns: Nanos) {
         self.unweighted.on_send(server, state, at_ns);
     }

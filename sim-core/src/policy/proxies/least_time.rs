@@ -162,6 +162,10 @@ impl Policy for LeastTime {
         self.peers.on_state_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.peers.tracks_reports()
+    }
+
     fn on_send(&mut self, server: ServerId, _: &ServerState, at_ns: Nanos) {
         self.peers.record_send(server);
         if self.config.inflight {

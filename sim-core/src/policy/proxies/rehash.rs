@@ -122,6 +122,10 @@ impl<T: HashTable + Debug + Send + Sync> Policy for Rehash<T> {
         self.peers.on_state_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.peers.tracks_reports()
+    }
+
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.peers.tracker.mark(server);
     }

@@ -80,6 +80,10 @@ impl Policy for WeightedTwoChoices {
         self.peers.on_state_change(server, state);
     }
 
+    fn tracks_reports(&self) -> bool {
+        self.peers.tracks_reports()
+    }
+
     fn on_send(&mut self, server: ServerId, _: &ServerState, _: Nanos) {
         self.peers.tracker.mark(server);
     }
