@@ -43,8 +43,7 @@ fn estimate(scenario: &Model, runs: &[RunMetrics], name: &str) -> Option<Interva
     }
     let index = scenario.dependency_index(scope)?;
     let attempts = runs.iter().map(|front| {
-        let value = |id| front.scoped[index].value(id);
-        let attempts = value(MetricId::Arrived)? * value(MetricId::Amplification)?;
+        let attempts = front.scoped[index].value(MetricId::Picks)?;
         Some(attempts / front.value(MetricId::Arrived)?)
     });
     mean_interval(&attempts.collect::<Option<Vec<_>>>()?, CONFIDENCE)

@@ -26,8 +26,7 @@ impl Tier {
         }
         let client_requests = point.mean(MetricId::Arrived).unwrap_or(0.0).max(1.0);
         let tier = |(service, tier): (usize, Point)| {
-            let mean = |id: MetricId| tier.mean(id).unwrap_or(0.0);
-            let attempts = mean(MetricId::Arrived) * mean(MetricId::Amplification);
+            let attempts = tier.mean(MetricId::Picks).unwrap_or(0.0);
             Self {
                 name: point.scenario.service_name(service).to_owned(),
                 point: tier,
