@@ -4,15 +4,19 @@ use crate::model::result::SpreadResult;
 use crate::server::ServerSnapshot;
 
 /// Adds one sample to `result`: the ratio of the highest load to the mean, and whether a request is
-/// queued while another server has a free slot. Only servers that accept new requests count.
-pub(crate) fn record(servers: &[ServerSnapshot], result: &mut SpreadResult) {
+/// queued while a server has a free slot. Only servers that accept new requests count.
+pub(crate) fn record(
+    servers: &[ServerSnapshot],
+    is_queued_at_node: bool,
+    result: &mut SpreadResult,
+) {
     let servers = servers.iter().filter(|server| server.takes_requests());
     let loads = servers
         .clone()
         .map(|server| u128::from(server.active + server.waiting));
     let (count, requests) = (loads.clone().count() as u128, loads.clone().sum::<u128>());
     let scaled_max_ppm = loads.max().unwrap_or(0) * count * 1_000_000;
-    let is_queued = servers.clone().any(|server| server.waiting > 0);
+    let is_queued = is_queued_at_node || servers.clone().any(|server| server.waiting > 0);
     let has_free_slot = servers
         .clone()
         .any(|server| server.active < server.capacity);
@@ -61,7 +65,7 @@ mod tests {
         ] {
             let servers: Vec<ServerSnapshot> = servers.into_iter().map(server).collect();
             let mut result = SpreadResult::default();
-            record(&servers, &mut result);
+            record(&servers, false, &mut result);
             let loaded = u64::from(ratio_ppm > 0);
             let expected = SpreadResult {
                 samples: 1,
