@@ -59,6 +59,8 @@ weighted! {
         Shedding: 1,
         /// It crashes or fails its liveness probe if its queue is very long.
         Restart: 1,
+        /// It rejects them. Only a hazard has this.
+        None: 0,
     }
 }
 
@@ -95,6 +97,9 @@ weighted! {
         Neighbors: 2,
         /// Each of them pauses at times, as for garbage collection.
         Pauses: 2,
+        /// One or half of them have 8 or 64 times the threads, on the same cores. Only a hazard has
+        /// this.
+        Limits: 0,
     }
 }
 
@@ -239,7 +244,8 @@ weighted! {
     }
 }
 
-/// A situation in which a policy that learns from responses can do harm. It overrides other traits.
+/// A situation in which a policy that learns from responses or reports can do harm. It overrides
+/// other traits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Hazard {
@@ -255,24 +261,24 @@ pub enum Hazard {
     AfterFault,
     /// Servers respond immediately without doing the work, and the load balancers see a success.
     WrongResponses,
+    /// Servers with 100 workers and no queue are added, and their reports are fresh.
+    NewServers,
+    /// Some servers report a concurrency limit that is far above their capacity.
+    MisleadingLimits,
 }
 
 impl Hazard {
-    /// One fleet in this many has a hazard. The hazards take turns.
-    const ONE_IN: u32 = 6;
-
+    /// Returns the hazard of a fleet. Each hazard has one of every 30 seeds.
     pub(super) const fn of_seed(seed: u32) -> Self {
-        let hazards = [
-            Self::ShortRequests,
-            Self::OneZone,
-            Self::ManyFaulty,
-            Self::AfterFault,
-            Self::WrongResponses,
-        ];
-        if seed % Self::ONE_IN == Self::ONE_IN - 1 {
-            hazards[(seed / Self::ONE_IN) as usize % hazards.len()]
-        } else {
-            Self::None
+        match seed % 30 {
+            2 => Self::NewServers,
+            5 => Self::ShortRequests,
+            11 => Self::OneZone,
+            14 => Self::MisleadingLimits,
+            17 => Self::ManyFaulty,
+            23 => Self::AfterFault,
+            29 => Self::WrongResponses,
+            _ => Self::None,
         }
     }
 }
