@@ -15,7 +15,7 @@ use clap::Parser;
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 enum Command {
-    /// Record scalability curves: time per request, throughput, memory and speedup, as CSV
+    /// Record scalability curves: time per request, throughput, memory and speedup
     Scale(scale::ScaleArgs),
     /// Run each cell of a grid once and print the raw measurements, for profiling and quick checks
     Speed(speed::SpeedArgs),

@@ -1,10 +1,11 @@
-//! `bench-harness scale`: records scalability curves, which `notebooks/scalability.ipynb` plots.
+//! `bench-harness scale`: records scalability curves, as a table, a figure and CSV.
 //!
 //! The command measures the grid in rounds, with one run per cell in each round. A temporary
 //! slowdown of the machine therefore affects one repeat of many cells, not all repeats of one cell.
 //! Every finished run goes into a journal, from which the same command resumes.
 
 mod machine;
+mod summary;
 mod table;
 
 use std::collections::BTreeMap;
@@ -13,10 +14,12 @@ use std::process::ExitCode;
 
 use bench_harness::bench_workload::Workload;
 use clap::{Args, value_parser};
+use indicatif::{ProgressBar, ProgressStyle};
 use lbsim_runner::digest::{digest, file_digest};
 use lbsim_runner::execute::Executor;
 use lbsim_runner::files::{self, check_replaceable, write_atomically};
 use lbsim_runner::journal::{self, JOURNAL_DIR, Journal};
+use sim_core::engine::simulation::Simulation;
 use sim_core::metrics::memory;
 use sim_core::util::format::{pluralize, unique};
 
@@ -26,6 +29,7 @@ use crate::measure::{GridCell, Measurement};
 use machine::Machine;
 
 const TABLE: &str = "scale.csv";
+const FIGURE: &str = "scale.svg";
 const MACHINE: &str = "machine.json";
 
 /// Without `--repeats`, a cell gets at most this many runs. Their median ignores two outliers.
@@ -56,7 +60,7 @@ pub struct ScaleArgs {
     /// Skip and report cells that need more memory than this, or than 80% of what is available
     #[arg(long, value_name = "MB", default_value_t = DEFAULT_MEMORY_MB)]
     memory_mb: u32,
-    /// Directory for scale.csv, machine.json and the journal of finished runs
+    /// Directory for scale.csv, scale.svg, machine.json and the journal of finished runs
     #[arg(long, value_name = "DIR", default_value = "out/scalability")]
     out: PathBuf,
 }
@@ -73,7 +77,7 @@ fn full_grid() -> Defaults {
 fn quick_grid() -> Defaults {
     Defaults {
         servers: &[10, 100, 1_000, 10_000],
-        nodes: &[1, 10],
+        nodes: &[1, 10, 100],
         ..full_grid()
     }
 }
@@ -160,6 +164,9 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
         },
         Workload::Uniform,
     )?;
+    let planned = cells.len();
+    let cells = without_idle_threads(&cells)?;
+    let skipped = planned - cells.len();
     let table_path = args.out.join(TABLE);
     check_replaceable(&table_path, "servers,nodes,")?;
     let machine = Machine::detect();
@@ -171,16 +178,25 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
         serde_json::to_writer_pretty(&mut *out, &machine)?;
         writeln!(out)
     })?;
-    write_atomically(&table_path, |out| table::write(&trials, out))?;
-    let complete = trials
-        .iter()
-        .filter(|trial| trial.problem.is_none())
-        .count();
+    let rows = table::rows(&trials);
+    write_atomically(&table_path, |out| table::write(&rows, out))?;
+    anstream::println!("{}", summary::table(&rows));
+    let complete = trials.iter().filter(|trial| trial.problem.is_none());
     println!(
-        "Measured {complete} of {} cells: {}",
+        "Measured {} of {} cells: {}",
+        complete.count(),
         trials.len(),
         table_path.display()
     );
+    if let Some(figure) = summary::figure(&rows) {
+        let path = args.out.join(FIGURE);
+        write_atomically(&path, |out| out.write_all(figure.as_bytes()))?;
+        println!("Figure: {}", path.display());
+    }
+    if skipped > 0 {
+        let cells = pluralize(skipped as u64, "cell");
+        println!("Skipped {cells} with too little work for a second thread.");
+    }
     for trial in &trials {
         if let Some(note) = trial.note() {
             println!("Not measured: {}: {note}", trial.cell);
@@ -200,6 +216,22 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     } else {
         ExitCode::SUCCESS
     })
+}
+
+/// Leaves out each cell that the engine would run on one thread, if the grid has that run anyway.
+fn without_idle_threads(cells: &[GridCell]) -> Result<Vec<GridCell>, Failure> {
+    let mut distinct = Vec::new();
+    for cell in cells {
+        let on_one_thread = GridCell {
+            threads: 1,
+            ..cell.clone()
+        };
+        let has_twin = *cell != on_one_thread && cells.contains(&on_one_thread);
+        if !has_twin || Simulation::is_multithreaded(&cell.scenario()?, cell.threads as usize) {
+            distinct.push(cell.clone());
+        }
+    }
+    Ok(distinct)
 }
 
 /// Gives each cell its earlier runs, and marks the cells that do not fit in memory.
@@ -238,30 +270,34 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
     Ok(trials)
 }
 
-/// Executes the missing runs, and prints a line of progress for each on standard error.
+/// Executes the missing runs, with a line for each round and a progress bar on standard error.
 fn measure(trials: &mut [Trial], store: &Store, repeats: Option<u32>) -> Result<(), Failure> {
     let rounds = repeats.unwrap_or(MAX_REPEATS) as usize;
     for round in 1..=rounds {
         let is_due = |trial: &&mut Trial| trial.runs.len() < round && trial.needs_run(repeats);
         let due: Vec<&mut Trial> = trials.iter_mut().filter(is_due).collect();
-        let count = due.len();
-        for (number, trial) in (1..).zip(due) {
-            eprint!(
-                "[round {round}/{rounds}, run {number}/{count}] {}: ",
-                trial.cell
-            );
+        if due.is_empty() {
+            continue;
+        }
+        let runs = due.len() as u64;
+        eprintln!(
+            "Round {round} of up to {rounds}: {}",
+            pluralize(runs, "run")
+        );
+        let style = ProgressStyle::with_template("{bar:30} {pos} of {len}  {msg}");
+        let bar = ProgressBar::new(runs).with_style(style.expect("a template"));
+        for trial in due {
+            bar.set_message(trial.cell.to_string());
             match trial.cell.measure_in_new_process() {
                 Ok(run) => {
                     store.journal.append(&store.next_key(trial), &run)?;
-                    eprintln!("{:.0} ns per request", run.ns_per_request);
                     trial.runs.push(run);
                 }
-                Err(error) => {
-                    eprintln!("{error}");
-                    trial.problem = Some(Problem::Failed(error));
-                }
+                Err(error) => trial.problem = Some(Problem::Failed(error)),
             }
+            bar.inc(1);
         }
+        bar.finish_and_clear();
     }
     Ok(store.journal.flush()?)
 }
@@ -302,6 +338,16 @@ mod tests {
         let [quick, full] = [quick_grid(), full_grid()]
             .map(|grid| args.grid.cells(&grid, Workload::Uniform).unwrap());
         assert!(quick.len() < full.len() && quick.iter().all(|cell| full.contains(cell)));
+    }
+
+    #[test]
+    fn a_second_thread_is_measured_only_if_it_gets_work_or_the_first_is_not() {
+        let cell = |&(servers, threads): &(u32, u32)| trial(servers, threads, &[]).cell;
+        let grid = [(10, 1), (10, 2), (20, 2), (20_000, 1), (20_000, 2)];
+        let mut cells: Vec<GridCell> = grid.iter().map(cell).collect();
+        let distinct = without_idle_threads(&cells).unwrap();
+        cells.remove(1);
+        assert_eq!(distinct, cells);
     }
 
     #[test]

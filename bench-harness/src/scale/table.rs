@@ -9,19 +9,19 @@ use crate::measure::{GridCell, Measurement};
 
 /// `data/scalability/README.md` describes the columns. `None` becomes an empty field.
 #[derive(Debug, Serialize)]
-struct Row<'a> {
-    servers: u32,
-    nodes: u32,
-    policy: &'a str,
-    threads: u32,
+pub struct Row<'a> {
+    pub servers: u32,
+    pub nodes: u32,
+    pub policy: &'a str,
+    pub threads: u32,
     status: Status,
     repeats: usize,
     requests: Option<u64>,
-    ns_per_request: Option<f64>,
+    pub ns_per_request: Option<f64>,
     ns_per_request_min: Option<f64>,
     ns_per_request_max: Option<f64>,
     requests_per_s: Option<f64>,
-    speedup: Option<f64>,
+    pub speedup: Option<f64>,
     setup_ms: Option<f64>,
     peak_memory_mb: Option<f64>,
     estimated_memory_mb: f64,
@@ -36,11 +36,16 @@ enum Status {
     Failed,
 }
 
-/// Writes one row per trial, including the trials that could not be measured.
-pub fn write(trials: &[Trial], out: impl Write) -> io::Result<()> {
+/// Returns one row per trial, including the trials that could not be measured.
+pub fn rows(trials: &[Trial]) -> Vec<Row<'_>> {
+    trials.iter().map(|trial| row(trial, trials)).collect()
+}
+
+/// Writes the rows as CSV.
+pub fn write(rows: &[Row<'_>], out: impl Write) -> io::Result<()> {
     let mut table = csv::Writer::from_writer(out);
-    for trial in trials {
-        table.serialize(row(trial, trials))?;
+    for row in rows {
+        table.serialize(row)?;
     }
     table.flush()
 }
@@ -122,7 +127,7 @@ mod tests {
             },
         ];
         let mut text = Vec::new();
-        write(&trials, &mut text).unwrap();
+        write(&rows(&trials), &mut text).unwrap();
         let text = String::from_utf8(text).unwrap();
         let expected = [
             "10,1,random,2,ok,2,1000000,80.0,70.0,90.0,12500000.0,1.56,0.0,,5.0,",

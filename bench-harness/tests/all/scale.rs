@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const TINY_GRID: &str = "--servers 10,20 --nodes 2 --policies two_choices --threads 1,2";
+const TINY_GRID: &str = "--servers 10,20 --nodes 2 --policies two_choices,random --threads 1,2";
 
 type Row = BTreeMap<String, String>;
 
@@ -68,8 +68,21 @@ fn notebook_columns() -> Vec<(String, String)> {
 #[test]
 fn scale_writes_the_columns_that_the_notebook_reads() {
     let out = tempfile::tempdir().unwrap();
-    let (code, _, stderr) = scale(out.path(), &format!("{TINY_GRID} --repeats 2"));
+    let (code, stdout, stderr) = scale(out.path(), &format!("{TINY_GRID} --repeats 2"));
     assert_eq!(code, 0, "{stderr}");
+    assert_eq!(
+        stderr
+            .lines()
+            .filter(|it| !it.starts_with("warning"))
+            .count(),
+        2,
+        "{stderr}"
+    );
+    for text in ["two_choices", "scale.svg", "Skipped 4 cells"] {
+        assert!(stdout.contains(text), "{stdout}");
+    }
+    let figure = fs::read_to_string(out.path().join("scale.svg")).unwrap();
+    assert!(figure.contains(">two_choices<"), "{figure}");
     let rows = read_rows(out.path());
     assert_eq!(rows.len(), 4);
     let columns = notebook_columns();
@@ -120,14 +133,10 @@ fn scale_resumes_after_it_was_killed() {
     let mut lines = BufReader::new(process.stderr.take().unwrap())
         .lines()
         .map(Result::unwrap);
-    let finished = lines
-        .by_ref()
-        .filter(|line| line.ends_with("ns per request"))
-        .take(5)
-        .count();
+    let has_finished_round = lines.any(|line| line.starts_with("Round 2 "));
     process.kill().unwrap();
     process.wait().unwrap();
-    assert_eq!(finished, 5);
+    assert!(has_finished_round);
     assert!(!out.path().join("scale.csv").exists(), "a partial table");
 
     let (code, _, stderr) = scale(out.path(), &format!("{TINY_GRID} --repeats 1"));
@@ -135,15 +144,11 @@ fn scale_resumes_after_it_was_killed() {
         code == 0 && stderr.contains("Resuming with 4 finished runs"),
         "{stderr}"
     );
-    assert!(!stderr.contains("ns per request"), "{stderr}");
+    assert!(!stderr.contains("Round"), "{stderr}");
 
     let larger = format!("{TINY_GRID} --servers 30 --repeats 1");
     let (_, _, stderr) = scale(out.path(), &larger);
-    assert_eq!(
-        stderr.matches("ns per request").count(),
-        2,
-        "only the new cells: {stderr}"
-    );
+    assert!(stderr.contains(": 2 runs"), "only the new cells: {stderr}");
     assert_eq!(read_rows(out.path()).len(), 6);
 }
 

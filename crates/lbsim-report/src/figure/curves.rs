@@ -1,0 +1,72 @@
+//! Draws measurements that are not the results of a sweep, such as the timings of a benchmark.
+
+use sim_core::util::format::unique;
+
+use super::lines::{Facet, Line, LineChart, LineKind, Sample};
+use super::palette::strokes;
+use super::scale::Scale;
+use super::svg;
+
+/// A line chart with one or more plots that share their axes.
+pub struct Curves<'a> {
+    /// The title of the figure.
+    pub title: &'a str,
+    /// The name and the unit of the horizontal axis.
+    pub x_title: &'a str,
+    /// The name and the unit of the vertical axis.
+    pub y_title: &'a str,
+    /// The measurements, in the order of their plots and their lines.
+    pub points: Vec<CurvePoint<'a>>,
+    /// The sentences below the chart.
+    pub caption: Vec<String>,
+}
+
+/// One measurement of [`Curves`].
+pub struct CurvePoint<'a> {
+    /// The title of its plot.
+    pub plot: String,
+    /// The name of its line. The name of a policy gets the color of that policy.
+    pub line: &'a str,
+    /// The position on the horizontal axis.
+    pub x: f64,
+    /// The position on the vertical axis.
+    pub y: f64,
+}
+
+impl Curves<'_> {
+    /// Returns the SVG document, or `None` if there are no points.
+    pub fn draw(&self) -> Option<String> {
+        let heights = self.points.iter().map(|point| point.y);
+        let low = heights.clone().reduce(f64::min)?;
+        let high = heights.reduce(f64::max)?;
+        let mut positions = unique(self.points.iter().map(|point| point.x));
+        positions.sort_by(f64::total_cmp);
+        let names = unique(self.points.iter().map(|point| point.line));
+        let strokes = strokes(&names);
+        let line = |plot: &str, name: &str| {
+            let points = self.points.iter();
+            let points = points.filter(|point| point.plot == plot && point.line == name);
+            let mut samples: Vec<_> = points.map(|it| Sample::new(it.x, Some(it.y))).collect();
+            samples.sort_by(|a, b| a.x.total_cmp(&b.x));
+            Line {
+                label: name.to_owned(),
+                stroke: strokes[name],
+                kind: LineKind::Measured,
+                samples,
+            }
+        };
+        let facet = |plot: &str| Facet {
+            title: plot.to_owned(),
+            lines: names.iter().map(|name| line(plot, name)).collect(),
+            shaded: Vec::new(),
+        };
+        let plots = unique(self.points.iter().map(|point| point.plot.as_str()));
+        let chart = LineChart {
+            title: self.title.to_owned(),
+            x: Scale::for_values(self.x_title, &positions),
+            y: Scale::for_results(self.y_title, low, high, high),
+            facets: plots.into_iter().map(facet).collect(),
+        };
+        Some(svg::stack(&[chart.draw()], &self.caption))
+    }
+}
