@@ -35,11 +35,17 @@ pub fn plan_summary(plan: &Plan) -> Facts {
     );
     let axes = plan.file.shown_keys();
     let axes = axes.map(|axis| format!("{} = {}", axis.key, join_truncated(&axis.texts)));
-    let time = number::rough_duration(plan.estimated_time_s());
     Facts::new()
         .row("Sweep", size)
         .rows("Varies", axes)
-        .row("Run time", format!("about {time} on one core (estimate)"))
+        .append(run_time(plan))
+}
+
+/// Describes how long the runs of a plan take. The estimate has no term for gossip or health checks.
+pub fn run_time(plan: &Plan) -> Facts {
+    let time = number::rough_duration(plan.estimated_time_s());
+    let text = format!("{time} on one core (a rough estimate, which can be off by 10x or more)");
+    Facts::new().row("Run time", text)
 }
 
 /// Formats the results of a sweep: the setup, the tables, the conclusions and `footer`. With
