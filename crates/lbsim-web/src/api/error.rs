@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 use sim_core::UserError;
 
-use super::session::{InvalidScenario, Session};
+use super::session::InvalidScenario;
 use super::to_json;
 
 /// The HTTP status of a well-formed request with invalid content, such as a faulty scenario. The
@@ -56,13 +56,9 @@ impl ApiError {
     }
 }
 
-impl Session {
+impl ApiError {
     /// Creates the response that lists the errors in the scenario `toml`.
-    pub(super) fn invalid_scenario(
-        &self,
-        toml: &str,
-        invalid: impl Into<InvalidScenario>,
-    ) -> ApiError {
+    pub(super) fn invalid_scenario(toml: &str, invalid: impl Into<InvalidScenario>) -> Self {
         let invalid = invalid.into();
         let source = ("scenario".as_ref(), toml);
         let body = ScenarioErrors {
@@ -70,7 +66,7 @@ impl Session {
             toml,
             too_large: invalid.is_too_large,
         };
-        ApiError {
+        Self {
             status: UNPROCESSABLE,
             body: to_json(&body),
         }
