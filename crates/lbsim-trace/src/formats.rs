@@ -6,7 +6,7 @@ use sim_core::config::{CsvColumns, TraceFormat};
 use sim_core::model::arrivals::TraceRecord;
 use sim_core::model::trace::{AUTO_UNIT, LogKey};
 use sim_core::util::rng;
-use sim_core::util::time::{Nanos, SECOND};
+use sim_core::util::time::{Nanos, SECOND, describe_duration};
 
 use super::log::{Entry, LogFormat, NamedField, Part};
 
@@ -84,7 +84,7 @@ pub fn log(format: &TraceFormat, head: &str) -> Result<LogFormat, UserError> {
                 log.has_service_times = false;
             } else if log.describe_service_times().is_none() {
                 return Err(UserError::new("the log has no response times").with_help(
-                    "state them with --service-time, or set format.access_log.request_time = \"off\"",
+                    "state them with --service-time, or set `workload.arrivals.trace.format.access_log.request_time` to off",
                 ));
             }
             Ok(log)
@@ -98,9 +98,21 @@ pub fn notes(format: &TraceFormat, log: &LogFormat, head: &str) -> Vec<String> {
         let Some(source) = log.describe_service_times() else {
             return Vec::new();
         };
+        // A value lets the user see whether the field and its unit were detected correctly.
+        let entries = head
+            .lines()
+            .filter_map(|line| log.parse(line.trim(), 0).ok()?);
+        let mut times_ns: Vec<Nanos> = entries
+            .filter_map(|entry| request(&entry).1.service_ns)
+            .collect();
+        times_ns.sort_unstable();
+        let median = match times_ns.get(times_ns.len() / 2) {
+            Some(ns) => format!(", median {} in the first lines", describe_duration(*ns)),
+            None => String::new(),
+        };
         return vec![format!(
-            "the service times are the logged times ({source}). These include any queueing at the \
-             servers, which then counts twice. --service-time replaces them."
+            "the service times are the logged times ({source}{median}). These include any queueing \
+             at the servers, which then counts twice. --service-time replaces them."
         )];
     }
     let times: Vec<(i64, Nanos)> = head

@@ -14,7 +14,7 @@ use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
 use lbsim_runner::sweep::changes::{Change, Changes};
 use lbsim_runner::sweep::file::TRAFFIC;
-use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP};
+use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP, trace_summary};
 use sim_core::UserError;
 use sim_core::config::{CustomPolicy, Origin};
 use sim_core::settings::units::format_duration;
@@ -162,6 +162,20 @@ impl Setup {
             introduction,
             assumed: assumed.join("\n"),
         })
+    }
+
+    /// Returns the overrides that state the length and the mean service time of a trace that sets the
+    /// duration. Code that makes no plan would not know them.
+    pub fn trace_overrides(&self) -> Vec<(String, String)> {
+        match self.plan_with(&[]) {
+            Ok(plan) if plan.default_times.contains(DURATION) => {
+                let summary = trace_summary(&plan.specs[0].scenario).into_iter();
+                summary
+                    .map(|(key, value)| (key, value.to_string()))
+                    .collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Returns the keys and values that turn the file into the one scenario that the options describe.

@@ -8,7 +8,7 @@ use crate::sandbox::{SMALL, Sandbox, files};
 const CANARIES: [&str; 2] = ["CANARY", "31415926"];
 
 /// Files that are not inputs of lbsim, as pairs of a name and a text.
-const WRONG_FILES: [(&str, &str); 14] = [
+const WRONG_FILES: [(&str, &str); 16] = [
     (".env", "DB_PASSWORD=CANARYenv\nPIN=31415926\n"),
     ("quoted.env", "name=\"CANARYenv\"\nPIN=31415926\n"),
     (".pgpass", "db:5432:shop:bob:CANARYpassword\n"),
@@ -32,6 +32,8 @@ const WRONG_FILES: [(&str, &str); 14] = [
         "main.tf",
         "provider \"aws\" {\n  secret_key = \"CANARYprovider\"\n  pin = 31415926\n}\n",
     ),
+    ("hosts.ini", "[servers]\nweb1 password=CANARYhost\n"),
+    ("a.properties", "base.url=https://bob:CANARYurl@shop\n"),
     ("pairs.log", "duration=37ms token=CANARYpair\n"),
 ];
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 use sim_core::config::{Fault, FaultKind, Model, PolicyConfig, ServerGroup};
 use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
-use sim_core::util::time::Nanos;
+use sim_core::util::time::{Nanos, SECOND};
 
 use crate::analysis::settings::{self, LimitBypass};
 
@@ -156,6 +156,13 @@ pub enum Warning {
         /// Whether `required_ns` is the end of the trace.
         is_trace: bool,
     },
+    /// The run goes on without requests after its trace has ended.
+    TraceEndsEarly {
+        /// The end of the trace.
+        trace_end_ns: Nanos,
+        /// Duration of the run.
+        duration_ns: Nanos,
+    },
     /// A fault is over before the measurement window starts.
     FaultDuringWarmup {
         /// Start of the fault.
@@ -290,17 +297,32 @@ pub fn unsettled_policies(results: &Results) -> Vec<String> {
     labels(&results.points, |point| point.is_settled == Some(false))
 }
 
-/// Warns of the point that needs the longest run, if it does not get it. The points need no runs.
+/// Warns of the point that needs the longest run, if it does not get it, or else of one that
+/// outlasts its trace. The points need no runs.
 pub fn check_durations(points: &[Point]) -> Option<Warning> {
     let required_ns = |point: &Point| point.scenario.required_duration_ns(point.policy_index);
     let early = points
         .iter()
         .filter(|point| required_ns(point) > Some(point.scenario.duration_ns));
-    let point = early.max_by_key(|point| required_ns(point))?;
+    let Some(point) = early.max_by_key(|point| required_ns(point)) else {
+        return points
+            .iter()
+            .find_map(|point| check_trace_end(&point.scenario));
+    };
     Some(Warning::RunEndsEarly {
         required_ns: required_ns(point)?,
         duration_ns: point.scenario.duration_ns,
         is_trace: required_ns(point) == point.scenario.trace_end_ns(),
+    })
+}
+
+fn check_trace_end(scenario: &Model) -> Option<Warning> {
+    let trace_end_ns = scenario.trace_end_ns()?;
+    // The default duration is rounded up to seconds.
+    let is_early = trace_end_ns.next_multiple_of(SECOND) < scenario.duration_ns;
+    is_early.then_some(Warning::TraceEndsEarly {
+        trace_end_ns,
+        duration_ns: scenario.duration_ns,
     })
 }
 

@@ -297,6 +297,15 @@ pub fn describe_warning(warning: &Warning) -> String {
             },
             format_rounded_duration(*required_ns as f64)
         ),
+        Warning::TraceEndsEarly {
+            trace_end_ns,
+            duration_ns,
+        } => format!(
+            "The trace ends at {}, but the run lasts {}. The idle time hides an overload. Omit \
+             `--duration`, or set `workload.arrivals.trace.loop=true`.",
+            format_rounded_duration(*trace_end_ns as f64),
+            number::duration(*duration_ns)
+        ),
         Warning::FaultDuringWarmup {
             fault_ns,
             window_start_ns,

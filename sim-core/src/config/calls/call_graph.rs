@@ -38,16 +38,6 @@ impl Edge {
     pub fn is_required(&self) -> bool {
         self.entries.iter().any(|entry| !entry.config.optional)
     }
-
-    /// Returns whether all calls are parallel.
-    pub fn is_parallel(&self) -> bool {
-        self.entries.iter().all(|entry| entry.config.parallel)
-    }
-
-    /// Returns whether only cache misses cause calls.
-    pub fn is_on_miss(&self) -> bool {
-        self.entries.iter().all(|entry| entry.config.on_miss)
-    }
 }
 
 impl Model {
