@@ -482,12 +482,14 @@ fn reports_draw_their_charts() {
         );
         assert_eq!(page.console, [""; 0]);
     };
-    // Zipped keys count as one axis. Two metrics get a figure for each heartbeat interval, and no
-    // text extends beyond its figure.
+    // Zipped keys count as one axis. One figure has both metrics and both heartbeat intervals, and no
+    // text extends beyond it.
     let figures = "const box = element => element.getBoundingClientRect();
         const isCut = text => box(text).left < box(text.ownerSVGElement).left || box(text).right > box(text.ownerSVGElement).right;
-        return [count('.chart svg'), all('section > .chart text').filter(isCut).length];";
-    open("sweep sweep.toml", figures, json!([4, 0]));
+        const labels = all('section > .chart text');
+        const isShown = word => labels.some(label => label.textContent.includes(word));
+        return [count('.chart svg'), labels.filter(isCut).length, ['mean', 'utilization', '10ms', '20ms'].filter(isShown).length];";
+    open("sweep sweep.toml", figures, json!([1, 0, 4]));
     let run = "return [count('td.shape polygon'), count('.time rect'), texts('.time div text').slice(0, 2)]";
     let policies = ["two_choices", "round_robin"];
     open("run twelve.toml", run, json!([2, 2 * 51, policies]));
