@@ -12,7 +12,7 @@ use lbsim_runner::execute::Job;
 use lbsim_runner::files;
 use lbsim_runner::results::Inputs;
 use lbsim_runner::study::{Document, Study};
-use lbsim_runner::sweep::changes::{Change, Changes};
+use lbsim_runner::sweep::changes::Changes;
 use lbsim_runner::sweep::file::TRAFFIC;
 use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP, trace_summary};
 use sim_core::UserError;
@@ -81,16 +81,13 @@ impl Setup {
         Ok(setup)
     }
 
-    /// Plans the runs, with the `extra` changes after those of the options.
-    fn plan_with(&self, extra: &[Change]) -> Result<Plan, PlanErrors> {
+    /// Plans the runs, and leaves the errors unformatted.
+    fn try_plan(&self) -> Result<Plan, PlanErrors> {
         let ScenarioInput { file, text, .. } = &self.input;
         let mut inputs = Inputs {
             changes: self.changes.clone(),
             ..Inputs::default()
         };
-        for change in extra {
-            inputs.changes.push(change.clone());
-        }
         if is_sweep(text) {
             inputs.sweep = Some(text.clone());
         } else {
@@ -128,7 +125,7 @@ impl Setup {
 
     /// Validates all points, and plans their runs.
     pub fn plan(self) -> Result<Experiment, CliError> {
-        let mut plan = self.plan_with(&[]).map_err(|errors| self.error(errors))?;
+        let mut plan = self.try_plan().map_err(|errors| self.error(errors))?;
         // In a grid, a point that is too large fails alone, and reading a trace for each would be slow.
         if !plan.is_grid {
             // The policies of a scenario share it, so its trace is read once.
@@ -167,7 +164,7 @@ impl Setup {
     /// Returns the overrides that state the length and the mean service time of a trace that sets the
     /// duration. Code that makes no plan would not know them.
     pub fn trace_overrides(&self) -> Vec<(String, String)> {
-        match self.plan_with(&[]) {
+        match self.try_plan() {
             Ok(plan) if plan.default_times.contains(DURATION) => {
                 let summary = trace_summary(&plan.specs[0].scenario).into_iter();
                 summary
@@ -195,7 +192,7 @@ impl Setup {
                 .with_help("give one, or compare them with `lbsim sweep`")
                 .into());
         }
-        match self.plan_with(&[]) {
+        match self.try_plan() {
             Ok(_) if axes.is_empty() => {}
             // The axis is a factor of the traffic, which changes some keys of the scenario.
             Ok(plan) => {
