@@ -23,7 +23,7 @@ use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::{Fanout, Fault, FaultKind, GossipConfig, GossipPayload, Model, Targets};
+use sim_core::config::{Fanout, Fault, FaultKind, GossipConfig, GossipPayload, Scenario, Targets};
 use sim_core::engine::resources::{Clock, RunParams};
 use sim_core::engine::schedule::{Phase, TickSchedules};
 use sim_core::engine::simulation::Options;
@@ -58,7 +58,7 @@ fn merge(c: &mut Criterion) {
         "merge",
         Phase::Merge,
         cases,
-        Model::heartbeats_received_per_s,
+        Scenario::heartbeats_received_per_s,
     );
 }
 
@@ -105,7 +105,7 @@ fn selection(c: &mut Criterion) {
         "selection",
         Phase::Selection,
         by_servers(&POLICIES),
-        Model::arrivals_per_s,
+        Scenario::arrivals_per_s,
     );
 }
 
@@ -117,12 +117,12 @@ fn completion(c: &mut Criterion) {
         "completion",
         Phase::Completion,
         cases,
-        Model::arrivals_per_s,
+        Scenario::arrivals_per_s,
     );
 }
 
 /// Returns one case for each policy and server count.
-fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Model)> {
+fn by_servers(policies: &[&str]) -> Vec<(BenchmarkId, Scenario)> {
     let cases = |&policy: &&str| {
         SERVERS.map(|count| {
             (
@@ -138,8 +138,8 @@ fn bench_system(
     c: &mut Criterion,
     name: &str,
     phase: Phase,
-    cases: Vec<(BenchmarkId, Model)>,
-    elements_per_s: impl Fn(&Model) -> f64,
+    cases: Vec<(BenchmarkId, Scenario)>,
+    elements_per_s: impl Fn(&Scenario) -> f64,
 ) {
     let mut group = c.benchmark_group(name);
     group.sampling_mode(SamplingMode::Flat);
@@ -179,7 +179,7 @@ struct TimedFleet {
 }
 
 impl TimedFleet {
-    fn warmed_up(scenario: &Model, phase: Phase) -> Self {
+    fn warmed_up(scenario: &Scenario, phase: Phase) -> Self {
         let params = RunParams::new(scenario, 0, 0);
         let warm_up_ticks = params.ticks.tick_of(scenario.warmup_ns);
         let world = spawn_fleet(scenario, params, Options::default(), Driver::Batches);

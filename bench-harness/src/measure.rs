@@ -16,9 +16,9 @@ use bench_harness::bench_workload::{self, Workload};
 use lbsim_runner::execute::with_thread_pool;
 use lbsim_runner::memory;
 use serde::{Deserialize, Serialize};
-use sim_core::config::{Model, PolicyConfig};
+use sim_core::config::{PolicyConfig, Scenario};
 use sim_core::engine::simulation::{Options, Simulation};
-use sim_core::model::result::{Counts, Outcome};
+use sim_core::model::result::{Counts, RequestOutcome};
 use sim_core::util::format::pluralize;
 
 use crate::Failure;
@@ -68,7 +68,7 @@ impl GridCell {
     ///
     /// # Errors
     /// The policy does not exist, or it cannot run on this fleet.
-    pub fn scenario(&self) -> Result<Model, Failure> {
+    pub fn scenario(&self) -> Result<Scenario, Failure> {
         let Self {
             servers,
             nodes,
@@ -212,7 +212,8 @@ fn run_measured_window(simulation: &mut Simulation) -> Result<Duration, Failure>
 /// Returns an error if more than [`MAX_FAILED_PERCENT`] of the requests failed. Those that were
 /// still in flight at the end have not failed.
 fn check_failures(counts: &Counts) -> Result<(), Failure> {
-    let failed = counts.arrived - counts.count(Outcome::Ok) - counts.count(Outcome::InFlight);
+    let failed =
+        counts.arrived - counts.count(RequestOutcome::Ok) - counts.count(RequestOutcome::InFlight);
     let percent = 100.0 * failed as f64 / counts.arrived as f64;
     if percent > MAX_FAILED_PERCENT {
         return Err(format!(
@@ -243,9 +244,9 @@ mod tests {
                 arrived: 1_000,
                 ..Counts::default()
             };
-            counts.by_outcome[Outcome::Ok as usize] = 500;
-            counts.by_outcome[Outcome::Rejected as usize] = rejected;
-            counts.by_outcome[Outcome::InFlight as usize] = 500 - rejected;
+            counts.by_outcome[RequestOutcome::Ok as usize] = 500;
+            counts.by_outcome[RequestOutcome::Rejected as usize] = rejected;
+            counts.by_outcome[RequestOutcome::InFlight as usize] = 500 - rejected;
             assert_eq!(check_failures(&counts).is_ok(), is_valid, "{rejected}");
         }
     }

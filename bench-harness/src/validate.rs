@@ -12,10 +12,10 @@
 
 pub mod coverage;
 pub mod execute;
-mod experiment;
 mod formula;
 mod invariants;
 mod measure;
 pub mod record;
 pub mod rule;
 pub mod table;
+mod template;

@@ -1,6 +1,6 @@
 //! Starts a simulation from the text of a scenario.
 
-use crate::config::{Arrivals, ConfigError, CustomPolicy, Model, PolicyConfig, TraceConfig};
+use crate::config::{Arrivals, ConfigError, CustomPolicy, PolicyConfig, Scenario, TraceConfig};
 use crate::engine::simulation::{Options, RunError, Simulation, simulate};
 use crate::metrics::results::RunMetrics;
 use crate::metrics::warmup::{self, PILOT_REPLICATION, Warmup};
@@ -67,7 +67,7 @@ pub enum SimulationError {
 #[derive(Clone, Debug)]
 pub struct FinishedRun {
     /// The scenario as it was simulated, with a fixed warmup.
-    pub scenario: Model,
+    pub scenario: Scenario,
     /// The raw counters.
     pub result: RunResult,
 }
@@ -169,7 +169,7 @@ impl<'a> SimulationBuilder<'a> {
 
     /// Like [`Self::run`], but returns the simulation at time 0, so that the caller can advance it.
     /// Also returns the scenario, which [`RunMetrics::from_result`] needs.
-    pub fn build(&self) -> Result<(Simulation, Model), SimulationError> {
+    pub fn build(&self) -> Result<(Simulation, Scenario), SimulationError> {
         let (scenario, policy) = self.resolve()?;
         let options = self.options(&scenario)?;
         let simulation = Simulation::new(&scenario, policy, self.replication, options)?;
@@ -177,9 +177,13 @@ impl<'a> SimulationBuilder<'a> {
     }
 
     /// Returns the scenario with a fixed warmup, and the index of the selected policy.
-    fn resolve(&self) -> Result<(Model, usize), SimulationError> {
-        let parsed =
-            Model::parse_with_policies(self.text, &self.overrides, &*self.read_file, &self.custom);
+    fn resolve(&self) -> Result<(Scenario, usize), SimulationError> {
+        let parsed = Scenario::parse_with_policies(
+            self.text,
+            &self.overrides,
+            &*self.read_file,
+            &self.custom,
+        );
         let mut scenario = parsed.map_err(SimulationError::InvalidScenario)?;
         let policy = self.policy_index(&scenario)?;
         if scenario.warmup_auto {
@@ -194,7 +198,7 @@ impl<'a> SimulationBuilder<'a> {
         Ok((scenario, policy))
     }
 
-    fn policy_index(&self, scenario: &Model) -> Result<usize, SimulationError> {
+    fn policy_index(&self, scenario: &Scenario) -> Result<usize, SimulationError> {
         let Some(name) = self.policy.clone() else {
             return Ok(0);
         };
@@ -203,7 +207,7 @@ impl<'a> SimulationBuilder<'a> {
         index.ok_or(SimulationError::UnknownPolicy { name, listed })
     }
 
-    fn options(&self, scenario: &Model) -> Result<Options, RunError> {
+    fn options(&self, scenario: &Scenario) -> Result<Options, RunError> {
         let trace = match (&scenario.workload.arrivals, &self.open_trace) {
             (Arrivals::Trace(config), Some(open)) => Some(open(config).map_err(RunError::Trace)?),
             _ => None,
@@ -217,7 +221,7 @@ impl<'a> SimulationBuilder<'a> {
 
     fn simulate(
         &self,
-        scenario: &Model,
+        scenario: &Scenario,
         policy: usize,
         replication: u32,
     ) -> Result<RunResult, RunError> {

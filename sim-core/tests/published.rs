@@ -4,7 +4,7 @@
 //! Each test drives one node whose view is set by hand. Seeds are fixed, and observed fractions
 //! must be within five standard deviations of the expected value.
 
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::config::params::RunParams;
 use sim_core::messages::attempt_result::{AttemptResult, Status};
 use sim_core::policy::PolicyState;
@@ -37,7 +37,7 @@ impl Node {
              heartbeat.failure_timeout = '1h'\nworkload.arrivals.poisson.rate = '10/s'",
             servers.join(", ")
         );
-        let scenario = Model::parse(&text, &[], &|_| Err(String::new())).unwrap();
+        let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).unwrap();
         let params = RunParams::new(&scenario, 0, 0);
         let mut stream = stream(1, 0, Purpose::Policy, 0);
         let policy = PolicyState::new(&params, NodeId(0), &mut stream);

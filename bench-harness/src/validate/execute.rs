@@ -5,11 +5,11 @@ use rayon::prelude::*;
 use sim_core::engine::simulation::{Options, Simulation};
 use sim_core::util::rng::mix;
 
-use super::experiment::RunView;
 use super::invariants;
 use super::record::TargetResult;
 use super::rule::{Agreement, REPLICATIONS};
 use super::table::{Case, KnownValue};
+use super::template::RunView;
 
 /// The measurement is longer than the pilot run suggests by this factor, because the pilot run
 /// gives only a rough estimate of the variance.
@@ -64,9 +64,9 @@ impl ValidationSettings<'_> {
 
     /// Measures all targets of a case once, after a pilot run.
     pub fn first_measurement(&self, case: &Case) -> Vec<TargetResult> {
-        let experiment = &case.experiment;
-        let mut window = experiment.pilot_window;
-        if experiment.is_scalable {
+        let template = &case.template;
+        let mut window = template.pilot_window;
+        if template.is_scalable {
             let longest = self.max_window(case);
             let pilot = self.measure(case, window.min(longest), 0);
             let factors = pilot.iter().map(|result| {
@@ -86,9 +86,9 @@ impl ValidationSettings<'_> {
 
     /// Returns the longest window of a first measurement, in mean service times.
     fn max_window(&self, case: &Case) -> f64 {
-        let experiment = &case.experiment;
-        (self.max_events / f64::from(REPLICATIONS) / experiment.events_per_service)
-            .min(experiment.longest_window())
+        let template = &case.template;
+        (self.max_events / f64::from(REPLICATIONS) / template.events_per_service)
+            .min(template.longest_window())
     }
 
     /// Measures the case again and replaces the chosen results.
@@ -103,11 +103,11 @@ impl ValidationSettings<'_> {
         if !results.iter().any(&is_chosen) {
             return;
         }
-        let experiment = &case.experiment;
-        let window = if experiment.is_scalable {
-            window.min(experiment.longest_window())
+        let template = &case.template;
+        let window = if template.is_scalable {
+            window.min(template.longest_window())
         } else {
-            experiment.pilot_window
+            template.pilot_window
         };
         for (result, repeat) in results.iter_mut().zip(self.measure(case, window, round)) {
             if is_chosen(result) {
@@ -126,7 +126,7 @@ impl ValidationSettings<'_> {
         let name = &digest(case.name.as_bytes())[..16];
         let name = u64::from_str_radix(name, 16).expect("hexadecimal digits");
         let seed = mix(mix(self.seed ^ name).wrapping_add(round)) >> 1;
-        let scenario = case.experiment.scenario(&case.name, window, seed);
+        let scenario = case.template.scenario(&case.name, window, seed);
         let run_replication = |replication| {
             let simulation = Simulation::new(&scenario, 0, replication, Options::default());
             let mut simulation = simulation.expect("no trace to read");

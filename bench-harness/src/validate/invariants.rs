@@ -2,7 +2,7 @@
 
 use sim_core::model::result::Counts;
 
-use super::experiment::RunView;
+use super::template::RunView;
 
 /// Panics if a run of the case `name` violates an invariant.
 pub fn check(name: &str, run: &RunView<'_>) {

@@ -3,11 +3,11 @@
 //! Times are in mean service times unless the name of the measurement has a unit.
 
 use sim_core::metrics::MetricId;
-use sim_core::model::result::{Outcome, ServerResult};
+use sim_core::model::result::{RequestOutcome, ServerResult};
 use sim_core::util::histogram::{bucket_index, bucket_upper_bound};
 use sim_core::util::time::{SECOND, seconds};
 
-use super::experiment::{RunView, SERVICE_NS};
+use super::template::{RunView, SERVICE_NS};
 
 const UNIT: f64 = SERVICE_NS as f64;
 const UNIT_MS: f64 = UNIT / 1e6;
@@ -38,12 +38,12 @@ pub const MEASURES: &[(&str, Measure)] = &[
     ("waited", |run, _| {
         run.result.waited as f64 / run.result.served as f64
     }),
-    ("succeeded", |run, _| run.fraction(Outcome::Ok)),
-    ("failed", |run, _| 1.0 - run.fraction(Outcome::Ok)),
+    ("succeeded", |run, _| run.fraction(RequestOutcome::Ok)),
+    ("failed", |run, _| 1.0 - run.fraction(RequestOutcome::Ok)),
     ("succeeded_within", succeeded_within_s),
     ("refused", |run, _| refused(run)),
     ("accounted", |run, _| {
-        run.fraction(Outcome::Ok) + refused(run)
+        run.fraction(RequestOutcome::Ok) + refused(run)
     }),
     ("throughput", |run, _| throughput(run)),
     // Servers. These are averages of samples, so they are not derived from the sojourn times by
@@ -159,11 +159,11 @@ fn succeeded_within_s(run: &RunView<'_>, limit_s: f64) -> f64 {
 /// Returns the fraction of requests that were refused, either by a full server or by a load
 /// balancer that considers all servers full.
 fn refused(run: &RunView<'_>) -> f64 {
-    run.fraction(Outcome::Full) + run.fraction(Outcome::Rejected)
+    run.fraction(RequestOutcome::Full) + run.fraction(RequestOutcome::Rejected)
 }
 
 fn throughput(run: &RunView<'_>) -> f64 {
-    run.result.measured.count(Outcome::Ok) as f64 / run.window()
+    run.result.measured.count(RequestOutcome::Ok) as f64 / run.window()
 }
 
 fn sum(run: &RunView<'_>, count: impl Fn(&ServerResult) -> u64) -> f64 {

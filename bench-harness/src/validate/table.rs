@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use serde::Deserialize;
 
-use super::experiment::Experiment;
 use super::formula;
 use super::measure::{MEASURES, Measure};
 use super::rule::PrecisionRule;
+use super::template::ScenarioTemplate;
 use lbsim_runner::files;
 
 static TABLES: LazyLock<Tables> = LazyLock::new(|| {
@@ -82,7 +82,7 @@ pub struct Case {
     /// The unique name of the case.
     pub name: String,
     /// The scenario.
-    pub experiment: Experiment,
+    pub template: ScenarioTemplate,
     /// The known values.
     pub targets: Vec<KnownValue>,
 }
@@ -153,11 +153,11 @@ impl Table {
                     _ if targets.is_empty() => {}
                     Some(case) if case.name == name => case.targets.extend(targets),
                     _ => {
-                        let experiment = row.experiment();
+                        let template = row.template();
                         cases.push(Case {
                             table: &self.name,
                             name,
-                            experiment,
+                            template,
                             targets,
                         });
                     }
@@ -211,8 +211,8 @@ impl Row {
         targets.filter(|target| !target.value.is_nan()).collect()
     }
 
-    fn experiment(&self) -> Experiment {
-        Experiment {
+    fn template(&self) -> ScenarioTemplate {
+        ScenarioTemplate {
             body: self.text("scenario"),
             quantum_ns: self.number("hop") as u64,
             warmup: self.number("warmup"),
@@ -317,8 +317,8 @@ mod tests {
         names.dedup();
         assert_eq!(names.len(), cases.len());
         for case in &cases {
-            case.experiment
-                .scenario(&case.name, case.experiment.pilot_window, 1);
+            case.template
+                .scenario(&case.name, case.template.pilot_window, 1);
         }
         assert_eq!(super::cases(true, None).len(), TABLES.quick.len());
     }

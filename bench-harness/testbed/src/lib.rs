@@ -17,7 +17,7 @@ pub use proxy_process::run;
 
 use std::net::SocketAddrV4;
 
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::config::params::RunParams;
 use sim_core::engine::requests::{self, Request};
 use sim_core::model::arrivals::TraceRecord;
@@ -62,7 +62,7 @@ pub struct Trial<'a> {
 impl<'a> Trial<'a> {
     /// Creates a trial with the requests of the first replication of the scenario's first policy.
     /// The records of `trace` are dealt to the load balancers in turn.
-    pub fn new(scenario: &Model, trace: &[TraceRecord], launch: Launch<'a>) -> Self {
+    pub fn new(scenario: &Scenario, trace: &[TraceRecord], launch: Launch<'a>) -> Self {
         let scenario = scenario.resolved_for(0);
         let params = RunParams::new(&scenario, 0, 0);
         Self {

@@ -197,7 +197,7 @@ fn wait_until_ready(
 
 #[cfg(test)]
 mod tests {
-    use sim_core::config::Model;
+    use sim_core::config::Scenario;
 
     use super::*;
 
@@ -206,7 +206,7 @@ mod tests {
         let text = "duration = '1s'
             workload.arrivals.poisson.rate = '10/s'
             servers = [{ count = 1, concurrency = 1, service_time.constant.mean = '1ms' }]";
-        let scenario = Model::parse(text, &[], &|_| Err(String::new())).expect("a scenario");
+        let scenario = Scenario::parse(text, &[], &|_| Err(String::new())).expect("a scenario");
         let launch = |_, _: &[_]| {
             vec![Proxy {
                 command: ["sh", "-c", "echo bad line >&2"].map(String::from).into(),

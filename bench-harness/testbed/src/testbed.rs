@@ -15,7 +15,7 @@ use rustix::net::getsockname;
 use sim_core::config::fault_schedule::{CrashMode, ServerChange};
 use sim_core::config::params::RunParams;
 use sim_core::model::cpu::CpuAction;
-use sim_core::model::result::Outcome;
+use sim_core::model::result::RequestOutcome;
 use sim_core::util::ids::{NodeId, ServerId};
 use sim_core::util::rng::{Purpose, RngExt};
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND};
@@ -302,7 +302,7 @@ impl<'a> Testbed<'a> {
     fn finish(mut self) -> TrialResult {
         for request in 0..self.requests.len() {
             if self.in_flight[request].is_some() {
-                self.record_outcome(request, Outcome::InFlight, self.params.limit_ns);
+                self.record_outcome(request, RequestOutcome::InFlight, self.params.limit_ns);
             }
             let is_duplicate = self.processed[request] > 1 && !self.requests[request].is_idempotent;
             self.run.duplicates += u64::from(is_duplicate && self.is_measured(request));
@@ -357,7 +357,7 @@ impl<'a> Testbed<'a> {
         Ok(())
     }
 
-    fn record_outcome(&mut self, number: usize, outcome: Outcome, at_ns: Nanos) {
+    fn record_outcome(&mut self, number: usize, outcome: RequestOutcome, at_ns: Nanos) {
         let arrived_ns = self.requests[number].at_ns;
         if self.in_flight[number].take().is_none() || !self.is_measured(number) {
             return;
@@ -393,7 +393,7 @@ impl<'a> Testbed<'a> {
             }
             Timer::ClientTimeout(number) => {
                 if let Some(token) = self.in_flight[number] {
-                    self.record_outcome(number, Outcome::TimedOut, at_ns);
+                    self.record_outcome(number, RequestOutcome::TimedOut, at_ns);
                     self.sockets.remove(token);
                 }
             }
@@ -513,13 +513,13 @@ impl<'a> Testbed<'a> {
                         request: None,
                     };
                     let outcome = match head.split(' ').nth(1) {
-                        Some("200") => Outcome::Ok,
-                        Some("502") => Outcome::Lost,
-                        Some("503") => Outcome::Refused,
-                        Some("504") => Outcome::TimedOut,
-                        _ => Outcome::Failed,
+                        Some("200") => RequestOutcome::Ok,
+                        Some("502") => RequestOutcome::Lost,
+                        Some("503") => RequestOutcome::Refused,
+                        Some("504") => RequestOutcome::TimedOut,
+                        _ => RequestOutcome::Failed,
                     };
-                    if outcome == Outcome::Ok {
+                    if outcome == RequestOutcome::Ok {
                         self.idle[node].push(token);
                     } else {
                         // An error response may have a chunked body, which is not parsed, so the
@@ -537,7 +537,7 @@ impl<'a> Testbed<'a> {
                 ..
             } = socket.role
             {
-                self.record_outcome(number, Outcome::Lost, at_ns);
+                self.record_outcome(number, RequestOutcome::Lost, at_ns);
             }
             self.sockets.remove(token);
         }

@@ -15,11 +15,11 @@ mod recorded_cells;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use lbsim_testbed::{Program, Proxy, Trial, TrialResult, Upstream};
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::ServerChange;
 use sim_core::config::params::RunParams;
 use sim_core::model::arrivals::TraceRecord;
-use sim_core::model::result::Outcome;
+use sim_core::model::result::RequestOutcome;
 use sim_core::util::time::{MILLISECOND, Nanos};
 use toml::{Table, Value};
 
@@ -80,7 +80,12 @@ fn configure(cell: Cell<'_>, address: SocketAddrV4, servers: &[Upstream]) -> Vec
 
 /// Runs a cell once on the real proxy, prints the metrics as a CSV row, and returns them. A metric
 /// that cannot be measured is NaN.
-fn measure(cell: Cell<'_>, scenario: &Model, trace: &[TraceRecord], metrics: &[&str]) -> Vec<f64> {
+fn measure(
+    cell: Cell<'_>,
+    scenario: &Scenario,
+    trace: &[TraceRecord],
+    metrics: &[&str],
+) -> Vec<f64> {
     let label = cell.label;
     let program = find_program(cell.settings);
     let is_distorted = |name: &&str| name.starts_with("latency") && program.adds_latency;
@@ -141,10 +146,10 @@ fn metric(name: &str, run: &TrialResult, program: &Program, params: &RunParams) 
     }
     match name {
         "latency_ms_mean" => ms(run.latencies_ns.iter().sum()) / run.latencies_ns.len() as f64,
-        "lost" => count(Outcome::Lost),
-        "refused" => count(Outcome::Refused),
-        "timed_out" => count(Outcome::TimedOut),
-        "error_responses" => count(Outcome::Failed),
+        "lost" => count(RequestOutcome::Lost),
+        "refused" => count(RequestOutcome::Refused),
+        "timed_out" => count(RequestOutcome::TimedOut),
+        "error_responses" => count(RequestOutcome::Failed),
         "failed_percent" => 100.0 * run.counts.error_rate(),
         "requests" => run.served as f64 / run.counts.arrived as f64,
         "extra_percent" => 100.0 * (run.served as f64 / run.counts.arrived as f64 - 1.0),

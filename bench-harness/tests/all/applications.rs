@@ -50,7 +50,7 @@ impl Forecast {
 }
 
 /// The forecasts for one fleet. Those of a phase that was not measured are missing.
-struct Fleet<'f> {
+struct FleetForecasts<'f> {
     name: &'f str,
     title: &'f str,
     /// Whether all servers wait for the same lock, which the scenario does not describe.
@@ -85,13 +85,13 @@ fn replay(file: &Table, measured: &Measurement) -> Measurement {
     }
 }
 
-fn forecast_fleet<'f>(file: &'f Table, name: &'f str, rows: &[Measurement]) -> Fleet<'f> {
+fn forecast_fleet<'f>(file: &'f Table, name: &'f str, rows: &[Measurement]) -> FleetForecasts<'f> {
     let find = |phase: &str| {
         let mut rows = rows.iter();
         rows.find(|row| row.fleet == name && row.phase == phase)
     };
     let cell = &file["cells"][name];
-    let mut fleet = Fleet {
+    let mut fleet = FleetForecasts {
         name,
         title: cell["title"].as_str().expect("a text"),
         has_shared_lock: cell.get("has_shared_lock").is_some(),
@@ -127,9 +127,9 @@ fn format_row(title: &str, forecasts: &[Forecast], columns: usize) -> String {
     format!("| {title} | {} |", cells.join(" | "))
 }
 
-fn format_tables(fleets: &[Fleet<'_>]) -> Vec<String> {
+fn format_tables(fleets: &[FleetForecasts<'_>]) -> Vec<String> {
     let mut lines = vec![
-        "| Fleet | Mean | p99 | Mean at 1.6x | p99 at 1.6x |".to_owned(),
+        "| FleetForecasts | Mean | p99 | Mean at 1.6x | p99 at 1.6x |".to_owned(),
         "|---|--:|--:|--:|--:|".to_owned(),
     ];
     let latency_columns = 2 * LATENCY_PHASES.len();
@@ -138,7 +138,7 @@ fn format_tables(fleets: &[Fleet<'_>]) -> Vec<String> {
     }
     lines.extend([
         String::new(),
-        "| Fleet | Failed after SIGKILL | Failed during 15 s of SIGSTOP |".to_owned(),
+        "| FleetForecasts | Failed after SIGKILL | Failed during 15 s of SIGSTOP |".to_owned(),
         "|---|--:|--:|".to_owned(),
     ]);
     for fleet in fleets.iter().filter(|fleet| !fleet.failures.is_empty()) {
@@ -156,7 +156,7 @@ fn accuracy_page_has_the_forecasts_for_real_application_servers() {
     let file = read_cells("applications/fleets.toml");
     let rows: Vec<Measurement> = read_rows("applications/measured.csv");
     let names = unique(rows.iter().map(|row| row.fleet.as_str())).into_par_iter();
-    let fleets: Vec<Fleet<'_>> = names
+    let fleets: Vec<FleetForecasts<'_>> = names
         .map(|name| forecast_fleet(&file, name, &rows))
         .collect();
     check_table("applications", &format_tables(&fleets));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use serde::de::DeserializeOwned;
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use toml::{Table, Value};
 
 use crate::ROOT;
@@ -48,7 +48,7 @@ pub fn find_usual<'f>(file: &'f Table, cell: &Value) -> Option<&'f Value> {
 }
 
 /// Returns the scenario in which the load balancer of `cell` undergoes `test`.
-pub fn build_scenario(file: &Table, cell: &str, test: &str) -> Model {
+pub fn build_scenario(file: &Table, cell: &str, test: &str) -> Scenario {
     let cell = &file["cells"][cell];
     let mut overrides = Vec::new();
     overrides.extend(find_usual(file, cell).and_then(|usual| usual.get("lbsim")));

@@ -2,7 +2,7 @@
 
 use rayon::prelude::*;
 use serde::Deserialize;
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::config::fault_schedule::{CrashMode, ServerChange};
 use sim_core::config::params::RunParams;
 use sim_core::engine::simulation::{Options, simulate};
@@ -57,7 +57,7 @@ impl Expectation {
 }
 
 /// Simulates one run and returns its [`METRICS`].
-fn simulate_run(scenario: &Model, replication: u32) -> [f64; 3] {
+fn simulate_run(scenario: &Scenario, replication: u32) -> [f64; 3] {
     let result = simulate(scenario, 0, replication, Options::default(), &|_| {}).expect("no trace");
     let value = |name| {
         metric(name)

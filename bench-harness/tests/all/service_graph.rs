@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use rayon::prelude::*;
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::engine::simulation::{Options, simulate};
 use sim_core::metrics::results::RunMetrics;
 use sim_core::metrics::{MetricId, results::MetricIndex};
@@ -26,7 +26,7 @@ const TOLERANCE: f64 = 0.02;
 type Row = BTreeMap<String, String>;
 
 /// Returns the system with the fault and the pools of a phase of `record.py`.
-fn scenario_for(phase: &str) -> Model {
+fn scenario_for(phase: &str) -> Scenario {
     let mut overrides = Vec::new();
     let fault = phase.strip_suffix("-fail-fast");
     if fault.is_some() {
@@ -44,7 +44,7 @@ fn scenario_for(phase: &str) -> Model {
     let overrides = overrides
         .into_iter()
         .map(|(key, value)| (key, value.to_owned()));
-    Model::parse(SYSTEM, &overrides.collect::<Vec<_>>(), &|_| {
+    Scenario::parse(SYSTEM, &overrides.collect::<Vec<_>>(), &|_| {
         Err(String::new())
     })
     .expect(phase)

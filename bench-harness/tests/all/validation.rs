@@ -75,7 +75,7 @@ fn small_errors_are_detected() {
     };
     for (name, from, to, metric) in errors.into_iter().take(count) {
         let mut case = case(name);
-        let body = &mut case.experiment.body;
+        let body = &mut case.template.body;
         assert!(body.contains(from), "no `{from}` in {body}");
         *body = body.replace(from, to);
         let measured = SETTINGS.first_measurement(&case);

@@ -9,7 +9,7 @@ use lbsim_runner::simulate::simulate;
 use lbsim_runner::study::Study;
 use sim_core::config::Arrivals;
 use sim_core::model::distribution::ServiceDistribution;
-use sim_core::model::result::Outcome;
+use sim_core::model::result::RequestOutcome;
 use sim_core::util::statistics::{mean_interval, paired_difference};
 use sim_core::util::time::SECOND;
 
@@ -31,19 +31,20 @@ fn queue(seed: u64, warmup_auto: bool) -> Study {
     scenario.workload.arrivals = Arrivals::Poisson { rate };
     (scenario.duration_ns, scenario.drain_ns) = (6 * SECOND, 10 * SECOND);
     Study {
-        model: scenario,
+        scenario,
         replications: 1,
         ..Study::default()
     }
 }
 
 /// Returns the relative error of the mean time that a request spends at its server.
-fn relative_error(scenario: &Study) -> f64 {
-    let results = simulate(scenario.clone(), &Executor::new(Some(1)));
+fn relative_error(study: &Study) -> f64 {
+    let results = simulate(study.clone(), &Executor::new(Some(1)));
     let results = results.expect("no trace").expect("not stopped");
     let result = results.points[0].details().next().expect("a run");
-    let latency_ns = result.latency_sum_ns as f64 / result.measured.count(Outcome::Ok) as f64;
-    let delay_ns = 2.0 * scenario.network.node_server.mean_ns();
+    let latency_ns =
+        result.latency_sum_ns as f64 / result.measured.count(RequestOutcome::Ok) as f64;
+    let delay_ns = 2.0 * study.network.node_server.mean_ns();
     (latency_ns - delay_ns) / (SERVICE_NS / (1.0 - LOAD)) - 1.0
 }
 

@@ -65,15 +65,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut runs = Vec::new();
     for (policy, ..) in PANELS {
         let overrides = [("policy".to_owned(), policy.to_owned())];
-        let scenario = Study::parse(text, &overrides, &|_| Err("no files".to_owned()));
-        let scenario = scenario.map_err(|errors| format!("{errors:?}"))?;
+        let study = Study::parse(text, &overrides, &|_| Err("no files".to_owned()));
+        let study = study.map_err(|errors| format!("{errors:?}"))?;
         let options = Options {
             frame_ns: Some(FRAME_NS),
             cluster_frames: true,
             ..Options::default()
         };
-        let run = simulate(&scenario, 0, 0, options, &|_| {})?;
-        let p99_ms = RunMetrics::from_result(&scenario, &run).value(MetricId::LatencyMsP99);
+        let run = simulate(&study, 0, 0, options, &|_| {})?;
+        let p99_ms = RunMetrics::from_result(&study, &run).value(MetricId::LatencyMsP99);
         runs.push((run.frames[SHOWN].to_vec(), p99_ms.ok_or("no responses")?));
     }
     let servers = runs.iter().flat_map(|run| &run.0).flat_map(|f| &f.servers);

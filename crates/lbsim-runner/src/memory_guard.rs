@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::engine::simulation::{QueueLengths, RunError, Simulation};
 use sim_core::metrics::memory::format_bytes;
 
@@ -33,7 +33,7 @@ impl MemoryGuard {
     pub fn check(
         &mut self,
         simulation: &mut Simulation,
-        scenario: &Model,
+        scenario: &Scenario,
         running: u64,
     ) -> Result<(), RunError> {
         if self
@@ -66,7 +66,7 @@ impl MemoryGuard {
 }
 
 /// Describes what probably uses the most memory, and which key to change.
-fn cause(scenario: &Model, queues: QueueLengths) -> String {
+fn cause(scenario: &Scenario, queues: QueueLengths) -> String {
     let QueueLengths {
         at_nodes,
         at_servers,

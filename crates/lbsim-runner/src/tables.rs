@@ -14,7 +14,7 @@ use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{
     IntervalLogWriterBuilder, IntervalLogWriterError, Tag,
 };
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::metrics::LowerBound;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::tables::{
@@ -116,7 +116,7 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     if results.points.iter().any(|point| point.baseline.is_some()) {
         files.push(("paired.csv", Box::new(write_paired_csv)));
     }
-    if (results.points.iter()).any(|point| !point.scenario.dependencies.is_empty()) {
+    if (results.points.iter()).any(|point| !point.study.dependencies.is_empty()) {
         files.push(("edges.csv", Box::new(write_edges_csv)));
     }
     if results.entry.is_some() {
@@ -192,7 +192,7 @@ fn column_names(keys: &[KeyColumn], metrics: &[&Metric], suffixes: &[KeyColumn])
 }
 
 fn identifying_cells(point: &Point) -> Vec<String> {
-    let (name, seed) = (&point.scenario.name, point.scenario.seed);
+    let (name, seed) = (&point.study.name, point.study.seed);
     let cells: [String; IDENTIFYING_KEYS] = [
         name.clone(),
         point.policy.clone(),
@@ -220,14 +220,14 @@ pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> 
                 run.replication.to_string(),
                 if values.is_some() { "ok" } else { "failed" }.to_owned(),
                 run.outcome.as_ref().err().cloned().unwrap_or_default(),
-                seconds_cell(point.scenario.duration_ns),
-                values.map_or_else(String::new, |_| seconds_cell(point.scenario.warmup_ns)),
+                seconds_cell(point.study.duration_ns),
+                values.map_or_else(String::new, |_| seconds_cell(point.study.warmup_ns)),
                 verdict.clone(),
                 too_short.to_string(),
                 (point.is_settled == Some(false)).to_string(),
             ]);
             for &metric in &metrics {
-                let located = values.zip(MetricIndex::resolve(&point.scenario, metric.into()));
+                let located = values.zip(MetricIndex::resolve(&point.study, metric.into()));
                 let value = located.and_then(|(run, index)| run.value_at(index));
                 cells.push(number_cell(value, metric.is_integer));
                 if metric.id.can_be_censored() {
@@ -254,7 +254,7 @@ pub fn write_points_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
         out,
     )?;
     for (number, point) in results.points.iter().enumerate() {
-        let duration_ns = point.scenario.duration_ns;
+        let duration_ns = point.study.duration_ns;
         let mut cells = identifying_cells(point);
         cells.extend([
             point.runs.len().to_string(),
@@ -318,9 +318,9 @@ fn write_edges_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> {
     }
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
-        for (index, edge) in point.scenario.edges().iter().enumerate() {
+        for (index, edge) in point.study.edges().iter().enumerate() {
             let mut cells = identifying_cells(point);
-            let name = |service| point.scenario.service_name(service).to_owned();
+            let name = |service| point.study.service_name(service).to_owned();
             cells.extend([edge.caller, edge.callee].map(name));
             for metric in EdgeMetric::ALL {
                 cells.extend(estimate_cells(
@@ -381,7 +381,7 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
         })
     };
     let is_used = |column: &&PartColumn| {
-        let values = rows().map(|(_, point, run, part)| (column.get)(&point.scenario, run, part));
+        let values = rows().map(|(_, point, run, part)| (column.get)(&point.study, run, part));
         results.needs_column(column.feature, values)
     };
     let columns: Vec<&PartColumn> = parts.columns.iter().filter(is_used).collect();
@@ -398,12 +398,12 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
         let mut cells = vec![point.policy.clone(), run.replication.to_string()];
         for column in &columns {
             cells.push(number_cell(
-                (column.get)(&point.scenario, run, part),
+                (column.get)(&point.study, run, part),
                 column.is_integer,
             ));
         }
         if parts.has_server_names {
-            cells.extend_from_slice(&server_names(&point.scenario, run, part)[..name_count]);
+            cells.extend_from_slice(&server_names(&point.study, run, part)[..name_count]);
         }
         table.write_row(number, &cells)?;
     }
@@ -411,7 +411,7 @@ fn write_parts_csv(results: &Results, parts: PartTable, out: &mut dyn Write) -> 
 }
 
 /// Returns the cells of [`SERVER_NAME_KEYS`] for a server.
-fn server_names(scenario: &Model, run: &RunResult, server: usize) -> [String; 2] {
+fn server_names(scenario: &Scenario, run: &RunResult, server: usize) -> [String; 2] {
     let mut groups = scenario.groups_by_id();
     let group = groups.find(|(ids, _)| ids.contains(&(server as u32)));
     let zone_column = SERVER_COLUMNS.iter().find(|column| column.name == "zone");
@@ -437,7 +437,7 @@ fn write_histogram_log(results: &Results, mut out: &mut dyn Write) -> io::Result
         .with_max_value_divisor(MILLISECOND as f64)
         .begin_log_with(&mut out, &mut serializer)?;
     for (number, point) in results.points.iter().enumerate() {
-        let window = point.scenario.window();
+        let window = point.study.window();
         let [start, length] = [window.start, window.end - window.start].map(Duration::from_nanos);
         for run in &point.runs {
             let Ok(metrics) = &run.outcome else { continue };

@@ -17,8 +17,8 @@ use lbsim_runner::sweep::replications::Shard;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
-use super::experiment::Experiment;
-use super::pipeline::{Outcome, SharedArgs};
+use super::pipeline::{CommandResults, SharedArgs};
+use super::setup::PlannedSetup;
 use super::sweep::is_results_directory;
 use crate::terminal;
 
@@ -34,7 +34,7 @@ pub struct RunArgs {
 
 impl RunArgs {
     /// Reads and validates the inputs. Fails if they vary more than the policy.
-    pub fn load(&self, custom: &[CustomPolicy]) -> Result<Experiment, CliError> {
+    pub fn load(&self, custom: &[CustomPolicy]) -> Result<PlannedSetup, CliError> {
         let reject = |problem: &str, help: &str| {
             let error =
                 UserError::new(format!("`lbsim run` simulates one scenario, and {problem}"));
@@ -44,18 +44,18 @@ impl RunArgs {
         if paths.any(|path| is_results_directory(path) && path.join(JOURNAL_DIR).exists()) {
             return reject("this is a directory of results", "`lbsim sweep` shows them");
         }
-        let experiment = self.shared.load(custom)?;
-        if experiment.plan.entry.is_some() {
+        let planned = self.shared.load(custom)?;
+        if planned.plan.entry.is_some() {
             return reject(
                 "this is a sweep of generated fleets",
                 "name one, such as fleet-17",
             );
         }
-        let axes: Vec<_> = (experiment.plan.varied_keys())
+        let axes: Vec<_> = (planned.plan.varied_keys())
             .map(|axis| format!("`{}`", axis.key))
             .collect();
         let problem = match &axes[..] {
-            [] => return Ok(experiment),
+            [] => return Ok(planned),
             [axis] => format!("{axis} is an axis"),
             _ => format!("{} are axes", join_with_and(&axes)),
         };
@@ -66,19 +66,19 @@ impl RunArgs {
 /// Runs `lbsim run`. Exits with 1 if an expectation of the scenario fails.
 pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError> {
     let shared = &args.shared;
-    let experiment = args.load(custom)?;
+    let planned = args.load(custom)?;
     if let Some(log) = &args.log {
         files::check_replaceable(log, request_log::HEADER)?;
     }
-    let runs = shared.simulate(&experiment, shared.out.as_deref(), Shard::ALL)?;
-    let outcome = Outcome::new(shared, experiment, &runs)?;
-    let results = &outcome.results;
+    let runs = shared.simulate(&planned, shared.out.as_deref(), Shard::ALL)?;
+    let command = CommandResults::new(shared, planned, &runs)?;
+    let results = &command.results;
     let mut files = Vec::new();
     if let Some(out) = &shared.out {
-        files.push(outcome.write(out, &runs)?);
+        files.push(command.write(out, &runs)?);
     }
     if let Some(log) = &args.log {
-        request_log::write(log, &results.points[0].scenario, &outcome.scenario)?;
+        request_log::write(log, &results.points[0].study, &command.input)?;
         files.push(format!("{} (access log)", log.display()));
     }
     // A sweep file changes its base scenario, so the expectations of that do not hold.
@@ -87,9 +87,9 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
         None => assertions::evaluate(results),
     };
     let text = if shared.json {
-        let skipped = outcome.scenario.traces.skipped();
-        let why = outcome.explanation.as_ref();
-        let document = json::run::document(results, &checks, &skipped, &outcome.warnings(), why);
+        let skipped = command.input.traces.skipped();
+        let why = command.explanation.as_ref();
+        let document = json::run::document(results, &checks, &skipped, &command.warnings(), why);
         format!("{document}\n")
     } else if shared.quiet {
         let failed = checks.iter().filter(|check| !check.pass);
@@ -97,10 +97,10 @@ pub fn run(args: &RunArgs, custom: &[CustomPolicy]) -> Result<ExitCode, CliError
             .map(|check| text::assertions::describe(check) + "\n")
             .collect()
     } else {
-        let next = outcome
+        let next = command
             .suggest_why()
             .map_or_else(|| next_options(shared), str::to_owned);
-        outcome.screen(&checks, Facts::new().rows("Wrote", files).row("Next", next))
+        command.screen(&checks, Facts::new().rows("Wrote", files).row("Next", next))
     };
     terminal::write(&text).map_err(|error| CliError::new(EXIT_TEMPORARY, error))?;
     Ok(test_exit_code(checks.iter().all(|check| check.pass)))

@@ -47,10 +47,10 @@ fn every_scenario_is_valid_and_every_expectation_holds() {
         let read = |name: &str| {
             std::fs::read_to_string(file.with_file_name(name)).map_err(|error| error.to_string())
         };
-        let scenario = Study::parse(&text, &[], &read).expect("a scenario");
-        let runs = scenario.policies.len() as u64 * u64::from(scenario.replications);
-        let is_short = Job::estimate(&scenario).cost_ns * runs < MAX_QUICK_COST_NS;
-        let should_run = !scenario.expect.is_empty() && (is_short || is_campaign);
+        let study = Study::parse(&text, &[], &read).expect("a scenario");
+        let runs = study.policies.len() as u64 * u64::from(study.replications);
+        let is_short = Job::estimate(&study).cost_ns * runs < MAX_QUICK_COST_NS;
+        let should_run = !study.expect.is_empty() && (is_short || is_campaign);
         run_count += u32::from(should_run);
         let mut lbsim = command(ROOT, if should_run { "run --quiet" } else { "check" });
         let (code, stdout, stderr) = run(lbsim.arg(&file));

@@ -176,7 +176,7 @@ fn off_is_the_same_as_no_table() {
     // It also overrides the default of a proxy, and survives being written.
     let proxy = parse(&[("policy", "aws_alb"), ("health_checks", "off")]);
     assert!(proxy.balancer(0).health.health_checks.is_none());
-    assert_contains(&proxy.model.to_toml(), &["health_checks = \"off\""]);
+    assert_contains(&proxy.scenario.to_toml(), &["health_checks = \"off\""]);
 }
 
 #[test]

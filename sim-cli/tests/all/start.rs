@@ -101,8 +101,8 @@ fn each_choice_of_the_tour_can_be_shown() {
             let set: Vec<_> = set
                 .map(|(key, value)| (key.clone(), value.to_string()))
                 .collect();
-            let scenario = Study::parse(text, &set, &|_| Err("no file".to_owned()));
-            let scenario = scenario.unwrap_or_else(|error| panic!("{name}, {choice}: {error:?}"));
+            let study = Study::parse(text, &set, &|_| Err("no file".to_owned()));
+            let study = study.unwrap_or_else(|error| panic!("{name}, {choice}: {error:?}"));
             let sides = choice_value("sides")
                 .unwrap_or(&step["sides"])
                 .as_array()
@@ -114,7 +114,7 @@ fn each_choice_of_the_tour_can_be_shown() {
                 (1..=2).contains(&sides.len()) && sides.iter().all(is_policy),
                 "{name}: {sides:?}"
             );
-            let cost_ns = Job::estimate(&scenario).cost_ns;
+            let cost_ns = Job::estimate(&study).cost_ns;
             assert!(cost_ns < 300_000_000, "{name}, {choice}: {cost_ns} ns");
         }
         assert_eq!(
@@ -134,9 +134,9 @@ fn new_writes_a_valid_file_and_does_not_overwrite() {
     let sandbox = Sandbox::with_files(&[]);
     let new = "new --servers 40 --concurrency 12 --service-time 60ms --rate 4200/s";
     insta::assert_snapshot!("new_summary", sandbox.stdout(new));
-    let scenario = Study::parse(&sandbox.read("fleet.toml"), &[], &|_| Err(String::new()));
-    let scenario = scenario.expect("valid");
-    assert!((scenario.arrivals_per_s() / scenario.capacity_per_s() - 0.525).abs() < 1e-9);
+    let study = Study::parse(&sandbox.read("fleet.toml"), &[], &|_| Err(String::new()));
+    let study = study.expect("valid");
+    assert!((study.arrivals_per_s() / study.capacity_per_s() - 0.525).abs() < 1e-9);
     insta::assert_snapshot!("new", sandbox.read("fleet.toml"));
     for (arguments, code) in [
         (new.to_owned(), 2),

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use super::Model;
+use super::Scenario;
 use crate::settings::error::{ConfigError, ErrorKind};
 use crate::settings::prelude::*;
 use crate::settings::schema::KeyDescription;
@@ -18,10 +18,10 @@ const ORDER: &str = "name replications target nodes servers workload requests ne
 static UNDECLARED: LazyLock<Vec<KeyDescription>> =
     LazyLock::new(|| built_in(include_str!("keys.toml"), "key"));
 
-/// Every key of a [`Model`], in listing order.
-pub(crate) static MODEL_KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Model>);
+/// Every key of a [`Scenario`], in listing order.
+pub(crate) static MODEL_KEYS: LazyLock<Vec<KeyDoc>> = LazyLock::new(reference::<Scenario>);
 
-/// Returns the keys of `T`, which is a [`Model`] or contains one, in listing order. It leaks their
+/// Returns the keys of `T`, which is a [`Scenario`] or contains one, in listing order. It leaks their
 /// texts, so call it once.
 pub fn reference<T: Settings + Default>() -> Vec<KeyDoc> {
     let (mut keys, mut rank) = (Vec::new(), None);

@@ -11,7 +11,7 @@
 //! run, from the expected work per tick and not from the number of threads on offer. A run below
 //! the threshold executes exactly as it does with one thread.
 
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::config::params::RunParams;
 use crate::util::time::seconds;
 
@@ -59,7 +59,7 @@ impl Parallelism {
 
     /// Uses as many of `max_threads` as the mean load of the scenario can keep busy. A trace
     /// without a stated rate has an unknown load and gets one thread.
-    pub(crate) fn plan(scenario: &Model, max_threads: usize) -> Self {
+    pub(crate) fn plan(scenario: &Scenario, max_threads: usize) -> Self {
         let tick_s = seconds(scenario.engine.tick_ns);
         let requests = scenario.arrivals_per_s() * tick_s;
         let heartbeats = scenario.heartbeats_received_per_s() * tick_s;

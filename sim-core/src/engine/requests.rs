@@ -1,7 +1,7 @@
 //! Generates the requests of a run without simulating it, so that they can be sent to a real system.
 
 use crate::config::params::RunParams;
-use crate::config::{BadResponse, Model};
+use crate::config::{BadResponse, Scenario};
 pub use crate::messages::work::{Work, WorkFormat};
 use crate::model::arrivals::TraceRecord;
 use crate::node::traffic::{Arrival, Traffic};
@@ -28,7 +28,7 @@ pub struct Request {
 /// Returns the requests of a run in order of arrival. Closed-loop clients send none.
 ///
 /// `trace` has the requests if the scenario replays a trace. The load balancers receive them in turn.
-pub fn generate(scenario: &Model, params: &RunParams, trace: &[TraceRecord]) -> Vec<Request> {
+pub fn generate(scenario: &Scenario, params: &RunParams, trace: &[TraceRecord]) -> Vec<Request> {
     let arrivals = &scenario.workload.arrivals;
     let traffic = (0..params.nodes).map(|node| Traffic::new(params, arrivals, NodeId(node)));
     let mut requests = Vec::new();

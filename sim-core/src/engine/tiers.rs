@@ -17,7 +17,7 @@ use super::components::{InFlight, NextWakeup, Servers, Traffic};
 use super::resources::{Clock, RunParams, Workers};
 use super::schedule::TickSchedules;
 use super::systems::event_loop::{EventLoop, EventLoopFleet, EventLoopParams};
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::config::params::zones::nodes_of_callers;
 use crate::model::origin::Origin;
 use crate::node::counters::EndedCall;
@@ -52,7 +52,7 @@ struct TierLinks {
 
 impl Tiers {
     /// Connects the tiers of `scenario`. `fleets` has the fleet of each tier.
-    pub(crate) fn new(scenario: &Model, fleets: &mut [Fleet]) -> Self {
+    pub(crate) fn new(scenario: &Scenario, fleets: &mut [TierWorld]) -> Self {
         for fleet in &mut *fleets {
             if let Some(mut event_loop) = fleet.world.get_resource_mut::<EventLoop>() {
                 event_loop.is_tier = true;
@@ -97,17 +97,17 @@ impl Tiers {
     }
 
     /// Simulates the next tick in which any tier has work. Returns false if the run has ended.
-    pub(crate) fn step(&mut self, tiers: &mut [Fleet]) -> bool {
+    pub(crate) fn step(&mut self, tiers: &mut [TierWorld]) -> bool {
         if !std::mem::replace(&mut self.has_started, true) {
             for tier_index in 0..tiers.len() {
                 self.run_tick(tier_index, tiers);
             }
         }
-        let mut event_loops: Vec<_> = tiers.iter_mut().filter_map(Fleet::event_loop).collect();
+        let mut event_loops: Vec<_> = tiers.iter_mut().filter_map(TierWorld::event_loop).collect();
         let now_ns = if event_loops.is_empty() {
             tiers
                 .iter()
-                .map(Fleet::next_tick_ns)
+                .map(TierWorld::next_tick_ns)
                 .fold(Nanos::MAX, Nanos::min)
         } else {
             self.run_event_loops(&mut event_loops)
@@ -125,7 +125,7 @@ impl Tiers {
     }
 
     /// Runs the current tick of one tier, and delivers its messages to the others.
-    fn run_tick(&mut self, tier_index: usize, tiers: &mut [Fleet]) {
+    fn run_tick(&mut self, tier_index: usize, tiers: &mut [TierWorld]) {
         let tier = &mut tiers[tier_index];
         tier.schedules.run_tick(&mut tier.world);
         self.forward_messages(tier_index, tiers);
@@ -212,7 +212,7 @@ impl Tiers {
     }
 }
 
-/// A tier that can exchange messages: a whole [`Fleet`], or its borrowed event loop.
+/// A tier that can exchange messages: a whole [`TierWorld`], or its borrowed event loop.
 trait Tier {
     /// Borrows the state that other tiers access.
     fn port(&mut self) -> Port<'_>;
@@ -308,7 +308,7 @@ type PortParams = (
 );
 
 /// One tier of a run: its world, and the schedules that run it.
-pub(crate) struct Fleet {
+pub(crate) struct TierWorld {
     /// The entities and resources.
     pub(crate) world: World,
     /// The schedules that were built for `world`.
@@ -318,7 +318,7 @@ pub(crate) struct Fleet {
     event_loop: Option<SystemState<EventLoopParams<'static, 'static>>>,
 }
 
-impl Fleet {
+impl TierWorld {
     /// Builds the schedules for a world from [`super::spawn::spawn_fleet`].
     pub(crate) fn new(mut world: World) -> Self {
         let has_event_loop = world.contains_resource::<EventLoop>();
@@ -344,7 +344,7 @@ impl Fleet {
     }
 }
 
-impl Tier for Fleet {
+impl Tier for TierWorld {
     fn port(&mut self) -> Port<'_> {
         let (params, clock, event_loop, workers, shards, nodes) = self
             .port

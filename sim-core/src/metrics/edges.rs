@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::model::result::{CallResult, RunResult};
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::statistics::pooled::PooledRuns;
@@ -105,8 +105,8 @@ pub struct EdgeMetrics {
 }
 
 impl EdgeMetrics {
-    /// Computes the metrics of each edge, in the order of [`Model::edges`].
-    pub(super) fn from_result(scenario: &Model, front: &RunResult) -> Vec<Self> {
+    /// Computes the metrics of each edge, in the order of [`Scenario::edges`].
+    pub(super) fn from_result(scenario: &Scenario, front: &RunResult) -> Vec<Self> {
         let dependencies = front.dependencies.iter().map(|result| &**result);
         let mut edges = Vec::new();
         for (caller, result) in std::iter::once(front).chain(dependencies).enumerate() {

@@ -11,7 +11,7 @@
 //! The bound holds in the long run, for policies that serve every request.
 
 use super::{Metric, MetricId};
-use crate::config::{Arrivals, Model, ServerBehavior, ServerGroup};
+use crate::config::{Arrivals, Scenario, ServerBehavior, ServerGroup};
 use crate::model::distribution::{DelayDistribution, ServiceDistribution, ServiceSampler};
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -45,7 +45,7 @@ pub struct LowerBound {
 impl LowerBound {
     /// Computes the bound of a scenario whose load balancer settings are resolved. Returns `None`
     /// if the servers are overloaded, or if a feature of the scenario could break the bound.
-    pub fn new(scenario: &Model) -> Option<Self> {
+    pub fn new(scenario: &Scenario) -> Option<Self> {
         if !is_bounded(scenario) {
             return None;
         }
@@ -90,7 +90,7 @@ impl LowerBound {
 
 /// Returns whether the fleet is fixed, the load is known in advance, and each request takes one draw
 /// from its service time distribution.
-fn is_bounded(scenario: &Model) -> bool {
+fn is_bounded(scenario: &Scenario) -> bool {
     let (workload, attempts) = (&scenario.workload, &scenario.workload.attempts);
     let is_fleet_fixed =
         scenario.faults.is_empty() && scenario.chaos.is_none() && !scenario.is_autoscaled();
@@ -122,7 +122,7 @@ struct Group {
 
 impl IdealFleet {
     /// Returns `None` if there is no load, or more than the servers can serve.
-    fn new(scenario: &Model) -> Option<Self> {
+    fn new(scenario: &Scenario) -> Option<Self> {
         let rate_per_s = measured_rate_per_s(scenario);
         let group = |servers: &ServerGroup| {
             let mut default_share = 1.0;
@@ -206,7 +206,7 @@ impl IdealFleet {
 }
 
 /// Returns the mean arrival rate in the measurement window.
-fn measured_rate_per_s(scenario: &Model) -> f64 {
+fn measured_rate_per_s(scenario: &Scenario) -> f64 {
     let window = scenario.window();
     let total =
         |until_ns: Nanos| scenario.workload.arrivals.mean_rate(until_ns.max(1)) * until_ns as f64;
@@ -215,7 +215,7 @@ fn measured_rate_per_s(scenario: &Model) -> f64 {
 
 /// Returns the mean wait in an M/M/c queue with all slots of the fleet, which must not be overloaded.
 /// Returns `None` if the fleet is not such a queue, or if the timeout `longest_ns` cuts waits short.
-fn central_wait_ns(scenario: &Model, longest_ns: f64) -> Option<f64> {
+fn central_wait_ns(scenario: &Scenario, longest_ns: f64) -> Option<f64> {
     let Arrivals::Poisson { rate } = scenario.workload.arrivals else {
         return None;
     };

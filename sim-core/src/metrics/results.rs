@@ -9,9 +9,9 @@ use super::edges::EdgeMetrics;
 use super::incident::{RecoveryEstimate, errors_go_on};
 use super::run_length::{BatchMeans, count_service_times};
 use super::stability::QueueGrowth;
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::model::incident::IncidentResult;
-use crate::model::result::{KindResult, Outcome, RunResult};
+use crate::model::result::{KindResult, RequestOutcome, RunResult};
 use crate::util::packed_histogram::PackedHistogram;
 use crate::util::statistics::pooled::PooledRuns;
 use crate::util::statistics::{
@@ -65,14 +65,14 @@ pub struct RunMetrics {
     /// The metrics of each dependency in scenario order, followed by those of each request kind.
     #[serde(rename = "behind")]
     pub scoped: Vec<Self>,
-    /// The metrics of each edge, in the order of [`Model::edges`]. Only the front tier has them.
+    /// The metrics of each edge, in the order of [`Scenario::edges`]. Only the front tier has them.
     #[serde(default)]
     pub edges: Vec<EdgeMetrics>,
 }
 
 impl RunMetrics {
     /// Computes all metrics of a run, including those of its dependencies and request kinds.
-    pub fn from_result(scenario: &Model, result: &RunResult) -> Self {
+    pub fn from_result(scenario: &Scenario, result: &RunResult) -> Self {
         let value = |metric: &Metric, result: &RunResult| {
             metric
                 .compute(scenario, result)
@@ -95,7 +95,7 @@ impl RunMetrics {
             } = result.kinds.get(kind).cloned().unwrap_or_default();
             let unfinished_ns = result
                 .unfinished_ns
-                .filter(|_| measured.count(Outcome::InFlight) > 0);
+                .filter(|_| measured.count(RequestOutcome::InFlight) > 0);
             let kind_result = RunResult {
                 measured,
                 latency,
@@ -210,13 +210,13 @@ pub struct MetricIndex {
 impl MetricIndex {
     /// Locates a metric that a user named, such as `utilization`, `database.utilization` or
     /// `export.success_rate`.
-    pub fn from_name(scenario: &Model, name: &str) -> Option<Self> {
+    pub fn from_name(scenario: &Scenario, name: &str) -> Option<Self> {
         Self::resolve(scenario, MetricRef::parse(name)?)
     }
 
     /// Locates a metric. Returns `None` if the scenario has no dependency or request kind with the
     /// name of its scope, or if the metric is not recorded for request kinds.
-    pub fn resolve(scenario: &Model, metric: MetricRef<'_>) -> Option<Self> {
+    pub fn resolve(scenario: &Scenario, metric: MetricRef<'_>) -> Option<Self> {
         let MetricRef { id, scope } = metric;
         let Some(scope) = scope else {
             return Some(Self {
@@ -351,7 +351,7 @@ mod tests {
                 RunMetrics::from_values(first),
                 RunMetrics::from_values(second),
             ];
-            let index = MetricIndex::resolve(&Model::default(), name.into()).expect("a metric");
+            let index = MetricIndex::resolve(&Scenario::default(), name.into()).expect("a metric");
             let estimate = index.estimate(runs.iter());
             let estimate = estimate.expect("two values");
             assert_eq!(

@@ -13,7 +13,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::mser::mser5;
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::model::result::SeriesBin;
 use crate::util::time::Nanos;
 
@@ -45,8 +45,8 @@ impl Warmup {
 
     /// Returns a copy of the scenario in which all tiers have this fixed warmup.
     #[must_use]
-    pub fn applied_to(self, scenario: &Model) -> Model {
-        let mut scenario = Model {
+    pub fn applied_to(self, scenario: &Scenario) -> Scenario {
+        let mut scenario = Scenario {
             warmup_ns: self.warmup_ns,
             warmup_auto: false,
             ..scenario.clone()
@@ -59,7 +59,7 @@ impl Warmup {
 }
 
 /// Returns the scenario of the pilot run: no warmup, no faults, and its own sample interval.
-pub fn pilot_scenario(scenario: &Model) -> Model {
+pub fn pilot_scenario(scenario: &Scenario) -> Scenario {
     let mut pilot = Warmup::default().applied_to(scenario);
     // The time series ends with the measurement window, so there is no need to drain.
     pilot.drain_ns = 0;

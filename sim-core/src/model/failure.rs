@@ -1,6 +1,6 @@
 //! The kinds of failed attempts, which retries, outlier detection and metrics distinguish.
 
-use super::result::Outcome;
+use super::result::RequestOutcome;
 use crate::messages::Status;
 use crate::settings::prelude::*;
 
@@ -86,13 +86,13 @@ impl FailureKind {
     }
 
     /// Returns the outcome of a request whose last attempt failed in this way.
-    pub(crate) const fn outcome(self) -> Outcome {
+    pub(crate) const fn outcome(self) -> RequestOutcome {
         match self {
-            Self::Refused => Outcome::Refused,
-            Self::Lost => Outcome::Lost,
-            Self::Failed | Self::GatewayError => Outcome::Failed,
-            Self::TimedOut => Outcome::TimedOut,
-            Self::Full => Outcome::Full,
+            Self::Refused => RequestOutcome::Refused,
+            Self::Lost => RequestOutcome::Lost,
+            Self::Failed | Self::GatewayError => RequestOutcome::Failed,
+            Self::TimedOut => RequestOutcome::TimedOut,
+            Self::Full => RequestOutcome::Full,
         }
     }
 }

@@ -126,13 +126,13 @@ mod tests {
     const NODES: u32 = 10;
     const SERVERS: u32 = 1_000;
 
-    struct Fleet {
+    struct MonitoredFleet {
         params: RunParams,
         assignments: Vec<Assignment>,
         subscriptions: Subscriptions,
     }
 
-    impl Fleet {
+    impl MonitoredFleet {
         fn new(faults: &str) -> Self {
             let scenario = base_scenario_with(&format!(
                 "nodes.count = {NODES}\nservers.0.count = {SERVERS}\n\
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn each_server_has_three_monitors_that_know_each_other() {
-        let fleet = Fleet::new("");
+        let fleet = MonitoredFleet::new("");
         for assignment in &fleet.assignments {
             assert!((250..350).contains(&assignment.servers.len()));
             for &server in &assignment.servers {
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn only_the_servers_of_a_crashed_node_get_a_new_monitor_until_it_returns() {
-        let mut fleet = Fleet::new("");
+        let mut fleet = MonitoredFleet::new("");
         let before = fleet.subscriptions.clone();
         fleet.set_members(1..NODES);
         for server in (0..SERVERS).map(ServerId) {
@@ -194,10 +194,10 @@ mod tests {
 
     #[test]
     fn a_node_that_joins_later_is_no_monitor_until_it_is_a_member() {
-        let mut fleet = Fleet::new("faults = [{ at = '1s', node_join.nodes = '9..10' }]");
+        let mut fleet = MonitoredFleet::new("faults = [{ at = '1s', node_join.nodes = '9..10' }]");
         assert!(fleet.assignments[9].servers.is_empty());
         assert!((0..SERVERS).all(|id| fleet.subscriptions.of(ServerId(id)).len() == 3));
         fleet.set_members(0..NODES);
-        assert_eq!(fleet.subscriptions, Fleet::new("").subscriptions);
+        assert_eq!(fleet.subscriptions, MonitoredFleet::new("").subscriptions);
     }
 }

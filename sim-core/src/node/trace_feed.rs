@@ -3,7 +3,7 @@
 use bevy_ecs::prelude::Resource;
 
 use super::traffic::Traffic;
-use crate::config::{Arrivals, Model};
+use crate::config::{Arrivals, Scenario};
 use crate::model::arrivals::{TraceRecord, TraceSource};
 use crate::model::traffic_split::TrafficSplit;
 use crate::util::error::UserError;
@@ -54,7 +54,7 @@ impl TraceFeed {
     /// # Errors
     /// The trace is missing, or its first record is unreadable or lies after the end of the run.
     pub(crate) fn new(
-        scenario: &Model,
+        scenario: &Scenario,
         source: Option<Box<dyn TraceSource>>,
     ) -> Result<Self, RunError> {
         let mut feed = Self::default();

@@ -86,7 +86,7 @@ impl serde::Serialize for CustomPolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Model;
+    use crate::config::Scenario;
 
     settings! {
         pub struct MineConfig {
@@ -102,10 +102,10 @@ mod tests {
 
     /// Parses a scenario that may use the custom policy `mine`. On failure, returns the first error
     /// as text.
-    fn parse(text: &str, overrides: &[(String, String)]) -> Result<Model, String> {
+    fn parse(text: &str, overrides: &[(String, String)]) -> Result<Scenario, String> {
         let custom = &[CustomPolicy::new("mine", "", MineConfig::default())];
         let read = &|_: &str| Err(String::new());
-        Model::parse_with_policies(text, overrides, read, custom).map_err(|errors| {
+        Scenario::parse_with_policies(text, overrides, read, custom).map_err(|errors| {
             let fix = errors[0].fix.as_deref().unwrap_or_default();
             format!("{}: {} {fix}", errors[0].key, errors[0].problem)
         })

@@ -2,7 +2,7 @@
 //! multi-tier system. Each fleet has its own event queue.
 
 use super::{Event, NewChanges, Reference};
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::config::params::zones::nodes_of_callers;
 use crate::model::origin::{CallerId, Origin};
 use crate::node::traffic::Arrival;
@@ -23,7 +23,7 @@ struct CallGraph {
 }
 
 impl CallGraph {
-    fn new(fleets: &[Reference<'_>], scenario: &Model) -> Self {
+    fn new(fleets: &[Reference<'_>], scenario: &Scenario) -> Self {
         let servers = |&fleet: &usize| (0..fleets[fleet].params.servers).map(move |id| (fleet, id));
         let calling_servers = |fleet| scenario.callers(fleet).iter().flat_map(servers).collect();
         let nodes = |fleet: usize| {
@@ -93,7 +93,7 @@ impl CallGraph {
 }
 
 /// Runs until the front fleet is done, and returns the end time.
-pub(crate) fn run(fleets: &mut [Reference<'_>], scenario: &Model) -> Result<Nanos, NewChanges> {
+pub(crate) fn run(fleets: &mut [Reference<'_>], scenario: &Scenario) -> Result<Nanos, NewChanges> {
     let graph = CallGraph::new(fleets, scenario);
     let quantum_ns = fleets[0].params.ticks.quantum_ns;
     for quantum in 0.. {

@@ -29,7 +29,7 @@ use self::events::{Event, Events};
 use self::node::Node;
 use self::requests::Request;
 use self::server::{Attempt, Server};
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::config::fault_schedule::{NodeChange, Planned, ServerChange};
 use crate::config::params::RunParams;
 use crate::engine::autoscale::Autoscaler;
@@ -38,7 +38,7 @@ use crate::engine::recorders::{NodeSample, Recorders};
 use crate::messages::Heartbeat;
 use crate::messages::REGISTRY_ID;
 use crate::model::arrivals::TraceRecord;
-use crate::model::result::{CallResult, Outcome, RunResult};
+use crate::model::result::{CallResult, RequestOutcome, RunResult};
 use crate::node::actual_state::ActualState;
 use crate::node::by_arrival::ByArrival;
 use crate::node::cluster::PeerContext;
@@ -95,7 +95,7 @@ struct NewChanges {
 }
 
 /// Runs the first policy of `scenario`. `trace` holds the arrivals if the scenario replays a trace.
-fn simulate(scenario: &Model, trace: &[TraceRecord]) -> RunResult {
+fn simulate(scenario: &Scenario, trace: &[TraceRecord]) -> RunResult {
     let mut params_by_fleet = vec![RunParams::new(scenario, 0, 0)];
     for (index, fleet) in scenario.dependencies.iter().enumerate() {
         let params = RunParams::new(&scenario.dependency_scenario(index), 0, 0)
@@ -114,7 +114,7 @@ fn simulate(scenario: &Model, trace: &[TraceRecord]) -> RunResult {
 /// Runs all fleets to the end, or until an autoscaler makes a decision that is not yet scheduled.
 fn try_run(
     params_by_fleet: &[RunParams],
-    scenario: &Model,
+    scenario: &Scenario,
     trace: &[TraceRecord],
 ) -> Result<RunResult, NewChanges> {
     let fleets = params_by_fleet.iter().map(|params| {
@@ -132,7 +132,11 @@ fn try_run(
 }
 
 /// Creates a fleet and schedules its first arrivals.
-fn new_fleet<'a>(params: &'a RunParams, scenario: &Model, trace: &[TraceRecord]) -> Reference<'a> {
+fn new_fleet<'a>(
+    params: &'a RunParams,
+    scenario: &Scenario,
+    trace: &[TraceRecord],
+) -> Reference<'a> {
     let statuses = NodeStatuses::new(params);
     let node = |id| Node::new(params, &scenario.workload.arrivals, NodeId(id), &statuses);
     let mut reference = Reference {
@@ -660,8 +664,10 @@ impl Reference<'_> {
         match statuses.route(id, events.now_ns) {
             Destination::Original => nodes[id as usize].arrive(request, events),
             Destination::Redirected(other) => nodes[other as usize].arrive(request, events),
-            Destination::Lost => nodes[id as usize].end_unrouted(&request, Outcome::Lost),
-            Destination::NoNode => nodes[id as usize].end_unrouted(&request, Outcome::Rejected),
+            Destination::Lost => nodes[id as usize].end_unrouted(&request, RequestOutcome::Lost),
+            Destination::NoNode => {
+                nodes[id as usize].end_unrouted(&request, RequestOutcome::Rejected)
+            }
         }
     }
 

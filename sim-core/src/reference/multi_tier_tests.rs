@@ -6,8 +6,8 @@
 use rayon::prelude::*;
 
 use super::tests::{assert_engines_agree, random_scenario};
-use crate::config::{CallsConfig, Model};
-use crate::model::result::{CallResult, Outcome, RunResult};
+use crate::config::{CallsConfig, Scenario};
+use crate::model::result::{CallResult, RequestOutcome, RunResult};
 use crate::tests::{is_campaign, is_chosen};
 use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
@@ -100,8 +100,8 @@ fn random_service(seed: u64, callees: &[&str], rng: &mut SimRng) -> String {
 }
 
 /// Parses a scenario. On failure, returns the keys that have errors.
-fn parse(text: &str) -> Result<Model, Vec<String>> {
-    let errors = match Model::parse(text, &[], &|file| Err(format!("no file {file}"))) {
+fn parse(text: &str) -> Result<Scenario, Vec<String>> {
+    let errors = match Scenario::parse(text, &[], &|file| Err(format!("no file {file}"))) {
         Ok(scenario) => return Ok(scenario),
         Err(errors) => errors,
     };
@@ -111,7 +111,7 @@ fn parse(text: &str) -> Result<Model, Vec<String>> {
 /// Generates a front fleet and its dependencies. Keys that are invalid there are dropped.
 ///
 /// Returns `None` if that is not enough, as when a dependency has zones and a caller has none.
-fn random_fleets(seed: u64, rng: &mut SimRng) -> Option<(String, Model)> {
+fn random_fleets(seed: u64, rng: &mut SimRng) -> Option<(String, Scenario)> {
     let names = &NAMES[..rng.random_range(1..=NAMES.len())];
     let mut callees = vec![Vec::new(); names.len() + 1];
     for (index, name) in names.iter().enumerate() {
@@ -167,16 +167,16 @@ fn random_fleets(seed: u64, rng: &mut SimRng) -> Option<(String, Model)> {
 
 /// A situation that the scenarios must cover: its name, the minimum number of scenarios per 100,
 /// and a predicate on a service and its result.
-type Occurrence = (&'static str, usize, fn(&Model, &RunResult) -> bool);
+type Occurrence = (&'static str, usize, fn(&Scenario, &RunResult) -> bool);
 
 /// Returns whether the service is a dependency, and some calls to it ended with `outcome`.
-fn has_outcome(result: &RunResult, outcome: Outcome) -> bool {
+fn has_outcome(result: &RunResult, outcome: RequestOutcome) -> bool {
     !result.callers.is_empty() && result.total.count(outcome) > 0
 }
 
 /// Returns whether an entry of `calls` and the calls to its dependency both satisfy `predicate`.
 fn has_calls(
-    service: &Model,
+    service: &Scenario,
     result: &RunResult,
     predicate: fn(&CallsConfig, &CallResult) -> bool,
 ) -> bool {
@@ -201,11 +201,11 @@ fn is_shared(result: &RunResult) -> bool {
 
 #[rustfmt::skip] // One entry per line.
 const OCCURRENCES: &[Occurrence] = &[
-    ("succeeded", 75, |_, r| has_outcome(r, Outcome::Ok)),
-    ("timed out", 10, |_, r| has_outcome(r, Outcome::TimedOut)),
-    ("no server", 5, |_, r| has_outcome(r, Outcome::Rejected)),
-    ("lost", 5, |_, r| has_outcome(r, Outcome::Lost)),
-    ("still in flight at the end", 5, |_, r| has_outcome(r, Outcome::InFlight)),
+    ("succeeded", 75, |_, r| has_outcome(r, RequestOutcome::Ok)),
+    ("timed out", 10, |_, r| has_outcome(r, RequestOutcome::TimedOut)),
+    ("no server", 5, |_, r| has_outcome(r, RequestOutcome::Rejected)),
+    ("lost", 5, |_, r| has_outcome(r, RequestOutcome::Lost)),
+    ("still in flight at the end", 5, |_, r| has_outcome(r, RequestOutcome::InFlight)),
     ("retried", 10, |_, r| r.callers.iter().any(|caller| caller.attempts > caller.first_attempts)),
     ("canceled at a server", 3, |_, r| !r.callers.is_empty() && r.servers.iter().any(|server| server.cancelled > 0)),
     ("shared", 25, |_, r| is_shared(r)),

@@ -11,7 +11,7 @@ use crate::messages::load_signal::ResponseReport;
 use crate::messages::work::Work;
 use crate::model::failure::FailureKind;
 use crate::model::origin::Origin;
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::node::health::Blame;
 use crate::node::sessions::SessionVisit;
 use crate::node::traffic::Arrival;
@@ -296,7 +296,7 @@ impl Node<'_> {
                         self.cancel(&other, events);
                     }
                 }
-                return self.end(request_id, Outcome::Ok, at_ns);
+                return self.end(request_id, RequestOutcome::Ok, at_ns);
             }
         };
         self.fail(request_id, sent, kind, events);
@@ -478,7 +478,7 @@ impl Node<'_> {
             self.abandon(request_id, &sent, None, is_blamed, events);
         }
         if self.requests.contains_key(&request_id) {
-            self.end(request_id, Outcome::TimedOut, events.now_ns);
+            self.end(request_id, RequestOutcome::TimedOut, events.now_ns);
             self.serve_waiting(events);
         }
     }
@@ -582,7 +582,7 @@ impl Node<'_> {
         self.policy_state.on_response(sent.server, state, &response);
     }
 
-    fn end(&mut self, request_id: u32, outcome: Outcome, at_ns: Nanos) {
+    fn end(&mut self, request_id: u32, outcome: RequestOutcome, at_ns: Nanos) {
         if let Some(request) = self.requests.remove(&request_id) {
             let accepted = request.sent.iter().filter(|sent| !sent.is_turned_away);
             if accepted.count() > 1

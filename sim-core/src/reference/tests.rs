@@ -12,7 +12,7 @@ use rayon::prelude::*;
 use super::simulate as simulate_reference;
 use crate::config::POLICIES;
 use crate::config::params::RunParams;
-use crate::config::{Arrivals, Model, PolicyConfig};
+use crate::config::{Arrivals, PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::metrics::results::RunMetrics;
 use crate::model::arrivals::TraceRecord;
@@ -137,12 +137,12 @@ const ARRIVALS: &[&str] = &[
     "poisson.rate = '110%'",
 ];
 
-fn parse(text: &str) -> Option<Model> {
-    Model::parse(text, &[], &|file| Err(format!("no file {file}"))).ok()
+fn parse(text: &str) -> Option<Scenario> {
+    Scenario::parse(text, &[], &|file| Err(format!("no file {file}"))).ok()
 }
 
 /// Generates a random valid scenario, and returns its TOML text and its parsed form.
-pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Model) {
+pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
     let mut pick = |choices: &[&str]| choices[rng.random_range(0..choices.len())].to_owned();
     // The reference engine supports neither load signals nor request keys.
     let is_supported = |name: &&str| {
@@ -230,7 +230,7 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Model) {
 
 /// Generates a trace if the scenario replays one. Requests arrive in bursts on tick boundaries,
 /// except for 10% that arrive between ticks.
-pub(crate) fn random_trace(scenario: &Model, rng: &mut SimRng) -> Vec<TraceRecord> {
+pub(crate) fn random_trace(scenario: &Scenario, rng: &mut SimRng) -> Vec<TraceRecord> {
     let Arrivals::Trace(config) = &scenario.workload.arrivals else {
         return Vec::new();
     };
@@ -363,7 +363,7 @@ const OCCURRENCES: &[Occurrence] = &[
 pub(super) fn assert_engines_agree(
     seed: u64,
     text: &str,
-    scenario: &Model,
+    scenario: &Scenario,
     rng: &mut SimRng,
 ) -> RunResult {
     // A mean derived from a median is not a whole number of nanoseconds, so it does not round-trip.
@@ -404,7 +404,7 @@ fn compare(seed: u64) -> (String, Vec<bool>) {
     )
 }
 
-/// The key of a stored run is a digest of [`Model::without_inert_settings`]. Equal keys therefore
+/// The key of a stored run is a digest of [`Scenario::without_inert_settings`]. Equal keys therefore
 /// give equal results if that function never changes a result.
 #[test]
 fn random_scenarios_with_equal_run_keys_have_equal_results() {

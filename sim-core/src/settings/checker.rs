@@ -16,7 +16,7 @@ pub struct Checker {
     pub errors: Vec<ConfigError>,
     /// Dotted path of the table or key being checked.
     path: String,
-    /// Model-wide values that range checks need.
+    /// Scenario-wide values that range checks need.
     pub(crate) limits: Limits,
     /// Names that select servers: those of server groups and of zones that have servers.
     pub(crate) server_selectors: Vec<String>,
@@ -24,7 +24,7 @@ pub struct Checker {
     pub(crate) node_selectors: Vec<String>,
 }
 
-/// Model-wide values on which the ranges of individual keys depend.
+/// Scenario-wide values on which the ranges of individual keys depend.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
     /// The control quantum, which is the shortest allowed interval.

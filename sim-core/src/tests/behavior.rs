@@ -4,7 +4,7 @@ use rayon::prelude::*;
 use toml::{Table, Value};
 
 use crate::config::POLICIES;
-use crate::config::{Model, PolicyConfig};
+use crate::config::{PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::metrics::columns::{
     EVENT_COLUMNS, NODE_COLUMNS, PERIOD_COLUMNS, SERIES_COLUMNS, SERVER_COLUMNS, metric,
@@ -95,10 +95,10 @@ fn check(mut case: Table) -> Vec<String> {
 
 /// Runs the scenario with `window` (such as `1s..2s`) as its measurement window, and returns the
 /// violated expectations. Faults that start after the window are removed.
-fn check_window(scenario: &Model, window: &str, expected: &Table) -> Vec<String> {
+fn check_window(scenario: &Scenario, window: &str, expected: &Table) -> Vec<String> {
     let time = |text| humantime::parse_duration(text).expect("a time").as_nanos() as Nanos;
     let (from, to) = window.split_once("..").expect("a window");
-    let mut windowed = Model {
+    let mut windowed = Scenario {
         warmup_ns: time(from),
         duration_ns: time(to),
         ..scenario.clone()
@@ -135,7 +135,7 @@ fn check_window(scenario: &Model, window: &str, expected: &Table) -> Vec<String>
 
 /// Looks up a value by name: a metric (`ok`), a column of one server, node or sample
 /// (`server[0].picks`), or the sum over a range (`server[0..5].picks`).
-pub(crate) fn value(scenario: &Model, result: &RunResult, name: &str) -> Option<f64> {
+pub(crate) fn value(scenario: &Scenario, result: &RunResult, name: &str) -> Option<f64> {
     let Some((part, column)) = name.split_once("].") else {
         if let Some(place) = MetricIndex::from_name(scenario, name).filter(|_| name.contains('.')) {
             return RunMetrics::from_result(scenario, result).value_at(place);

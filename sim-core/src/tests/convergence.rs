@@ -7,8 +7,8 @@
 use std::ops::Range;
 
 use super::{is_campaign, is_chosen, run};
-use crate::config::{FaultKind, Model};
-use crate::model::result::Outcome;
+use crate::config::{FaultKind, Scenario};
+use crate::model::result::RequestOutcome;
 use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
 /// The settings of each design, without outlier detection, which would hide a wrong view. The
@@ -90,7 +90,7 @@ fn draw_fault(rng: &mut SimRng, nodes: u32, servers: u32) -> String {
 }
 
 /// Returns a scenario with 2 to 6 faults, and its text.
-fn generate(seed: u64, design: &str) -> (Model, String) {
+fn generate(seed: u64, design: &str) -> (Scenario, String) {
     let rng = &mut stream(seed, 0, Purpose::Chaos, 0);
     let (nodes, servers) = (pick(rng, &[2, 3, 4, 5, 8, 12]), pick(rng, &[2, 3, 6, 10]));
     let (loss, piggyback, seeds) = (
@@ -115,16 +115,16 @@ fn generate(seed: u64, design: &str) -> (Model, String) {
          heartbeat.interval = '200ms'\nheartbeat.piggyback = {piggyback}\n{design}\n{peers}\n"
     );
     let count = rng.random_range(2..=6_u32) as usize;
-    let parse = |text: &str| Model::parse(text, &[], &|_| Err(String::new()));
-    let mut model = parse(&text).expect("a valid fleet");
-    while model.faults.len() < count {
+    let parse = |text: &str| Scenario::parse(text, &[], &|_| Err(String::new()));
+    let mut scenario = parse(&text).expect("a valid fleet");
+    while scenario.faults.len() < count {
         // A fault is invalid if it conflicts with an earlier one.
         let longer = text.clone() + &draw_fault(rng, nodes, servers);
         if let Ok(valid) = parse(&longer) {
-            (model, text) = (valid, longer);
+            (scenario, text) = (valid, longer);
         }
     }
-    (model, text)
+    (scenario, text)
 }
 
 #[test]
@@ -132,23 +132,28 @@ fn after_any_faults_all_nodes_use_exactly_the_live_servers() {
     let seeds = 0..if is_campaign() { 700 } else { 25 };
     for seed in seeds.filter(|seed: &u64| is_chosen(&seed.to_string())) {
         for design in DESIGNS {
-            let (model, text) = generate(seed, design);
-            let result = run(&model);
+            let (scenario, text) = generate(seed, design);
+            let result = run(&scenario);
             let mut picks: Vec<_> = result.servers.iter().map(|it| Some(it.picks)).collect();
-            for (index, fault) in model.faults.iter().enumerate() {
+            for (index, fault) in scenario.faults.iter().enumerate() {
                 if let (FaultKind::Crash { .. } | FaultKind::Remove { .. }, None) =
                     (&fault.kind, fault.for_ns)
                 {
-                    for dead in fault.labeled_targets(&model, index).1.into_iter().flatten() {
+                    for dead in fault
+                        .labeled_targets(&scenario, index)
+                        .1
+                        .into_iter()
+                        .flatten()
+                    {
                         assert_eq!(picks[dead as usize].take().unwrap_or(0), 0, "{text}");
                     }
                 }
             }
             let live = || picks.iter().flatten();
             let spread = live().max().expect("a server") - live().min().expect("a server");
-            assert!(spread <= model.nodes.count.into(), "{picks:?}\n{text}");
+            assert!(spread <= scenario.nodes.count.into(), "{picks:?}\n{text}");
             assert_eq!(
-                result.measured.count(Outcome::Ok),
+                result.measured.count(RequestOutcome::Ok),
                 result.measured.arrived,
                 "{text}"
             );
@@ -162,7 +167,7 @@ fn after_any_faults_all_nodes_use_exactly_the_live_servers() {
             }
             let mut window = result.series[result.series.len() * 10 / 11..].iter();
             let is_whole = window.any(|bin| bin.members_known == bin.nodes_up.pow(2));
-            assert!(is_whole || model.membership.is_none(), "split:\n{text}");
+            assert!(is_whole || scenario.membership.is_none(), "split:\n{text}");
         }
     }
 }

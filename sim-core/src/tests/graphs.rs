@@ -4,7 +4,7 @@ use rayon::prelude::*;
 use toml::{Table, Value};
 
 use super::{assert_round_trips, is_campaign, is_chosen};
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::engine::simulation::{Options, simulate};
 use crate::metrics::MetricId;
 use crate::metrics::edges::EdgeMetric;
@@ -18,13 +18,13 @@ const HALF_WIDTHS: f64 = 2.0;
 /// The largest relative error that may pass because of noise, in a quick run and in a campaign.
 const MAX_NOISE: [f64; 2] = [0.3, 0.1];
 
-fn run(scenario: &Model, replication: u32) -> RunMetrics {
+fn run(scenario: &Scenario, replication: u32) -> RunMetrics {
     let result = simulate(scenario, 0, replication, Options::default(), &|_| {});
     RunMetrics::from_result(scenario, &result.expect("no trace"))
 }
 
 /// Estimates the metric with this name, as the top of `graphs.toml` describes it.
-fn estimate(scenario: &Model, runs: &[RunMetrics], name: &str) -> Option<Interval> {
+fn estimate(scenario: &Scenario, runs: &[RunMetrics], name: &str) -> Option<Interval> {
     let (scope, metric) = name.split_once('.').unwrap_or_default();
     if let Some((caller, callee)) = scope.split_once('>') {
         let edge = scenario.edges().iter().position(|edge| {
@@ -55,7 +55,7 @@ fn check(name: &str, mut case: Table) -> Vec<String> {
     if let Some(duration) = case.remove("quick").filter(|_| !is_campaign()) {
         case.insert("duration".to_owned(), duration);
     }
-    let scenario = Model::parse(&case.to_string(), &[], &|_| Err(String::new()));
+    let scenario = Scenario::parse(&case.to_string(), &[], &|_| Err(String::new()));
     let scenario = scenario.unwrap_or_else(|errors| panic!("{name}: {errors:#?}"));
     assert_round_trips(&scenario);
     let replications = case["replications"].as_integer().expect("a count") as u32;

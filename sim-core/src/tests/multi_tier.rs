@@ -3,9 +3,9 @@
 
 use rayon::prelude::*;
 
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::engine::simulation::{Options, simulate};
-use crate::model::result::{Outcome, RunResult};
+use crate::model::result::{RequestOutcome, RunResult};
 
 type Metric = fn(&RunResult) -> f64;
 
@@ -19,8 +19,8 @@ fn last_tier(result: &RunResult) -> &RunResult {
 
 /// Attempts sent to the last tier per client request.
 const QUERIES: Metric = |result| attempts_sent(last_tier(result)) / result.total.arrived as f64;
-const SUCCESS_RATE: Metric = |result| fraction(result, Outcome::Ok);
-const TIMED_OUT: Metric = |result| fraction(result, Outcome::TimedOut);
+const SUCCESS_RATE: Metric = |result| fraction(result, RequestOutcome::Ok);
+const TIMED_OUT: Metric = |result| fraction(result, RequestOutcome::TimedOut);
 const MEAN_MS: Metric =
     |result| result.latency_sum_ns as f64 / result.measured.with_latency() as f64 / 1e6;
 /// Mean number of occupied slots in the last tier, which must have 4,000 slots.
@@ -38,13 +38,13 @@ const SLOTS: Metric = |result| {
     4000.0 * busy as f64 / available as f64
 };
 
-fn fraction(result: &RunResult, outcome: Outcome) -> f64 {
+fn fraction(result: &RunResult, outcome: RequestOutcome) -> f64 {
     result.measured.count(outcome) as f64 / result.measured.arrived as f64
 }
 
 /// Number of client requests that did not succeed.
 const FAILED: Metric =
-    |result| (result.measured.arrived - result.measured.count(Outcome::Ok)) as f64;
+    |result| (result.measured.arrived - result.measured.count(RequestOutcome::Ok)) as f64;
 /// Number of servers in the front fleet at the end of the run.
 const SERVERS: Metric = |result| result.series.last().expect("a bin").servers as f64;
 
@@ -121,7 +121,7 @@ const SLOW_CASES: &[Case] = &[
     ("alb-nginx-defaults", &[("workload.retries.attempt_timeout", "100s"), ("workload.proxy_timeout", "200s"), ("workload.idempotent", "1")], SUCCESS_RATE, 1.0, 0.0),
 ];
 
-fn scenario(file: &str, changes: &[(&str, &str)]) -> Model {
+fn scenario(file: &str, changes: &[(&str, &str)]) -> Scenario {
     let path = format!(
         "{}/src/tests/multi_tier/{file}.toml",
         env!("CARGO_MANIFEST_DIR")
@@ -129,7 +129,7 @@ fn scenario(file: &str, changes: &[(&str, &str)]) -> Model {
     let text = std::fs::read_to_string(path).expect("a scenario");
     let to_owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let changes: Vec<_> = changes.iter().map(to_owned).collect();
-    let scenario = Model::parse(&text, &changes, &|_| Err(String::new()));
+    let scenario = Scenario::parse(&text, &changes, &|_| Err(String::new()));
     scenario.unwrap_or_else(|errors| panic!("{file}: {errors:#?}"))
 }
 

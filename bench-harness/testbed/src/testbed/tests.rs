@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 
 use super::*;
 
@@ -16,12 +16,12 @@ const SCENARIO: &str = "name = 'app'
     workload.arrivals.poisson.rate = '100/s'
     servers = [{ count = 1, concurrency = 1, backlog = 0, service_time.constant.mean = '1s' }]";
 
-fn scenario(lines: &str) -> Model {
+fn scenario(lines: &str) -> Scenario {
     let text = format!("{SCENARIO}\n{lines}");
-    Model::parse(&text, &[], &|_| Err(String::new())).expect("a scenario")
+    Scenario::parse(&text, &[], &|_| Err(String::new())).expect("a scenario")
 }
 
-fn trial_without_proxy(scenario: &Model) -> Trial<'static> {
+fn trial_without_proxy(scenario: &Scenario) -> Trial<'static> {
     Trial::new(scenario, &[], Box::new(|_, _| Vec::new()))
 }
 
@@ -154,7 +154,10 @@ fn a_request_in_flight_at_the_end_has_failed_only_if_it_is_measured() {
         let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
         let mut testbed = Testbed::new(&trial, vec![address]).expect("sockets");
         testbed.send(number).expect("a send");
-        assert_eq!(testbed.finish().counts.count(Outcome::InFlight), failures);
+        assert_eq!(
+            testbed.finish().counts.count(RequestOutcome::InFlight),
+            failures
+        );
     }
 }
 
@@ -188,7 +191,7 @@ fn requests_queue_for_a_core_and_wait_without_one() {
         let text = SCENARIO
             .replace("concurrency = 1", &servers)
             .replace("'1s'", "'100ms'");
-        let scenario = Model::parse(&text, &[], &|_| Err(String::new())).expect("a scenario");
+        let scenario = Scenario::parse(&text, &[], &|_| Err(String::new())).expect("a scenario");
         let trial = trial_without_proxy(&scenario);
         let mut testbed = testbed(&trial);
         for number in 0..3 {

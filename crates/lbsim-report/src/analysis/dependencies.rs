@@ -1,14 +1,14 @@
 //! Predicts the load on each service from the scenario alone, and finds settings of different
 //! services that conflict. Nothing is simulated.
 //!
-//! Services are numbered as in [`Model::service`].
+//! Services are numbered as in [`Scenario::service`].
 
 mod pools;
 mod timeouts;
 
 use serde::Serialize;
 use sim_core::config::fault_schedule::CrashMode;
-use sim_core::config::{Avoid, CallsConfig, Edge, Fault, FaultKind, Model, ServerGroup};
+use sim_core::config::{Avoid, CallsConfig, Edge, Fault, FaultKind, Scenario, ServerGroup};
 use sim_core::model::failure::FailureKind;
 use sim_core::util::format::unique;
 
@@ -36,7 +36,7 @@ pub struct ServiceLoad {
 
 impl ServiceLoad {
     /// Lists the load on each service of `front`, under the first policy.
-    pub fn all(front: &Model) -> Vec<Self> {
+    pub fn all(front: &Scenario) -> Vec<Self> {
         let edges = front.edges();
         let visits = front.visit_ratios().into_iter();
         let load = |(service, (visits, cold_visits)): (usize, (f64, f64))| {
@@ -58,13 +58,13 @@ impl ServiceLoad {
 }
 
 /// Returns the server groups that get traffic while all servers are healthy.
-fn primary_groups(scenario: &Model) -> impl Iterator<Item = &ServerGroup> {
+fn primary_groups(scenario: &Scenario) -> impl Iterator<Item = &ServerGroup> {
     let priority = scenario.servers.iter().map(|group| group.priority).min();
     (scenario.servers.iter()).filter(move |group| Some(group.priority) == priority)
 }
 
 /// Returns the attempts per client request at the service `failing`, if it only returns errors.
-fn attempts_while_failing(front: &Model, edges: &[Edge], failing: usize) -> f64 {
+fn attempts_while_failing(front: &Scenario, edges: &[Edge], failing: usize) -> f64 {
     // Only services that see the errors retry, and an optional call hides them.
     let mut fails = vec![false; front.service_count()];
     fails[failing] = true;
@@ -83,7 +83,7 @@ fn attempts_while_failing(front: &Model, edges: &[Edge], failing: usize) -> f64 
 }
 
 /// Returns the attempts per request that a service gets if every attempt returns an error.
-fn max_attempts(scenario: &Model) -> f64 {
+fn max_attempts(scenario: &Scenario) -> f64 {
     let budget_ppm = scenario.balancer(0).attempts.retries.budget_ppm;
     let budget = budget_ppm.map_or(f64::INFINITY, |ppm| f64::from(ppm) / 1e6);
     1.0 + f64::from(max_retries(scenario, 0, Some(FailureKind::Failed))).min(budget)
@@ -91,7 +91,7 @@ fn max_attempts(scenario: &Model) -> f64 {
 
 /// Returns how often a policy can retry a request whose attempts all end with `failure`. With
 /// `None`, they end with a failure that the policy retries.
-pub fn max_retries(scenario: &Model, policy: usize, failure: Option<FailureKind>) -> u32 {
+pub fn max_retries(scenario: &Scenario, policy: usize, failure: Option<FailureKind>) -> u32 {
     let retries = scenario.balancer(policy).attempts.retries;
     let is_retried = failure.map_or(!retries.on.is_empty(), |kind| retries.on.contains(&kind));
     match retries.avoid {
@@ -102,7 +102,7 @@ pub fn max_retries(scenario: &Model, policy: usize, failure: Option<FailureKind>
 }
 
 /// Returns whether the servers of a service only forward requests.
-pub fn is_proxy(scenario: &Model) -> bool {
+pub fn is_proxy(scenario: &Scenario) -> bool {
     scenario.servers.iter().all(|group| {
         let calls = &group.behavior.calls;
         let forwards = !calls.is_empty() && calls.iter().all(|calls| calls.passes_errors);
@@ -112,7 +112,7 @@ pub fn is_proxy(scenario: &Model) -> bool {
 
 /// Returns whether a service is a proxy with practically no limit. Its capacity and utilization
 /// then say nothing about the system.
-pub fn is_unlimited_proxy(scenario: &Model) -> bool {
+pub fn is_unlimited_proxy(scenario: &Scenario) -> bool {
     let mut groups = scenario.servers.iter();
     is_proxy(scenario) && groups.all(|group| group.concurrency >= PROXY_CONCURRENCY)
 }
@@ -143,7 +143,7 @@ pub struct CapacityLimit {
 
 impl CapacityLimit {
     /// Returns the limit of `front`, or `None` if it has no dependencies.
-    pub fn find(front: &Model) -> Option<Self> {
+    pub fn find(front: &Scenario) -> Option<Self> {
         front.dependencies.first()?;
         let loads = ServiceLoad::all(front).into_iter();
         let utilizations = loads.map(|load| load.visits / load.capacity_per_s);
@@ -160,7 +160,7 @@ impl CapacityLimit {
 }
 
 /// Returns the dependency whose pool limits the servers of `group`, if a pool does.
-fn limiting_pool<'g>(scenario: &Model, group: &'g ServerGroup) -> Option<&'g str> {
+fn limiting_pool<'g>(scenario: &Scenario, group: &'g ServerGroup) -> Option<&'g str> {
     let capacity_per_s = scenario.server_capacity(group).per_s();
     let is_limiting = |calls: &&CallsConfig| {
         let pool_per_s = calls.pool_per_s();
@@ -200,7 +200,7 @@ pub enum CallWarning {
 
 impl CallWarning {
     /// Lists the warnings for `front`, under all its policies.
-    pub fn all(front: &Model) -> Vec<Self> {
+    pub fn all(front: &Scenario) -> Vec<Self> {
         let edges = front.edges();
         let timeouts = TimeoutInversion::all(front, &edges).into_iter();
         let pools = (1..front.service_count())
@@ -226,7 +226,7 @@ fn check_fan_outs(edges: &[Edge]) -> impl Iterator<Item = CallWarning> {
 
 /// Returns whether clients reach a service only through optional calls, so that its errors fail no
 /// request.
-pub fn is_optional(front: &Model, service: usize) -> bool {
+pub fn is_optional(front: &Scenario, service: usize) -> bool {
     let mut is_required = vec![false; front.service_count()];
     is_required[0] = true;
     for edge in front.edges() {
@@ -236,7 +236,7 @@ pub fn is_optional(front: &Model, service: usize) -> bool {
 }
 
 /// Returns one warning for each service with a cache that saves no call.
-fn check_caches(front: &Model, edges: &[Edge]) -> impl Iterator<Item = CallWarning> {
+fn check_caches(front: &Scenario, edges: &[Edge]) -> impl Iterator<Item = CallWarning> {
     (0..front.service_count()).filter_map(|service| {
         let outgoing = edges.iter().filter(|edge| edge.caller == service);
         let entry = outgoing.flat_map(|edge| &edge.entries).find(|entry| {
@@ -255,7 +255,7 @@ fn check_caches(front: &Model, edges: &[Edge]) -> impl Iterator<Item = CallWarni
 }
 
 /// Returns one warning for each dependency without a timeout that gets an optional call.
-fn check_optional_calls(front: &Model, edges: &[Edge]) -> impl Iterator<Item = CallWarning> {
+fn check_optional_calls(front: &Scenario, edges: &[Edge]) -> impl Iterator<Item = CallWarning> {
     let is_optional = |edge: &&Edge| edge.entries.iter().any(|entry| entry.config.optional);
     let callees = unique(edges.iter().filter(is_optional).map(|edge| edge.callee));
     callees.into_iter().filter_map(|service| {

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use lbsim_runner::results::{Point, Results};
 use lbsim_runner::sweep::replications::Replications;
 use serde::Serialize;
-use sim_core::config::{Fault, FaultKind, Model, PolicyConfig, ServerGroup};
+use sim_core::config::{Fault, FaultKind, PolicyConfig, Scenario, ServerGroup};
 use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
 use sim_core::util::time::{Nanos, SECOND};
@@ -47,12 +47,12 @@ impl ServerShares {
     /// Returns the shares of a point. Returns `None` if they differ little or only by chance, or if
     /// the results of the servers were not kept. Backup servers are left out.
     pub fn for_point(point: &Point) -> Option<Self> {
-        let scenario = &point.scenario;
-        let window = scenario.window();
+        let study = &point.study;
+        let window = study.window();
         let (mut most, mut fewest, mut total, mut runs) = (0.0, 0.0, 0.0, 0.0);
         for run in point.details() {
             let mut picks = Vec::new();
-            for (ids, group) in scenario.groups_by_id().filter(|(_, it)| it.priority == 0) {
+            for (ids, group) in study.groups_by_id().filter(|(_, it)| it.priority == 0) {
                 let full_ns = u128::from(group.concurrency) * u128::from(window.end - window.start);
                 let servers = run.servers.get(ids.start as usize..ids.end as usize)?;
                 let always_up = servers.iter().filter(|server| server.slot_ns >= full_ns);
@@ -74,10 +74,10 @@ impl ServerShares {
 /// Returns the mean number of ejections per run if all of them hit healthy servers, because no
 /// fault makes one server worse than the others. Returns `None` otherwise, or without ejections.
 pub fn healthy_ejections(point: &Point) -> Option<f64> {
-    let scenario = &point.scenario;
+    let study = &point.study;
     let leaves_servers_healthy = |(index, fault): (usize, &Fault)| match fault.kind {
         FaultKind::FailFast { share, .. } => {
-            share < MAX_HEALTHY_ERROR_RATE && fault.affects_all(scenario, index)
+            share < MAX_HEALTHY_ERROR_RATE && fault.affects_all(study, index)
         }
         FaultKind::BadRequests { .. }
         | FaultKind::Add { .. }
@@ -85,13 +85,9 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
         | FaultKind::Spike { .. } => true,
         ref kind => kind.targets_nodes() || kind.affects_only_heartbeats(),
     };
-    let are_healthy = scenario.chaos.is_none()
-        && scenario
-            .faults
-            .iter()
-            .enumerate()
-            .all(leaves_servers_healthy)
-        && (scenario.dependencies.iter()).all(|tier| tier.scenario.is_fault_free())
+    let are_healthy = study.chaos.is_none()
+        && study.faults.iter().enumerate().all(leaves_servers_healthy)
+        && (study.dependencies.iter()).all(|tier| tier.scenario.is_fault_free())
         && point.mean(MetricId::OverloadCrashesTotal).unwrap_or(0.0) == 0.0;
     let ejections = point.mean(MetricId::EjectionsTotal)?;
     (are_healthy && ejections > 0.0).then_some(ejections)
@@ -100,7 +96,7 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
 /// Returns how often a sticky session moved to another server, on average. Returns `None` without
 /// sticky sessions, or below [`MIN_NOTABLE_CHANGE`].
 pub fn sticky_session_moves(point: &Point) -> Option<f64> {
-    let is_sticky = point.scenario.sticky.is_some();
+    let is_sticky = point.study.sticky.is_some();
     point
         .mean(MetricId::MovesPerSession)
         .filter(|moves| is_sticky && *moves >= MIN_NOTABLE_CHANGE)
@@ -225,13 +221,13 @@ pub enum Warning {
 /// Lists the warnings about the results of one scenario or of a grid.
 pub fn warnings(results: &Results) -> Vec<Warning> {
     let points = &results.points;
-    let scenario = &*points[0].scenario;
+    let study = &*points[0].study;
     let mut warnings = settings::warnings(results);
     let policies = unsettled_policies(results);
     if !policies.is_empty() {
         warnings.push(Warning::NoSteadyState { policies });
     }
-    let targets = Replications::for_scenario(scenario);
+    let targets = Replications::for_scenario(study);
     if !points
         .iter()
         .all(|point| targets.are_targets_met(point.runs.iter()))
@@ -244,7 +240,7 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
     warnings.extend(
         points
             .iter()
-            .find_map(|point| check_fault_times(&point.scenario)),
+            .find_map(|point| check_fault_times(&point.study)),
     );
     let policies = labels(points, |it| lacks_load_reports(it) && !is_formula(it));
     if !policies.is_empty() {
@@ -270,7 +266,7 @@ fn labels(points: &[Point], is_affected: fn(&Point) -> bool) -> Vec<String> {
 }
 
 fn lacks_load_reports(point: &Point) -> bool {
-    point.config().requirements().reported_load && !point.scenario.has_load_reports()
+    point.config().requirements().reported_load && !point.study.has_load_reports()
 }
 
 fn is_formula(point: &Point) -> bool {
@@ -280,7 +276,7 @@ fn is_formula(point: &Point) -> bool {
 fn ignores_weights(point: &Point) -> bool {
     let groups = || {
         point
-            .scenario
+            .study
             .groups_by_id()
             .filter(|(ids, _)| !ids.is_empty())
     };
@@ -300,23 +296,23 @@ pub fn unsettled_policies(results: &Results) -> Vec<String> {
 /// Warns of the point that needs the longest run, if it does not get it, or else of one that
 /// outlasts its trace. The points need no runs.
 pub fn check_durations(points: &[Point]) -> Option<Warning> {
-    let required_ns = |point: &Point| point.scenario.required_duration_ns(point.policy_index);
+    let required_ns = |point: &Point| point.study.required_duration_ns(point.policy_index);
     let early = points
         .iter()
-        .filter(|point| required_ns(point) > Some(point.scenario.duration_ns));
+        .filter(|point| required_ns(point) > Some(point.study.duration_ns));
     let Some(point) = early.max_by_key(|point| required_ns(point)) else {
         return points
             .iter()
-            .find_map(|point| check_trace_end(&point.scenario));
+            .find_map(|point| check_trace_end(&point.study));
     };
     Some(Warning::RunEndsEarly {
         required_ns: required_ns(point)?,
-        duration_ns: point.scenario.duration_ns,
-        is_trace: required_ns(point) == point.scenario.trace_end_ns(),
+        duration_ns: point.study.duration_ns,
+        is_trace: required_ns(point) == point.study.trace_end_ns(),
     })
 }
 
-fn check_trace_end(scenario: &Model) -> Option<Warning> {
+fn check_trace_end(scenario: &Scenario) -> Option<Warning> {
     let trace_end_ns = scenario.trace_end_ns()?;
     // The default duration is rounded up to seconds.
     let is_early = trace_end_ns.next_multiple_of(SECOND) < scenario.duration_ns;
@@ -326,7 +322,7 @@ fn check_trace_end(scenario: &Model) -> Option<Warning> {
     })
 }
 
-fn check_fault_times(scenario: &Model) -> Option<Warning> {
+fn check_fault_times(scenario: &Scenario) -> Option<Warning> {
     let window_start_ns = scenario.window().start;
     let fault = scenario.faults.iter().find(|fault| {
         fault
@@ -340,21 +336,21 @@ fn check_fault_times(scenario: &Model) -> Option<Warning> {
 }
 
 fn check_littles_law(point: &Point) -> Option<Warning> {
-    let scenario = &point.scenario;
+    let study = &point.study;
     let ratio = point.mean(MetricId::LittleRatio)?;
     let stay_ms = point.mean(MetricId::WaitMsMean)? + point.mean(MetricId::ServiceMsMean)?;
-    let window = scenario.window();
+    let window = study.window();
     let window_ms = (window.end - window.start) as f64 / 1e6;
     let served: u64 = point.details().map(|run| run.served).sum();
     let bins = point.details().flat_map(|run| &run.series);
     let sampled: u64 = bins.map(|bin| bin.active + bin.waiting).sum();
     // Samples that coincide with heartbeats are not taken at random times, so they are biased.
-    let samples_follow_heartbeats = scenario.heartbeat.is_on
-        && scenario
+    let samples_follow_heartbeats = study.heartbeat.is_on
+        && study
             .engine
             .sample_interval_ns
-            .is_multiple_of(scenario.heartbeat.interval_ns);
-    let is_checkable = !scenario.has_any_faults()
+            .is_multiple_of(study.heartbeat.interval_ns);
+    let is_checkable = !study.has_any_faults()
         && !samples_follow_heartbeats
         && point.is_steady()
         && served.min(sampled) >= LITTLE_MIN_REQUESTS

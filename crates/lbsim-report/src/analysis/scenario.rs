@@ -105,9 +105,9 @@ pub fn resolve(
     custom: &[CustomPolicy],
 ) -> ConfigResult<Study> {
     let memory = AvailableMemory::now();
-    let fits = |scenario: &Study| {
-        let shortage = memory.and_then(|memory| scenario.check_fits(memory.total_bytes));
-        shortage.or_else(|| check(scenario))
+    let fits = |study: &Study| {
+        let shortage = memory.and_then(|memory| study.check_fits(memory.total_bytes));
+        shortage.or_else(|| check(study))
     };
     Study::resolve(document, read, custom, &fits)
 }
@@ -117,20 +117,20 @@ pub fn resolve(
 ///
 /// The trace is looked up next to `file`. The memory check is repeated with the new values.
 pub fn with_trace_statistics(
-    mut scenario: Study,
+    mut study: Study,
     file: &Path,
     traces: &Traces,
 ) -> ConfigResult<Study> {
-    if let Arrivals::Trace(trace) = &mut scenario.model.workload.arrivals {
+    if let Arrivals::Trace(trace) = &mut study.scenario.workload.arrivals {
         let path = file.with_file_name(&trace.file);
-        let rate = traces.rate(&path, trace, scenario.model.duration_ns);
+        let rate = traces.rate(&path, trace, study.scenario.duration_ns);
         let unreadable = |error| {
             let cause = RunError::Trace(error).into();
             vec![ConfigError::from_cause("workload.arrivals.trace", cause)]
         };
         trace.rate = trace.rate.or(rate.map_err(unreadable)?);
-        scenario.update_dependency_load();
+        study.update_dependency_load();
     }
-    let error = AvailableMemory::now().and_then(|memory| scenario.check_fits(memory.total_bytes));
-    error.map_or(Ok(scenario), |error| Err(vec![error]))
+    let error = AvailableMemory::now().and_then(|memory| study.check_fits(memory.total_bytes));
+    error.map_or(Ok(study), |error| Err(vec![error]))
 }

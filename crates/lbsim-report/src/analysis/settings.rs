@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use lbsim_runner::results::Results;
 use lbsim_runner::sweep::effects::UnreadKey;
 use serde::Serialize;
-use sim_core::config::{EjectionCap, Model, OnNoServer, OutlierAction, PolicyConfig, WhenFull};
+use sim_core::config::{EjectionCap, OnNoServer, OutlierAction, PolicyConfig, Scenario, WhenFull};
 use sim_core::settings::toml_tree::format_key;
 use sim_core::settings::{Value, join};
 use sim_core::util::format::unique;
@@ -37,11 +37,11 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
     let changes = &results.inputs.changes;
     let mut futile = Vec::new();
     for point in &results.points {
-        let front = point.scenario.resolved_for(point.policy_index);
+        let front = point.study.resolved_for(point.policy_index);
         if let Some(cause) = find_bypass(&front, point.config(), "") {
             add_bypass(&mut warnings, &point.policy, cause);
         }
-        for dependency in &point.scenario.dependencies {
+        for dependency in &point.study.dependencies {
             let policy = &dependency.scenario.policies[0];
             let path = join("dependency", &format_key(&dependency.name));
             if let Some(cause) = find_bypass(&dependency.scenario.resolved_for(0), policy, &path) {
@@ -81,9 +81,9 @@ fn add_bypass(warnings: &mut Vec<Warning>, policy: &str, cause: LimitBypass) {
     warnings.push(Warning::LimitExceeded { policies, cause });
 }
 
-fn check_ejection(model: &Model) -> Option<Warning> {
-    let ejection = model.health.outlier_detection?;
-    let servers = model.server_count();
+fn check_ejection(scenario: &Scenario) -> Option<Warning> {
+    let ejection = scenario.health.outlier_detection?;
+    let servers = scenario.server_count();
     let is_futile = ejection.action == OutlierAction::Eject
         && ejection.cap == EjectionCap::Never
         && ejection.max_ejected * f64::from(servers) < 1.0;
@@ -93,9 +93,9 @@ fn check_ejection(model: &Model) -> Option<Warning> {
     })
 }
 
-fn check_subset(model: &Model) -> Option<Warning> {
-    let size = model.subset?.size();
-    let servers = model.server_count();
+fn check_subset(scenario: &Scenario) -> Option<Warning> {
+    let size = scenario.subset?.size();
+    let servers = scenario.server_count();
     (size >= servers).then_some(Warning::SubsetHasAllServers { size, servers })
 }
 
@@ -117,11 +117,13 @@ fn group_unread_keys(unread: &[UnreadKey]) -> Vec<Warning> {
     groups.into_iter().map(group).collect()
 }
 
-/// Returns why `policy` can exceed a limit of `model`, which has the settings of that policy. `path` is
+/// Returns why `policy` can exceed a limit of `scenario`, which has the settings of that policy. `path` is
 /// that of its service.
-fn find_bypass(model: &Model, policy: &PolicyConfig, path: &str) -> Option<LimitBypass> {
-    let has_limit = model.groups_by_id().any(|(_, group)| group.limit.is_some());
-    if !has_limit || model.health.has_server_queues() {
+fn find_bypass(scenario: &Scenario, policy: &PolicyConfig, path: &str) -> Option<LimitBypass> {
+    let has_limit = scenario
+        .groups_by_id()
+        .any(|(_, group)| group.limit.is_some());
+    if !has_limit || scenario.health.has_server_queues() {
         return None;
     }
     let settings = Value::table(policy.underlying().to_key_values());
@@ -133,9 +135,9 @@ fn find_bypass(model: &Model, policy: &PolicyConfig, path: &str) -> Option<Limit
                 keys: vec![join(path, &key)],
             })
         }
-        _ if model.health.on_no_server == OnNoServer::LeastBad => Some(LimitBypass::LeastBad),
-        _ if model.workload.attempts.connections.is_some() => Some(LimitBypass::Connections),
-        _ if model
+        _ if scenario.health.on_no_server == OnNoServer::LeastBad => Some(LimitBypass::LeastBad),
+        _ if scenario.workload.attempts.connections.is_some() => Some(LimitBypass::Connections),
+        _ if scenario
             .sticky
             .is_some_and(|it| it.when_full == WhenFull::Wait) =>
         {

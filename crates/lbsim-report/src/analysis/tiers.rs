@@ -21,14 +21,14 @@ pub struct Tier {
 impl Tier {
     /// Lists the tiers of `point` from the front. The list is empty if there are no dependencies.
     pub fn all(point: &Point) -> Vec<Self> {
-        if point.scenario.dependencies.is_empty() {
+        if point.study.dependencies.is_empty() {
             return Vec::new();
         }
         let client_requests = point.mean(MetricId::Arrived).unwrap_or(0.0).max(1.0);
         let tier = |(service, tier): (usize, Point)| {
             let attempts = tier.mean(MetricId::Picks).unwrap_or(0.0);
             Self {
-                name: point.scenario.service_name(service).to_owned(),
+                name: point.study.service_name(service).to_owned(),
                 point: tier,
                 attempts_per_request: attempts / client_requests,
             }
@@ -51,19 +51,19 @@ pub struct Calls<'p> {
 impl<'p> Calls<'p> {
     /// Lists the edges of the front tier's `point`, ordered by caller.
     pub fn all(point: &'p Point) -> Vec<Self> {
-        let edges = point.scenario.edges().into_iter().enumerate();
+        let edges = point.study.edges().into_iter().enumerate();
         let calls = |(index, edge)| Self { edge, point, index };
         edges.map(calls).collect()
     }
 
     /// Returns the name of the calling service.
     pub fn caller(&self) -> &'p str {
-        self.point.scenario.service_name(self.edge.caller)
+        self.point.study.service_name(self.edge.caller)
     }
 
     /// Returns the name of the called service.
     pub fn callee(&self) -> &'p str {
-        self.point.scenario.service_name(self.edge.callee)
+        self.point.study.service_name(self.edge.callee)
     }
 
     /// Returns the mean of a metric with its confidence interval, or `None` if it is unknown.

@@ -89,7 +89,7 @@ impl Series<'_> {
 
     /// Returns the time spans of the temporary faults.
     fn shaded(&self) -> Vec<[f64; 2]> {
-        let incident = self.point.scenario.incident(self.point.policy_index);
+        let incident = self.point.study.incident(self.point.policy_index);
         let spans_ns = incident.into_iter().flat_map(|it| it.temporary_ns);
         spans_ns
             .map(|it| [it.start, it.end].map(|ns| self.to_x(ns)))

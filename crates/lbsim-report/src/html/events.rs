@@ -20,13 +20,13 @@ pub(super) struct Mark {
 
 /// Returns the marks of the scenario whose policies are `points`, in time order.
 pub(super) fn marks(points: &[Point]) -> Vec<Mark> {
-    let events = ServiceEvent::all(&points[0].scenario);
+    let events = ServiceEvent::all(&points[0].study);
     let (ends, starts): (Vec<_>, Vec<_>) = events.into_iter().partition(|it| it.event.is_end);
     let mark = |start: &ServiceEvent| {
         let fault = |it: &ServiceEvent| (it.service, it.event.fault);
         let end = ends.iter().find(|end| fault(end) == fault(start));
         Mark {
-            text: events::describe(&points[0].scenario, start),
+            text: events::describe(&points[0].study, start),
             from_s: seconds(start.event.at_ns),
             to_s: end.map(|end| seconds(end.event.at_ns)),
         }
@@ -36,7 +36,7 @@ pub(super) fn marks(points: &[Point]) -> Vec<Mark> {
 
 /// Renders the table of periods. Returns an empty string if the scenario has no faults.
 pub(super) fn section(points: &[Point]) -> String {
-    let periods = Period::all(&points[0].scenario);
+    let periods = Period::all(&points[0].study);
     if periods.is_empty() {
         return String::new();
     }

@@ -4,7 +4,7 @@ use lbsim_runner::results::Point;
 use serde::Serialize;
 
 use sim_core::metrics::MetricId;
-use sim_core::model::result::{Counts, Outcome};
+use sim_core::model::result::{Counts, RequestOutcome};
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use super::context::ReportContext;
@@ -132,7 +132,7 @@ pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String
     if bins == 0
         || points
             .iter()
-            .any(|point| point.scenario.duration_ns != scenario.duration_ns)
+            .any(|point| point.study.duration_ns != scenario.duration_ns)
     {
         return String::new();
     }
@@ -166,7 +166,7 @@ fn tile(point: &Point, first_bin: usize, bin_count: usize) -> Tile {
     for bin in bins() {
         counts.add(&bin.counts);
         if bin.latency_p99_ns > 0 {
-            let ok = bin.counts.count(Outcome::Ok).max(1) as f64;
+            let ok = bin.counts.count(RequestOutcome::Ok).max(1) as f64;
             p99_sum_ns += ok * bin.latency_p99_ns as f64;
             weight += ok;
         }

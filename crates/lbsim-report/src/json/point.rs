@@ -109,7 +109,7 @@ impl PointJson {
             let json = MetricJson::new(metric.unit, point.estimate(metric));
             (metric.name, json)
         };
-        let dependencies = point.scenario.dependencies.iter().zip(point.dependencies());
+        let dependencies = point.study.dependencies.iter().zip(point.dependencies());
         let bound = point.lower_bound();
         let bounded = |metric: &'static Metric| Some((metric.name, bound?.value_ms(metric)?));
         Self {
@@ -120,7 +120,7 @@ impl PointJson {
             verdict: point.verdict(),
             slo: point.slo_verdict(),
             too_short: point.too_short(),
-            duration_s: seconds(point.scenario.duration_ns),
+            duration_s: seconds(point.study.duration_ns),
             suggested_duration_s: point.suggested_duration_ns().map(seconds),
             metrics: metrics.iter().map(entry).collect(),
             dependencies: dependencies

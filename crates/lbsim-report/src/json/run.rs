@@ -46,10 +46,10 @@ impl<'a> RunJson<'a> {
         let metrics = results.reported_metrics();
         let first = &results.points[0];
         Self {
-            name: &first.scenario.name,
-            seed: first.scenario.seed,
+            name: &first.study.name,
+            seed: first.study.seed,
             replications: results.replications(),
-            warmup_s: seconds(first.scenario.warmup_ns),
+            warmup_s: seconds(first.study.warmup_ns),
             warmup_found: first.is_settled.is_some(),
             warmup_too_short_for: unsettled_policies(results),
             expect: assertions,

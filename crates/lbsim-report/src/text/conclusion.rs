@@ -26,7 +26,7 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
     lines.extend(incident::describe_earlier_misses(grid));
     lines.extend(incident::describe_unmeasured_faults(grid));
     lines.extend(incident::describe_hidden_states(grid));
-    let first = &grid.results.points[0].scenario.slo;
+    let first = &grid.results.points[0].study.slo;
     match &capacity {
         Some(Capacity {
             slo,
@@ -39,7 +39,7 @@ pub fn conclude(grid: &Grid<'_>, metric: &Metric) -> Vec<String> {
             ));
         }
         None if (lines.is_empty() || first.is_empty()) && !incident::is_judged(grid.results) => {}
-        _ if grid.points().any(|point| point.scenario.slo != *first) => {}
+        _ if grid.points().any(|point| point.study.slo != *first) => {}
         _ => lines.push(describe_slo(grid, first, capacity.is_some())),
     }
     lines
@@ -125,11 +125,11 @@ pub(super) const fn limit_header(capacity: &Capacity<'_>) -> &'static str {
 
 /// Says which points of a sweep miss the SLO, if they all state one.
 fn describe_misses(grid: &Grid<'_>) -> Option<String> {
-    if !grid.results.is_grid || grid.points().any(|point| point.scenario.slo.is_empty()) {
+    if !grid.results.is_grid || grid.points().any(|point| point.study.slo.is_empty()) {
         return None;
     }
-    let misses = |point: &Point| !meets_slo(point, &point.scenario.slo);
-    let may_miss = |point: &Point| point.may_miss(&point.scenario.slo);
+    let misses = |point: &Point| !meets_slo(point, &point.study.slo);
+    let may_miss = |point: &Point| point.may_miss(&point.study.slo);
     Some(
         match (
             incident::name_points(grid, misses),

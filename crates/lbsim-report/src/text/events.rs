@@ -3,7 +3,7 @@
 use crate::analysis::comparison::Reading;
 use crate::analysis::events::{Period, PeriodSummary, ServiceEvent};
 use lbsim_runner::results::Point;
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
@@ -59,7 +59,7 @@ fn is_lowest_p99_passed_over(summaries: &[PeriodSummary]) -> bool {
 
 /// Describes each fault of a period on one line, with the time until the load balancers noticed it.
 pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
-    let front = &points[0].scenario;
+    let front = &points[0].study;
     let mut lines = Vec::new();
     for fault in &period.faults {
         let text = describe_fault(front, period, fault, front.window().start);
@@ -81,7 +81,7 @@ pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
 /// Describes each fault on one line, if all `points` have the same faults.
 pub fn describe_common_faults(points: &[Point]) -> Vec<String> {
     let describe = |point: &Point| {
-        let front = &point.scenario;
+        let front = &point.study;
         let mut lines = Vec::new();
         for period in Period::all(front) {
             let starts = period.faults.iter().filter(|it| !it.event.is_end);
@@ -105,7 +105,7 @@ fn describe_notice(seconds: Option<f64>) -> Option<String> {
 }
 
 /// Describes an event in a few words, after the name of its service if that is a dependency.
-pub fn describe(front: &Model, ServiceEvent { service, event, .. }: &ServiceEvent) -> String {
+pub fn describe(front: &Scenario, ServiceEvent { service, event, .. }: &ServiceEvent) -> String {
     let text = event.describe(front.service(*service));
     match service {
         0 => text,
@@ -115,7 +115,7 @@ pub fn describe(front: &Model, ServiceEvent { service, event, .. }: &ServiceEven
 
 /// Describes a fault with its length, and with its start unless that is `shown_start_ns`.
 fn describe_fault(
-    front: &Model,
+    front: &Scenario,
     period: &Period,
     start: &ServiceEvent,
     shown_start_ns: Nanos,
@@ -145,7 +145,7 @@ fn rounded_seconds(ns: Nanos) -> f64 {
 }
 
 /// Returns the cells that name a period.
-fn label(period: &Period, front: &Model) -> [String; 2] {
+fn label(period: &Period, front: &Scenario) -> [String; 2] {
     let faults = period.faults.iter();
     let mut lines: Vec<_> = faults
         .map(|it| describe_fault(front, period, it, period.time_ns.start))
@@ -235,7 +235,7 @@ fn with_policy_columns(
     summaries: &[Vec<PeriodSummary>],
 ) -> Table {
     let to_row = |period| {
-        let [time, faults] = label(period, &points[0].scenario);
+        let [time, faults] = label(period, &points[0].study);
         [time, faults, noticed(period, &points[0])]
     };
     let mut columns = label_columns(&periods.iter().map(to_row).collect::<Vec<_>>());
@@ -259,7 +259,7 @@ fn with_policy_rows(
 ) -> Table {
     let (mut labels, mut rows) = (Vec::new(), Vec::new());
     for (period, summaries) in periods.iter().zip(summaries) {
-        let [time, faults] = label(period, &points[0].scenario);
+        let [time, faults] = label(period, &points[0].study);
         labels.push([time, faults, String::new()]);
         rows.push(None);
         for (point, summary) in points.iter().zip(summaries) {

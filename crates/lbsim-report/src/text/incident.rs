@@ -73,15 +73,8 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
     let times = grid.points().filter_map(|point| point.estimate(metric));
     let longest = times.max_by(|a, b| a.mean.total_cmp(&b.mean))?;
     let time = metrics::format_with_unit(metric, longest);
-    let has_several = |point: &Point| {
-        point
-            .scenario
-            .events()
-            .iter()
-            .filter(|it| !it.is_end)
-            .count()
-            > 1
-    };
+    let has_several =
+        |point: &Point| point.study.events().iter().filter(|it| !it.is_end).count() > 1;
     let (how, fault) = if grid.points().any(has_several) {
         (" for good", "first fault")
     } else {
@@ -100,7 +93,7 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
 
 /// Says which points miss the SLO even without their fault.
 pub(super) fn describe_earlier_misses(grid: &Grid<'_>) -> Option<String> {
-    if !is_judged(grid.results) && grid.points().all(|point| point.scenario.slo.is_empty()) {
+    if !is_judged(grid.results) && grid.points().all(|point| point.study.slo.is_empty()) {
         return None;
     }
     let names = name_points(grid, Point::misses_slo_before_fault)?;
@@ -113,10 +106,10 @@ pub(super) fn describe_earlier_misses(grid: &Grid<'_>) -> Option<String> {
 /// Says that a stated warm-up hides the start of a fault. One at 0 s is a part of the setup.
 pub(super) fn describe_unmeasured_faults(grid: &Grid<'_>) -> Option<String> {
     let names = name_points(grid, |point| {
-        let scenario = &point.scenario;
-        let services = (0..scenario.service_count()).map(|number| scenario.service(number));
+        let study = &point.study;
+        let services = (0..study.service_count()).map(|number| study.service(number));
         let mut faults = services.flat_map(|service| &service.faults);
-        faults.any(|fault| (1..scenario.warmup_ns).contains(&fault.at_ns))
+        faults.any(|fault| (1..study.warmup_ns).contains(&fault.at_ns))
     })?;
     Some(state_for(
         "The start of a fault is in the warm-up, and is not measured",
@@ -207,9 +200,9 @@ pub fn suggest_longer_run(results: &Results) -> Option<String> {
     };
     let points = results.points.iter().filter(is_open);
     let longer_ns = |point: &Point| {
-        let scenario = &point.scenario;
-        let default_ns = scenario.default_duration_ns(point.policy_index);
-        default_ns.max(scenario.duration_ns.saturating_mul(LONGER_RUN_FACTOR))
+        let study = &point.study;
+        let default_ns = study.default_duration_ns(point.policy_index);
+        default_ns.max(study.duration_ns.saturating_mul(LONGER_RUN_FACTOR))
     };
     let longer = format_duration(points.map(longer_ns).max()?);
     is_judged(results)

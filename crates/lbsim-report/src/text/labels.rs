@@ -5,7 +5,7 @@ use crate::analysis::dependencies::fault_name;
 use lbsim_runner::results::Point;
 use lbsim_runner::sweep::file::FAULTS;
 use lbsim_runner::sweep::values::parse_value;
-use sim_core::config::{Fault, Model, PolicyConfig};
+use sim_core::config::{Fault, PolicyConfig, Scenario};
 use sim_core::settings::{TomlNode, Value, join};
 use sim_core::util::format::unique;
 
@@ -14,7 +14,7 @@ const MAX_VALUE_CHARS: usize = 24;
 
 /// Names an axis of a grid in words. An uncommon axis keeps its key.
 pub fn axis<'k>(key: &'k str, grid: &Grid<'_>) -> &'k str {
-    let has_one_group = grid.points().all(|point| point.scenario.servers.len() == 1);
+    let has_one_group = grid.points().all(|point| point.study.servers.len() == 1);
     match key {
         "nodes.count" => "load balancers",
         "heartbeat.interval" => "heartbeat interval",
@@ -63,7 +63,7 @@ pub fn point(grid: &Grid<'_>, dimensions: &[&Dimension<'_>], point: &Point) -> S
 }
 
 /// Returns the kind of each fault of a scenario.
-pub fn fault_kinds(scenario: &Model) -> Vec<String> {
+pub fn fault_kinds(scenario: &Scenario) -> Vec<String> {
     let names = scenario.faults.iter().map(fault_name);
     names.map(str::to_owned).collect()
 }
@@ -73,9 +73,9 @@ pub fn fault_kinds(scenario: &Model) -> Vec<String> {
 fn name_faults(grid: &Grid<'_>, axis: &Dimension<'_>, value: &str) -> Option<String> {
     let scenario = |value: &str| {
         let point = grid.points().find(|point| axis.value_of(point) == value)?;
-        Some(&point.scenario.model)
+        Some(&point.study.scenario)
     };
-    let settings = |scenario: &Model| -> Vec<Vec<String>> {
+    let settings = |scenario: &Scenario| -> Vec<Vec<String>> {
         let written = scenario.to_value();
         let tables = written.get(FAULTS).map_or(&[][..], |it| it.items());
         let list = |(fault, table): (&Fault, &TomlNode)| {

@@ -149,8 +149,8 @@ fn describe_short_runs(points: &[&Point]) -> Option<String> {
     let mut marked = points.to_vec();
     marked.retain(|point| is_too_short(point));
     let is_at_capacity = |point: &&Point| {
-        let scenario = &point.scenario;
-        !scenario.is_autoscaled() && scenario.offered_per_s() >= Some(scenario.capacity_per_s())
+        let study = &point.study;
+        !study.is_autoscaled() && study.offered_per_s() >= Some(study.capacity_per_s())
     };
     if !marked.is_empty() && marked.iter().all(is_at_capacity) {
         return Some(format!(
@@ -165,7 +165,7 @@ fn describe_short_runs(points: &[&Point]) -> Option<String> {
     // The scenario may state a warm-up, which would not grow with the duration.
     let warmup_ns = marked
         .iter()
-        .map(|point| point.scenario.warmup_ns)
+        .map(|point| point.study.warmup_ns)
         .max()?
         .max(duration_ns / 10);
     let [duration, warmup] = [duration_ns, warmup_ns].map(format_duration);
@@ -181,7 +181,7 @@ fn describe_short_runs(points: &[&Point]) -> Option<String> {
 
 /// Warns if the runs differ in length, and that changes one of the `shown` metrics.
 fn describe_unequal_runs(points: &[&Point], shown: &[&Metric]) -> Option<String> {
-    let durations_ns = points.iter().map(|point| point.scenario.duration_ns);
+    let durations_ns = points.iter().map(|point| point.study.duration_ns);
     let [shortest, longest] =
         [durations_ns.clone().min()?, durations_ns.max()?].map(number::duration);
     let depends = |metric: &&&Metric| {
@@ -490,8 +490,8 @@ impl Builder<'_> {
     fn judge(&self, point: &Point) -> Option<Judgment> {
         let slo = match self.capacity {
             Some(capacity) => &capacity.slo,
-            None if point.scenario.slo.is_empty() => return None,
-            None => &point.scenario.slo,
+            None if point.study.slo.is_empty() => return None,
+            None => &point.study.slo,
         };
         Some(match point.judge(slo) {
             SloVerdict::Met if point.may_miss(slo) => Judgment::PossiblyMet,
@@ -720,10 +720,7 @@ fn highest_utilization(point: &Point) -> Option<String> {
     let utilization = percentage(utilization);
     // Tier 0 is the front tier, and the dependencies follow.
     Some(match tier.checked_sub(1) {
-        Some(index) => format!(
-            "{utilization} ({})",
-            point.scenario.dependencies[index].name
-        ),
+        Some(index) => format!("{utilization} ({})", point.study.dependencies[index].name),
         None => utilization,
     })
 }

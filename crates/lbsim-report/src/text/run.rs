@@ -58,7 +58,7 @@ impl RunScreen<'_> {
     /// would mix them. `--metric` and `--verbose` show both.
     pub fn render(self) -> String {
         let (results, points) = (self.results, &self.results.points);
-        let (scenario, shown) = (&points[0].scenario, metrics::shown(results));
+        let (scenario, shown) = (&points[0].study, metrics::shown(results));
         let all: Vec<&Point> = points.iter().collect();
         let mut setup = if self.is_verbose {
             scenario::summary(scenario).rows("Rate", scenario::describe_measured_rate(&all))
@@ -130,7 +130,7 @@ fn per_policy(points: &[Point], describe: fn(&Point) -> Option<String>) -> Vec<S
 }
 
 fn describe_slo(point: &Point) -> Option<String> {
-    if point.scenario.slo.is_empty() {
+    if point.study.slo.is_empty() {
         return None;
     }
     let verdict = point.slo_verdict()?;
@@ -241,11 +241,11 @@ pub fn describe_session_moves(per_session: f64) -> Option<String> {
 }
 
 fn describe_scaling(point: &Point) -> Option<String> {
-    if !point.scenario.is_autoscaled() {
+    if !point.study.is_autoscaled() {
         return None;
     }
     let peak = number::count(point.mean(MetricId::ServersMax)?);
-    let most = point.scenario.server_count();
+    let most = point.study.server_count();
     let mut text = format!("the fleet peaks at {peak} of at most {most} servers.");
     let shortage_s = point.mean(MetricId::OverloadedS)?;
     if shortage_s > 0.0 {
@@ -358,7 +358,7 @@ fn metric_table(results: &Results) -> Table {
     let points = &results.points;
     let mut selected = results.without_unused(results.all_metrics());
     selected.retain(|metric| points.iter().any(|point| point.mean(*metric).is_some()));
-    let zones = points[0].scenario.zone_names();
+    let zones = points[0].study.zone_names();
     let zone_rows = || {
         let zones = zones.iter().take(MAX_ZONES).enumerate();
         zones.flat_map(|(index, zone)| ZONE_METRICS.map(|(id, get)| (index, zone, id, get)))
@@ -368,7 +368,7 @@ fn metric_table(results: &Results) -> Table {
     let names = Column::text("METRIC", names);
     let column = |point: &Point| {
         let zone_cells = zone_rows().map(|(index, _, id, get)| {
-            let value = |run: &RunResult| get(&columns::zones(&point.scenario, run)[index]);
+            let value = |run: &RunResult| get(&columns::zones(&point.study, run)[index]);
             let read = |estimate| Reading::from_estimate(point, id.metric(), estimate);
             metrics::format_reading(id.metric(), point.estimate_with(value).map(read))
         });

@@ -6,8 +6,8 @@ use crate::analysis::dependencies::{CallWarning, is_unlimited_proxy};
 use lbsim_runner::results::Point;
 use lbsim_runner::study::Study;
 use sim_core::config::{
-    Arrivals, Avoid, Bottleneck, EjectionCap, FaultKind, HealthConfig, Model, OutlierAction,
-    PolicyConfig, RequestKind, ServerGroup, StickyBy,
+    Arrivals, Avoid, Bottleneck, EjectionCap, FaultKind, HealthConfig, OutlierAction, PolicyConfig,
+    RequestKind, Scenario, ServerGroup, StickyBy,
 };
 use sim_core::metrics::{MetricId, memory};
 use sim_core::settings::one_of::SettingsEnum;
@@ -27,18 +27,18 @@ const MIN_NOTABLE_PEAK: f64 = 0.01;
 const MAX_LINES: usize = 12;
 
 /// Describes a simulated scenario in a few rows. `size` is its [`common_setup`].
-pub fn overview(scenario: &Study, size: &str) -> Facts {
+pub fn overview(study: &Study, size: &str) -> Facts {
     Facts::new()
-        .row("Scenario", format!("{}: {size}", scenario.name))
-        .rows("Services", services::overview(scenario))
-        .rows("Capacity", services::describe_capacity(scenario))
-        .rows("Load", describe_load_peaks(scenario))
-        .rows("Warning", describe_mistakes(scenario))
+        .row("Scenario", format!("{}: {size}", study.name))
+        .rows("Services", services::overview(study))
+        .rows("Capacity", services::describe_capacity(study))
+        .rows("Load", describe_load_peaks(study))
+        .rows("Warning", describe_mistakes(study))
 }
 
 /// Describes in one line what `points` have in common: the fleet, the load and the runs.
 pub fn common_setup(points: &[&Point]) -> String {
-    let scenarios: Vec<_> = points.iter().map(|point| &point.scenario.model).collect();
+    let scenarios: Vec<_> = points.iter().map(|point| &point.study.scenario).collect();
     let scenarios = &scenarios[..];
     let mut parts = describe_size(scenarios);
     parts.extend(describe_measured_rate(points));
@@ -60,11 +60,11 @@ pub fn common_setup(points: &[&Point]) -> String {
 
 /// Describes the request rate that closed-loop clients reached. Returns `None` if there are none.
 pub(super) fn describe_measured_rate(points: &[&Point]) -> Option<String> {
-    if points.iter().any(|it| count_clients(&it.scenario) == 0) {
+    if points.iter().any(|it| count_clients(&it.study) == 0) {
         return None;
     }
     let rates = points.iter().filter_map(|point| {
-        let window = point.scenario.window();
+        let window = point.study.window();
         Some(point.mean(MetricId::Arrived)? / seconds(window.end - window.start))
     });
     let low = number::count(rates.clone().reduce(f64::min)?);
@@ -76,14 +76,14 @@ pub(super) fn describe_measured_rate(points: &[&Point]) -> Option<String> {
 }
 
 /// Returns the number of closed-loop clients. Their rate depends on the latency, so only a run tells it.
-fn count_clients(scenario: &Model) -> u64 {
+fn count_clients(scenario: &Scenario) -> u64 {
     let loops = scenario.closed_loops().flatten();
     loops.map(|it| u64::from(it.clients)).sum()
 }
 
 /// Describes the speed of each server group of a sweep. Returns `None` unless all its scenarios
 /// have the same groups and their service times are known.
-pub(super) fn common_groups(scenarios: &[&Model]) -> Option<String> {
+pub(super) fn common_groups(scenarios: &[&Scenario]) -> Option<String> {
     let groups = common(scenarios, |scenario| {
         let groups = scenario.servers.iter();
         let groups = groups.map(|group| (group.count, group.service_time.mean_ns() / group.speed));
@@ -99,19 +99,19 @@ pub(super) fn common_groups(scenarios: &[&Model]) -> Option<String> {
 }
 
 /// Describes the faults of a sweep. Returns no lines unless all its scenarios have the same.
-pub(crate) fn common_faults(scenarios: &[&Model]) -> Vec<String> {
+pub(crate) fn common_faults(scenarios: &[&Scenario]) -> Vec<String> {
     truncate(common(scenarios, tiers::describe_faults).unwrap_or_default())
 }
 
 /// Returns a property of the scenarios if it is the same in all of them.
-fn common<T: PartialEq>(scenarios: &[&Model], property: fn(&Model) -> T) -> Option<T> {
+fn common<T: PartialEq>(scenarios: &[&Scenario], property: fn(&Scenario) -> T) -> Option<T> {
     let mut values = scenarios.iter().map(|scenario| property(scenario));
     let first = values.next()?;
     values.all(|value| value == first).then_some(first)
 }
 
 /// Lists the load balancers, the servers and the load, as far as the scenarios agree on them.
-fn describe_size(scenarios: &[&Model]) -> Vec<String> {
+fn describe_size(scenarios: &[&Scenario]) -> Vec<String> {
     let nodes = common(scenarios, |scenario| scenario.nodes.count);
     let servers = common(scenarios, services::describe_size);
     let dependencies = common(scenarios, |scenario| scenario.dependencies.len());
@@ -131,7 +131,7 @@ fn describe_size(scenarios: &[&Model]) -> Vec<String> {
                 common(scenarios, describe_mean_load)
             }
             Some(_) => Some(describe_mean_load(scenarios[0])),
-            None => common(scenarios, Model::offered_per_s)
+            None => common(scenarios, Scenario::offered_per_s)
                 .flatten()
                 .map(number::rate),
         },
@@ -141,65 +141,62 @@ fn describe_size(scenarios: &[&Model]) -> Vec<String> {
 
 /// Describes a scenario in full. The rows include the load relative to the capacity, the targets of
 /// the faults, and the limits that affect results even if they are defaults.
-pub fn summary(scenario: &Study) -> Facts {
-    let Model {
+pub fn summary(study: &Study) -> Facts {
+    let Scenario {
         seed,
         engine,
         policies,
         ..
-    } = &scenario.model;
-    let warmup = if scenario.warmup_auto {
+    } = &study.scenario;
+    let warmup = if study.warmup_auto {
         "a warm-up that pilot runs determine".to_owned()
     } else {
-        format!("a warm-up of {}", duration(scenario.warmup_ns))
+        format!("a warm-up of {}", duration(study.warmup_ns))
     };
     let runs = [
-        format!("{}, seed {seed}", describe_replications(scenario)),
-        format!(
-            "{} each, including {warmup}",
-            duration(scenario.duration_ns)
-        ),
+        format!("{}, seed {seed}", describe_replications(study)),
+        format!("{} each, including {warmup}", duration(study.duration_ns)),
     ];
-    let round_trip = duration(scenario.network.round_trip_ns().round() as Nanos);
+    let round_trip = duration(study.network.round_trip_ns().round() as Nanos);
     let network =
         format!("{round_trip} round trip between load balancer and server (`network.node_server`)");
     // The concurrency and the service time of a proxy say nothing about the system.
-    let groups = scenario
+    let groups = study
         .servers
         .iter()
         .enumerate()
-        .filter(|_| !is_unlimited_proxy(scenario));
-    let groups = groups.flat_map(|(index, group)| describe_group(scenario, index, group));
-    let load = once(describe_mean_load(scenario)).chain(describe_load_peaks(scenario));
+        .filter(|_| !is_unlimited_proxy(study));
+    let groups = groups.flat_map(|(index, group)| describe_group(study, index, group));
+    let load = once(describe_mean_load(study)).chain(describe_load_peaks(study));
     let policy_names: Vec<&str> = policies.iter().map(PolicyConfig::name).collect();
-    let proxies = (0..policies.len()).filter_map(|policy| describe_proxy(scenario, policy));
+    let proxies = (0..policies.len()).filter_map(|policy| describe_proxy(study, policy));
     let mut facts = Facts::new()
-        .row("Scenario", &scenario.name)
-        .row("Fleet", describe_fleet(scenario))
+        .row("Scenario", &study.name)
+        .row("Fleet", describe_fleet(study))
         .rows("Servers", truncate(groups))
-        .rows("Zones", truncate(describe_zones(scenario)))
-        .rows("Services", services::summary(scenario))
+        .rows("Zones", truncate(describe_zones(study)))
+        .rows("Services", services::summary(study))
         .row("Network", network)
         .rows("Load", load)
         .rows(
             "Requests",
-            truncate(scenario.requests.iter().map(describe_request_kind)),
+            truncate(study.requests.iter().map(describe_request_kind)),
         )
-        .rows("Sessions", describe_stickiness(scenario))
+        .rows("Sessions", describe_stickiness(study))
         .row("Policies", policy_names.join(", "))
         .rows("Proxies", proxies)
-        .row("Heartbeats", describe_heartbeats(scenario));
+        .row("Heartbeats", describe_heartbeats(study));
     // Real proxies bring their own retry and health settings, and ignore the scenario's.
-    if has_plain_policy(scenario) {
+    if has_plain_policy(study) {
         facts = facts
-            .append(describe_attempts(scenario))
-            .rows("Detection", describe_failure_handling(scenario));
+            .append(describe_attempts(study))
+            .rows("Detection", describe_failure_handling(study));
     }
     let [tick, quantum] = [engine.tick_ns, engine.quantum_ns].map(duration);
-    let bounds = scenario.expect.len() as u64;
+    let bounds = study.expect.len() as u64;
     facts
-        .rows("Faults", truncate(tiers::describe_faults(scenario)))
-        .rows("Warning", describe_mistakes(scenario))
+        .rows("Faults", truncate(tiers::describe_faults(study)))
+        .rows("Warning", describe_mistakes(study))
         .rows("Runs", runs)
         .rows(
             "Checks",
@@ -209,24 +206,24 @@ pub fn summary(scenario: &Study) -> Facts {
             "Engine",
             format!("time step {tick}, control interval {quantum}"),
         )
-        .row("Memory", describe_memory_use(scenario))
+        .row("Memory", describe_memory_use(study))
 }
 
 /// Returns whether any policy is a plain algorithm rather than a real proxy.
-fn has_plain_policy(scenario: &Model) -> bool {
+fn has_plain_policy(scenario: &Scenario) -> bool {
     scenario
         .policies
         .iter()
         .any(|policy| policy.system().is_none())
 }
 
-fn describe_replications(scenario: &Study) -> String {
+fn describe_replications(study: &Study) -> String {
     let Study {
         replications,
         replications_max,
         target: targets,
         ..
-    } = scenario;
+    } = study;
     if targets.is_empty() {
         return pluralize((*replications).into(), "replication");
     }
@@ -239,7 +236,7 @@ fn describe_replications(scenario: &Study) -> String {
     )
 }
 
-fn describe_fleet(scenario: &Model) -> String {
+fn describe_fleet(scenario: &Scenario) -> String {
     let capacity = services::describe_capacity(scenario);
     format!(
         "{}, {}, capacity {}",
@@ -250,7 +247,7 @@ fn describe_fleet(scenario: &Model) -> String {
 }
 
 /// Describes the mean request rate: `28,000 req/s (70% of capacity)`, or `50 closed-loop clients`.
-fn describe_mean_load(scenario: &Model) -> String {
+fn describe_mean_load(scenario: &Scenario) -> String {
     if let clients @ 1.. = count_clients(scenario) {
         let clients = pluralize(clients, "closed-loop client");
         return match scenario.open_loop_per_s() {
@@ -265,7 +262,7 @@ fn describe_mean_load(scenario: &Model) -> String {
     })
 }
 
-fn describe_rate(scenario: &Model, rate: f64) -> String {
+fn describe_rate(scenario: &Scenario, rate: f64) -> String {
     let share = rate / scenario.capacity_per_s();
     let capacity = match share >= 1.0 {
         _ if scenario.is_autoscaled() => "initial capacity",
@@ -280,7 +277,7 @@ fn describe_rate(scenario: &Model, rate: f64) -> String {
 }
 
 /// Describes a notable peak of the load, and any zone that is overloaded.
-fn describe_load_peaks(scenario: &Model) -> Vec<String> {
+fn describe_load_peaks(scenario: &Scenario) -> Vec<String> {
     let (Some(rate), 0) = (scenario.offered_per_s(), count_clients(scenario)) else {
         return Vec::new();
     };
@@ -303,7 +300,7 @@ fn describe_load_peaks(scenario: &Model) -> Vec<String> {
     lines
 }
 
-fn describe_heartbeats(scenario: &Model) -> String {
+fn describe_heartbeats(scenario: &Scenario) -> String {
     let heartbeat = &scenario.heartbeat;
     if !has_plain_policy(scenario) {
         return "none (real proxies do not use them)".to_owned();
@@ -326,7 +323,7 @@ fn describe_heartbeats(scenario: &Model) -> String {
     )
 }
 
-fn describe_memory_use(scenario: &Model) -> String {
+fn describe_memory_use(scenario: &Scenario) -> String {
     let estimate = memory::estimate(scenario);
     let [total, views, queues] = [
         estimate.total_bytes,
@@ -368,7 +365,7 @@ fn describe_request_kind(kind: &RequestKind) -> String {
 }
 
 /// Describes a server group: a line with its size, and indented lines with its behavior.
-fn describe_group(scenario: &Model, index: usize, group: &ServerGroup) -> Vec<String> {
+fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> Vec<String> {
     let name = (group.name.as_ref()).map_or_else(String::new, |name| format!("{name}: "));
     let queue = group
         .backlog
@@ -414,7 +411,7 @@ fn describe_group(scenario: &Model, index: usize, group: &ServerGroup) -> Vec<St
 }
 
 /// Describes the cores of a group's servers, and which resource limits their throughput.
-fn describe_cpu(scenario: &Model, group: &ServerGroup) -> Option<String> {
+fn describe_cpu(scenario: &Scenario, group: &ServerGroup) -> Option<String> {
     let (cores, cpu_ns) = group.behavior.cores.zip(group.behavior.cpu_time_ns)?;
     let unit = if cores > 1.0 { "cores" } else { "core" };
     let bottleneck = match scenario.server_capacity(group).bottleneck() {
@@ -429,7 +426,7 @@ fn describe_cpu(scenario: &Model, group: &ServerGroup) -> Option<String> {
 }
 
 /// Describes how fast the servers of a group work.
-fn describe_speed(scenario: &Model, group: &ServerGroup) -> Vec<String> {
+fn describe_speed(scenario: &Scenario, group: &ServerGroup) -> Vec<String> {
     let mean = format_rounded_duration(group.service_time.mean_ns() / group.speed);
     let latencies = scenario.unqueued_latencies(group);
     if latencies.is_some() && !group.behavior.calls.is_empty() {
@@ -449,7 +446,7 @@ fn describe_speed(scenario: &Model, group: &ServerGroup) -> Vec<String> {
 }
 
 /// Describes the load balancers and servers in each zone, and the rule for routing between zones.
-fn describe_zones(scenario: &Model) -> impl Iterator<Item = String> {
+fn describe_zones(scenario: &Scenario) -> impl Iterator<Item = String> {
     let (mut servers, nodes) = (scenario.server_zones(), scenario.node_zones());
     servers.truncate(scenario.configured_count() as usize);
     let names = scenario.zone_names();
@@ -471,7 +468,7 @@ fn describe_zones(scenario: &Model) -> impl Iterator<Item = String> {
 
 /// Describes the failure detection, retries and connections of a real proxy, in several lines.
 /// Returns `None` if the policy is a plain algorithm.
-fn describe_proxy(scenario: &Model, policy: usize) -> Option<String> {
+fn describe_proxy(scenario: &Scenario, policy: usize) -> Option<String> {
     let name = scenario.policies[policy].name();
     let (system, variant) = scenario.policies[policy].system()?;
     let general_zones = &scenario.zones;
@@ -504,7 +501,7 @@ fn describe_proxy(scenario: &Model, policy: usize) -> Option<String> {
     Some(lines.join("\n  "))
 }
 
-fn describe_stickiness(scenario: &Model) -> Option<&'static str> {
+fn describe_stickiness(scenario: &Scenario) -> Option<&'static str> {
     Some(match scenario.sticky.as_ref()?.by {
         StickyBy::Cookie => "sticky by cookie (`sticky.by`)",
         StickyBy::Table => "sticky by a table in each load balancer (`sticky.by`)",
@@ -512,7 +509,7 @@ fn describe_stickiness(scenario: &Model) -> Option<&'static str> {
 }
 
 /// Warns of settings that are valid but probably do not do what the user wants.
-pub fn describe_mistakes(scenario: &Model) -> Vec<String> {
+pub fn describe_mistakes(scenario: &Scenario) -> Vec<String> {
     let names = |include: fn(&PolicyConfig) -> bool| {
         let policies = scenario.policies.iter().filter(|policy| include(policy));
         policies
@@ -566,7 +563,7 @@ pub fn describe_mistakes(scenario: &Model) -> Vec<String> {
 }
 
 /// Describes the limits on retries and hedges.
-fn describe_attempts(scenario: &Model) -> Facts {
+fn describe_attempts(scenario: &Scenario) -> Facts {
     let describe = |key: &str, max: u32, budget_ppm: Option<u32>| {
         let budget = budget_ppm.map_or("no budget".to_owned(), |ppm| {
             let share = percentage(f64::from(ppm) / 1e6);
@@ -585,7 +582,7 @@ fn describe_attempts(scenario: &Model) -> Facts {
 }
 
 /// Describes failure detection and the panic threshold. Returns no lines if nothing fails.
-fn describe_failure_handling(scenario: &Model) -> Vec<String> {
+fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
     if scenario.is_fault_free() {
         return Vec::new();
     }
@@ -611,8 +608,8 @@ fn describe_failure_handling(scenario: &Model) -> Vec<String> {
 
 /// Describes how load balancers detect a failed server, and how soon. Returns `None` if they have
 /// no means of detection.
-fn describe_detection(scenario: &Model) -> Option<String> {
-    let Model {
+fn describe_detection(scenario: &Scenario) -> Option<String> {
+    let Scenario {
         health, heartbeat, ..
     } = scenario;
     if scenario.reports.oracle {

@@ -7,7 +7,7 @@ use crate::analysis::dependencies::{
     CallWarning, CapacityLimit, PoolOversubscription, ServiceLoad, TimeoutInversion, is_optional,
     is_unlimited_proxy, max_retries,
 };
-use sim_core::config::{CallsConfig, Edge, Model, WhenBusy};
+use sim_core::config::{CallsConfig, Edge, Scenario, WhenBusy};
 use sim_core::settings::toml_tree::format_key as quote_key;
 use sim_core::util::format::unique;
 use sim_core::util::histogram::LatencyHistogram;
@@ -20,7 +20,7 @@ use crate::format::number::{
 
 /// Describes each service with its policy, timeouts, retries and pools. Returns no lines if there
 /// are no dependencies.
-pub(super) fn overview(front: &Model) -> Vec<String> {
+pub(super) fn overview(front: &Scenario) -> Vec<String> {
     let edges = front.edges();
     let describe = |service: usize| {
         let scenario = front.service(service);
@@ -38,7 +38,7 @@ pub(super) fn overview(front: &Model) -> Vec<String> {
 
 /// Describes each service in full, including its expected load and all its calls. Returns no lines
 /// if there are no dependencies.
-pub(super) fn summary(front: &Model) -> Vec<String> {
+pub(super) fn summary(front: &Scenario) -> Vec<String> {
     if front.dependencies.is_empty() {
         return Vec::new();
     }
@@ -73,7 +73,7 @@ pub(super) fn summary(front: &Model) -> Vec<String> {
 }
 
 /// Returns the numbers of all services, or none if there are no dependencies.
-fn services(front: &Model) -> impl Iterator<Item = usize> {
+fn services(front: &Scenario) -> impl Iterator<Item = usize> {
     (0..front.service_count()).filter(|_| !front.dependencies.is_empty())
 }
 
@@ -88,7 +88,7 @@ fn with_details(headline: String, details: Vec<String>) -> String {
 }
 
 /// Counts the servers of a service: `10 servers`, or `2 proxies`.
-pub(super) fn describe_size(scenario: &Model) -> String {
+pub(super) fn describe_size(scenario: &Scenario) -> String {
     match scenario.configured_count() {
         count if !is_unlimited_proxy(scenario) => pluralize(count.into(), "server"),
         1 => "1 proxy".to_owned(),
@@ -97,7 +97,7 @@ pub(super) fn describe_size(scenario: &Model) -> String {
 }
 
 /// Describes the policies of a service. Those with the same timeouts and retries share a line.
-fn describe_policies(scenario: &Model) -> Vec<String> {
+fn describe_policies(scenario: &Scenario) -> Vec<String> {
     let policies = 0..scenario.policies.len();
     let settings: Vec<String> =
         (policies.map(|index| describe_attempts(scenario, index))).collect();
@@ -111,7 +111,7 @@ fn describe_policies(scenario: &Model) -> Vec<String> {
 }
 
 /// Describes the timeouts and retries of a policy: `timeout 2 s, up to 2 retries (budget 10%)`.
-fn describe_attempts(scenario: &Model, policy: usize) -> String {
+fn describe_attempts(scenario: &Scenario, policy: usize) -> String {
     let attempts = scenario.balancer(policy).attempts;
     let total = (attempts.deadline_ns()).map(|ns| format!("timeout {}", duration(ns)));
     let attempt_ns = attempts.retries.attempt_timeout_ns;
@@ -132,7 +132,7 @@ fn describe_attempts(scenario: &Model, policy: usize) -> String {
     parts.join(", ")
 }
 
-fn describe_network(scenario: &Model) -> String {
+fn describe_network(scenario: &Scenario) -> String {
     let round_trip = duration(scenario.network.round_trip_ns().round() as Nanos);
     format!("network round trip {round_trip}")
 }
@@ -165,7 +165,7 @@ fn describe_idle_latency(latencies: &LatencyHistogram) -> Option<String> {
 
 /// Describes the usual load of a service, and its load with empty caches and with retries. Returns
 /// no lines if the request rate is unknown.
-fn describe_load(front: &Model, service: usize, load: &ServiceLoad) -> Vec<String> {
+fn describe_load(front: &Scenario, service: usize, load: &ServiceLoad) -> Vec<String> {
     let Some(client_per_s) = front.offered_per_s() else {
         return Vec::new();
     };
@@ -187,13 +187,13 @@ fn describe_load(front: &Model, service: usize, load: &ServiceLoad) -> Vec<Strin
 }
 
 /// States the capacity and what limits it. Returns `None` if there are no dependencies.
-pub(super) fn describe_capacity(front: &Model) -> Option<String> {
+pub(super) fn describe_capacity(front: &Scenario) -> Option<String> {
     let capacity = number::rate(front.capacity_per_s());
     Some(format!("{capacity}, limited by {}", describe_limit(front)?))
 }
 
 /// Names the service or the pools that saturate first. Returns `None` if there are no dependencies.
-pub fn describe_limit(front: &Model) -> Option<String> {
+pub fn describe_limit(front: &Scenario) -> Option<String> {
     let CapacityLimit { service, pool_to } = CapacityLimit::find(front)?;
     let index = front.dependency_index(&service);
     Some(match pool_to {

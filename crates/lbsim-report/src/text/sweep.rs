@@ -55,7 +55,7 @@ pub fn screen(grid: &Grid<'_>, is_verbose: bool, footer: Facts) -> String {
     let mut text = wrap(&setup(grid));
     let points = &grid.results.points;
     if is_verbose {
-        let scenarios: Vec<_> = points.iter().map(|point| &point.scenario.model).collect();
+        let scenarios: Vec<_> = points.iter().map(|point| &point.study.scenario).collect();
         let details = Facts::new()
             .rows("Servers", scenario::common_groups(&scenarios))
             .rows("Faults", scenario::common_faults(&scenarios));

@@ -3,7 +3,7 @@
 use crate::analysis::dependencies::is_unlimited_proxy;
 use crate::analysis::tiers::{Calls, Tier};
 use lbsim_runner::results::{Point, Results};
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::edges::EdgeMetric;
 
@@ -25,7 +25,7 @@ pub const LEGEND: &str = "Attempts are per client request, and calls per request
     The p99 of a call includes its retries and its wait for the pool. The pool wait is a mean.";
 
 /// Describes the faults of all tiers. Those of a dependency start with its name.
-pub(super) fn describe_faults(front: &Model) -> Vec<String> {
+pub(super) fn describe_faults(front: &Scenario) -> Vec<String> {
     let mut lines = front.describe_faults();
     for dependency in &front.dependencies {
         let faults = dependency.scenario.describe_faults().into_iter();
@@ -99,9 +99,7 @@ fn service_rows(point: &Point) -> Vec<Vec<String>> {
     let row = |tier: Tier| {
         let cells = SERVICE_METRICS.map(|id| match id {
             // A proxy only waits, so the share of its concurrency in use says nothing.
-            MetricId::Utilization if is_unlimited_proxy(&tier.point.scenario) => {
-                NO_VALUE.to_owned()
-            }
+            MetricId::Utilization if is_unlimited_proxy(&tier.point.study) => NO_VALUE.to_owned(),
             _ => metrics::mean_cell(&tier.point, id.metric()),
         });
         let attempts = format_per_request(tier.attempts_per_request);

@@ -25,8 +25,8 @@ const MONITORS: [(&str, &str); 3] = [
 fn run_with(changes: &[(&str, &str)], options: Options) -> RunResult {
     let changes = changes.iter().map(|&(key, to)| (key.into(), to.into()));
     let changes: Vec<_> = changes.collect();
-    let scenario = Study::parse(FLEET, &changes, &|_| unreachable!()).expect("valid");
-    simulate(&scenario, 0, 0, options, &|_| {}).expect("no trace")
+    let study = Study::parse(FLEET, &changes, &|_| unreachable!()).expect("valid");
+    simulate(&study, 0, 0, options, &|_| {}).expect("no trace")
 }
 
 fn recording() -> Options {

@@ -44,11 +44,11 @@ use std::thread::{self, ScopedJoinHandle};
 use crate::study::Study;
 use serde::Serialize;
 use serde_json::Value;
-use sim_core::config::{ConfigError, Model};
+use sim_core::config::{ConfigError, Scenario};
 use sim_core::engine::simulation::RunError;
 use sim_core::metrics::results::RunMetrics;
 use sim_core::model::node_frame::{Message, NodeFrame};
-use sim_core::model::result::{Frame, Outcome};
+use sim_core::model::result::{Frame, RequestOutcome};
 use sim_core::util::time::{MILLISECOND, Nanos, seconds};
 
 use self::header::{Header, Timeline};
@@ -78,7 +78,7 @@ const MAX_BYTES: f64 = 1e9;
 /// The input for writing an animation.
 pub struct Animation<'a> {
     /// The scenario. An automatic warmup must already be filled in.
-    pub scenario: &'a Study,
+    pub study: &'a Study,
     /// The text of the scenario file, which is copied into the header.
     pub toml: &'a str,
     /// Opens the trace of the scenario.
@@ -100,7 +100,7 @@ enum Trailer {
 }
 
 /// Returns the number of runs in an animation: one per policy, or one for a multi-tier system.
-pub fn run_count(scenario: &Model) -> usize {
+pub fn run_count(scenario: &Scenario) -> usize {
     if scenario.dependencies.is_empty() {
         scenario.policies.len()
     } else {
@@ -109,29 +109,30 @@ pub fn run_count(scenario: &Model) -> usize {
 }
 
 /// Returns the scenario of each tier, from front to back.
-fn tiers(scenario: &Model) -> impl Iterator<Item = &Model> {
+fn tiers(scenario: &Scenario) -> impl Iterator<Item = &Scenario> {
     std::iter::once(scenario).chain(scenario.dependencies.iter().map(|fleet| &fleet.scenario))
 }
 
 /// Returns the simulated time per frame, which is a multiple of the quantum.
-fn frame_ns(scenario: &Model) -> Nanos {
-    let servers = tiers(scenario).map(Model::server_count).sum::<u32>();
+fn frame_ns(scenario: &Scenario) -> Nanos {
+    let servers = tiers(scenario).map(Scenario::server_count).sum::<u32>();
     let ms = if servers < MANY_SERVERS { 50 } else { 100 };
     (ms * MILLISECOND).next_multiple_of(scenario.engine.quantum_ns)
 }
 
-fn frame_count(scenario: &Model) -> u64 {
+fn frame_count(scenario: &Scenario) -> u64 {
     scenario.window().end.div_ceil(frame_ns(scenario))
 }
 
 /// Returns an error if the scenario has too many requests or frames to be animated.
-pub fn size_error(scenario: &Model) -> Option<ConfigError> {
+pub fn size_error(scenario: &Scenario) -> Option<ConfigError> {
     let duration_s = seconds(scenario.duration_ns);
     let requests_per_s = tiers(scenario)
-        .filter_map(Model::offered_per_s)
+        .filter_map(Scenario::offered_per_s)
         .sum::<f64>();
     let requests = requests_per_s * duration_s;
-    let frame_bytes = |fleet: &Model| CLUSTER_BYTES + SERVER_BYTES * fleet.server_count() as usize;
+    let frame_bytes =
+        |fleet: &Scenario| CLUSTER_BYTES + SERVER_BYTES * fleet.server_count() as usize;
     let frame_bytes = tiers(scenario).map(frame_bytes).sum::<usize>() * run_count(scenario);
     let bytes = frame_count(scenario) as f64 * frame_bytes as f64;
     let allowed_fraction = (MAX_REQUESTS / requests).min(MAX_BYTES / bytes);
@@ -155,18 +156,18 @@ pub fn write(
 ) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(1 << 16, out);
     let timeline = Timeline {
-        frame_ns: frame_ns(animation.scenario),
-        frames: frame_count(animation.scenario),
-        runs: run_count(animation.scenario),
+        frame_ns: frame_ns(animation.study),
+        frames: frame_count(animation.study),
+        runs: run_count(animation.study),
     };
-    let header = Header::new(animation.scenario, animation.toml, timeline);
+    let header = Header::new(animation.study, animation.toml, timeline);
     out.write_all(json::to_line(&header).as_bytes())?;
     out.flush()?;
     let records_per_flush = RECORDS_PER_FLUSH
         * if animation.only_policy.is_some() {
             1
         } else {
-            run_count(animation.scenario)
+            run_count(animation.study)
         };
     let (mut written, mut number) = (Ok(()), 0);
     let mut write = |frame: Vec<u8>| {
@@ -207,7 +208,7 @@ fn simulate_all(
     sink: &mut RecordSink<'_>,
 ) -> Vec<RunOutcome> {
     thread::scope(|scope| {
-        let runs = (0..run_count(animation.scenario)).map(|policy| {
+        let runs = (0..run_count(animation.study)).map(|policy| {
             let (sender, frames) = sync_channel(MAX_RECORDS_AHEAD);
             let mut send = move |frame| sender.send(frame).is_ok();
             (
@@ -232,13 +233,11 @@ fn simulate(
     policy: usize,
     sink: &mut RecordSink<'_>,
 ) -> RunOutcome {
-    let Animation {
-        scenario, traces, ..
-    } = *animation;
-    let job = Job::estimate(scenario);
-    let max_threads = (executor.threads / run_count(scenario)).max(1);
+    let Animation { study, traces, .. } = *animation;
+    let job = Job::estimate(study);
+    let max_threads = (executor.threads / run_count(study)).max(1);
     let threads = ((job.cost_ns / WORK_PER_THREAD_NS) as usize).clamp(1, max_threads);
-    let interval_ns = frame_ns(scenario);
+    let interval_ns = frame_ns(study);
     let mut send_all =
         |frames: Vec<Frame>| frames.iter().all(|frame| sink(encode(frame, interval_ns)));
     let frames = FrameSink {
@@ -246,16 +245,16 @@ fn simulate(
         on_frames: &mut send_all,
     };
     let run = with_thread_pool(threads, || {
-        executor.simulate(&job, scenario, policy, threads, traces, Some(frames))
+        executor.simulate(&job, study, policy, threads, traces, Some(frames))
     })?;
     Ok(run.map(|run| {
-        let outcome = Ok(RunMetrics::from_result(scenario, &run));
+        let outcome = Ok(RunMetrics::from_result(study, &run));
         let run = Run {
             replication: run.replication,
             outcome,
             details: None,
         };
-        let scenario = Arc::new(scenario.clone());
+        let scenario = Arc::new(study.clone());
         let point = Point {
             runs: vec![run],
             ..Point::new(scenario, policy, String::new())
@@ -278,7 +277,7 @@ fn encode(frame: &Frame, frame_ns: Nanos) -> Vec<u8> {
         bytes.extend(ms.to_le_bytes());
     }
     let ended = frame.counts.by_outcome.iter().sum::<u64>();
-    let failed = ended - frame.counts.count(Outcome::Ok);
+    let failed = ended - frame.counts.count(RequestOutcome::Ok);
     for count in [failed, ended, frame.counts.arrived, frame.queued] {
         bytes.extend(four_bytes(count));
     }
@@ -346,9 +345,9 @@ mod tests {
         scenario
     }
 
-    fn animation(scenario: &Study) -> Animation<'_> {
+    fn animation(study: &Study) -> Animation<'_> {
         Animation {
-            scenario,
+            study,
             toml: "",
             traces: &|_| Err("no trace".into()),
             only_policy: None,
@@ -386,9 +385,9 @@ mod tests {
             policy = 'least_connections'
             servers = [{ count = 5, concurrency = 2, service_time.constant.mean = '10ms' }]
             faults = [{ at = '1s', fail_fast = { servers = '0..5' } }]";
-        let scenario = Study::parse(toml, &[], &|_| unreachable!()).expect("valid");
+        let study = Study::parse(toml, &[], &|_| unreachable!()).expect("valid");
         let mut bytes = Vec::new();
-        write(&animation(&scenario), &Executor::new(Some(2)), &mut bytes).expect("written");
+        write(&animation(&study), &Executor::new(Some(2)), &mut bytes).expect("written");
         let (header, mut rest) =
             bytes.split_at(bytes.iter().position(|b| *b == b'\n').expect("a line"));
         let header: Value = serde_json::from_slice(header).expect("JSON");
@@ -409,7 +408,7 @@ mod tests {
         );
         assert_eq!(sides[1]["fleet"]["events"][0]["kind"], "fail_fast");
         let mut arrived = [0, 0];
-        for frame in 0..2 * frame_count(&scenario) as usize {
+        for frame in 0..2 * frame_count(&study) as usize {
             let number = |at: usize| u32::from_le_bytes(rest[at..][..4].try_into().expect("four"));
             arrived[frame % 2] += number(20);
             rest = &rest[4 + number(0) as usize..];

@@ -4,7 +4,7 @@
 //! somewhat below the true p99 of the best policy. The ratios are not corrected for this. More
 //! replications reduce the bias.
 
-use sim_core::config::{FaultKind, Model, Slowdown};
+use sim_core::config::{FaultKind, Scenario, Slowdown};
 use sim_core::metrics::MetricId;
 use sim_core::metrics::results::{MetricIndex, RunMetrics};
 use sim_core::util::histogram::LatencyHistogram;
@@ -53,7 +53,7 @@ pub struct Score {
 
 impl Score {
     /// Scores the runs of a policy in `scenario`. Without a run, every request counts as an error.
-    pub fn new(policy: &str, scenario: &Model, runs: &[&RunMetrics]) -> Self {
+    pub fn new(policy: &str, scenario: &Scenario, runs: &[&RunMetrics]) -> Self {
         let mean = |id: MetricId| {
             let index = MetricIndex::resolve(scenario, id.into())?;
             Some(index.estimate(runs.iter().copied())?.mean)
@@ -82,7 +82,7 @@ impl Score {
     }
 }
 
-pub(crate) fn has_wrong_responses(scenario: &Model) -> bool {
+pub(crate) fn has_wrong_responses(scenario: &Scenario) -> bool {
     let mut kinds = scenario.faults.iter().map(|fault| &fault.kind);
     kinds.any(|kind| {
         matches!(

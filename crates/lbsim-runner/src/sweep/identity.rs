@@ -1,4 +1,4 @@
-//! Computes the IDs of runs. An ID is a digest of the [`Model`], which holds only what affects the
+//! Computes the IDs of runs. An ID is a digest of the [`Scenario`], which holds only what affects the
 //! results.
 //!
 //! A stored result therefore stays valid when points are added to a sweep, and is ignored once its
@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use sim_core::config::{Arrivals, Model, PolicyConfig};
+use sim_core::config::{Arrivals, PolicyConfig, Scenario};
 use sim_core::metrics::columns::METRICS;
 
 use crate::digest::{file_digest, value_digest};
@@ -31,8 +31,8 @@ static BINARY_DIGEST: LazyLock<String> = LazyLock::new(|| {
         .unwrap_or_default()
 });
 
-/// Returns the ID of a model that has one policy. `trace` is the digest of its trace file.
-pub fn model_id(scenario: &Model, trace: Option<&str>) -> String {
+/// Returns the ID of a scenario that has one policy. `trace` is the digest of its trace file.
+pub fn scenario_id(scenario: &Scenario, trace: Option<&str>) -> String {
     let mut canonical = scenario.without_inert_settings();
     if let Arrivals::Trace(trace) = &mut canonical.workload.arrivals {
         // The content of the trace matters, but its path does not.
@@ -70,7 +70,7 @@ mod tests {
                 workload.arrivals.poisson.rate = '70%'
                 faults = [{{ at = '1s', fail_fast = {{ servers = '0..1', checks = '{checks}' }} }}]"
             );
-            model_id(
+            scenario_id(
                 &Study::parse(&text, &[], &|_| unreachable!()).expect("valid"),
                 None,
             )
@@ -80,13 +80,13 @@ mod tests {
     }
 
     #[test]
-    fn an_id_depends_on_the_exact_values_of_the_model() {
+    fn an_id_depends_on_the_exact_values_of_the_scenario() {
         let scenario = fixtures::scenario(10, 2, "two_choices", 1_000);
-        let id = model_id(&scenario, None);
-        let changed = |change: fn(&mut Model)| {
+        let id = scenario_id(&scenario, None);
+        let changed = |change: fn(&mut Scenario)| {
             let mut scenario = scenario.clone();
             change(&mut scenario);
-            model_id(&scenario, None)
+            scenario_id(&scenario, None)
         };
         assert_ne!(changed(|s| s.seed = 2), id);
         assert_ne!(
@@ -94,12 +94,12 @@ mod tests {
             id
         );
         // The mean changes by less than a nanosecond.
-        let service = |s: &mut Model| {
+        let service = |s: &mut Scenario| {
             s.servers[0].service_time = ServiceDistribution::Exponential {
                 mean_ns: 10e6 + 0.25,
             };
         };
         assert_ne!(changed(service), id);
-        assert_ne!(model_id(&scenario, Some("00")), id);
+        assert_ne!(scenario_id(&scenario, Some("00")), id);
     }
 }

@@ -39,19 +39,19 @@ impl Shard {
 
 impl Replications {
     /// Returns the rule that a scenario configures.
-    pub fn for_scenario(scenario: &Study) -> Self {
+    pub fn for_scenario(study: &Study) -> Self {
         let locate = |target: &PrecisionTarget| {
             Some((
-                MetricIndex::from_name(scenario, &target.metric)?,
+                MetricIndex::from_name(study, &target.metric)?,
                 target.clone(),
             ))
         };
-        let targets: Vec<_> = scenario.target.iter().filter_map(locate).collect();
-        let min = scenario.replications;
+        let targets: Vec<_> = study.target.iter().filter_map(locate).collect();
+        let min = study.replications;
         let max = if targets.is_empty() {
             min
         } else {
-            scenario.replications_max.max(min)
+            study.replications_max.max(min)
         };
         Self { min, max, targets }
     }
@@ -121,7 +121,7 @@ impl Replications {
 
 #[cfg(test)]
 mod tests {
-    use sim_core::config::Model;
+    use sim_core::config::Scenario;
     use sim_core::util::statistics::stopping_rule::HalfWidth;
 
     use sim_core::metrics::columns::METRICS;
@@ -137,7 +137,7 @@ mod tests {
     /// and all later ones are missing. Runs below `sufficient_length` are too short.
     fn last_requested(targets: usize, values: &[f64], sufficient_length: u32) -> (u32, u32) {
         let metric = METRICS[0].name.to_owned();
-        let location = MetricIndex::from_name(&Model::default(), &metric).expect("a metric");
+        let location = MetricIndex::from_name(&Scenario::default(), &metric).expect("a metric");
         let target = (
             location,
             PrecisionTarget {

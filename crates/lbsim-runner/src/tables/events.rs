@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::metrics::columns::{DETAIL_KEYS, EVENT_COLUMNS, KeyColumn};
 
 use super::{Table, column_names, number_cell};
@@ -41,25 +41,25 @@ pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
     names.extend(EVENT_COLUMNS.iter().map(|column| column.name.to_owned()));
     let mut table = Table::new(results, &names, out)?;
     for (number, point) in results.points.iter().enumerate() {
-        let front: &Model = &point.scenario;
+        let front: &Scenario = &point.study;
         for run in point.details() {
             let dependencies = run.dependencies.iter().map(|result| &**result);
             for (service, result) in [run].into_iter().chain(dependencies).enumerate() {
-                let model = front.service(service);
-                for (index, event) in model.events().iter().enumerate() {
+                let scenario = front.service(service);
+                for (index, event) in scenario.events().iter().enumerate() {
                     let mut cells = vec![
                         point.policy.clone(),
                         run.replication.to_string(),
                         front.service_name(service).to_owned(),
                         event
                             .fault
-                            .map_or("chaos", |fault| model.faults[fault].kind.name())
+                            .map_or("chaos", |fault| scenario.faults[fault].kind.name())
                             .to_owned(),
                         if event.is_end { "end" } else { "start" }.to_owned(),
-                        event.describe(model),
+                        event.describe(scenario),
                     ];
                     for column in EVENT_COLUMNS {
-                        cells.push(match (column.get)(model, result, index) {
+                        cells.push(match (column.get)(scenario, result, index) {
                             Some(f64::INFINITY) => "inf".to_owned(),
                             value => number_cell(value, column.is_integer),
                         });

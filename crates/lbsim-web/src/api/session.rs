@@ -17,7 +17,7 @@ use lbsim_runner::sweep::plan::Plan;
 use lbsim_trace::Traces;
 use serde::Serialize;
 use sim_core::UserError;
-use sim_core::config::{Arrivals, ConfigError, CustomPolicy, Model, PolicyConfig, TraceConfig};
+use sim_core::config::{Arrivals, ConfigError, CustomPolicy, PolicyConfig, Scenario, TraceConfig};
 use sim_core::model::arrivals::TraceSource;
 use sim_core::settings::Value;
 
@@ -122,9 +122,9 @@ impl Session {
             // The assertions may refer to policies that are now left out.
             assign("expect", Value::default()),
         ]);
-        let mut scenario = self.resolve(&document)?;
-        scenario.replace_policies_from(original.model);
-        Ok(scenario)
+        let mut study = self.resolve(&document)?;
+        study.replace_policies_from(original.scenario);
+        Ok(study)
     }
 
     /// Parses a scenario, and checks it like [`Self::resolve`].
@@ -140,12 +140,12 @@ impl Session {
             text.map_err(|error| format!("cannot read {name}: {error}"))
         };
         let is_too_large = Cell::new(false);
-        let check = |scenario: &Study| match &scenario.workload.arrivals {
+        let check = |study: &Study| match &study.workload.arrivals {
             Arrivals::Trace(trace) => {
                 let problem = self.resolve_path(&trace.file).err()?;
                 Some(ConfigError::new("workload.arrivals.trace.file", problem))
             }
-            _ => animation::size_error(scenario).inspect(|_| is_too_large.set(true)),
+            _ => animation::size_error(study).inspect(|_| is_too_large.set(true)),
         };
         let scenario =
             resolve(document, &read_file, &check, &self.custom_policies).map_err(|errors| {
@@ -159,7 +159,7 @@ impl Session {
     }
 
     /// Returns the scenario file against which the path of the scenario's trace is resolved.
-    fn base_file(&self, scenario: &Model) -> PathBuf {
+    fn base_file(&self, scenario: &Scenario) -> PathBuf {
         let referrer = match &scenario.workload.arrivals {
             Arrivals::Trace(trace) => self.referrer_of(&trace.file),
             _ => None,
@@ -179,13 +179,13 @@ impl Session {
     }
 
     /// Plans the runs of a scenario that was parsed from `toml`.
-    pub(super) fn plan(&self, scenario: Study, toml: &str) -> ConfigResult<Plan> {
-        let base_file = self.base_file(&scenario);
+    pub(super) fn plan(&self, study: Study, toml: &str) -> ConfigResult<Plan> {
+        let base_file = self.base_file(&study);
         let inputs = Inputs {
             scenario: toml.to_owned(),
             ..Inputs::default()
         };
-        Plan::for_scenario(scenario, inputs, &base_file)
+        Plan::for_scenario(study, inputs, &base_file)
     }
 
     /// Opens a request trace, if it is an allowed file.

@@ -10,7 +10,7 @@ use lbsim_runner::files::write_atomically;
 use lbsim_runner::study::Study;
 use sim_core::config::Arrivals;
 use sim_core::engine::simulation::{Options, Simulation};
-use sim_core::model::result::{Decision, LoggedRequest, Outcome};
+use sim_core::model::result::{Decision, LoggedRequest, RequestOutcome};
 use sim_core::util::time::Nanos;
 
 use crate::input::ScenarioInput;
@@ -21,9 +21,9 @@ pub const HEADER: &str = "start_s,took_ms,waited_ms,status,server,balancer,key,\
 
 /// Simulates the first replication of the first policy again, and logs its requests in the order in
 /// which they end. Requests that are still in flight at the end of the run are omitted.
-pub fn write(path: &Path, scenario: &Study, input: &ScenarioInput) -> Result<(), StoreError> {
+pub fn write(path: &Path, study: &Study, input: &ScenarioInput) -> Result<(), StoreError> {
     write_atomically(path, |log| {
-        let trace = match &scenario.workload.arrivals {
+        let trace = match &study.workload.arrivals {
             Arrivals::Trace(trace) => Some(input.open_trace(trace)),
             _ => None,
         };
@@ -34,7 +34,7 @@ pub fn write(path: &Path, scenario: &Study, input: &ScenarioInput) -> Result<(),
             decisions: true,
             ..Options::default()
         };
-        let mut simulation = Simulation::new(scenario, 0, 0, options).map_err(io::Error::other)?;
+        let mut simulation = Simulation::new(study, 0, 0, options).map_err(io::Error::other)?;
         writeln!(log, "{HEADER}")?;
         let (mut decisions, mut is_running) = (BTreeMap::new(), true);
         while is_running {
@@ -85,11 +85,11 @@ fn write_line(
         ]
     });
     let status = match outcome {
-        Outcome::Ok => 200,
-        Outcome::Failed => 500,
-        Outcome::Refused | Outcome::Lost => 502,
-        Outcome::Rejected | Outcome::Full | Outcome::InFlight => 503,
-        Outcome::TimedOut => 504,
+        RequestOutcome::Ok => 200,
+        RequestOutcome::Failed => 500,
+        RequestOutcome::Refused | RequestOutcome::Lost => 502,
+        RequestOutcome::Rejected | RequestOutcome::Full | RequestOutcome::InFlight => 503,
+        RequestOutcome::TimedOut => 504,
     };
     let (start_s, start_ns) = (arrived_ns / 1_000_000_000, arrived_ns % 1_000_000_000);
     let (latency, loads) = (milliseconds(end_ns - arrived_ns), loads.join(","));

@@ -19,7 +19,7 @@ use lbsim_runner::sweep::replications::Shard;
 use serde::Serialize;
 use sim_core::UserError;
 
-use crate::commands::pipeline::Outcome;
+use crate::commands::pipeline::CommandResults;
 use crate::terminal::print_status;
 
 /// The maximum number of failed runs that are listed.
@@ -80,8 +80,8 @@ pub fn print_failures(plan: &Plan, runs: &Runs) {
 }
 
 /// Formats the results as one line of JSON.
-pub fn json(outcome: &Outcome<'_>, out: &Path) -> String {
-    let results = &outcome.results;
+pub fn json(command: &CommandResults<'_>, out: &Path) -> String {
+    let results = &command.results;
     let metrics = results.reported_metrics();
     let points = results
         .points
@@ -102,8 +102,8 @@ pub fn json(outcome: &Outcome<'_>, out: &Path) -> String {
         failed: results.failed_runs(),
         points: points.collect(),
         conclusions: ConclusionsJson::new(&Grid::new(results), shown(results)[0]),
-        warnings: outcome.warnings(),
-        why: outcome.explanation.as_ref().map(ExplanationJson::new),
+        warnings: command.warnings(),
+        why: command.explanation.as_ref().map(ExplanationJson::new),
     })
 }
 

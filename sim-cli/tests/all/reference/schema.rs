@@ -34,8 +34,8 @@ fn validator() -> impl Fn(&str) -> Result<(), String> {
 fn every_example_is_valid() {
     let validate = validator();
     for sample in files::samples(SCENARIOS) {
-        let scenario = Study::parse(sample.text, &[], &|name| Err(name.to_owned()));
-        let complete = format!("name = 'x'\n{}", scenario.expect(sample.name).to_toml());
+        let study = Study::parse(sample.text, &[], &|name| Err(name.to_owned()));
+        let complete = format!("name = 'x'\n{}", study.expect(sample.name).to_toml());
         for text in [sample.text, &complete] {
             assert_eq!(validate(text), Ok(()), "{}", sample.name);
         }

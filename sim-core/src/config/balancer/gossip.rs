@@ -1,6 +1,6 @@
 //! The `[gossip]` table: how load balancers share load reports with each other.
 
-use crate::config::{Fanout, Model};
+use crate::config::{Fanout, Scenario};
 use crate::settings::prelude::*;
 use crate::util::time::{MILLISECOND, Nanos};
 
@@ -91,7 +91,7 @@ impl GossipConfig {
     }
 }
 
-impl Model {
+impl Scenario {
     /// Returns whether monitors detect failures and gossip carries only changes of status.
     pub fn has_status_gossip(&self) -> bool {
         let payload = self.gossip.as_ref().map(|gossip| gossip.payload);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::downstream_calls::MAX_CALLS_PER_ENTRY;
 use crate::config::{
-    Arrivals, AttemptConfig, CallsConfig, Dependency, FaultKind, HedgeAfter, Model, ServerGroup,
+    Arrivals, AttemptConfig, CallsConfig, Dependency, FaultKind, HedgeAfter, Scenario, ServerGroup,
     WhenBusy,
 };
 use crate::settings::reader::CallCost;
@@ -21,9 +21,9 @@ use crate::util::time::Nanos;
 /// Number of latencies from which the wait for parallel calls is estimated. It gives the mean to
 /// within about 2%.
 const COST_SAMPLES: u64 = 1 << 11;
-/// Number of latencies that [`Model::idle_latencies`] draws. It gives the p99 to within about 2%.
+/// Number of latencies that [`Scenario::idle_latencies`] draws. It gives the p99 to within about 2%.
 const IDLE_SAMPLES: u64 = 1 << 15;
-/// Number of calls that [`Model::idle_latencies`] draws in all services together, at most. A
+/// Number of calls that [`Scenario::idle_latencies`] draws in all services together, at most. A
 /// large graph gets fewer latencies per service, down to [`COST_SAMPLES`].
 const IDLE_CALL_SAMPLES: u64 = 1 << 19;
 /// Factor by which a fetch takes longer near the capacity than when nothing is queued, as in an
@@ -158,7 +158,7 @@ impl ServerGroup {
     }
 }
 
-impl Model {
+impl Scenario {
     /// Recomputes the expected arrival rate of each dependency and the cost of each call. Call it
     /// after changing the load or a dependency.
     pub fn update_dependency_load(&mut self) {

@@ -4,7 +4,7 @@
 //! `n + 1`. Every caller has a lower number than the services that it calls.
 
 use super::downstream_calls::entry_key;
-use crate::config::{CallsConfig, FRONT, FaultKind, Model, ServerGroup};
+use crate::config::{CallsConfig, FRONT, FaultKind, Scenario, ServerGroup};
 use crate::settings::prelude::join;
 use crate::settings::toml_tree::format_key;
 use crate::util::format::unique;
@@ -40,7 +40,7 @@ impl Edge {
     }
 }
 
-impl Model {
+impl Scenario {
     /// Returns the number of services: the front tier and its dependencies.
     pub const fn service_count(&self) -> usize {
         self.dependencies.len() + 1

@@ -1,6 +1,6 @@
 //! The `[dependency.NAME]` tables: dependencies that servers call in a multi-tier system.
 //!
-//! Each dependency is a [`Model`] of its own, built from its table and the keys that apply to
+//! Each dependency is a [`Scenario`] of its own, built from its table and the keys that apply to
 //! the whole file. The fleets form a directed acyclic graph that starts at the front tier.
 //!
 //! Reading takes two passes. [`discover`] estimates the cost of calling each dependency, which the
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::call_order;
 use crate::config::balancer::proxy_profiles::{self, is_in_tables};
 use crate::config::faults::{Fault, FaultKind};
-use crate::config::scenario::{Model, STUDY_KEYS, check_name};
+use crate::config::scenario::{STUDY_KEYS, Scenario, check_name};
 use crate::config::traffic::load::lookahead_ns;
 use crate::config::traffic::requests::ALL_PPM;
 use crate::config::{CustomPolicy, PolicyConfig};
@@ -41,16 +41,16 @@ pub struct Dependency {
     /// The `NAME` in `[dependency.NAME]`.
     pub name: String,
     /// The dependency's settings. Its arrival rate is the expected rate of calls.
-    pub scenario: Model,
+    pub scenario: Scenario,
     /// The calling services in ascending order: 0 for the front tier, or `n` for
-    /// [`Model::dependencies`]`[n - 1]`. There is at least one, and all precede this dependency.
+    /// [`Scenario::dependencies`]`[n - 1]`. There is at least one, and all precede this dependency.
     pub callers: Vec<usize>,
 }
 
 impl Dependency {
     /// Returns the dependency's table, without the derived arrival rate and the keys that it
     /// inherits from `front`.
-    pub(crate) fn to_value(&self, front: &Model) -> Value {
+    pub(crate) fn to_value(&self, front: &Scenario) -> Value {
         let mut table = self.scenario.to_value();
         table.retain(|key| match key {
             "network" => self.scenario.network != front.network,
@@ -112,7 +112,7 @@ impl DependencyTable {
 
     /// Adds the settings that are derived from other fleets: the warm-up, the engine's time steps,
     /// the arrival rate, and the defaults of the idempotent requests and the load balancers.
-    fn complete(&mut self, front: &Model) {
+    fn complete(&mut self, front: &Scenario) {
         let callers = || self.callers.iter().map(|&caller| front.service(caller));
         let rate = format!("{:?}/s", front.calls_per_s(&self.name, &self.callers));
         if !front.warmup_auto {
@@ -137,7 +137,7 @@ impl DependencyTable {
                 .sum();
             let mut zones = Vec::new();
             if self.has_zones {
-                zones.extend(callers().flat_map(Model::server_zones));
+                zones.extend(callers().flat_map(Scenario::server_zones));
             }
             if (zones.len() as u64) < servers {
                 zones.clear();
@@ -331,7 +331,7 @@ pub(crate) fn discover(
     // Go back to front, because a fleet's cost includes that of its own dependencies.
     for table in discovered.iter_mut().rev() {
         let mut fork = reader.fork();
-        let scenario = Model::read(&mut fork, &table.tree, custom);
+        let scenario = Scenario::read(&mut fork, &table.tree, custom);
         table.has_zones = !scenario.zone_names().is_empty();
         let is_explicit = table.tree.has("heartbeat") || table.tree.has("design");
         if !is_explicit && !scenario.relies_on_heartbeats() {
@@ -364,7 +364,7 @@ pub(crate) fn discover(
 /// Makes all attempts of a request do the same work in each service whose requests differ in the
 /// calls that they cause, unless `is_stated` for that service. A retry would otherwise draw its
 /// calls again, and could succeed without the dependency that its request needs.
-fn repeat_calls_on_retries(front: &mut Model, is_stated: &[bool]) {
+fn repeat_calls_on_retries(front: &mut Scenario, is_stated: &[bool]) {
     let mut calls_differ = vec![false; front.service_count()];
     // Callees have higher numbers, so their edges come first in this order.
     for edge in front.edges().iter().rev() {
@@ -385,7 +385,7 @@ fn repeat_calls_on_retries(front: &mut Model, is_stated: &[bool]) {
 /// tier.
 pub(crate) fn read(
     tables: Vec<DependencyTable>,
-    front: &mut Model,
+    front: &mut Scenario,
     root: &TomlNode,
     reader: &SettingsReader<'_>,
     custom: &[CustomPolicy],
@@ -398,7 +398,7 @@ pub(crate) fn read(
     for mut table in tables {
         table.complete(front);
         let mut reader = reader.fork();
-        let mut scenario = Model::read(&mut reader, &table.tree, custom);
+        let mut scenario = Scenario::read(&mut reader, &table.tree, custom);
         let mut fleet_errors = proxy_profiles::errors(&mut scenario, &table.tree, &mut reader);
         let mut checker = Checker::default();
         check_name(&table.name, &mut checker);
@@ -479,7 +479,7 @@ pub(crate) fn read(
 
 /// Returns an error if `engine.tick` suits the network of the front tier, but is too long for that
 /// of the dependency at `path`.
-fn check_tick(front: &Model, dependency: &Model, path: &str) -> Option<ConfigError> {
+fn check_tick(front: &Scenario, dependency: &Scenario, path: &str) -> Option<ConfigError> {
     let [front_ns, dependency_ns] =
         [front, dependency].map(|fleet| lookahead_ns(&fleet.network, fleet.has_peer_messages()));
     let tick_ns = front.engine.tick_ns;
@@ -492,7 +492,7 @@ fn check_tick(front: &Model, dependency: &Model, path: &str) -> Option<ConfigErr
 }
 
 /// Marks the `dependency` key as known and validates the dependencies. [`read`] and
-/// [`Model::to_value`] do the actual reading and writing.
+/// [`Scenario::to_value`] do the actual reading and writing.
 pub(crate) fn fleet_key(dependencies: &mut Vec<Dependency>, keys: &mut KeyVisitor<'_, '_, '_>) {
     match keys {
         KeyVisitor::Read(reader, section) => drop(section.get(reader, "dependency")),
@@ -535,7 +535,7 @@ fn needs_load_reports(policy: &PolicyConfig) -> bool {
     needs.heartbeats || uses_only_reports || uses_signals
 }
 
-impl Model {
+impl Scenario {
     /// Returns the scenario to simulate for the dependency at `index`. It has its policy's load
     /// balancer settings, this scenario's timing, and a seed of its own.
     #[must_use]

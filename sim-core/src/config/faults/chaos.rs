@@ -6,7 +6,7 @@
 
 use super::{Fault, FaultKind, Inconsistency, PauseTargets, Side, Slowdown};
 use crate::config::fault_schedule::CrashMode;
-use crate::config::{Model, Targets};
+use crate::config::{Scenario, Targets};
 use crate::model::failure::ErrorClass;
 use crate::settings::prelude::*;
 use crate::util::rng::{Purpose, stream, uniform_below};
@@ -58,7 +58,7 @@ fn read_kind(reader: &mut SettingsReader<'_>, item: &Item<'_>) -> Option<FaultKi
 }
 
 /// Returns the faults of one replication: the scheduled ones, followed by the random ones.
-pub fn all_faults(scenario: &Model, replication: u32) -> Vec<Fault> {
+pub fn all_faults(scenario: &Scenario, replication: u32) -> Vec<Fault> {
     let mut faults = scenario.faults.clone();
     let Some(chaos) = &scenario.chaos else {
         return faults;
@@ -112,7 +112,7 @@ pub fn all_faults(scenario: &Model, replication: u32) -> Vec<Fault> {
 /// Builds a fault of the given kind for one target. Returns `None` if the duration is too short or
 /// the fleet too small for that kind.
 fn with_single_target(
-    scenario: &Model,
+    scenario: &Scenario,
     kind: &FaultKind,
     target: u32,
     for_ns: Nanos,

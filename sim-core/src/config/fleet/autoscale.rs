@@ -1,6 +1,6 @@
 //! The `[servers.N.autoscale]` table: adjusts the number of servers in a group to its load.
 
-use crate::config::{Model, ServerGroup};
+use crate::config::{Scenario, ServerGroup};
 use crate::settings::prelude::*;
 use crate::util::time::{Nanos, SECOND};
 
@@ -111,7 +111,7 @@ impl ServerGroup {
     }
 }
 
-impl Model {
+impl Scenario {
     /// Returns whether any group has an autoscaler.
     pub fn is_autoscaled(&self) -> bool {
         self.servers.iter().any(|group| group.autoscale.is_some())
@@ -144,7 +144,7 @@ pub(crate) struct ScaledGroup {
 
 impl ScaledGroup {
     /// Returns the run parameters of every autoscaled group in `scenario`.
-    pub(crate) fn from_scenario(scenario: &Model) -> Vec<Self> {
+    pub(crate) fn from_scenario(scenario: &Scenario) -> Vec<Self> {
         let scaled = scenario.servers.iter().filter_map(|group| {
             let config = group.autoscale?;
             let ranges = scenario

@@ -1,7 +1,7 @@
 //! The two resources of a server, workers and cores, and the throughput that each allows.
 
 use crate::config::traffic::requests;
-use crate::config::{CallsConfig, FaultKind, Model, RequestKind, ServerGroup};
+use crate::config::{CallsConfig, FaultKind, RequestKind, Scenario, ServerGroup};
 use crate::model::cpu::CpuParams;
 use crate::settings::prelude::*;
 use crate::util::time::Nanos;
@@ -89,7 +89,7 @@ impl ServerGroup {
     }
 }
 
-impl Model {
+impl Scenario {
     /// Estimates the capacity of one server in `group`. Its dependencies may allow less.
     pub fn server_capacity(&self, group: &ServerGroup) -> ServerCapacity {
         group.capacity(&self.requests, self.group_miss_ratio(group))

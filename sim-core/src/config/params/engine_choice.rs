@@ -4,9 +4,9 @@
 //! give the same results where both apply.
 
 use crate::config::fault_schedule::CrashMode;
-use crate::config::{FaultKind, Model, OnNoServer, PolicyConfig, ServerBehavior};
+use crate::config::{FaultKind, OnNoServer, PolicyConfig, Scenario, ServerBehavior};
 
-impl Model {
+impl Scenario {
     /// Returns whether load balancers need the general request loop for `policy`.
     ///
     /// In the simple loop, every request ends with its first response, and load balancers use only

@@ -59,7 +59,11 @@ impl Deref for BehaviorParams {
 
 impl BehaviorParams {
     /// Returns `None` for a plain FIFO server at constant speed.
-    pub(super) fn new(scenario: &Model, policy: usize, group: &ServerGroup) -> Option<Box<Self>> {
+    pub(super) fn new(
+        scenario: &Scenario,
+        policy: usize,
+        group: &ServerGroup,
+    ) -> Option<Box<Self>> {
         let behavior = &group.behavior;
         if *behavior == ServerBehavior::default() {
             return None;
@@ -193,8 +197,8 @@ impl BehaviorParams {
     }
 }
 
-/// Returns the index in [`Model::callee_names`] of the dependency of each entry.
-fn callee_indexes(scenario: &Model, entries: &[CallsConfig]) -> Vec<u16> {
+/// Returns the index in [`Scenario::callee_names`] of the dependency of each entry.
+fn callee_indexes(scenario: &Scenario, entries: &[CallsConfig]) -> Vec<u16> {
     let index = |calls: &CallsConfig| {
         let names = scenario.callee_names();
         names.iter().take_while(|name| **name != calls.to).count() as u16

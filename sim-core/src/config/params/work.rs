@@ -3,7 +3,7 @@
 
 use super::RunParams;
 use crate::config::traffic::requests::ALL_PPM;
-use crate::config::{BadResponse, Model};
+use crate::config::{BadResponse, Scenario};
 use crate::messages::work::{Work, WorkFormat};
 use crate::model::distribution::ServiceSampler;
 use crate::model::origin::Origin;
@@ -13,7 +13,7 @@ use crate::util::time::Nanos;
 
 /// Returns what the work of a request means in a valid scenario. Validation rejects a cache
 /// together with traced service times, handshakes, or request kinds.
-pub(super) fn format(scenario: &Model) -> WorkFormat {
+pub(super) fn format(scenario: &Scenario) -> WorkFormat {
     if scenario.has_cache() {
         WorkFormat::Keyed
     } else if scenario.workload.has_traced_service_times() {
@@ -39,7 +39,7 @@ pub(crate) struct KindParams {
 }
 
 /// Returns the run parameters of each request kind, followed by those of the default kind.
-pub(crate) fn kinds(scenario: &Model) -> Vec<KindParams> {
+pub(crate) fn kinds(scenario: &Scenario) -> Vec<KindParams> {
     let (mut shares_ppm, mut clients_end) = (0, 0_u32);
     let kinds = scenario
         .closed_loops()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::config::balancer::subset::PrioritiesConfig;
 use crate::config::fault_schedule::{NodeChange, Planned};
-use crate::config::{Model, NetworkConfig};
+use crate::config::{NetworkConfig, Scenario};
 use crate::model::distribution::{DelayDistribution, DelaySampler};
 use crate::model::traffic_split::TrafficSplit;
 use crate::policy::context::PolicyContext;
@@ -22,7 +22,7 @@ pub(crate) fn joins_later(changes: &[Planned<NodeChange>], node: u32) -> bool {
 
 /// Builds the zone of each server and load balancer, and the number of running load balancers per
 /// zone over time. Returns `None` without zones.
-pub(crate) fn zones(scenario: &Model, changes: &[Planned<NodeChange>]) -> Option<Zones> {
+pub(crate) fn zones(scenario: &Scenario, changes: &[Planned<NodeChange>]) -> Option<Zones> {
     let names = scenario.zone_names();
     let numbers = |zones: Vec<&str>| -> Vec<u8> {
         let number = |zone| {
@@ -94,7 +94,7 @@ pub(crate) fn nodes_of_callers<'a>(
 
 /// Partitions the servers by zone or by priority. Returns `None` if load balancers treat all servers
 /// alike.
-pub(crate) fn sets(scenario: &Model, zones: Option<&Zones>) -> Option<ServerSets> {
+pub(crate) fn sets(scenario: &Scenario, zones: Option<&Zones>) -> Option<ServerSets> {
     if let Some(zones) = zones.filter(|_| scenario.zones != ZoneRule::All) {
         let rule = SetRule::Zones(scenario.zones.clone(), zones.clone());
         return Some(ServerSets {
@@ -127,7 +127,7 @@ pub(crate) fn link(network: &NetworkConfig, inside: &DelayDistribution) -> Delay
 }
 
 /// Returns how arriving requests are split among the load balancers.
-pub(crate) fn split(scenario: &Model) -> TrafficSplit {
+pub(crate) fn split(scenario: &Scenario) -> TrafficSplit {
     let nodes = &scenario.nodes;
     let weights = |traffic| scenario.node_weights(traffic);
     let even = || vec![1.0; nodes.count as usize];

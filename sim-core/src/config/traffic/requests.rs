@@ -1,7 +1,7 @@
 //! The `[[requests]]` tables: kinds of requests whose cost differs from the default.
 
 use crate::config::fleet::topology::{DEFAULT_SERVICE, is_valid_name};
-use crate::config::{ClosedLoop, FRONT, Model};
+use crate::config::{ClosedLoop, FRONT, Scenario};
 use crate::model::distribution::ServiceDistribution;
 use crate::settings::prelude::*;
 
@@ -51,7 +51,7 @@ pub(crate) fn mean_ns(kinds: &[RequestKind], default_ns: f64) -> f64 {
         .fold(default_ns, |sum, ns| sum + ns)
 }
 
-impl Model {
+impl Scenario {
     /// Returns the names of the request kinds, in the order of
     /// [`crate::model::result::RunResult::kinds`].
     pub fn kind_names(&self) -> impl Iterator<Item = &str> {

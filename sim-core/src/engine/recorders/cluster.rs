@@ -9,7 +9,7 @@ use crate::model::node_frame::{
     BelievedStatus, ClusterFrame, MAX_RECORDED_NODES, Message, MessageKind, NodeFrame, ViewEntry,
     view_stride,
 };
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::node::counters::{NodeCounters, WorkerBuffers};
 use crate::node::partitions::Links;
 use crate::node::peer_messages::{Payload, PeerInbox};
@@ -140,7 +140,9 @@ impl ClusterRecorder {
         let nodes = self.failed.iter_mut().enumerate().map(|(node, before)| {
             let counts = counters[node].counts.iter();
             let failed: u64 = counts
-                .map(|counts| counts.by_outcome.iter().sum::<u64>() - counts.count(Outcome::Ok))
+                .map(|counts| {
+                    counts.by_outcome.iter().sum::<u64>() - counts.count(RequestOutcome::Ok)
+                })
                 .sum();
             NodeFrame {
                 is_running: statuses.is_running(node as u32),

@@ -6,7 +6,7 @@
 use super::prelude::*;
 use crate::messages::work::Work;
 use crate::model::origin::{Origin, Session};
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::node::counters::KindCounters;
 use crate::node::statuses::Destination;
 use crate::node::traffic::Arrival;
@@ -145,11 +145,11 @@ fn count_failure(
     counters: &mut NodeCounters,
     at_ns: Nanos,
     destination: Destination,
-) -> Outcome {
+) -> RequestOutcome {
     let outcome = if destination == Destination::Lost {
-        Outcome::Lost
+        RequestOutcome::Lost
     } else {
-        Outcome::Rejected
+        RequestOutcome::Rejected
     };
     counters.record_arrival(params, at_ns);
     counters.record_failure(params, at_ns..at_ns, outcome);

@@ -4,7 +4,7 @@ use super::{
     Feature, MetricValue, PartColumn, columns, control_bytes, group, is_integer, mean_ms,
     milliseconds, ratio, window_ns,
 };
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::model::result::utilization;
 use crate::util::time::seconds;
 
@@ -70,23 +70,23 @@ columns! {
     /// Requests that arrived at the node in the window.
     arrived: "requests" = node.measured.arrived;
     /// The node's requests of the window that got a successful response in time.
-    ok: "requests" = node.measured.count(Outcome::Ok);
+    ok: "requests" = node.measured.count(RequestOutcome::Ok);
     /// The node's requests of the window that found no eligible server.
-    rejected: "requests" = node.measured.count(Outcome::Rejected);
+    rejected: "requests" = node.measured.count(RequestOutcome::Rejected);
     /// The node's requests of the window that full servers rejected.
-    full: "requests" = node.measured.count(Outcome::Full);
+    full: "requests" = node.measured.count(RequestOutcome::Full);
     /// The node's requests of the window that were refused by servers that were down.
-    refused: "requests" = node.measured.count(Outcome::Refused);
+    refused: "requests" = node.measured.count(RequestOutcome::Refused);
     /// The node's requests of the window for which the client timed out.
-    timed_out: "requests" = node.measured.count(Outcome::TimedOut);
+    timed_out: "requests" = node.measured.count(RequestOutcome::TimedOut);
     /// The node's requests of the window that got an error response.
-    failed: "requests" = node.measured.count(Outcome::Failed);
+    failed: "requests" = node.measured.count(RequestOutcome::Failed);
     /// The node's requests of the window that were lost in a crash.
-    lost: "requests" = node.measured.count(Outcome::Lost);
+    lost: "requests" = node.measured.count(RequestOutcome::Lost);
     /// The node's requests of the window that were in flight at the end of the run.
-    in_flight: "requests" = node.measured.count(Outcome::InFlight);
+    in_flight: "requests" = node.measured.count(RequestOutcome::InFlight);
     /// `ok` divided by `arrived`.
-    success_rate: "share" = ratio(node.measured.count(Outcome::Ok), node.measured.arrived);
+    success_rate: "share" = ratio(node.measured.count(RequestOutcome::Ok), node.measured.arrived);
     /// Mean latency of the node's requests, as in `runs.csv`.
     latency_ms_mean: "ms" = mean_ms(node.latency_sum_ns, node.measured.with_latency());
     /// Attempts that the node sent in the whole run.
@@ -134,19 +134,19 @@ columns! {
     /// Requests that arrived in the interval.
     arrived: "requests" = bin.counts.arrived;
     /// Requests that got a successful response in the interval.
-    ok: "requests" = bin.counts.count(Outcome::Ok);
+    ok: "requests" = bin.counts.count(RequestOutcome::Ok);
     /// Requests rejected in the interval.
-    rejected: "requests" = bin.counts.count(Outcome::Rejected);
+    rejected: "requests" = bin.counts.count(RequestOutcome::Rejected);
     /// Requests rejected by full servers in the interval.
-    full: "requests" = bin.counts.count(Outcome::Full);
+    full: "requests" = bin.counts.count(RequestOutcome::Full);
     /// Requests refused in the interval by servers that were down.
-    refused: "requests" = bin.counts.count(Outcome::Refused);
+    refused: "requests" = bin.counts.count(RequestOutcome::Refused);
     /// Requests that timed out in the interval.
-    timed_out: "requests" = bin.counts.count(Outcome::TimedOut);
+    timed_out: "requests" = bin.counts.count(RequestOutcome::TimedOut);
     /// Requests that got an error response in the interval.
-    failed: "requests" = bin.counts.count(Outcome::Failed);
+    failed: "requests" = bin.counts.count(RequestOutcome::Failed);
     /// Requests lost in crashes in the interval.
-    lost: "requests" = bin.counts.count(Outcome::Lost);
+    lost: "requests" = bin.counts.count(RequestOutcome::Lost);
     /// Attempts sent in the interval.
     dispatched: "attempts" = bin.dispatched;
     /// Mean latency of the requests that succeeded or timed out in the interval.

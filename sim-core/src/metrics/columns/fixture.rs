@@ -1,6 +1,6 @@
 //! A small scenario and a run of it with numbers that are easy to check by hand.
 
-use crate::config::{Model, PolicyConfig, ServerGroup};
+use crate::config::{PolicyConfig, Scenario, ServerGroup};
 use crate::model::control_traffic::ControlTraffic;
 use crate::model::result::{
     ConsistencyResult, Counts, Frame, NodeResult, RunResult, SeriesBin, ServerFrame, ServerResult,
@@ -10,7 +10,7 @@ use crate::util::histogram::LatencyHistogram;
 use crate::util::time::{MILLISECOND, SECOND};
 
 /// Returns a 10 s scenario without warm-up. Two servers have 2 slots each, and one has 4.
-pub(crate) fn scenario() -> Model {
+pub(crate) fn scenario() -> Scenario {
     let mut scenario = crate::tests::base_scenario_with(
         "duration = '10s'
          engine.quantum = '1ms'

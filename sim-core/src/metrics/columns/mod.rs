@@ -21,7 +21,7 @@ use std::fmt;
 use std::iter::Sum;
 use std::sync::{Mutex, PoisonError};
 
-use crate::config::{Model, PolicyConfig, ServerGroup};
+use crate::config::{PolicyConfig, Scenario, ServerGroup};
 use crate::messages::load_signal::{RESPONSE_REPORT_BYTES, SIGNAL_BYTES};
 use crate::model::control_traffic::ControlTraffic;
 use crate::model::result::{RunResult, SeriesBin, ServerResult};
@@ -44,7 +44,7 @@ pub use zones::{ZoneMetrics, zones};
 pub(crate) const HEARTBEAT_BYTES: u64 = 72;
 
 /// Returns the size of all control messages and of the load reports in responses.
-fn control_bytes(scenario: &Model, traffic: &ControlTraffic) -> u64 {
+fn control_bytes(scenario: &Scenario, traffic: &ControlTraffic) -> u64 {
     // The request of a poll has the size of a probe.
     let request_bytes = if scenario.heartbeat.is_polled() {
         SIGNAL_BYTES
@@ -91,12 +91,12 @@ pub struct Metric {
     /// Whether the value of a single run is always a whole number.
     pub is_integer: bool,
     /// The formula of a metric in [`METRICS`].
-    get: fn(&Model, &RunResult) -> Option<f64>,
+    get: fn(&Scenario, &RunResult) -> Option<f64>,
 }
 
 impl Metric {
     /// Computes the value for a run. Returns `None` if it is unknown.
-    pub fn compute(&self, scenario: &Model, result: &RunResult) -> Option<f64> {
+    pub fn compute(&self, scenario: &Scenario, result: &RunResult) -> Option<f64> {
         match self.id {
             MetricId::LatencyMsAt(rank) => runs::quantile_ms(&result.latency, rank.quantile()),
             _ => (self.get)(scenario, result),
@@ -293,7 +293,7 @@ pub struct PartColumn {
     pub is_integer: bool,
     /// Computes the value in the row with the given index. Returns `None` if the value is unknown
     /// or the row does not exist.
-    pub get: fn(&Model, &RunResult, usize) -> Option<f64>,
+    pub get: fn(&Scenario, &RunResult, usize) -> Option<f64>,
 }
 
 /// Declares [`MetricId`] and [`METRICS`].
@@ -408,7 +408,7 @@ numbers!(u32: true, u64: true, u128: true, usize: true, f64: false);
 
 /// Returns whether a formula has an integer type.
 const fn is_integer<Number: MetricValue>(
-    _: fn(&Model, &RunResult, usize) -> Option<Number>,
+    _: fn(&Scenario, &RunResult, usize) -> Option<Number>,
 ) -> bool {
     Number::IS_INTEGER
 }
@@ -433,25 +433,25 @@ fn mean_ms(sum_ns: u128, count: impl MetricValue) -> Option<f64> {
 }
 
 /// Returns the length of the measurement window.
-fn window_ns(scenario: &Model) -> Nanos {
+fn window_ns(scenario: &Scenario) -> Nanos {
     let window = scenario.window();
     window.end - window.start
 }
 
 /// Returns the intervals of the time series that lie inside the measurement window.
-pub(super) fn window_bins<'a>(scenario: &Model, result: &'a RunResult) -> &'a [SeriesBin] {
+pub(super) fn window_bins<'a>(scenario: &Scenario, result: &'a RunResult) -> &'a [SeriesBin] {
     let first = first_window_bin(scenario) as usize;
     result.series.get(first..).unwrap_or_default()
 }
 
 /// Returns the index of the first interval of the time series that lies in the measurement window.
-fn first_window_bin(scenario: &Model) -> u64 {
+fn first_window_bin(scenario: &Scenario) -> u64 {
     let interval_ns = scenario.engine.sample_interval_ns.max(1);
     scenario.window().start.div_ceil(interval_ns)
 }
 
 /// Returns the number and the definition of the group that server `index` belongs to.
-fn group(scenario: &Model, index: usize) -> Option<(usize, &ServerGroup)> {
+fn group(scenario: &Scenario, index: usize) -> Option<(usize, &ServerGroup)> {
     let (_, group) = scenario
         .groups_by_id()
         .find(|(ids, _)| ids.contains(&(index as u32)))?;
@@ -481,6 +481,6 @@ pub fn metric(name: &str) -> Option<&'static Metric> {
 }
 
 /// Returns a distinct label for each policy of a scenario. A repeated name becomes `<name>-2`.
-pub fn policy_labels(scenario: &Model) -> Vec<String> {
+pub fn policy_labels(scenario: &Scenario) -> Vec<String> {
     disambiguate(scenario.policies.iter().map(PolicyConfig::name))
 }

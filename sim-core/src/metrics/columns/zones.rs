@@ -1,7 +1,7 @@
 //! Metrics per zone.
 
 use super::mean_ms;
-use crate::config::Model;
+use crate::config::Scenario;
 use crate::model::result::{RunResult, utilization};
 
 /// The metrics of one zone in one run.
@@ -13,8 +13,8 @@ pub struct ZoneMetrics {
     pub latency_ms_mean: Option<f64>,
 }
 
-/// Computes the metrics of each zone, in the order of [`Model::zone_names`].
-pub fn zones(scenario: &Model, result: &RunResult) -> Vec<ZoneMetrics> {
+/// Computes the metrics of each zone, in the order of [`Scenario::zone_names`].
+pub fn zones(scenario: &Scenario, result: &RunResult) -> Vec<ZoneMetrics> {
     let names = scenario.zone_names();
     if names.is_empty() {
         return Vec::new();

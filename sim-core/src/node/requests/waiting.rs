@@ -10,7 +10,7 @@ use crate::config::OnNoServer;
 use crate::config::params::RunParams;
 use crate::messages::work::Work;
 use crate::model::origin::{CallerId, Origin};
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::util::ids::ServerId;
 use crate::util::time::Nanos;
 
@@ -57,7 +57,7 @@ pub(crate) struct RequestQueue {
     only_when_full: bool,
     /// The outcome of a request that has waited too long: a timeout if its deadline comes first,
     /// and otherwise a rejection.
-    pub(crate) timeout_outcome: Outcome,
+    pub(crate) timeout_outcome: RequestOutcome,
     /// The time of the node's latest event. The event loop uses it to retry the queue only once per
     /// quantum boundary.
     pub(crate) last_event_ns: Nanos,
@@ -81,9 +81,9 @@ impl RequestQueue {
         );
         let deadline_ns = params.workload.attempts.deadline_ns().unwrap_or(Nanos::MAX);
         let timeout_outcome = if deadline_ns <= queue_timeout_ns {
-            Outcome::TimedOut
+            RequestOutcome::TimedOut
         } else {
-            Outcome::Rejected
+            RequestOutcome::Rejected
         };
         let timeout_ns = deadline_ns.min(queue_timeout_ns);
         Self {

@@ -388,7 +388,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::config::{Model, POLICIES};
+    use crate::config::{POLICIES, Scenario};
     use crate::tests::base_scenario_with;
     use crate::util::time::SECOND;
 
@@ -489,7 +489,7 @@ mod tests {
         };
         assert_eq!([0, 2].map(checked), [Some(2 * SECOND), Some(SECOND / 5)]);
         assert!(scenario.policies[1].params().contains("choices=3"));
-        let read = Model::parse(&scenario.to_toml(), &[], &|_| Err(String::new()));
+        let read = Scenario::parse(&scenario.to_toml(), &[], &|_| Err(String::new()));
         assert_eq!(read, Ok(scenario));
     }
 

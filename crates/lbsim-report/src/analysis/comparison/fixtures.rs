@@ -17,8 +17,8 @@ const SCENARIO: &str = "name = 'example'\nduration = '1s'\nworkload.arrivals.poi
 /// same axis values and policy are replications of one point. An empty cell is an unknown value,
 /// and a row without any value is a run that failed.
 pub fn results_from_csv(csv: &str) -> Results {
-    let scenario = Study::parse(SCENARIO, &[], &|_| Err(String::new()));
-    let scenario = Arc::new(scenario.expect("the scenario is valid"));
+    let study = Study::parse(SCENARIO, &[], &|_| Err(String::new()));
+    let study = Arc::new(study.expect("the scenario is valid"));
     let mut rows = csv
         .lines()
         .map(|line| line.split(',').map(str::to_owned).collect::<Vec<_>>());
@@ -32,7 +32,7 @@ pub fn results_from_csv(csv: &str) -> Results {
         if !points.last().is_some_and(is_same_point) {
             points.push(Point {
                 axis_values: values.to_vec(),
-                ..Point::new(Arc::clone(&scenario), 0, policy.clone())
+                ..Point::new(Arc::clone(&study), 0, policy.clone())
             });
         }
         let cells = header.iter().zip(&row).skip(policy_column + 1);

@@ -1,7 +1,7 @@
 //! Compares the callers' connection pools with what a dependency accepts.
 
 use serde::Serialize;
-use sim_core::config::{CallEntry, Discipline, Edge, Model, ServerGroup};
+use sim_core::config::{CallEntry, Discipline, Edge, Scenario, ServerGroup};
 
 /// The callers' connection pools together are larger than what a dependency accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -21,7 +21,7 @@ pub struct PoolOversubscription {
 impl PoolOversubscription {
     /// Checks the dependency with the number `service`. `edges` are those of `front`. Returns
     /// `None` if the pools fit, or if a pool or a backlog is unbounded.
-    pub(crate) fn check(front: &Model, edges: &[Edge], service: usize) -> Option<Self> {
+    pub(crate) fn check(front: &Scenario, edges: &[Edge], service: usize) -> Option<Self> {
         let (mut max_open, mut pools, mut entry_keys) = (0, 0, Vec::new());
         for edge in edges.iter().filter(|edge| edge.callee == service) {
             for entries in edge.entries.chunk_by(|a, b| a.group == b.group) {

@@ -19,7 +19,7 @@ fn chain(changes: &str) -> Study {
     diamond(&format!("servers.0.calls = {{ to = 'app' }}\n{changes}"))
 }
 
-fn assert_amplification(front: &Model, expected: f64) {
+fn assert_amplification(front: &Scenario, expected: f64) {
     let loads = ServiceLoad::all(front);
     let actual = loads.last().expect("a service").max_amplification;
     assert!((actual - expected).abs() < 1e-9, "{actual} {expected}");

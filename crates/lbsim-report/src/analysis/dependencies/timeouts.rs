@@ -1,7 +1,7 @@
 //! Finds callers that time out while a dependency is still within its timeouts and retries.
 
 use serde::Serialize;
-use sim_core::config::{AttemptConfig, Edge, Model};
+use sim_core::config::{AttemptConfig, Edge, Scenario};
 use sim_core::model::failure::FailureKind;
 use sim_core::util::format::unique;
 use sim_core::util::time::Nanos;
@@ -26,7 +26,7 @@ pub struct TimeoutInversion {
 impl TimeoutInversion {
     /// Lists the inversions in `front`, whose edges are `edges`. The front tier counts with the
     /// shortest timeout of its policies.
-    pub(super) fn all(front: &Model, edges: &[Edge]) -> Vec<Self> {
+    pub(super) fn all(front: &Scenario, edges: &[Edge]) -> Vec<Self> {
         let mut inversions = Vec::new();
         // For each service, the nearest services with a timeout on the paths that lead to it,
         // including itself.
@@ -61,7 +61,7 @@ impl TimeoutInversion {
 
 /// Returns the duration and the attempts of a call to a dependency whose servers never respond,
 /// with the longest backoff. Returns `None` if the call never ends.
-fn longest_call(scenario: &Model) -> Option<(Nanos, u32)> {
+fn longest_call(scenario: &Scenario) -> Option<(Nanos, u32)> {
     let config = scenario.balancer(0).attempts;
     let (retries, deadline_ns) = (&config.retries, config.deadline_ns());
     let Some(attempt_ns) = retries.attempt_timeout_ns else {

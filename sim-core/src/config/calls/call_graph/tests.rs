@@ -1,6 +1,6 @@
 //! Tests of how call graphs are read, and of the estimates that are derived from them.
 
-use crate::config::{ConfigError, Model};
+use crate::config::{ConfigError, Scenario};
 use crate::tests::assert_round_trips;
 
 /// A front tier that calls `db` directly and through `a` and `b`: 3.5 times per request.
@@ -22,17 +22,17 @@ const CACHED: &str = "dependency.b.workload.keys.uniform.count = 400
     dependency.b.servers.0.calls.on_miss = true";
 
 /// Parses [`DIAMOND`] with overrides, given as one `key = value` per line.
-fn parse(changes: &str) -> Result<Model, Vec<ConfigError>> {
+fn parse(changes: &str) -> Result<Scenario, Vec<ConfigError>> {
     let changes = changes
         .lines()
         .filter_map(|line| line.trim().split_once(" = "));
     let changes: Vec<_> = changes
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect();
-    Model::parse(DIAMOND, &changes, &|_| Err(String::new()))
+    Scenario::parse(DIAMOND, &changes, &|_| Err(String::new()))
 }
 
-fn diamond(changes: &str) -> Model {
+fn diamond(changes: &str) -> Scenario {
     let scenario = parse(changes).unwrap_or_else(|errors| panic!("{errors:#?}"));
     assert_round_trips(&scenario);
     scenario

@@ -17,7 +17,7 @@ use super::prelude::*;
 use super::selection::NodeColumns;
 use super::selection::single_event::NodeEvent;
 use super::trace;
-use crate::config::{MAX_TICK_NS, Model};
+use crate::config::{MAX_TICK_NS, Scenario};
 use crate::node::traffic::Arrival;
 use crate::policy::view::Freshness;
 use crate::util::time::{Nanos, seconds};
@@ -38,7 +38,7 @@ const ARRIVALS_PER_SLOT: f64 = 5.0;
 
 /// Returns whether the fleet is small enough for the event loop and uses only features that it
 /// supports.
-pub(crate) fn supports(scenario: &Model, params: &RunParams) -> bool {
+pub(crate) fn supports(scenario: &Scenario, params: &RunParams) -> bool {
     params.plan.nodes.is_empty()
         && params.plan.links.is_empty()
         && !trace::is_needed(params)
@@ -48,7 +48,7 @@ pub(crate) fn supports(scenario: &Model, params: &RunParams) -> bool {
 
 /// Returns whether the event loop can use its fast path, provided that the request rules allow it.
 /// Attempts must arrive in the order of sending, at servers that have no events of their own.
-pub(crate) fn supports_fast_path(scenario: &Model, params: &RunParams) -> bool {
+pub(crate) fn supports_fast_path(scenario: &Scenario, params: &RunParams) -> bool {
     !params.all_servers_need_event_model
         && !scenario.needs_event_model(&params.policy)
         && params.node_server.constant_ns().is_some()
@@ -78,7 +78,7 @@ pub(crate) struct EventLoop {
 impl EventLoop {
     /// Creates the event loop, and changes `params.ticks` to the slot length of the timing wheels.
     /// A slot holds several requests, so a message can arrive in the slot in which it was sent.
-    pub(crate) fn new(scenario: &Model, params: &mut RunParams) -> Self {
+    pub(crate) fn new(scenario: &Scenario, params: &mut RunParams) -> Self {
         let arrivals = if params.needs_general_loop {
             ARRIVALS_PER_SLOT
         } else {

@@ -3,7 +3,7 @@
 use super::BalancerStep;
 use crate::messages::Status;
 use crate::model::origin::CallerId;
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::node::health::Blame;
 use crate::node::requests::attempts::Attempt;
 use crate::policy::Policy;
@@ -18,7 +18,7 @@ impl BalancerStep<'_, dyn Policy> {
         while let Some(attempt) = self.in_flight.attempts.newest_awaited(slot) {
             self.abandon_attempt(at_ns, slot, &attempt, None, blame);
         }
-        self.fail_request(at_ns, slot, Outcome::TimedOut);
+        self.fail_request(at_ns, slot, RequestOutcome::TimedOut);
         self.serve_waiting(at_ns);
     }
 
@@ -56,7 +56,7 @@ impl BalancerStep<'_, dyn Policy> {
             return self.time_out(at_ns, slot, Blame::None);
         }
         if let Some(request) = self.in_flight.waiting.remove(caller) {
-            self.end(at_ns, &request, Outcome::TimedOut, None);
+            self.end(at_ns, &request, RequestOutcome::TimedOut, None);
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::BalancerStep;
 use crate::messages::{ArrivalOrder, Response, Status};
 use crate::model::failure::FailureKind;
-use crate::model::result::Outcome;
+use crate::model::result::RequestOutcome;
 use crate::node::health::Blame;
 use crate::node::requests::InFlight;
 use crate::node::requests::attempts::Attempt;
@@ -126,12 +126,12 @@ impl BalancerStep<'_, dyn Policy> {
         at_ns: Nanos,
         client: u32,
         arrived_ns: Nanos,
-        outcome: Outcome,
+        outcome: RequestOutcome,
     ) {
         let Some(clients) = &mut self.traffic.clients else {
             return;
         };
-        if outcome == Outcome::Ok {
+        if outcome == RequestOutcome::Ok {
             clients.think(client, at_ns);
         } else {
             let earliest_ns = arrived_ns + self.params.round_trip_ns as Nanos;

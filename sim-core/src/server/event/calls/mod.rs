@@ -17,7 +17,7 @@ use crate::messages::work::Work;
 use crate::messages::{Dispatch, Status};
 use crate::model::failure::FailureKind;
 use crate::model::origin::CallerId;
-use crate::model::result::{CallEnd, CallResult, Outcome};
+use crate::model::result::{CallEnd, CallResult, RequestOutcome};
 use crate::server::window_overlap_ns;
 use crate::util::key_map::KeyMap;
 use crate::util::rng::mix;
@@ -97,11 +97,16 @@ pub(crate) fn call_work(bits: u64, remaining: u32) -> Work {
 ///
 /// [`Status::Full`] is a 503: no server could take the call. An error response keeps its class,
 /// which `last_failure` gives. A call that got no response ends with a gateway error.
-pub(crate) const fn call_status(outcome: Outcome, last_failure: Option<FailureKind>) -> Status {
+pub(crate) const fn call_status(
+    outcome: RequestOutcome,
+    last_failure: Option<FailureKind>,
+) -> Status {
     match (outcome, last_failure) {
-        (Outcome::Ok, _) => Status::Ok,
-        (Outcome::Full | Outcome::Refused | Outcome::Rejected, _) => Status::Full,
-        (Outcome::Failed, Some(FailureKind::Failed)) => Status::Failed,
+        (RequestOutcome::Ok, _) => Status::Ok,
+        (RequestOutcome::Full | RequestOutcome::Refused | RequestOutcome::Rejected, _) => {
+            Status::Full
+        }
+        (RequestOutcome::Failed, Some(FailureKind::Failed)) => Status::Failed,
         _ => Status::GatewayError,
     }
 }

@@ -33,11 +33,11 @@ pub struct Setup {
 }
 
 /// A valid [`Setup`] with its runs.
-pub struct Experiment {
+pub struct PlannedSetup {
     /// The points and their runs.
     pub plan: Plan,
     /// The scenario, or the base scenario of a sweep file.
-    pub scenario: ScenarioInput,
+    pub input: ScenarioInput,
     /// The description of a bundled example, whose file the user has not seen, and an empty line. For
     /// any other input, it is empty.
     pub introduction: String,
@@ -124,21 +124,21 @@ impl Setup {
     }
 
     /// Validates all points, and plans their runs.
-    pub fn plan(self) -> Result<Experiment, CliError> {
+    pub fn plan(self) -> Result<PlannedSetup, CliError> {
         let mut plan = self.try_plan().map_err(|errors| self.error(errors))?;
         // In a grid, a point that is too large fails alone, and reading a trace for each would be slow.
         if !plan.is_grid {
             // The policies of a scenario share it, so its trace is read once.
             for specs in plan
                 .specs
-                .chunk_by_mut(|a, b| Arc::ptr_eq(&a.scenario, &b.scenario))
+                .chunk_by_mut(|a, b| Arc::ptr_eq(&a.study, &b.study))
             {
-                let scenario = Study::clone(&specs[0].scenario);
-                let scenario = with_trace_statistics(scenario, &plan.path, &self.input.traces);
-                let scenario = Arc::new(scenario.map_err(|errors| self.input.error(&errors))?);
+                let study = Study::clone(&specs[0].study);
+                let study = with_trace_statistics(study, &plan.path, &self.input.traces);
+                let study = Arc::new(study.map_err(|errors| self.input.error(&errors))?);
                 for spec in specs {
-                    spec.scenario = Arc::clone(&scenario);
-                    spec.job = Job::estimate(&spec.scenario.with_only_policy(spec.policy));
+                    spec.study = Arc::clone(&study);
+                    spec.job = Job::estimate(&spec.study.with_only_policy(spec.policy));
                 }
             }
         }
@@ -146,16 +146,16 @@ impl Setup {
         if files::is_embedded(&self.input.file) {
             introduction = style::dim(wrap(&files::introduction(&self.input.text))) + "\n";
         }
-        let scenario = ScenarioInput {
+        let input = ScenarioInput {
             file: plan.path.clone(),
             text: plan.inputs.scenario.clone(),
             ..self.input
         };
         let mut assumed = vec![self.assumed, describe_default_times(&plan)];
         assumed.retain(|line| !line.is_empty());
-        Ok(Experiment {
+        Ok(PlannedSetup {
             plan,
-            scenario,
+            input,
             introduction,
             assumed: assumed.join("\n"),
         })
@@ -166,7 +166,7 @@ impl Setup {
     pub fn trace_overrides(&self) -> Vec<(String, String)> {
         match self.try_plan() {
             Ok(plan) if plan.default_times.contains(DURATION) => {
-                let summary = trace_summary(&plan.specs[0].scenario).into_iter();
+                let summary = trace_summary(&plan.specs[0].study).into_iter();
                 summary
                     .map(|(key, value)| (key, value.to_string()))
                     .collect()
@@ -217,8 +217,8 @@ impl Setup {
 fn describe_default_times(plan: &Plan) -> String {
     let describe = |key: &&str| {
         let time_ns = |spec: &RunSpec| match *key {
-            DURATION => spec.scenario.duration_ns,
-            _ => spec.scenario.warmup_ns,
+            DURATION => spec.study.duration_ns,
+            _ => spec.study.warmup_ns,
         };
         let shortest_ns = plan.specs.iter().map(time_ns).min().unwrap_or(0);
         let longest_ns = plan.specs.iter().map(time_ns).max().unwrap_or(0);
@@ -230,10 +230,10 @@ fn describe_default_times(plan: &Plan) -> String {
         }
     };
     let mut keys = plan.default_times.clone();
-    let lasts_as_its_trace = |spec: &RunSpec| spec.scenario.trace_end_ns().is_some();
+    let lasts_as_its_trace = |spec: &RunSpec| spec.study.trace_end_ns().is_some();
     if plan.specs.iter().all(lasts_as_its_trace) {
         keys.remove(DURATION);
-        if plan.specs.iter().all(|spec| spec.scenario.warmup_ns == 0) {
+        if plan.specs.iter().all(|spec| spec.study.warmup_ns == 0) {
             keys.remove(WARMUP);
         }
     }

@@ -1,8 +1,8 @@
 //! The scenario template of a case, and a view of one finished run of it.
 
-use sim_core::config::Model;
+use sim_core::config::Scenario;
 use sim_core::metrics::MetricId;
-use sim_core::model::result::{Outcome, RunResult, SeriesBin};
+use sim_core::model::result::{RequestOutcome, RunResult, SeriesBin};
 use sim_core::util::time::{Nanos, SECOND};
 
 /// The mean service time, which is the unit of time in the tables.
@@ -20,7 +20,7 @@ const MAX_QUANTA: u64 = 4_000_000_000;
 
 /// A scenario whose length and seed are still open. Times are in mean service times.
 #[derive(Clone, Debug)]
-pub struct Experiment {
+pub struct ScenarioTemplate {
     /// The TOML tables of the scenario file.
     pub body: String,
     /// The quantum of the engine, which is also the one-way network delay.
@@ -41,7 +41,7 @@ pub struct Experiment {
     pub events_per_service: f64,
 }
 
-impl Experiment {
+impl ScenarioTemplate {
     /// Returns the longest window that both the case and the engine allow, in mean service times.
     pub fn longest_window(&self) -> f64 {
         let limit_ns = MAX_QUANTA * self.quantum_ns - DRAIN_NS;
@@ -49,7 +49,7 @@ impl Experiment {
     }
 
     /// Builds the scenario with a measurement window of at least `window` mean service times.
-    pub fn scenario(&self, name: &str, window: f64, seed: u64) -> Model {
+    pub fn scenario(&self, name: &str, window: f64, seed: u64) -> Scenario {
         let quanta = |services: f64| {
             ((services * SERVICE_NS as f64 / self.quantum_ns as f64).ceil() as u64).max(1)
         };
@@ -74,7 +74,7 @@ impl Experiment {
             time(sample),
             self.body
         );
-        Model::parse(&text, &[], &|file| Err(format!("no file `{file}` here")))
+        Scenario::parse(&text, &[], &|file| Err(format!("no file `{file}` here")))
             .unwrap_or_else(|errors| panic!("{name} is no scenario: {errors:#?}\n{text}"))
     }
 }
@@ -83,7 +83,7 @@ impl Experiment {
 #[derive(Clone, Copy)]
 pub struct RunView<'a> {
     /// The scenario that was simulated.
-    pub scenario: &'a Model,
+    pub scenario: &'a Scenario,
     /// The result of the run.
     pub result: &'a RunResult,
 }
@@ -111,14 +111,14 @@ impl RunView<'_> {
     }
 
     /// Returns the fraction of the measured requests that had this outcome.
-    pub fn fraction(&self, outcome: Outcome) -> f64 {
+    pub fn fraction(&self, outcome: RequestOutcome) -> f64 {
         let counts = &self.result.measured;
         counts.count(outcome) as f64 / counts.arrived as f64
     }
 
     /// Returns the samples that lie in the measurement window.
     pub fn bins(&self) -> &[SeriesBin] {
-        let Model {
+        let Scenario {
             warmup_ns,
             duration_ns,
             engine,
@@ -142,9 +142,9 @@ mod tests {
     #[test]
     fn the_engine_accepts_the_longest_window_of_every_case() {
         for case in cases(false, None) {
-            let experiment = &case.experiment;
-            if experiment.is_scalable {
-                experiment.scenario(&case.name, experiment.longest_window(), 1);
+            let template = &case.template;
+            if template.is_scalable {
+                template.scenario(&case.name, template.longest_window(), 1);
             }
         }
     }
@@ -153,12 +153,12 @@ mod tests {
     fn warmup_and_duration_are_whole_samples_within_the_limit() {
         let case = cases(false, Some("mmc-c1-r0.5")).swap_remove(0);
         for (warmup, samples, window) in [(40.3, 20_000, 333.3), (2e5, 900_000, 9e5)] {
-            let experiment = Experiment {
+            let template = ScenarioTemplate {
                 warmup,
                 max_samples: samples,
-                ..case.experiment.clone()
+                ..case.template.clone()
             };
-            let scenario = experiment.scenario("a-b=1@c", window, 9);
+            let scenario = template.scenario("a-b=1@c", window, 9);
             let sample_ns = scenario.engine.sample_interval_ns;
             let (warmup_ns, duration_ns) = (scenario.warmup_ns, scenario.duration_ns);
             assert_eq!((warmup_ns % sample_ns, duration_ns % sample_ns), (0, 0));
