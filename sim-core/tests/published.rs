@@ -68,14 +68,12 @@ impl Node {
     }
 
     fn send(&mut self, server: u32) {
-        let state = &mut self.view.states[ServerId(server)];
-        state.local_in_flight += 1;
-        self.policy.on_send(ServerId(server), state, self.at_ns);
+        self.view
+            .edit(&mut *self.policy)
+            .begin_attempt(ServerId(server), self.at_ns);
     }
 
     fn response(&mut self, server: u32, latency_ns: Nanos, status: Status) {
-        let state = &mut self.view.states[ServerId(server)];
-        state.local_in_flight -= 1;
         let (at_ns, sent_ns) = (self.at_ns, self.at_ns - latency_ns);
         let response = AttemptResult {
             lost_to_hedge: false,
@@ -84,14 +82,21 @@ impl Node {
             sent_ns,
             status: Some(status),
         };
-        self.policy.on_response(ServerId(server), state, &response);
+        self.view
+            .edit(&mut *self.policy)
+            .end_attempt(ServerId(server), &response);
     }
 
     fn set_in_flight(&mut self, in_flight: &[u32]) {
+        let mut view = self.view.edit(&mut *self.policy);
         for (server, &count) in (0..).map(ServerId).zip(in_flight) {
-            self.view.states[server].local_in_flight = count;
-            self.policy
-                .on_state_change(server, &self.view.states[server]);
+            let before = view.states()[server].local_in_flight;
+            for _ in before..count {
+                view.begin_retry_reservation(server);
+            }
+            for _ in count..before {
+                view.end_retry_reservation(server);
+            }
         }
     }
 

@@ -128,11 +128,9 @@ impl Node<'_> {
         self.attempts += 1;
         self.counters.dispatched += 1;
         self.counters.cross_zone += u64::from(params.crosses_zones(node, server.0));
-        self.view.states[server].local_in_flight += 1;
-        self.policy_state
-            .on_send(server, &self.view.states[server], at_ns);
-        self.health
-            .on_send(server, at_ns, &mut self.view.edit(&mut *self.policy_state));
+        let mut view = self.view.edit(&mut *self.policy_state);
+        view.begin_attempt(server, at_ns);
+        self.health.on_send(server, at_ns, &mut view);
         let connection = Some(self.request(request_id).connection).filter(|_| !is_hedge);
         let needs_handshake =
             self.connections
@@ -570,8 +568,6 @@ impl Node<'_> {
         {
             hedge_delay.measure(at_ns, at_ns - sent.at_ns);
         }
-        let state = &mut self.view.states[sent.server];
-        state.local_in_flight -= 1;
         let response = AttemptResult {
             at_ns,
             sent_ns: sent.at_ns,
@@ -579,7 +575,9 @@ impl Node<'_> {
             lost_to_hedge,
             has_next_try,
         };
-        self.policy_state.on_response(sent.server, state, &response);
+        self.view
+            .edit(&mut *self.policy_state)
+            .end_attempt(sent.server, &response);
     }
 
     fn end(&mut self, request_id: u32, outcome: RequestOutcome, at_ns: Nanos) {

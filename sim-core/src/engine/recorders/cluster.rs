@@ -189,7 +189,7 @@ fn describe_view(
     let (mut age_sum_ns, mut reports) = (0, 0);
     let stride = view_stride(params.servers);
     for server in (0..params.servers).map(ServerId) {
-        let (state, reasons) = (&view.states[server], view.reasons(server));
+        let (state, reasons) = (&view.states()[server], view.reasons(server));
         let status = if view.is_outside_subset(server) || reasons.has(BlockReasons::UNUSABLE) {
             BelievedStatus::Unused
         } else if reasons.is_empty()

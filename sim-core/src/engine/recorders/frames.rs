@@ -68,7 +68,7 @@ impl FrameRecorder {
                 let in_flight_at_nodes = || {
                     views
                         .iter()
-                        .map(|view| view.states[server].local_in_flight)
+                        .map(|view| view.states()[server].local_in_flight)
                         .sum()
                 };
                 let arrivals = shard.arrivals(index as usize);

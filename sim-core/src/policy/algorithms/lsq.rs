@@ -162,7 +162,10 @@ mod tests {
         // The first selection fills the ranking, so the loads below must update it.
         policy.choose(&candidates(&view, 1, None), stream);
         for (server, load) in (0..).zip(loads) {
-            view.states[ServerId(server)].local_in_flight = in_flight[server as usize];
+            for _ in 0..in_flight[server as usize] {
+                view.edit(&mut policy)
+                    .begin_retry_reservation(ServerId(server));
+            }
             let signal = SignalMessage {
                 server,
                 load,
@@ -172,7 +175,7 @@ mod tests {
         }
         [(); 4].map(|()| {
             let server = policy.choose(&candidates(&view, 1, None), stream).unwrap();
-            policy.on_send(server, &view.begin_attempt(server), 1);
+            view.edit(&mut policy).begin_attempt(server, 1);
             server.0
         })
     }

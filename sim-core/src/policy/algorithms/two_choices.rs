@@ -247,8 +247,8 @@ impl TwoChoices {
             let servers = view.id_limit();
             let touch = |sum, _| {
                 let (a, b) = distinct_pair(&mut stream, servers);
-                sum ^ view.states[ServerId(a)].local_in_flight
-                    ^ view.states[ServerId(b)].local_in_flight
+                sum ^ view.states()[ServerId(a)].local_in_flight
+                    ^ view.states()[ServerId(b)].local_in_flight
             };
             std::hint::black_box((0..arrivals).fold(0, touch));
         }
