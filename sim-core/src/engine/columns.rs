@@ -177,6 +177,82 @@ macro_rules! impl_for_tuples {
 
 impl_for_tuples!(C0 c0 C1 c1 C2 c2 C3 c3 C4 c4 C5 c5 C6 c6 C7 c7 C8 c8 C9 c9);
 
+/// Declares the components that a system uses, so that it can refer to them by name.
+///
+/// `struct Node in Nodes from NodeData { view: View, }` declares three types:
+///
+/// | Type | Holds | Comes from |
+/// |---|---|---|
+/// | `NodeData` | `(&mut View,)`, as the data of a `Query` | |
+/// | `Nodes` | `view: &mut [View]` | `Nodes::new(query)`. It implements [`Columns`]. |
+/// | `Node` | `view: &mut View` | [`for_each_row`], or `nodes.get(index)` |
+macro_rules! named_components {
+    (
+        $(#[$doc:meta])*
+        $vis:vis struct $Row:ident in $Columns:ident from $Data:ident {
+            $($field_vis:vis $field:ident: $Component:ty,)+
+        }
+    ) => {
+        $(#[$doc])*
+        $vis struct $Row<'a> {
+            $($field: &'a mut $Component,)+
+        }
+
+        #[doc = concat!("The components of [`", stringify!($Row), "`], as one slice each.")]
+        $vis struct $Columns<'a> {
+            $($field_vis $field: &'a mut [$Component],)+
+        }
+
+        #[doc = concat!("The components of [`", stringify!($Row), "`], as the data of a query.")]
+        pub(crate) type $Data = ($(&'static mut $Component,)+);
+
+        #[allow(dead_code, reason = "not every system addresses entities by index")]
+        impl<'a> $Columns<'a> {
+            #[inline(always)]
+            pub(crate) fn new(query: Query<'a, '_, $Data>) -> Self {
+                let ($($field,)+) = columns(query);
+                Self { $($field,)+ }
+            }
+
+            /// Returns a copy that borrows from this one. The compiler then knows that all its
+            /// slices have one length, so [`Self::get`] needs only one bounds check.
+            #[inline(always)]
+            pub(crate) fn reborrow(&mut self) -> $Columns<'_> {
+                let len = Columns::row_count(self);
+                $Columns { $($field: &mut self.$field[..len],)+ }
+            }
+
+            /// Returns the components of the entity in row `index`.
+            #[inline(always)]
+            pub(crate) fn get(&mut self, index: usize) -> $Row<'_> {
+                $Row { $($field: &mut self.$field[index],)+ }
+            }
+        }
+
+        impl<'a> Columns for $Columns<'a> {
+            type Row = $Row<'a>;
+
+            #[inline]
+            fn row_count(&self) -> usize {
+                [$(self.$field.len()),+][0]
+            }
+
+            fn split_rows(self, middle: usize) -> (Self, Self) {
+                $(let $field = self.$field.split_at_mut(middle);)+
+                (Self { $($field: $field.0,)+ }, Self { $($field: $field.1,)+ })
+            }
+
+            #[inline]
+            fn rows(self) -> impl Iterator<Item = $Row<'a>> {
+                let len = self.row_count();
+                $(let mut $field = self.$field[..len].iter_mut();)+
+                std::iter::from_fn(move || Some($Row { $($field: $field.next()?,)+ }))
+            }
+        }
+    };
+}
+pub(crate) use named_components;
+
 #[cfg(test)]
 mod tests {
     use super::*;

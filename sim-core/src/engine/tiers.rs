@@ -375,7 +375,7 @@ impl Tier for EventLoopFleet<'_> {
             servers: self.servers,
             traffic: self.nodes.traffic,
             in_flight: self.nodes.in_flight,
-            wakeups: self.nodes.wakeups,
+            wakeups: self.nodes.wakeup,
         }
     }
 }

@@ -129,27 +129,48 @@ impl PeerOutbox {
 /// The messages in transit to one node from other nodes.
 #[derive(Component, Debug, Default)]
 pub(crate) struct PeerInbox {
-    /// The messages, keyed by arrival quantum, sender and sequence number. They are handled in that
-    /// order.
-    pub(crate) pending: BTreeMap<(u64, u32, u32), Payload>,
+    /// The messages, in the order of handling.
+    pub(crate) pending: BTreeMap<DeliveryOrder, Payload>,
+}
+
+/// The order in which a node handles its messages. The fields are compared from top to bottom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DeliveryOrder {
+    /// The quantum in which the message arrives.
+    pub(crate) arrival: u64,
+    /// The sending node.
+    pub(crate) from: u32,
+    /// The sequence number among the messages of the sender.
+    pub(crate) sequence: u32,
 }
 
 impl PeerInbox {
+    /// Adds a message from the node `from`.
+    #[inline]
+    pub(crate) fn insert(&mut self, from: u32, envelope: Envelope) {
+        let order = DeliveryOrder {
+            arrival: envelope.arrival,
+            from,
+            sequence: envelope.sequence,
+        };
+        self.pending.insert(order, envelope.payload);
+    }
+
     /// Removes the next message that has arrived by `quantum`, and returns its sender and its
     /// content.
     pub(crate) fn take(&mut self, quantum: u64) -> Option<(u32, Payload)> {
-        let first = self
-            .pending
-            .first_entry()
-            .filter(|first| first.key().0 <= quantum)?;
-        let ((_, from, _), payload) = first.remove_entry();
-        Some((from, payload))
+        let first = self.pending.first_entry()?;
+        if first.key().arrival > quantum {
+            return None;
+        }
+        let (order, payload) = first.remove_entry();
+        Some((order.from, payload))
     }
 
     /// Returns the quantum in which the next message arrives.
     pub(crate) fn next_due(&self) -> Option<u64> {
         self.pending
             .first_key_value()
-            .map(|(&(arrival, ..), _)| arrival)
+            .map(|(order, _)| order.arrival)
     }
 }

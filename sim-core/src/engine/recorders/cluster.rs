@@ -12,7 +12,7 @@ use crate::model::node_frame::{
 use crate::model::result::RequestOutcome;
 use crate::node::counters::{NodeCounters, WorkerBuffers};
 use crate::node::partitions::Links;
-use crate::node::peer_messages::{Payload, PeerInbox};
+use crate::node::peer_messages::{DeliveryOrder, Payload, PeerInbox};
 use crate::node::statuses::NodeStatuses;
 use crate::policy::PolicyState;
 use crate::policy::view::blocklist::BlockReasons;
@@ -94,7 +94,12 @@ impl ClusterRecorder {
         // A message stays in its inbox for at least one control step, and possibly for many.
         let mut sent = Vec::new();
         for (node, inbox) in (0..nodes).zip(inboxes) {
-            for (&(arrival, from, sequence), payload) in &inbox.pending {
+            for (order, payload) in &inbox.pending {
+                let DeliveryOrder {
+                    arrival,
+                    from,
+                    sequence,
+                } = *order;
                 if sequence < self.next_sequence[from as usize] {
                     continue;
                 }

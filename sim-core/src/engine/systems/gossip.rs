@@ -2,110 +2,141 @@
 //!
 //! The protocols are in [`crate::node::gossip`] and [`crate::node::membership`]. A message is
 //! processed on a later boundary than the one on which it was sent, so the order in which the nodes
-//! run does not matter.
+//! run does not matter. A step has three parts:
+//!
+//! 1. Each node handles the messages that have arrived, and starts a gossip round if one is due.
+//! 2. The new messages move from the outboxes to the inboxes of their receivers.
+//! 3. Servers learn which nodes now need their heartbeats.
 
 use super::prelude::*;
 use crate::node::cluster::PeerContext;
-use crate::node::peer_messages::{Envelope, Payload};
+use crate::node::peer_messages::Payload;
+
+named_components! {
+    /// The components of a node that [`gossip`] reads and writes.
+    struct Node in Nodes from NodeData {
+        view: View,
+        policy: PolicyState,
+        gossip: GossipState,
+        cluster: ClusterView,
+        inbox: PeerInbox,
+        outbox: PeerOutbox,
+        counters: NodeCounters,
+    }
+}
 
 /// Returns whether the nodes send each other messages, for gossip or for membership.
 pub(crate) const fn is_needed(params: &RunParams) -> bool {
     params.has_peer_messages
 }
 
-/// Lets each node process the messages that have arrived and start a gossip round if one is due,
-/// then routes the new messages to their inboxes. Parallel over nodes.
+/// Runs one step of gossip and membership, and schedules the next. Parallel over nodes.
 pub(crate) fn gossip(
     params: Res<RunParams>,
     mut clock: ResMut<Clock>,
     links: Res<Links>,
     statuses: Res<NodeStatuses>,
     mut subscriptions: ResMut<Subscriptions>,
-    nodes: Query<(
-        &mut View,
-        &mut PolicyState,
-        &mut GossipState,
-        &mut ClusterView,
-        &mut PeerInbox,
-        &mut PeerOutbox,
-        &mut NodeCounters,
-    )>,
+    nodes: Query<NodeData>,
 ) {
-    let (views, policy_states, states, clusters, inboxes, outboxes, counters) = columns(nodes);
-    let (params, links, statuses, quantum) = (&*params, &*links, &*statuses, clock.quantum);
-    let now_ns = quantum * params.ticks.quantum_ns;
-    let resumes_ns = |node: u32| params.plan.node_resumes_ns(node, now_ns);
-    let nodes = (
-        views,
-        policy_states,
-        &mut *states,
-        &mut *clusters,
-        &mut *inboxes,
-        &mut *outboxes,
-        counters,
+    let mut nodes = Nodes::new(nodes);
+    let step = GossipStep {
+        params: &params,
+        links: &links,
+        statuses: &statuses,
+        quantum: clock.quantum,
+    };
+    for_each_row(
+        clock.parallelism.node_tasks(),
+        nodes.reborrow(),
+        |id, node| {
+            step.run_node(id as u32, node);
+        },
     );
-    for_each_row(clock.parallelism.node_tasks(), nodes, |id, node| {
-        let (id, (view, policy_state, state, cluster, inbox, outbox, counters)) = (id as u32, node);
+
+    for (from, outbox) in (0..).zip(&mut *nodes.outbox) {
+        for envelope in outbox.envelopes.drain(..) {
+            nodes.inbox[envelope.to as usize].insert(from, envelope);
+        }
+    }
+
+    for cluster in &mut *nodes.cluster {
+        cluster.subscribe(&mut subscriptions);
+    }
+    subscriptions.follow_members(&params, &statuses, nodes.cluster);
+
+    let due = (0..)
+        .zip(nodes.rows())
+        .map(|(id, node)| step.next_due(id, &node));
+    clock.gossip_at(due.fold(NEVER, u64::min));
+}
+
+/// What all nodes read during one step.
+struct GossipStep<'a> {
+    params: &'a RunParams,
+    links: &'a Links,
+    statuses: &'a NodeStatuses,
+    quantum: u64,
+}
+
+impl GossipStep<'_> {
+    /// Lets the node `id` handle its messages, and send those that are due.
+    #[inline]
+    fn run_node(&self, id: u32, node: Node<'_>) {
         // The messages for a paused node wait in its inbox, as in a socket buffer.
-        if resumes_ns(id).is_some() {
+        if self.resumes_in(id).is_some() {
             return;
         }
         let context = &mut PeerContext {
-            params,
-            statuses,
-            quantum,
-            outbox,
-            counters,
+            params: self.params,
+            statuses: self.statuses,
+            quantum: self.quantum,
+            outbox: node.outbox,
+            counters: node.counters,
         };
-        if statuses.is_up(id) {
-            while let Some((from, payload)) = inbox.take(quantum) {
-                match payload {
-                    _ if links.is_blocked_between(from, id) => {}
-                    Payload::Membership(message) => cluster.handle(from, &message, context),
-                    Payload::Gossip(message) => {
-                        state.receive(context, from, &message, view, policy_state);
-                    }
+        let is_up = self.statuses.is_up(id);
+        while let Some((from, payload)) = node.inbox.take(self.quantum) {
+            if !is_up || self.links.is_blocked_between(from, id) {
+                continue;
+            }
+            match payload {
+                Payload::Membership(message) => node.cluster.handle(from, &message, context),
+                Payload::Gossip(message) => {
+                    node.gossip
+                        .receive(context, from, &message, node.view, node.policy);
                 }
             }
-            cluster.tick(context);
-            state.tick(context, cluster, view, policy_state);
-        } else {
-            while inbox.take(quantum).is_some() {}
-            // A node that is leaving still has to announce it.
-            if statuses.is_running(id) {
-                cluster.tick(context);
-            }
         }
-    });
-
-    for (from, outbox) in (0..).zip(outboxes) {
-        for Envelope {
-            to,
-            arrival,
-            sequence,
-            payload,
-        } in outbox.envelopes.drain(..)
-        {
-            inboxes[to as usize]
-                .pending
-                .insert((arrival, from, sequence), payload);
+        // A node that is leaving is no longer up, but still has to announce that it leaves.
+        if self.statuses.is_running(id) {
+            node.cluster.tick(context);
+        }
+        if is_up {
+            node.gossip
+                .tick(context, node.cluster, node.view, node.policy);
         }
     }
 
-    for cluster in &mut *clusters {
-        cluster.subscribe(&mut subscriptions);
-    }
-    subscriptions.follow_members(params, statuses, clusters);
-
-    let next_due = |node: usize| {
-        let (inbox, state, cluster) = (&inboxes[node], &states[node], &clusters[node]);
-        match resumes_ns(node as u32) {
-            Some(at_ns) => params.ticks.quantum_from(at_ns),
-            None => [inbox.next_due(), state.next_due(), cluster.next_due()]
-                .map(|due| due.unwrap_or(NEVER))
-                .into_iter()
-                .fold(NEVER, u64::min),
+    /// Returns the next quantum in which the node `id` has work to do, or [`NEVER`].
+    #[inline]
+    fn next_due(&self, id: u32, node: &Node<'_>) -> u64 {
+        if let Some(quantum) = self.resumes_in(id) {
+            return quantum;
         }
-    };
-    clock.gossip_at((0..inboxes.len()).map(next_due).fold(NEVER, u64::min));
+        let message = node.inbox.next_due().unwrap_or(NEVER);
+        let round = node.gossip.next_due().unwrap_or(NEVER);
+        let membership = node.cluster.next_due().unwrap_or(NEVER);
+        message.min(round).min(membership)
+    }
+
+    /// Returns the quantum in which the node `id` resumes, if it is paused.
+    #[inline]
+    fn resumes_in(&self, id: u32) -> Option<u64> {
+        let ticks = &self.params.ticks;
+        let at_ns = self
+            .params
+            .plan
+            .node_resumes_ns(id, self.quantum * ticks.quantum_ns)?;
+        Some(ticks.quantum_from(at_ns))
+    }
 }

@@ -36,7 +36,9 @@ pub(crate) mod advance_clock;
 mod prelude {
     pub(crate) use bevy_ecs::prelude::{Query, Res, ResMut};
 
-    pub(crate) use crate::engine::columns::{columns, for_each_chunk, for_each_row};
+    pub(crate) use crate::engine::columns::{
+        Columns, columns, for_each_chunk, for_each_row, named_components,
+    };
     pub(crate) use crate::engine::components::*;
     pub(crate) use crate::engine::resources::*;
 }

@@ -14,8 +14,8 @@ use bevy_ecs::prelude::Resource;
 use bevy_ecs::system::SystemParam;
 
 use super::prelude::*;
-use super::selection::NodeColumns;
 use super::selection::single_event::NodeEvent;
+use super::selection::{NodeColumns, NodeData};
 use super::trace;
 use crate::config::{MAX_TICK_NS, Scenario};
 use crate::node::traffic::Arrival;
@@ -164,17 +164,6 @@ pub(crate) struct EventLoopParams<'w, 's> {
     nodes: Query<'w, 's, NodeData>,
 }
 
-type NodeData = (
-    &'static mut NextWakeup,
-    &'static mut View,
-    &'static mut PolicyState,
-    &'static mut Traffic,
-    &'static mut InFlight,
-    &'static mut HealthMonitor,
-    &'static mut NodeStreams,
-    &'static mut NodeCounters,
-);
-
 /// [`EventLoopParams`] as plain references and slices.
 pub(in crate::engine) struct EventLoopFleet<'w> {
     /// The parameters of the run.
@@ -208,7 +197,7 @@ impl<'w> EventLoopFleet<'w> {
             cookies: fetched.cookies.into_inner(),
             servers,
             responses,
-            nodes: NodeColumns::new(columns(fetched.nodes)),
+            nodes: NodeColumns::new(fetched.nodes),
         }
     }
 }

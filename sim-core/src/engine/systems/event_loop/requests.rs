@@ -122,9 +122,9 @@ impl EventLoopFleet<'_> {
                         until_ns = until_ns.min(request_control(node_ns));
                     }
                     if matches!(event, NodeEvent::Wakeup) {
-                        state.next_wakeup = earliest(nodes.wakeups.iter().map(|w| w.requests_ns));
+                        state.next_wakeup = earliest(nodes.wakeup.iter().map(|w| w.requests_ns));
                     } else {
-                        state.wake_node(id, nodes.wakeups[id as usize].requests_ns);
+                        state.wake_node(id, nodes.wakeup[id as usize].requests_ns);
                     }
                     if !worker.ended_calls.is_empty() {
                         until_ns = until_ns.min(node_ns + state.min_delay_ns);
