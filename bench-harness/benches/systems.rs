@@ -15,6 +15,7 @@
     reason = "speed is measured against the wall clock"
 )]
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use bench_harness::bench_workload::{Workload, endless};
@@ -27,7 +28,7 @@ use sim_core::config::{Fanout, Fault, FaultKind, GossipConfig, GossipPayload, Sc
 use sim_core::engine::resources::{Clock, RunParams};
 use sim_core::engine::schedule::{Phase, TickSchedules};
 use sim_core::engine::simulation::Options;
-use sim_core::engine::spawn::{Driver, spawn_fleet};
+use sim_core::engine::spawn::spawn_fleet;
 use sim_core::settings::prelude::SettingsEnum;
 use sim_core::util::time::{MILLISECOND, Nanos, SECOND, seconds};
 
@@ -180,9 +181,18 @@ struct TimedFleet {
 
 impl TimedFleet {
     fn warmed_up(scenario: &Scenario, phase: Phase) -> Self {
-        let params = RunParams::new(scenario, 0, 0);
+        let mut tiers = [TierSetup {
+            scenario: Cow::Borrowed(scenario),
+            params: RunParams::new(scenario, 0, 0),
+        }];
+        let needs = LoopNeeds {
+            batches: true,
+            general_loop: false,
+        };
+        choose_request_loops(&mut tiers, needs);
+        let [TierSetup { params, .. }] = tiers;
         let warm_up_ticks = params.ticks.tick_of(scenario.warmup_ns);
-        let world = spawn_fleet(scenario, params, Options::default(), Driver::Batches);
+        let world = spawn_fleet(scenario, params, Options::default());
         let mut world = world.expect("the scenario has no trace");
         world.insert_resource(Stopwatch {
             started: Instant::now(),

@@ -7,11 +7,14 @@
 //!
 //! `LBSIM_CAMPAIGN=1` runs ten times as many scenarios.
 
+use std::borrow::Cow;
+
 use rayon::prelude::*;
 
 use super::simulate as simulate_reference;
 use crate::config::POLICIES;
 use crate::config::params::RunParams;
+use crate::config::params::engine_choice::{LoopNeeds, TierSetup, choose_request_loops};
 use crate::config::{Arrivals, PolicyConfig, Scenario};
 use crate::engine::simulation::{Options, simulate};
 use crate::metrics::results::RunMetrics;
@@ -207,7 +210,7 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
     );
     let mut scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
     for row in OPTIONAL_SETTINGS {
-        // A third of the scenarios use few features, so that the simple request loop is covered
+        // A third of the scenarios use few features, so that the fast path is covered
         // too.
         if seed.is_multiple_of(3) && pick(&["add", "skip", "skip", "skip"]) == "skip" {
             continue;
@@ -309,8 +312,8 @@ fn any_node(result: &RunResult, occurs: fn(&NodeResult) -> bool) -> bool {
 
 #[rustfmt::skip] // One entry per line.
 const OCCURRENCES: &[Occurrence] = &[
-    ("simple request loop", 10, |s, _| !s.needs_general_loop),
-    ("general request loop", 30, |s, _| s.needs_general_loop),
+    ("fast path", 10, |s, _| s.request_loop.is_fast_path),
+    ("general request loop", 30, |s, _| !s.request_loop.is_fast_path),
     ("first-in first-out servers", 30, |s, _| !s.all_servers_need_event_model),
     ("servers in the order of heartbeats", 10, |s, _| s.orders_servers_by_phase()),
     ("queue at a server", 30, |_, r| r.waited > 0),
@@ -394,12 +397,20 @@ fn compare(seed: u64) -> (String, Vec<bool>) {
     let mut rng = stream(seed, 0, Purpose::Policy, 0);
     let (text, scenario) = random_scenario(seed, &mut rng);
     let expected = assert_engines_agree(seed, &text, &scenario, &mut rng);
-    let params = RunParams::new(&scenario, 0, 0);
+    let mut tiers = [TierSetup {
+        params: RunParams::new(&scenario, 0, 0),
+        scenario: Cow::Owned(scenario),
+    }];
+    let needs = LoopNeeds {
+        batches: true,
+        general_loop: false,
+    };
+    choose_request_loops(&mut tiers, needs);
     (
         text,
         OCCURRENCES
             .iter()
-            .map(|(.., occurs)| occurs(&params, &expected))
+            .map(|(.., occurs)| occurs(&tiers[0].params, &expected))
             .collect(),
     )
 }

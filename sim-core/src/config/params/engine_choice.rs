@@ -2,14 +2,120 @@
 //!
 //! The simple implementations use less time and memory. The general ones support every feature and
 //! give the same results where both apply.
+//!
+//! [`choose_request_loops`] is the only place that chooses a request loop. There are four:
+//!
+//! | [`Driver`] | Fast path | General loop |
+//! |---|---|---|
+//! | `EventLoop`, for small fleets | `event_loop/requests.rs`, `run_fast_path` | `event_loop/requests.rs`, `run_general_loop` |
+//! | `Batches` | `selection/fast_path.rs` | `selection/request_lifecycle.rs` |
 
+use std::borrow::Cow;
+
+use super::RunParams;
 use crate::config::fault_schedule::CrashMode;
-use crate::config::{FaultKind, OnNoServer, PolicyConfig, Scenario, ServerBehavior};
+use crate::config::{Arrivals, FaultKind, OnNoServer, PolicyConfig, Scenario, ServerBehavior};
+use crate::util::time::seconds;
+
+/// A fleet with at least this many arrivals per tick on average processes each tick in batches.
+/// Their gain then outweighs the fixed cost of a tick.
+const EVENT_LOOP_MAX_ARRIVALS_PER_TICK: f64 = 8.0;
+/// The maximum number of nodes in the event loop, which scans them after every wakeup.
+const EVENT_LOOP_MAX_NODES: u32 = 128;
+/// The maximum number of nodes on the event loop's fast path, which scans them for every request.
+const EVENT_LOOP_FAST_PATH_MAX_NODES: u32 = 16;
+
+/// The code that moves the requests of a fleet. All choices give the same result, and the default
+/// supports every scenario.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RequestLoop {
+    /// The systems of the `Requests` schedule.
+    pub(crate) driver: Driver,
+    /// Whether a node stores nothing about a request but a count. Otherwise it runs the general loop.
+    pub(crate) is_fast_path: bool,
+}
+
+/// How the `Requests` schedule moves requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Driver {
+    /// The systems `completion` and `selection` process each tick in batches.
+    #[default]
+    Batches,
+    /// The system `event_loop` processes one event at a time, which is faster for small fleets.
+    EventLoop,
+}
+
+/// What the caller of a run needs from its request loops, apart from the scenario's features.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoopNeeds {
+    /// Only batches can use several threads, or stop after each tick.
+    pub batches: bool,
+    /// Only the general loop logs requests and samples attempts.
+    pub general_loop: bool,
+}
+
+/// One tier of a run, before its world is built.
+pub struct TierSetup<'a> {
+    /// The scenario of the tier alone.
+    pub scenario: Cow<'a, Scenario>,
+    /// The parameters that were derived from `scenario`.
+    pub params: RunParams,
+}
+
+/// Sets the fastest request loop that supports each tier and `needs` in the tier's parameters.
+///
+/// All tiers of a run get the same [`Driver`], because they share a clock.
+pub fn choose_request_loops(tiers: &mut [TierSetup<'_>], needs: LoopNeeds) {
+    let driver = if !needs.batches && tiers.iter().all(TierSetup::fits_event_loop) {
+        Driver::EventLoop
+    } else {
+        Driver::Batches
+    };
+    let is_single_tier = tiers.len() == 1;
+    for tier in tiers {
+        let driver_has_fast_path = match driver {
+            // A dependency must remember the caller of each request.
+            Driver::Batches => tier.params.callers.is_none(),
+            Driver::EventLoop => is_single_tier && tier.fits_event_loop_fast_path(),
+        };
+        let is_fast_path = driver_has_fast_path
+            && !needs.general_loop
+            && !tier.scenario.needs_general_loop(&tier.params.policy);
+        tier.params.request_loop = RequestLoop {
+            driver,
+            is_fast_path,
+        };
+    }
+}
+
+impl TierSetup<'_> {
+    /// Returns whether the fleet is small enough for the event loop, and uses only features that it
+    /// supports.
+    fn fits_event_loop(&self) -> bool {
+        let Self { scenario, params } = self;
+        let arrivals_per_tick = scenario.arrivals_per_s() * seconds(params.ticks.tick_ns);
+        params.plan.nodes.is_empty()
+            && params.plan.links.is_empty()
+            && !matches!(params.workload.arrivals, Arrivals::Trace(_))
+            && params.nodes <= EVENT_LOOP_MAX_NODES
+            && arrivals_per_tick < EVENT_LOOP_MAX_ARRIVALS_PER_TICK
+    }
+
+    /// Returns whether attempts arrive in the order of sending, at servers that have no events of
+    /// their own, from few nodes.
+    fn fits_event_loop_fast_path(&self) -> bool {
+        let Self { scenario, params } = self;
+        !params.all_servers_need_event_model
+            && !scenario.needs_event_model(&params.policy)
+            && params.node_server.constant_ns().is_some()
+            && params.nodes <= EVENT_LOOP_FAST_PATH_MAX_NODES
+    }
+}
 
 impl Scenario {
-    /// Returns whether load balancers need the general request loop for `policy`.
+    /// Returns whether load balancers use a feature that needs the general loop for `policy`.
     ///
-    /// In the simple loop, every request ends with its first response, and load balancers use only
+    /// On the fast path, every request ends with its first response, and load balancers use only
     /// the outcome of that response.
     pub fn needs_general_loop(&self, policy: &PolicyConfig) -> bool {
         let Self {
@@ -86,5 +192,64 @@ impl Scenario {
             .map(|fault| &fault.kind)
             .chain(random)
             .any(predicate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::base_scenario_with;
+
+    /// Returns the driver of a fleet without timeouts, and whether it takes the fast path.
+    fn choose(changes: &str, needs: LoopNeeds) -> (Driver, bool) {
+        let scenario = base_scenario_with(changes);
+        let mut tiers = [TierSetup {
+            params: RunParams::new(&scenario, 0, 0),
+            scenario: Cow::Owned(scenario),
+        }];
+        choose_request_loops(&mut tiers, needs);
+        let chosen = tiers[0].params.request_loop;
+        (chosen.driver, chosen.is_fast_path)
+    }
+
+    #[test]
+    fn size_and_features_decide_the_request_loop() {
+        // A tick lasts 0.5 ms.
+        for (changes, expected) in [
+            ("nodes.count = 16", (Driver::EventLoop, true)),
+            ("nodes.count = 17", (Driver::EventLoop, false)),
+            ("nodes.count = 128", (Driver::EventLoop, false)),
+            ("nodes.count = 129", (Driver::Batches, true)),
+            (
+                "workload.arrivals.poisson.rate = '15999/s'",
+                (Driver::EventLoop, true),
+            ),
+            (
+                "workload.arrivals.poisson.rate = '16000/s'",
+                (Driver::Batches, true),
+            ),
+            ("workload.timeout = '1s'", (Driver::EventLoop, false)),
+            (
+                "nodes.count = 129\nworkload.timeout = '1s'",
+                (Driver::Batches, false),
+            ),
+        ] {
+            assert_eq!(choose(changes, LoopNeeds::default()), expected, "{changes}");
+        }
+    }
+
+    #[test]
+    fn the_caller_can_require_batches_or_the_general_loop() {
+        let choose = |batches, general_loop| {
+            choose(
+                "nodes.count = 1",
+                LoopNeeds {
+                    batches,
+                    general_loop,
+                },
+            )
+        };
+        assert_eq!(choose(true, false), (Driver::Batches, true));
+        assert_eq!(choose(false, true), (Driver::EventLoop, false));
     }
 }

@@ -4,7 +4,8 @@
 //! [`super::selection`] would cost more than the events. The event loop replaces both. It passes
 //! the events to the same servers and nodes in time order, up to the next control step.
 //!
-//! The results are identical. Tests run each scenario both ways.
+//! [`crate::config::params::engine_choice`] decides which fleets use it. The results are identical.
+//! Tests run each scenario both ways.
 
 mod requests;
 
@@ -16,44 +17,17 @@ use bevy_ecs::system::SystemParam;
 use super::prelude::*;
 use super::selection::single_event::NodeEvent;
 use super::selection::{NodeColumns, NodeData};
-use super::trace;
 use crate::config::{MAX_TICK_NS, Scenario};
 use crate::node::traffic::Arrival;
 use crate::policy::view::Freshness;
-use crate::util::time::{Nanos, seconds};
+use crate::util::time::Nanos;
 use crate::util::time_grid::TimeGrid;
 
-/// A fleet with at least this many arrivals per tick on average processes each tick in batches.
-/// Their gain then outweighs the fixed cost of a tick.
-const MAX_ARRIVALS_PER_TICK: f64 = 8.0;
-/// The maximum number of nodes in the general loop, which scans them after every wakeup.
-const MAX_NODES: u32 = 128;
-/// The maximum number of nodes on the fast path, which scans them for every request.
-const MAX_NODES_FAST_PATH: u32 = 16;
 /// The mean number of arrivals in one slot of the timing wheels on the fast path. Longer slots are
 /// opened less often but take longer to sort.
 const ARRIVALS_PER_SLOT_FAST_PATH: f64 = 8.0;
 /// The mean number of arrivals in one slot in the general loop, where a request has more messages.
 const ARRIVALS_PER_SLOT: f64 = 5.0;
-
-/// Returns whether the fleet is small enough for the event loop and uses only features that it
-/// supports.
-pub(crate) fn supports(scenario: &Scenario, params: &RunParams) -> bool {
-    params.plan.nodes.is_empty()
-        && params.plan.links.is_empty()
-        && !trace::is_needed(params)
-        && params.nodes <= MAX_NODES
-        && scenario.arrivals_per_s() * seconds(params.ticks.tick_ns) < MAX_ARRIVALS_PER_TICK
-}
-
-/// Returns whether the event loop can use its fast path, provided that the request rules allow it.
-/// Attempts must arrive in the order of sending, at servers that have no events of their own.
-pub(crate) fn supports_fast_path(scenario: &Scenario, params: &RunParams) -> bool {
-    !params.all_servers_need_event_model
-        && !scenario.needs_event_model(&params.policy)
-        && params.node_server.constant_ns().is_some()
-        && params.nodes <= MAX_NODES_FAST_PATH
-}
 
 /// The state of the event loop between its steps.
 #[derive(Resource, Debug)]
@@ -79,10 +53,10 @@ impl EventLoop {
     /// Creates the event loop, and changes `params.ticks` to the slot length of the timing wheels.
     /// A slot holds several requests, so a message can arrive in the slot in which it was sent.
     pub(crate) fn new(scenario: &Scenario, params: &mut RunParams) -> Self {
-        let arrivals = if params.needs_general_loop {
-            ARRIVALS_PER_SLOT
-        } else {
+        let arrivals = if params.request_loop.is_fast_path {
             ARRIVALS_PER_SLOT_FAST_PATH
+        } else {
+            ARRIVALS_PER_SLOT
         };
         let slot_ns = (arrivals * 1e9 / scenario.arrivals_per_s()) as Nanos;
         params.context.ticks =

@@ -18,12 +18,12 @@ impl EventLoopFleet<'_> {
     /// In a multi-tier run, it also stops at `until_ns`, after which another fleet can affect this
     /// one. It likewise stops one network delay after it has produced a message for another fleet.
     pub(crate) fn run_requests(&mut self, until_ns: Nanos) {
-        if self.params.has_load_signals {
-            self.run_general_loop::<true>(until_ns);
-        } else if self.params.needs_general_loop {
-            self.run_general_loop::<false>(until_ns);
-        } else {
+        if self.params.request_loop.is_fast_path {
             self.run_fast_path();
+        } else if self.params.has_load_signals {
+            self.run_general_loop::<true>(until_ns);
+        } else {
+            self.run_general_loop::<false>(until_ns);
         }
     }
 
