@@ -11,8 +11,7 @@ use crate::settings::schema::Settings;
 pub use super::algorithms::lowest_latency::LatencyTies;
 pub use super::custom::CustomPolicy;
 pub use super::proxies::presets::{
-    PRESETS, Preset, PresetPolicy, PresetSetting, SYSTEMS, System, SystemId, SystemVariant,
-    is_older,
+    PRESETS, Preset, PresetPolicy, PresetSetting, SYSTEMS, System, SystemVariant, is_older,
 };
 
 /// The inputs that a policy needs besides the view and its in-flight counts.

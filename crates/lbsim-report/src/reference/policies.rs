@@ -98,7 +98,7 @@ pub struct ProxySetting {
     /// The dotted key: a scenario key for a proxy, a parameter for a preset.
     pub key: &'static str,
     /// The value in TOML syntax.
-    pub value: &'static str,
+    pub value: String,
     /// The first version of the proxy with this value. `None` if it is not limited.
     pub since_version: Option<&'static str>,
     /// The configurations that have the value.
@@ -225,7 +225,7 @@ pub fn policies(custom: &[CustomPolicy]) -> Vec<Policy> {
 fn settings(applies: Applies, settings: &[PresetSetting]) -> impl Iterator<Item = ProxySetting> {
     settings.iter().map(move |setting| ProxySetting {
         key: setting.key,
-        value: setting.value,
+        value: setting.value.to_string(),
         since_version: non_empty(setting.since),
         applies,
         source: setting.source,

@@ -304,7 +304,7 @@ fn setting_entry(setting: &ProxySetting) -> String {
         .since_version
         .map(|v| format!("  (since version {v})"));
     let source = wrap_after(&format!("  {INDENT}Source: "), setting.source);
-    let (key, value, since) = (setting.key, setting.value, since.unwrap_or_default());
+    let (key, value, since) = (setting.key, &setting.value, since.unwrap_or_default());
     wrap_after("  ", &format!("{key} = {value}{since}")) + &style::dim(source)
 }
 

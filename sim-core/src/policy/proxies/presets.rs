@@ -3,13 +3,17 @@
 //! A [`Preset`] (`presets.toml`) holds the settings of one policy of a real system. A [`System`]
 //! (`systems.toml`) holds everything else: health checks, retries and timeouts.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
+
+use serde::Deserialize;
 
 use crate::policy::registry::PolicyConfig;
 use crate::settings::prelude::*;
 
 /// A built-in policy with the settings that it has in a real system.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Preset {
     /// The name in scenario files, such as `envoy_least_request`.
     pub name: &'static str,
@@ -18,43 +22,17 @@ pub struct Preset {
     /// The name of the built-in policy that implements the preset.
     pub policy: &'static str,
     /// A value for every setting of that policy.
+    #[serde(default)]
     pub settings: Vec<PresetSetting>,
     /// A note for users about related settings outside the policy. It may be empty.
+    #[serde(default)]
     pub note: &'static str,
 }
 
-settings! {
-    /// Identifies a [`System`] in code that treats real load balancers differently.
-    #[derive(Copy, Eq)]
-    pub enum SystemId {
-        /// HAProxy.
-        "haproxy" => Haproxy;
-        /// NGINX.
-        "nginx" => Nginx;
-        /// Envoy.
-        "envoy" => Envoy;
-        /// Istio with sidecars.
-        "istio" => Istio;
-        /// Linkerd.
-        "linkerd" => Linkerd;
-        /// A gRPC client.
-        "grpc" => Grpc;
-        /// Traefik.
-        "traefik" => Traefik;
-        /// Caddy.
-        "caddy" => Caddy;
-        /// An AWS Application Load Balancer.
-        "aws_alb" => AwsAlb;
-        /// A Kubernetes Service.
-        "kubernetes" => Kubernetes;
-    }
-}
-
 /// The defaults of a real load balancer, apart from the settings of its policies.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct System {
-    /// Which load balancer this is.
-    pub id: SystemId,
     /// The name in scenario files. The names of the system's presets begin with it.
     pub name: &'static str,
     /// The product name, for display.
@@ -65,25 +43,27 @@ pub struct System {
     pub typical_description: &'static str,
     /// The settings that apply to every configuration.
     pub settings: Vec<PresetSetting>,
-    /// Additional settings of the typical configuration (`[NAME.usual]`).
+    /// Additional settings of the typical configuration.
     pub typical_settings: Vec<PresetSetting>,
-    /// Additional settings of a configuration that only lists servers (`[NAME.plain]`).
+    /// Additional settings of a configuration that only lists servers.
     pub plain_settings: Vec<PresetSetting>,
-    /// Settings that apply whenever health checks are enabled (`[NAME.checks]`).
+    /// Settings that apply whenever health checks are enabled.
     pub health_check_settings: Vec<PresetSetting>,
     /// The settings that apply whenever outlier detection is enabled.
     pub outlier_settings: Vec<PresetSetting>,
 }
 
-/// One `key = value # source` line of `presets.toml` or `systems.toml`.
-#[derive(Clone, Copy, Debug)]
+/// One value of a [`Preset`] or a [`System`], with its source.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct PresetSetting {
     /// The dotted key, as in a scenario file.
     pub key: &'static str,
     /// The first version of the system with this value. Empty if it applies to all versions.
+    #[serde(default)]
     pub since: &'static str,
-    /// The value in TOML syntax.
-    pub value: &'static str,
+    /// The value, as in a scenario file.
+    pub value: toml::Value,
     /// Where the value is documented or implemented in the real system.
     pub source: &'static str,
 }
@@ -112,47 +92,16 @@ pub struct PresetPolicy {
 }
 
 /// All presets, in the order of `presets.toml`.
-pub static PRESETS: LazyLock<Vec<Preset>> = LazyLock::new(|| {
-    sections(include_str!("presets.toml"))
-        .map(Preset::new)
-        .collect()
-});
+pub static PRESETS: LazyLock<Vec<Preset>> = LazyLock::new(|| read(include_str!("presets.toml")));
 
 /// All systems, in the order of `systems.toml`.
-pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| {
-    let mut systems: Vec<System> = Vec::new();
-    for (name, settings) in sections(include_str!("systems.toml")) {
-        match name.split_once('.') {
-            None => systems.push(System::new(name, settings)),
-            Some((_, subsection)) => {
-                let system = systems.last_mut().expect("a subsection follows its system");
-                match subsection {
-                    "usual" => system.typical_settings = settings,
-                    "plain" => system.plain_settings = settings,
-                    "checks" => system.health_check_settings = settings,
-                    "outliers" => system.outlier_settings = settings,
-                    _ => panic!("unknown subsection [{name}] in systems.toml"),
-                }
-            }
-        }
-    }
-    systems
-});
+pub static SYSTEMS: LazyLock<Vec<System>> = LazyLock::new(|| read(include_str!("systems.toml")));
 
-/// Returns the name and settings of each section. The file is parsed line by line because the
-/// sources are comments, which a TOML parser would drop.
-fn sections(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<PresetSetting>)> {
-    text.split("\n[").skip(1).map(|section| {
-        let (name, lines) = section.split_once("]\n").expect("a section has a name");
-        let lines = lines.lines().filter(|line| !line.is_empty());
-        (name, lines.map(PresetSetting::read).collect())
-    })
-}
-
-/// Removes the setting `key` and returns its value without quotes, or `""` if there is none.
-fn take(settings: &mut Vec<PresetSetting>, key: &str) -> &'static str {
-    let index = settings.iter().position(|setting| setting.key == key);
-    index.map_or("", |index| settings.remove(index).value.trim_matches('"'))
+/// Reads a file that has one array of tables. Their strings are borrowed, so they cannot contain
+/// escapes.
+fn read<T: Deserialize<'static>>(text: &'static str) -> Vec<T> {
+    let arrays: BTreeMap<String, Vec<T>> = toml::from_str(text).expect("a built-in file is valid");
+    arrays.into_values().flatten().collect()
 }
 
 /// Returns whether `version` is older than `other`. Both are numbers separated by dots. An unknown
@@ -169,56 +118,26 @@ pub fn is_older(version: &str, other: &str) -> bool {
 fn for_version<'s>(
     settings: impl Iterator<Item = &'s PresetSetting>,
     version: &str,
-) -> Vec<PresetSetting> {
-    let mut valid: Vec<PresetSetting> = Vec::new();
+) -> Vec<&'s PresetSetting> {
+    let mut valid: Vec<&PresetSetting> = Vec::new();
     for setting in settings.filter(|setting| !is_older(version, setting.since)) {
         match valid.iter_mut().find(|other| other.key == setting.key) {
-            Some(other) => *other = *setting,
-            None => valid.push(*setting),
+            Some(other) => *other = setting,
+            None => valid.push(setting),
         }
     }
     valid
 }
 
 /// Parses settings into the tree of a scenario file.
-fn tree(settings: &[PresetSetting]) -> TomlNode {
+fn tree<'s>(settings: impl IntoIterator<Item = &'s PresetSetting>) -> TomlNode {
     let lines = settings
-        .iter()
+        .into_iter()
         .map(|setting| format!("{} = {}\n", setting.key, setting.value));
     TomlNode::built_in(&lines.collect::<String>())
 }
 
-impl PresetSetting {
-    /// Parses `key = value # source` or `"key from VERSION" = value # source`.
-    fn read(line: &'static str) -> Self {
-        let (key, value) = line
-            .split_once(" = ")
-            .expect("a line is `key = value # source`");
-        let (value, source) = value.split_once(" # ").unwrap_or((value, ""));
-        let key = key.trim_matches('"');
-        let (key, since) = key.split_once(" from ").unwrap_or((key, ""));
-        Self {
-            key,
-            since,
-            value,
-            source,
-        }
-    }
-}
-
 impl Preset {
-    fn new((name, mut settings): (&'static str, Vec<PresetSetting>)) -> Self {
-        let [system, policy, note] =
-            ["system", "policy", "beside"].map(|key| take(&mut settings, key));
-        Self {
-            name,
-            system,
-            policy,
-            settings,
-            note,
-        }
-    }
-
     /// Returns the preset with this name.
     pub fn named(name: &str) -> Option<&'static Self> {
         PRESETS.iter().find(|preset| preset.name == name)
@@ -229,7 +148,7 @@ impl Preset {
     fn policy(&self, version: &str, overrides: &[Entry]) -> PolicyConfig {
         let mut defaults = for_version(self.settings.iter(), version);
         defaults.retain(|setting| overrides.iter().all(|entry| entry.key != setting.key));
-        let mut node = tree(&defaults);
+        let mut node = tree(defaults);
         if let Value::Table(entries) = &mut node.value {
             entries.extend_from_slice(overrides);
         }
@@ -243,39 +162,7 @@ impl Preset {
     }
 }
 
-impl SystemId {
-    /// Returns the name and the defaults of the system.
-    pub fn system(self) -> &'static System {
-        let system = SYSTEMS.iter().find(|system| system.id == self);
-        system.expect("every ID has a section in systems.toml")
-    }
-}
-
-/// Lets a struct with a system derive `Default`. Nothing depends on which one this is.
-impl Default for SystemId {
-    fn default() -> Self {
-        Self::Haproxy
-    }
-}
-
 impl System {
-    fn new(name: &'static str, mut settings: Vec<PresetSetting>) -> Self {
-        let [title, version, typical_description] =
-            ["title", "version", "usual"].map(|key| take(&mut settings, key));
-        Self {
-            id: SystemId::named(name).expect("every system has an ID"),
-            name,
-            title,
-            version,
-            typical_description,
-            settings,
-            typical_settings: Vec::new(),
-            plain_settings: Vec::new(),
-            health_check_settings: Vec::new(),
-            outlier_settings: Vec::new(),
-        }
-    }
-
     /// Returns the system that has this name, or that has a preset with this name.
     pub fn for_policy(policy: &str) -> Option<&'static Self> {
         SYSTEMS.iter().find(|system| {
@@ -294,20 +181,22 @@ impl System {
 
     /// Returns the name of the default preset and the scenario settings for a version and
     /// configuration.
-    pub fn settings(&self, variant: &SystemVariant) -> (&'static str, Vec<PresetSetting>) {
+    pub fn settings(&self, variant: &SystemVariant) -> (&str, Vec<&PresetSetting>) {
         let additional = if variant.is_plain {
             &self.plain_settings
         } else {
             &self.typical_settings
         };
         let mut settings = for_version(self.settings.iter().chain(additional), &variant.version);
-        (take(&mut settings, "policy"), settings)
+        let index = settings.iter().position(|setting| setting.key == "policy");
+        let preset = settings.remove(index.expect("every system has a default preset"));
+        (preset.value.as_str().expect("a name"), settings)
     }
 
     /// Returns the scenario settings for a version and configuration as the tree of a scenario
     /// file.
     pub(crate) fn tree(&self, variant: &SystemVariant) -> TomlNode {
-        tree(&self.settings(variant).1)
+        tree(self.settings(variant).1)
     }
 
     /// Returns the settings that apply whenever health checks are enabled, whether by the system's
@@ -410,7 +299,7 @@ mod tests {
             let policy = &base_scenario_with(&changes).policies[0];
             assert_eq!(
                 Value::table(policy.underlying().to_key_values()),
-                tree(&stated).value,
+                tree(stated).value,
                 "{name}"
             );
             assert!(
@@ -426,12 +315,6 @@ mod tests {
         assert!(is_older("2.6.2", "2.8") && is_older("1.19.4", "1.19.5"));
         assert!(!is_older("2.11.7", "2.8") && !is_older("2.8.0", "2.8"));
         assert!(!is_older("", "2.8") && !is_older("2.8", ""));
-    }
-
-    #[test]
-    fn every_id_has_a_system() {
-        let names = SYSTEMS.iter().map(|system| system.id.system().name);
-        assert!(names.eq(SystemId::WORDS.iter().copied()));
     }
 
     #[test]
