@@ -1,6 +1,6 @@
 //! Checks that the engine and the reference engine produce identical results, bit for bit.
 //!
-//! Scenarios are composed at random from the TOML fragments below, and the engine runs each with
+//! Scenarios are composed at random from the pieces in `fragments.toml`, and the engine runs each with
 //! two sets of options. The test also counts how often each situation occurs, because a situation
 //! that never occurs is never compared. It fails if a scenario key is used neither here nor in
 //! `behavior.toml`.
@@ -8,8 +8,10 @@
 //! `LBSIM_CAMPAIGN=1` runs ten times as many scenarios.
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 use rayon::prelude::*;
+use serde::Deserialize;
 
 use super::simulate as simulate_reference;
 use crate::config::POLICIES;
@@ -24,121 +26,41 @@ use crate::tests::keys::check_keys;
 use crate::tests::{InMemoryTrace, assert_round_trips, is_campaign};
 use crate::util::rng::{Purpose, RngExt, SimRng, stream};
 
-/// Optional settings. A scenario takes at most one fragment from each row, and skips a fragment
-/// that conflicts with earlier ones.
-///
-/// Many durations are multiples of each other, so that events of every kind coincide.
-#[rustfmt::skip] // One key per line.
-const OPTIONAL_SETTINGS: &[&[&str]] = &[
-    &["nodes.count = 1", "nodes.count = 2", "nodes.count = 3", "nodes = { count = 5, failover_delay = '7ms' }", "nodes = { count = 30, failover_delay = '0s' }"],
-    &["", "network.node_server.constant.mean = '77777ns'", "network.node_server.uniform = { min = '100us', max = '2ms' }", "network.node_server.exponential = { mean = '1ms', min = '250us' }", "network.node_server.lognormal = { mean = '1ms', cv = 2.0, min = '300us' }"],
-    &["", "", "network.server_node.lognormal = { mean = '1ms', cv = 1.0, min = '200us' }", "network.server_node.constant.mean = '1500us'", "network.server_node.exponential = { mean = '1ms', min = '500us' }"],
-    &["", "", "network.node_node.constant.mean = '700us'", "network.node_node.uniform = { min = '100us', max = '5ms' }", "network.node_node.exponential = { mean = '2ms', min = '100us' }", "network.node_node.lognormal = { mean = '2ms', cv = 1.0, min = '500us' }"],
-    &["", "engine.quantum = '1ms'", "engine.quantum = '1500us'"],
-    &["drain = '0s'", "drain = '100ms'", "drain = '1s'"],
-    &["", "workload.timeout = '8ms'", "workload.timeout = '20ms'", "workload.timeout = '60ms'"],
-    &["", "", "workload.proxy_timeout = 'off'", "workload.proxy_timeout = '15ms'"],
-    &["", "", "workload.retries.max = 1", "workload.retries = { max = 3, budget = 3, connect_timeout = '3ms' }", "workload.retries = { max = 2, attempt_timeout = '9ms', connect_timeout = '12ms', connects_in_pools = true, on = ['timed_out', 'failed', 'refused'], avoid = 'none', budget = 0.2 }", "workload.retries = { max = 4, attempt_timeout = '12ms', avoid = 'tried', budget = 0.2, backoff = { base = '2ms', max = '3ms', jitter = 0.2 } }", "workload.retries = { max = 3, concurrency = { share = 0, min = 1 }, backoff = { base = '500us', jitter = 0 } }", "workload.retries = { max = 3, avoid = 'others', on = ['refused', 'full', 'lost'], backoff = { base = '3ms', growth = 1, jitter = 0 } }", "workload.retries = { max = 5, avoid = { redraw = 2 }, connect_timeout = '2s' }", "workload.retries = { max = 3, attempt_timeout = '6ms', non_idempotent = ['refused', 'full'], deadline = '12ms', backoff = { base = '1ms' } }\nworkload.idempotent = 0.5"],
-    &["", "", "workload.hedge = { after = '6ms', max = 2, budget = 1 }", "workload.hedge = { after = 'p90', cancel = false }"],
-    &["", "", "workload.cancel_on_timeout = true"],
-    &["", "workload.fixed_service = 0.5", "workload.fixed_service = 1"],
-    &["", "", "", "", "", "", "heartbeat = 'off'", "heartbeat = 'off'\ndiscovery = { delay = '12ms', crashes = true }"],
-    &["heartbeat.interval = '2ms'", "heartbeat.interval = '10ms'", "heartbeat.interval = '33ms'", "heartbeat.interval = '100ms'"],
-    &["", "", "heartbeat.jitter = 0.3", "heartbeat.synchronized = true"],
-    &["", "", "heartbeat.loss = 0.2"],
-    &["", "", "heartbeat.fanout.random = 1", "heartbeat.fanout.home = 2", "heartbeat.fanout.monitors = 1", "heartbeat.fanout = 'registry'\ndiscovery.delay = '3ms'", "heartbeat.fanout = 'poll'", "heartbeat.fanout = 'registry'\ndiscovery = { delay = '1ms', poll = '9ms' }", "heartbeat.fanout.monitors = 2\ngossip = { interval = '4ms', payload = 'status', loss = 0.1 }", "heartbeat.fanout.monitors = 3\ngossip = { interval = '9ms', payload = 'status', mtu_bytes = 200 }"],
-    &["", "heartbeat.latency_decay = '20ms'"],
-    &["", "", "gossip = { interval = '5ms' }", "gossip = { interval = '7ms', jitter = 0.4, mode = 'push', loss = 0.2 }", "gossip = { interval = '3ms', rounds = 'poisson', fanout = 2, mode = 'pull' }", "gossip = { interval = '20ms', payload = 'full', mtu_bytes = 200 }"],
-    &["", "", "", "discovery = { initial = 'empty', slow_start = { window = '50ms' } }", "discovery = { tombstone_ttl = '20ms', slow_start = { window = '30ms' } }"],
-    &["", "", "", "health_checks = { interval = '10ms', timeout = '5ms', fall = 1, rise = 2, together = true }", "health_checks = { kind = 'request', interval = '5ms', timeout = '15ms', limit_connect = true, fall = 2, rise = 1, new_servers = 'out' }", "health_checks = { kind = 'request', next = 'beat', interval = '12ms', fall_on_errors = 1 }", "health_checks = { kind = 'request', next = 'beat', interval = '4ms', timeout = '10ms' }", "health_checks = { kind = 'request', next = 'rounds', interval = '20ms', timeout = '3ms', fall = 1, rise = 1, end_ejections = false }", "health_checks = { kind = 'request', interval = '20ms', timeout = '5ms', fast_interval = '4ms', down_interval = '9ms' }", "health_checks = { next = { reconnect = { base = '3ms', growth = 1.5 } }, timeout = '4ms' }"],
-    &["", "", "", "outlier_detection = { consecutive_failures = 2, success_rate = { factor = 0.5, min_hosts = 2, min_requests = 3 }, interval = '10ms', base_time = '20ms', max_ejected = 0.5 }", "outlier_detection = { consecutive_failures = 2, success_rate = 'off', base_time = '7ms', max_ejected = 1, ends = 'trial', growth = 'double' }", "outlier_detection = { consecutive_failures = 1, success_rate = { factor = 0.3, min_hosts = 2, min_requests = 2 }, interval = '15ms', base_time = '10ms', cap = 'but_one' }", "outlier_detection = { consecutive_failures = 2, success_rate = 'off', max_ejected = 0.7, ends = 'checks', interval = '11ms', base_time = '13ms' }", "outlier_detection = { consecutive_failures = 3, on = ['failed', 'full'], window = '20ms', consecutive_gateway_failures = 2, interval = '5ms', base_time = '20ms', max_ejected = 1 }", "outlier_detection = { consecutive_failures = 1, on = ['full', 'refused', 'gateway_error'], ends = 'checks', action = 'fail_check', max_ejected = 1 }"],
-    &["", "", "discovery.merge_window = '12ms'"],
-    &["", "", "", "trust = { factor = 1.1, min_responses = 2, strikes = 1 }"],
-    &["", "panic_threshold = 0", "panic_threshold = 0.9"],
-    &["", "", "", "", "", "max_requests = 9", "max_connections = 6", "max_connections = 4\nmax_pending = 3\nmax_requests = 5"],
-    &["", "on_no_server = 'least_bad'", "on_no_server.queue = { limit = 20, timeout = '15ms' }", "on_no_server.queue = { paced = false, only_full = true }", "on_no_server.queue = { per_server = true, limit = 30, timeout = '25ms' }", "on_no_server.queue = { per_server = true, paced = false, only_full = true }"],
-    &["", "", "", "", "", "", "", "faults = [{ at = '40ms', for = '30ms', pause.servers = '50%' }, { at = '72ms', pause.servers = '0..1' }, { at = '50ms', bad_requests = { response = 'server_error', nodes = '0..1', count = 6, every = '20ms' } }]", "faults = [{ at = '40ms', for = '120ms', bad_requests = { response.slow = '25ms', count = 2, every = '30ms' } }, { at = '60ms', for = '20ms', pause.servers = '100%' }]", "faults = [{ at = '40ms', for = '15ms', pause.nodes = '0..1' }, { at = '55ms', for = '30ms', pause.nodes = '100%' }, { at = '190ms', pause.nodes = '0..1' }]"],
-    &["", "", "chaos = { rate = '30/s', for = '30ms', kinds = ['crash', 'slow', 'fail_fast', 'flap', 'concurrency', 'drain'] }", "chaos = { rate = '50/s', for = '40ms', kinds = ['heartbeat_loss', 'heartbeat_delay', 'lie', 'inconsistent', 'registry_crash'] }", "chaos = { rate = '20/s', for = '25ms', seed = 7, kinds = ['node_crash', 'node_leave', 'partition', 'crash'] }"],
-    &["", "", "faults = [{ at = '40ms', partition = { a = { nodes = '0..1' }, b = { servers = '50%' } }, for = '50ms' }]", "faults = [{ at = '50ms', crash = { servers = '100%', mode = 'hang' }, for = '30ms' }]", "faults = [{ at = '50ms', crash = { servers = '50%', mode = 'unreachable' }, for = '40ms' }]", "faults = [{ at = '40ms', add = { group = 'a', count = 2 } }, { at = '90ms', remove = { servers = '0..1' } }, { at = '60ms', node_join = { nodes = '1..2' } }]", "faults = [{ at = '40ms', restart = { servers = '0..2', every = '15ms', down = '10ms' } }]", "faults = [{ at = '40ms', restart = { servers = '50%', every = '9ms', batch = 2, grace = '0s', down = '33ms' } }]", "faults = [{ at = '30ms', flap = { servers = '0..1', period = '20ms', up = 0.3, mode = 'hang' } , for = '90ms' }, { at = '70ms', slow = { servers = '1..2', service_time = '11ms' } }]", "faults = [{ at = '50ms', add = { name = 'c', concurrency = 2, speed = 2.0, weight = 2.0, service_time.constant.mean = '4ms' } }, { at = '90ms', remove = { servers = '0..1', grace = '2ms' } }, { at = '100ms', node_leave = { nodes = '0..1' } }]", "faults = [{ at = '40ms', heartbeat_loss = { servers = '50%', share = 0.5 } }, { at = '60ms', lie = { servers = '0..1', load = 0.5 } }]", "faults = [{ at = '40ms', fail_fast = { servers = '100%', checks = 'pass' }, for = '40ms' }]", "faults = [{ at = '40ms', fail_fast = { servers = '50%', share = 0.5, error = 'gateway' } }]"],
-    &["", "", "", "workload.sessions = { count = 8 }", "workload.sessions = { count = 30, requests = 5 }"],
-    &["", "sticky.by = 'cookie'", "sticky = { by = 'table', idle = '30ms' }", "sticky = { by = 'cookie', life = '40ms', when_full = 'move', draining = 'move' }"],
-    &["", "", "", "workload.connections = { per_node = 1 }", "workload.connections = { per_node = 4, max_age = '40ms' }"],
-    &["", "", "faults = [{ at = '60ms', reconnect = { clients = 40, within = '10ms' } }, { at = '120ms', reconnect.clients = 0 }]"],
-    &["", "", "", "requests = [{ name = 'slow', share = 0.1, service_time.exponential.mean = '20ms' }, { name = 'quick', share = 0.5, service_time.constant.mean = '1ms' }]"],
-    &["", "", "", "", "heartbeat.piggyback = true", "heartbeat.piggyback = true", "heartbeat.piggyback = true\nheartbeat.periodic = false"],
-];
+/// The contents of `fragments.toml`. Each string is a piece of a scenario file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Fragments {
+    arrivals: Vec<String>,
+    service_times: Vec<String>,
+    /// Used in two of seven scenarios. The shortest mean in `service_times` is 2 ms.
+    cpus: Vec<String>,
+    /// Policies with non-default parameters.
+    tuned_policies: Vec<String>,
+    /// Used in one quarter of the scenarios.
+    zones: Vec<String>,
+    /// A scenario takes at most one fragment of each, and skips a fragment that conflicts with
+    /// earlier ones. Many durations are multiples of each other, so that events of every kind coincide.
+    optional: Vec<OptionalSetting>,
+}
 
-/// Zone settings, used in one quarter of the scenarios.
-const ZONES: &[&str] = &[
-    "nodes.count = { east = 1, west = 2 }\nnetwork.between_zones.constant.mean = '900us'",
-    "nodes.count = { west = 1, edge = 1 }\nzones = 'own'\nnetwork.between_zones.exponential = { mean = '2ms', min = '500us' }",
-    "nodes = { count = { east = 2, west = 1 }, traffic = { east = 1, west = 3 } }\nzones = 'proportional'",
-    "nodes.count = { east = 2, edge = 2 }\nzones = 'failover'\nnetwork.between_zones.uniform = { min = '500us', max = '3ms' }",
-    "nodes = { count = { west = 3 }, traffic = [1, 2, 3], shift = { at = '90ms', traffic = [0, 1, 0] } }\nzones = 'load_band'",
-    "nodes.count = { east = 2 }\nzones.shares.east = { east = 1, west = 2 }\nnetwork.between_zones.lognormal = { mean = '2ms', cv = 1.0, min = '500us' }",
-    "nodes.count = { east = 1, west = 2 }\nzones.proportional.min_servers = 2",
-    "nodes.count = { east = 2, edge = 1 }\nzones.failover.overprovisioning = 1",
-    "nodes.count = { east = 1, west = 1 }\nzones.load_band = { low = 0.2, high = 0.5 }",
-];
+/// The alternatives for one setting. Each empty string raises the chance that it is left out.
+#[derive(Deserialize)]
+struct OptionalSetting {
+    one_of: Vec<String>,
+}
 
-/// Policies with non-default parameters.
-const TUNED_POLICIES: &[&str] = &[
-    "lowest_latency = { own_sends = false, ties = 'id', capacity_gate = false }",
-    "two_choices = { choices = 'all', replacement = true, signal = 'reported', ties = 'first' }",
-    "smooth_weighted_round_robin = { max_fails = 2, fail_timeout = '20ms', count_errors = 'retried' }",
-    "edf_weighted_round_robin.random_start = false",
-    "edf_weighted_round_robin.ties = 'heap'",
-    "static_stride.random_start = false",
-    "least_request = { choices = 3, selection = 'full_scan', bias = 0.5 }",
-    "ring_random = { draws = 3, ties = 'later' }",
-    "weighted_two_choices = { max_fails = 2, fail_timeout = '20ms', count_errors = 'retried' }",
-    "least_connections_in_turns = { max_fails = 2, fail_timeout = '20ms', count_errors = 'retried' }",
-    "least_time = { inflight = true, max_fails = 2, fail_timeout = '20ms', count_errors = 'retried' }",
-    "peak_ewma = { tau = '30ms', default_rtt = '5ms', failure_penalty = '50ms' }",
-    "least_connections.ties = 'oldest'",
-    "pick_first.shuffle = false",
-    "adaptive = { capacity_gate = true }",
-    "expression.lowest = '(load + 1) * latency_ms / weight - same_zone'",
-    "expression = { lowest = 'active + age_ms / k', constants.k = 10, choices = 2 }",
-    "expression = { lowest = '-ln(random) * response_ms / (1.1 - error_rate)', tau = '20ms' }",
-];
-
-const SERVICES: &[&str] = &[
-    "constant = { mean = '2ms' }",
-    "constant = { mean = '5ms' }",
-    "exponential = { mean = '4ms' }",
-    "lognormal = { mean = '3ms', cv = 1.5 }",
-    "hyperexponential = { mean = '5ms', cv = 3 }",
-    "uniform = { min = '1ms', max = '8ms' }",
-    "erlang = { mean = '4ms', shape = 3 }",
-    "lognormal = { median = '3ms', sd = '2ms' }",
-    "quantiles = { p50 = '3ms', p99 = '20ms' }",
-    "bounded_pareto = { min = '1ms', max = '50ms', alpha = 1.2 }",
-];
-
-/// CPU settings, used in two of seven scenarios. The shortest mean in [`SERVICES`] is 2 ms.
-const CPUS: &[&str] = &[
-    "cores = 1, cpu_time = '2ms'",
-    "cores = 2, cpu_time = '1ms'",
-    "cores = 0.25, cpu_time = '500us'",
-    "cores = 1.5, cpu_time = '2ms'",
-    "cores = 0.05, cpu_time = '1ms'",
-];
+static FRAGMENTS: LazyLock<Fragments> =
+    LazyLock::new(|| toml::from_str(include_str!("fragments.toml")).expect("valid fragments"));
 
 /// The arrivals that get a spike in addition to any other faults.
 const BEFORE_SPIKE: &str = "poisson.rate = '40%'";
 
-const ARRIVALS: &[&str] = &[
-    "trace.file = 'memory'",
-    "trace = { file = 'memory', service_time = 'service' }",
-    "constant.rate = '2000/s'",
-    BEFORE_SPIKE,
-    "ramp = { from = '30%', to = '150%', over = '100ms' }",
-    "diurnal = { mean = '80%', amplitude = 0.8, period = '70ms' }",
-    "poisson.rate = '20/s'",
-    "poisson.rate = '70%'",
-    "poisson.rate = '110%'",
-];
+/// Draws one of `choices`.
+fn pick(rng: &mut SimRng, choices: &[impl AsRef<str>]) -> String {
+    choices[rng.random_range(0..choices.len())]
+        .as_ref()
+        .to_owned()
+}
 
 fn parse(text: &str) -> Option<Scenario> {
     Scenario::parse(text, &[], &|file| Err(format!("no file {file}"))).ok()
@@ -146,7 +68,6 @@ fn parse(text: &str) -> Option<Scenario> {
 
 /// Generates a random valid scenario, and returns its TOML text and its parsed form.
 pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario) {
-    let mut pick = |choices: &[&str]| choices[rng.random_range(0..choices.len())].to_owned();
     // The reference engine supports neither load signals nor request keys.
     let is_supported = |name: &&str| {
         let needs = PolicyConfig::named(name).expect("a policy").requirements();
@@ -158,9 +79,9 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         .filter(is_supported)
         .collect();
     let policy = match seed % 4 {
-        0 => pick(&defaults),
-        2 => pick(TUNED_POLICIES),
-        _ => pick(&["two_choices", "lowest_latency"]),
+        0 => pick(rng, &defaults),
+        2 => pick(rng, &FRAGMENTS.tuned_policies),
+        _ => pick(rng, &["two_choices", "lowest_latency"]),
     };
     let policy = if policy.contains('=') {
         policy
@@ -168,12 +89,12 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         format!("{policy} = {{}}")
     };
     let mut group = |name| {
-        let (count, capacity) = (pick(&["1", "3", "10"]), pick(&["1", "4", "13"]));
-        let (backlog, speed) = (pick(&["0", "2", "'off'"]), pick(&["1", "0.5"]));
+        let (count, capacity) = (pick(rng, &["1", "3", "10"]), pick(rng, &["1", "4", "13"]));
+        let (backlog, speed) = (pick(rng, &["0", "2", "'off'"]), pick(rng, &["1", "0.5"]));
         format!(
             "{{ name = '{name}', count = {count}, concurrency = {capacity}, backlog = {backlog}, \
              speed = {speed}, weight = {speed}, service_time.{} }}",
-            pick(SERVICES)
+            pick(rng, &FRAGMENTS.service_times)
         )
     };
     let mut servers = [group("a"), group("b")].join(", ");
@@ -190,7 +111,7 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         servers = servers.replacen("backlog", "limit = 2, backlog", 1 + (seed % 2) as usize);
     }
     if seed % 7 < 2 {
-        let cpu = CPUS[(seed / 7) as usize % CPUS.len()];
+        let cpu = &FRAGMENTS.cpus[(seed / 7) as usize % FRAGMENTS.cpus.len()];
         // Every other such scenario also has a group without cores.
         let groups = 1 + (seed % 7) as usize;
         servers = servers.replacen("backlog", &format!("{cpu}, backlog"), groups);
@@ -201,21 +122,21 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         servers = servers.replace("count = 1,", "count = { east = 1, west = 1 },");
         servers = servers.replace("count = 3,", "count = { west = 3, east = 1 },");
         servers = servers.replace("count = 10,", "count = { north = 7, west = 3, east = 1 },");
-        zones = ZONES[seed as usize / 4 % ZONES.len()];
+        zones = &FRAGMENTS.zones[seed as usize / 4 % FRAGMENTS.zones.len()];
     }
     let mut text = format!(
         "name = 'random'\nseed = {seed}\nduration = '200ms'\nwarmup = '30ms'\nservers = [{servers}]\n\
          policy.{policy}\nworkload.arrivals.{}\n{zones}\n",
-        pick(ARRIVALS)
+        pick(rng, &FRAGMENTS.arrivals)
     );
     let mut scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
-    for row in OPTIONAL_SETTINGS {
+    for setting in &FRAGMENTS.optional {
         // A third of the scenarios use few features, so that the fast path is covered
         // too.
-        if seed.is_multiple_of(3) && pick(&["add", "skip", "skip", "skip"]) == "skip" {
+        if seed.is_multiple_of(3) && pick(rng, &["add", "skip", "skip", "skip"]) == "skip" {
             continue;
         }
-        let extended = format!("{text}{}\n", pick(row));
+        let extended = format!("{text}{}\n", pick(rng, &setting.one_of));
         if let Some(parsed) = parse(&extended) {
             (text, scenario) = (extended, parsed);
         }
@@ -459,12 +380,12 @@ fn random_scenarios_agree_with_the_reference() {
             occurred.len()
         );
     }
-    let is_used = |line: &&&str| texts.iter().any(|text| text.contains(**line));
-    let unused: Vec<&&str> = OPTIONAL_SETTINGS
+    let optional = FRAGMENTS
+        .optional
         .iter()
-        .copied()
-        .flatten()
-        .filter(|line| !is_used(line))
+        .flat_map(|setting| &setting.one_of);
+    let unused: Vec<&String> = optional
+        .filter(|&fragment| !texts.iter().any(|text| text.contains(fragment)))
         .collect();
     assert!(unused.is_empty(), "in no scenario: {unused:#?}");
     check_keys(&texts);
