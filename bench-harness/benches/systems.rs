@@ -24,6 +24,7 @@ use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use sim_core::config::fault_schedule::CrashMode;
+use sim_core::config::params::engine_choice::{LoopNeeds, TierSetup, choose_request_loops};
 use sim_core::config::{Fanout, Fault, FaultKind, GossipConfig, GossipPayload, Scenario, Targets};
 use sim_core::engine::resources::{Clock, RunParams};
 use sim_core::engine::schedule::{Phase, TickSchedules};

@@ -666,7 +666,7 @@ impl Reference<'_> {
             Destination::Redirected(other) => nodes[other as usize].arrive(request, events),
             Destination::Lost => nodes[id as usize].end_unrouted(&request, RequestOutcome::Lost),
             Destination::NoNode => {
-                nodes[id as usize].end_unrouted(&request, RequestOutcome::Rejected)
+                nodes[id as usize].end_unrouted(&request, RequestOutcome::Rejected);
             }
         }
     }

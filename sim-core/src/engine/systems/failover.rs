@@ -5,12 +5,12 @@
 
 use super::prelude::*;
 use crate::messages::work::Work;
+use crate::model::failure::call_status;
 use crate::model::origin::{Origin, Session};
 use crate::model::result::RequestOutcome;
 use crate::node::counters::KindCounters;
 use crate::node::statuses::Destination;
 use crate::node::traffic::Arrival;
-use crate::server::event::calls::call_status;
 use crate::util::time::Nanos;
 
 /// Returns whether a node can be down at some time.

@@ -15,14 +15,13 @@
 use super::BalancerStep;
 use super::request_lifecycle::AttemptKind;
 use crate::config::{Avoid, RetryConcurrency};
-use crate::model::failure::FailureKind;
+use crate::model::failure::{FailureKind, call_status};
 use crate::model::node_frame::MessageKind;
 use crate::node::requests::InFlight;
 use crate::node::requests::attempts::Attempt;
 use crate::node::requests::timers::{Timer, TimerKind};
 use crate::policy::Policy;
 use crate::policy::view::blocklist::BlockReasons;
-use crate::server::event::calls::call_status;
 use crate::util::ids::ServerId;
 use crate::util::rng::mix;
 use crate::util::time::Nanos;

@@ -93,24 +93,6 @@ pub(crate) fn call_work(bits: u64, remaining: u32) -> Work {
     Work::from_bits(mix(bits ^ CALL_SALT ^ u64::from(remaining)))
 }
 
-/// Maps the outcome of a call to the status that an HTTP load balancer returns.
-///
-/// [`Status::Full`] is a 503: no server could take the call. An error response keeps its class,
-/// which `last_failure` gives. A call that got no response ends with a gateway error.
-pub(crate) const fn call_status(
-    outcome: RequestOutcome,
-    last_failure: Option<FailureKind>,
-) -> Status {
-    match (outcome, last_failure) {
-        (RequestOutcome::Ok, _) => Status::Ok,
-        (RequestOutcome::Full | RequestOutcome::Refused | RequestOutcome::Rejected, _) => {
-            Status::Full
-        }
-        (RequestOutcome::Failed, Some(FailureKind::Failed)) => Status::Failed,
-        _ => Status::GatewayError,
-    }
-}
-
 /// Returns the caller's own response status after a required call failed with `status`.
 ///
 /// A proxy passes the status on. An application turns every failure into an application error.
