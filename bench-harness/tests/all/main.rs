@@ -4,6 +4,7 @@ mod accuracy_page;
 mod applications;
 mod calibration;
 mod cell_files;
+mod chitchat;
 mod error_handling;
 mod instructions;
 mod proxies;
