@@ -1,6 +1,6 @@
 #!/bin/bash
-# Checks that the scripts in docs/guides/sweeps.md produce byte-identical tables to a run on one machine,
-# even if machines fail partway.
+# Checks that the scripts in docs/guides/several-machines.md produce byte-identical tables to a run on
+# one machine, even if machines fail partway.
 #
 # The test uses a real Slurm, or GNU Parallel and an SSH server. Each machine is a PID namespace,
 # which can be killed instantly, as in a power failure. The test starts no shard itself and uses no
@@ -25,9 +25,9 @@ longer='replications = 8\nset.duration = "300s"'
 sed "s/^replications.*/$longer/" "$root/sim-cli/tests/sweep.toml" > my-sweep.toml
 lbsim sweep my-sweep.toml --out whole --quiet
 
-# Prints the script from a section of docs/guides/sweeps.md.
+# Prints the script from a section of docs/guides/several-machines.md.
 script() {
-    awk -v name="$1" '/^##+ / { here = $2 == name } /^```/ { code = !code; next } here && code' "$root/docs/guides/sweeps.md"
+    awk -v name="$1" '/^##+ / { here = $2 == name } /^```/ { code = !code; next } here && code' "$root/docs/guides/several-machines.md"
 }
 machine() { exec unshare --pid --fork --kill-child --mount-proc "$@"; }
 wait_for() { until eval "$1"; do sleep 0.1; done; }
