@@ -21,7 +21,7 @@ enum Source {
 /// The name that `steps.toml` uses for each tool, its source, and its package.
 ///
 /// Envoy comes from a third party's wheel because neither Debian nor conda-forge packages it.
-const TOOLS: [(&str, Source, &str); 14] = [
+const TOOLS: [(&str, Source, &str); 15] = [
     ("rustfmt", Source::RustupComponent, "rustfmt"),
     ("clippy", Source::RustupComponent, "clippy"),
     ("wasm32-wasip1", Source::RustupTarget, "wasm32-wasip1"),
@@ -35,6 +35,7 @@ const TOOLS: [(&str, Source, &str); 14] = [
     ("haproxy", Source::Debian, "haproxy"),
     ("nginx", Source::Debian, "nginx"),
     ("npm", Source::Debian, "npm"),
+    ("pngquant", Source::Debian, "pngquant"),
     ("xz", Source::Debian, "xz-utils"),
 ];
 

@@ -1,6 +1,7 @@
 //! Tests the page of `lbsim ui` and HTML reports in a real Chromium.
 
 mod layout;
+mod screenshot;
 mod site;
 
 use std::io::{BufRead, BufReader};
