@@ -1,4 +1,4 @@
-//! Writes the animated figure of the README, in which `lowest_latency` herds and `adaptive` does
+//! Writes the animated figure of the docs, in which `lowest_latency` herds and `adaptive` does
 //! not. `cargo xtask herding` runs it.
 //!
 //! It simulates the fleet of the tour. The figure is an SVG without scripts, which GitHub plays.
