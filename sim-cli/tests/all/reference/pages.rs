@@ -212,7 +212,7 @@ fn presets_and_sources(proxy: Option<&Policy>, presets: &[&Policy]) -> String {
                 let since = setting.since_version.unwrap_or_default().to_owned();
                 [
                     code(setting.key),
-                    code(setting.value),
+                    code(&setting.value),
                     since,
                     setting.source.to_owned(),
                 ]
