@@ -151,7 +151,10 @@ fn with_help(command: clap::Command, texts: &HelpTexts) -> clap::Command {
         let first_sentence = help.split(". ").next().unwrap_or_default().to_owned();
         let is_main = |name| main_options.split_whitespace().any(|main| main == name);
         let is_hidden = option.get_long().is_some_and(|name| !is_main(name));
-        (option.help(first_sentence).long_help(help)).hide_short_help(is_hidden)
+        option
+            .help(first_sentence)
+            .long_help(help)
+            .hide_short_help(is_hidden)
     };
     let command = command.mut_args(shorten);
     command.after_help(short).after_long_help(long)

@@ -405,7 +405,9 @@ fn a_very_fast_first_response_does_not_build_queues() {
         let mut clients: Vec<Client> = (0..32).map(|seed| Client::new(16, seed)).collect();
         for client in &mut clients {
             let (_, ticket) = client.pick();
-            (client.balancer).finish(ticket, first_latency, Outcome::Success);
+            client
+                .balancer
+                .finish(ticket, first_latency, Outcome::Success);
         }
         let mut free_at = [[Duration::ZERO; 4]; 16];
         let mut latencies = Vec::new();

@@ -116,7 +116,11 @@ pub(crate) fn files(results: &Results) -> Vec<(&'static str, WriteFile)> {
     if results.points.iter().any(|point| point.baseline.is_some()) {
         files.push(("paired.csv", Box::new(write_paired_csv)));
     }
-    if (results.points.iter()).any(|point| !point.study.dependencies.is_empty()) {
+    if results
+        .points
+        .iter()
+        .any(|point| !point.study.dependencies.is_empty())
+    {
         files.push(("edges.csv", Box::new(write_edges_csv)));
     }
     if results.entry.is_some() {

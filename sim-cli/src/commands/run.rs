@@ -51,7 +51,9 @@ impl RunArgs {
                 "name one, such as fleet-17",
             );
         }
-        let axes: Vec<_> = (planned.plan.varied_keys())
+        let axes: Vec<_> = planned
+            .plan
+            .varied_keys()
             .map(|axis| format!("`{}`", axis.key))
             .collect();
         let problem = match &axes[..] {

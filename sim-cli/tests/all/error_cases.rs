@@ -24,7 +24,9 @@ fn errors_have_their_position_and_their_fix() {
     );
     let mut failures = Vec::new();
     for case in cases {
-        let files: Vec<(&str, &str)> = (case.files.iter())
+        let files: Vec<(&str, &str)> = case
+            .files
+            .iter()
             .map(|(name, text)| (&**name, &**text))
             .collect();
         let command = format!("{} --json", case.command);

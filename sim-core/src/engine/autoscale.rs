@@ -69,7 +69,8 @@ pub(crate) fn desired_servers(
     } else {
         (busy_percent + 100 * u64::from(down), measured + down)
     };
-    let (usage, counted) = (busy_percent / u64::from(counted), u64::from(counted));
+    let usage = busy_percent / u64::from(counted);
+    let counted = u64::from(counted);
     let is_within_tolerance =
         usage.abs_diff(target) * 1_000_000 <= target * u64::from(rules.tolerance_ppm);
     if is_within_tolerance || scales_up != (usage > target) {

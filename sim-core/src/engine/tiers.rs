@@ -136,7 +136,9 @@ impl Tiers {
         loop {
             // The earliest tier may run until a lower-numbered tier can call it, which takes no
             // time, or a higher-numbered tier can respond, which takes one hop.
-            let (mut earliest, mut now_ns, mut until_ns) = (0, Nanos::MAX, Nanos::MAX);
+            let mut earliest = 0;
+            let mut now_ns = Nanos::MAX;
+            let mut until_ns = Nanos::MAX;
             for (tier_index, tier) in tiers.iter().enumerate() {
                 let next_ns = tier.event_loop.next_ns;
                 if next_ns < now_ns {
@@ -176,8 +178,8 @@ impl Tiers {
             for calls in self.calls.chunk_by(|a, b| a.callee == b.callee) {
                 let (callee, first_id) =
                     self.links[tier_index].callees[usize::from(calls[0].callee)];
-                let (links, mut port) =
-                    (&self.links[callee], callees[callee - tier_index - 1].port());
+                let links = &self.links[callee];
+                let mut port = callees[callee - tier_index - 1].port();
                 for &(mut call) in calls {
                     call.caller.server += first_id;
                     let node = links.node_of_caller[call.caller.server as usize];

@@ -280,7 +280,9 @@ impl MetricIndex {
         baseline: Self,
         pairs: &[(&RunMetrics, &RunMetrics)],
     ) -> Option<PairedDifference> {
-        let pairs = (pairs.iter()).map(|(a, b)| (a.scope(self.scope), b.scope(baseline.scope)));
+        let pairs = pairs
+            .iter()
+            .map(|(a, b)| (a.scope(self.scope), b.scope(baseline.scope)));
         if let Some((distribution, rank)) = self.metric.percentile() {
             let has_values = |run: &RunMetrics| !run.histograms[distribution as usize].is_empty();
             let complete = pairs

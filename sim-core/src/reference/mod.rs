@@ -153,7 +153,9 @@ fn new_fleet<'a>(
         heartbeats: BTreeMap::new(),
         messages: vec![BTreeMap::new(); params.nodes as usize],
         subscriptions: Subscriptions::new(params),
-        polls: (params.heartbeat.is_polled())
+        polls: params
+            .heartbeat
+            .is_polled()
             .then(|| params.schedule_polls(params.heartbeat.period())),
         registry: Registry::new(params),
         cut_off: 0,
@@ -344,7 +346,10 @@ impl Reference<'_> {
     /// Lets each server send the heartbeat that is due, or respond to the polls that reach it.
     fn send_heartbeats(&mut self, quantum: u64, at_ns: Nanos) {
         let (params, in_transit) = (self.params, &mut self.heartbeats);
-        let polling = (self.polls.as_mut()).map(|polls| params.take_polling_nodes(polls, quantum));
+        let polling = self
+            .polls
+            .as_mut()
+            .map(|polls| params.take_polling_nodes(polls, quantum));
         for server in &mut self.servers {
             let mut nodes = self.subscriptions.of(server.id).to_vec();
             let Some(polling) = &polling else {

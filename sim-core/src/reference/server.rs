@@ -199,8 +199,9 @@ impl<'a> Server<'a> {
             if !hangs {
                 events.respond(attempt, Status::Refused);
             }
-        } else if let Some(class) =
-            (params.bad_response(attempt.work)).and_then(BadResponse::error_class)
+        } else if let Some(class) = params
+            .bad_response(attempt.work)
+            .and_then(BadResponse::error_class)
         {
             self.result.failed += 1;
             self.latency.observe(at_ns, 0.0);

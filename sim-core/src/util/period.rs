@@ -75,7 +75,9 @@ impl Polls {
             && due <= quantum
         {
             self.due.pop_first();
-            let next_ns = (self.period).draw_next_ns(due_ns, &mut self.streams[node as usize]);
+            let next_ns = self
+                .period
+                .draw_next_ns(due_ns, &mut self.streams[node as usize]);
             self.due
                 .insert((quantum_after(ticks, next_ns, quantum), node, next_ns));
             nodes.push(node);

@@ -60,7 +60,10 @@ impl ServiceLoad {
 /// Returns the server groups that get traffic while all servers are healthy.
 fn primary_groups(scenario: &Scenario) -> impl Iterator<Item = &ServerGroup> {
     let priority = scenario.servers.iter().map(|group| group.priority).min();
-    (scenario.servers.iter()).filter(move |group| Some(group.priority) == priority)
+    scenario
+        .servers
+        .iter()
+        .filter(move |group| Some(group.priority) == priority)
 }
 
 /// Returns the attempts per client request at the service `failing`, if it only returns errors.
@@ -147,7 +150,9 @@ impl CapacityLimit {
         front.dependencies.first()?;
         let loads = ServiceLoad::all(front).into_iter();
         let utilizations = loads.map(|load| load.visits / load.capacity_per_s);
-        let (service, _) = (utilizations.enumerate()).max_by(|(_, a), (_, b)| a.total_cmp(b))?;
+        let (service, _) = utilizations
+            .enumerate()
+            .max_by(|(_, a), (_, b)| a.total_cmp(b))?;
         let scenario = front.service(service);
         let mut pools = primary_groups(scenario).map(|group| limiting_pool(scenario, group));
         let first = pools.next()?;
@@ -205,7 +210,8 @@ impl CallWarning {
         let timeouts = TimeoutInversion::all(front, &edges).into_iter();
         let pools = (1..front.service_count())
             .filter_map(|service| PoolOversubscription::check(front, &edges, service));
-        (timeouts.map(Self::TimeoutInversion))
+        timeouts
+            .map(Self::TimeoutInversion)
             .chain(pools.map(Self::PoolOversubscription))
             .chain(check_caches(front, &edges))
             .chain(check_optional_calls(front, &edges))

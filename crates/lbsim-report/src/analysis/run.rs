@@ -87,7 +87,10 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
     };
     let are_healthy = study.chaos.is_none()
         && study.faults.iter().enumerate().all(leaves_servers_healthy)
-        && (study.dependencies.iter()).all(|tier| tier.scenario.is_fault_free())
+        && study
+            .dependencies
+            .iter()
+            .all(|tier| tier.scenario.is_fault_free())
         && point.mean(MetricId::OverloadCrashesTotal).unwrap_or(0.0) == 0.0;
     let ejections = point.mean(MetricId::EjectionsTotal)?;
     (are_healthy && ejections > 0.0).then_some(ejections)

@@ -26,7 +26,10 @@ pub(super) fn table(context: &ReportContext<'_>, points: &[&Point]) -> String {
     if columns.iter().all(|metric| metric.name != ranked_on.name) {
         columns.push(ranked_on);
     }
-    let best: Vec<_> = (columns.iter().map(|it| find_best_points(points, it))).collect();
+    let best: Vec<_> = columns
+        .iter()
+        .map(|it| find_best_points(points, it))
+        .collect();
     let row = |point: &&Point| {
         let cells = columns.iter().zip(&best).map(|(metric, best)| {
             let Some(reading) = Reading::new(point, metric) else {

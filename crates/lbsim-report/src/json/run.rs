@@ -54,7 +54,9 @@ impl<'a> RunJson<'a> {
             warmup_too_short_for: unsettled_policies(results),
             expect: assertions,
             first_policy: PointJson::new(first, &metrics),
-            policies: (results.points.iter())
+            policies: results
+                .points
+                .iter()
                 .map(|point| (point.policy.as_str(), PointJson::new(point, &metrics)))
                 .collect(),
             traces: skipped,

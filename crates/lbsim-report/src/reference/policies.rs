@@ -185,7 +185,9 @@ impl Policy {
             note: None,
             typical_configuration: non_empty(proxy.typical_description),
             parameters: Vec::new(),
-            settings: (groups.flat_map(|(applies, group)| settings(applies, group))).collect(),
+            settings: groups
+                .flat_map(|(applies, group)| settings(applies, group))
+                .collect(),
         }
     }
 

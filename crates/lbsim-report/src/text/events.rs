@@ -26,7 +26,11 @@ pub fn render(periods: &[Period], points: &[Point]) -> String {
         table = with_policy_rows(periods, points, &summaries);
     }
     let mut symbols = Vec::new();
-    if (summaries.iter().flatten()).any(|it| it.has_best_errors || it.has_best_p99) {
+    if summaries
+        .iter()
+        .flatten()
+        .any(|it| it.has_best_errors || it.has_best_p99)
+    {
         symbols.push(format!("{BEST_SYMBOL} {}", describe_best(points.iter())));
     }
     if points[0].runs.len() > 1 {
@@ -63,7 +67,7 @@ pub fn describe_faults(period: &Period, points: &[Point]) -> Vec<String> {
     let mut lines = Vec::new();
     for fault in &period.faults {
         let text = describe_fault(front, period, fault, front.window().start);
-        let times: Vec<_> = (points.iter().map(|it| fault.known_to_all_s(it))).collect();
+        let times: Vec<_> = points.iter().map(|it| fault.known_to_all_s(it)).collect();
         if times.iter().all(|it| time(*it) == time(times[0])) {
             lines.push(
                 text + &describe_notice(times[0]).map_or(String::new(), |it| format!("; {it}")),

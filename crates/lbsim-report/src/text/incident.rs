@@ -82,7 +82,10 @@ pub(super) fn describe_recovery(grid: &Grid<'_>) -> Option<String> {
     };
     if longest.mean == 0.0 {
         let is_met = |point: &Point| point.slo_verdict().is_none_or(|it| it == SloVerdict::Met);
-        return (grid.points().all(is_met)).then(|| "The service stays within the SLO.".to_owned());
+        return grid
+            .points()
+            .all(is_met)
+            .then(|| "The service stays within the SLO.".to_owned());
     }
     Some(if grid.results.points.len() == 1 {
         format!("The service recovers{how} {time} after the start of the {fault}.")

@@ -49,7 +49,10 @@ pub fn screen(
 }
 
 fn find_candidate<'e>(entry: &'e Entry, standing: &Standing<'_>) -> Option<&'e Candidate> {
-    (entry.candidates.iter()).find(|candidate| candidate.label == standing.policy)
+    entry
+        .candidates
+        .iter()
+        .find(|candidate| candidate.label == standing.policy)
 }
 
 fn setup(league: &League, entry: &Entry, replications: usize) -> Facts {

@@ -400,7 +400,9 @@ impl Builder<'_> {
         };
         // Says where in a row `text` holds, unless it does everywhere.
         let locate = |text: &str, row: &[&Point], holds: &dyn Fn(&Point) -> bool| {
-            let values: Vec<String> = (row.iter().filter(|point| holds(point)))
+            let values: Vec<String> = row
+                .iter()
+                .filter(|point| holds(point))
                 .map(|point| labels::value(grid, axis, axis.value_of(point)))
                 .collect();
             if values.len() == row.len() {

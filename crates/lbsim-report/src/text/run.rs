@@ -99,7 +99,8 @@ impl RunScreen<'_> {
         legend.extend((!scenario.dependencies.is_empty()).then(|| tiers::LEGEND.to_owned()));
         text += format::footnotes(&legend).trim_start();
         if self.is_verbose {
-            let latencies: Vec<_> = (points.iter())
+            let latencies: Vec<_> = points
+                .iter()
                 .map(|point| (point.policy.as_str(), point.latency().to_hdr()))
                 .collect();
             let _ = write!(text, "\n{}", chart::latencies(&latencies));
@@ -108,7 +109,8 @@ impl RunScreen<'_> {
             tail = tail.append(errors(points));
         }
         let expectations = self.assertions.iter().map(assertions::describe);
-        let tail = (tail.rows("Result", conclude(grid, shown[0])))
+        let tail = tail
+            .rows("Result", conclude(grid, shown[0]))
             .append(self.notes)
             .rows("Expected", expectations)
             .append(self.footer);
@@ -363,7 +365,9 @@ fn metric_table(results: &Results) -> Table {
         let zones = zones.iter().take(MAX_ZONES).enumerate();
         zones.flat_map(|(index, zone)| ZONE_METRICS.map(|(id, get)| (index, zone, id, get)))
     };
-    let names = (selected.iter().map(|metric| metric.name.to_owned()))
+    let names = selected
+        .iter()
+        .map(|metric| metric.name.to_owned())
         .chain(zone_rows().map(|(_, zone, id, _)| format!("{} in {zone}", id.name())));
     let names = Column::text("METRIC", names);
     let column = |point: &Point| {

@@ -227,7 +227,8 @@ fn describe_replications(study: &Study) -> String {
     if targets.is_empty() {
         return pluralize((*replications).into(), "replication");
     }
-    let targets: Vec<String> = (targets.iter())
+    let targets: Vec<String> = targets
+        .iter()
         .map(|target| format!("{} ± {}", target.metric, target.half_width))
         .collect();
     format!(
@@ -354,7 +355,8 @@ fn describe_request_kind(kind: &RequestKind) -> String {
     } = kind;
     let share = percentage(f64::from(*share_ppm) / 1e6);
     let share = (*share_ppm > 0).then(|| format!("{share} of the load"));
-    let clients = (closed_loop.as_ref())
+    let clients = closed_loop
+        .as_ref()
         .map(|closed_loop| pluralize(closed_loop.clients.into(), "additional client"));
     let sources: Vec<String> = share.into_iter().chain(clients).collect();
     let mean = format_rounded_duration(service_time.mean_ns());
@@ -366,7 +368,10 @@ fn describe_request_kind(kind: &RequestKind) -> String {
 
 /// Describes a server group: a line with its size, and indented lines with its behavior.
 fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> Vec<String> {
-    let name = (group.name.as_ref()).map_or_else(String::new, |name| format!("{name}: "));
+    let name = group
+        .name
+        .as_ref()
+        .map_or_else(String::new, |name| format!("{name}: "));
     let queue = group
         .backlog
         .map_or("unbounded queue".to_owned(), |backlog| {
@@ -401,7 +406,9 @@ fn describe_group(scenario: &Scenario, index: usize, group: &ServerGroup) -> Vec
             cache.size
         )
     });
-    let handshake = (group.handshake_ns).map(|ns| format!("connection handshake {}", duration(ns)));
+    let handshake = group
+        .handshake_ns
+        .map(|ns| format!("connection handshake {}", duration(ns)));
     let details = describe_speed(scenario, group).into_iter();
     let details = details.chain(describe_cpu(scenario, group));
     let details = details.chain(autoscaling).chain(cache).chain(handshake);
@@ -525,7 +532,7 @@ pub fn describe_mistakes(scenario: &Scenario) -> Vec<String> {
             duration(age_ns)
         ));
     }
-    let loses_nodes = (scenario.faults.iter()).any(|fault| {
+    let loses_nodes = scenario.faults.iter().any(|fault| {
         matches!(
             fault.kind,
             FaultKind::NodeCrash { .. } | FaultKind::NodeLeave { .. }

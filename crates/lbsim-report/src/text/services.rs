@@ -99,8 +99,9 @@ pub(super) fn describe_size(scenario: &Scenario) -> String {
 /// Describes the policies of a service. Those with the same timeouts and retries share a line.
 fn describe_policies(scenario: &Scenario) -> Vec<String> {
     let policies = 0..scenario.policies.len();
-    let settings: Vec<String> =
-        (policies.map(|index| describe_attempts(scenario, index))).collect();
+    let settings: Vec<String> = policies
+        .map(|index| describe_attempts(scenario, index))
+        .collect();
     let line = |shared: &String| {
         let policies = scenario.policies.iter().zip(&settings);
         let policies = policies.filter(|(_, settings)| *settings == shared);
@@ -113,7 +114,9 @@ fn describe_policies(scenario: &Scenario) -> Vec<String> {
 /// Describes the timeouts and retries of a policy: `timeout 2 s, up to 2 retries (budget 10%)`.
 fn describe_attempts(scenario: &Scenario, policy: usize) -> String {
     let attempts = scenario.balancer(policy).attempts;
-    let total = (attempts.deadline_ns()).map(|ns| format!("timeout {}", duration(ns)));
+    let total = attempts
+        .deadline_ns()
+        .map(|ns| format!("timeout {}", duration(ns)));
     let attempt_ns = attempts.retries.attempt_timeout_ns;
     let per_attempt = attempt_ns.map(|ns| format!("timeout {} per attempt", duration(ns)));
     let mut parts: Vec<String> = total.into_iter().chain(per_attempt).collect();

@@ -76,12 +76,16 @@ impl ResultTable {
 /// Builds the table of services and the table of edges, with rows for each policy. Returns no
 /// tables for a sweep, or if there are no dependencies.
 pub fn tables(results: &Results) -> Vec<ResultTable> {
-    if (results.scenario()).is_none_or(|scenario| scenario.dependencies.is_empty()) {
+    if results
+        .scenario()
+        .is_none_or(|scenario| scenario.dependencies.is_empty())
+    {
         return Vec::new();
     }
     let services = ["SERVICE", "ATTEMPTS PER REQUEST"].map(str::to_owned);
-    let services =
-        (services.into_iter()).chain(SERVICE_METRICS.map(|id| metrics::header(id.metric())));
+    let services = services
+        .into_iter()
+        .chain(SERVICE_METRICS.map(|id| metrics::header(id.metric())));
     let edges = [
         "CALL",
         "CALLS PER REQUEST",

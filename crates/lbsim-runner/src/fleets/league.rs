@@ -124,7 +124,8 @@ impl League {
             policy,
             fleets: comparisons.len(),
             near_best: all().filter(|it| it.is_near_best()).count(),
-            near_best_without_messages: (comparisons.iter())
+            near_best_without_messages: comparisons
+                .iter()
                 .filter(|(seed, it)| is_near_best_without_messages(it.score, &self.fleets[seed]))
                 .count(),
             worst_p99_ratio: all().filter_map(Comparison::p99_ratio).reduce(f64::max),

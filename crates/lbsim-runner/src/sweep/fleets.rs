@@ -41,7 +41,10 @@ pub struct Candidate {
 impl Candidate {
     /// Reads the policy called `name` from a scenario.
     pub(super) fn new(name: &str, document: &Document) -> Self {
-        let table = (document.root().get(POLICY)).and_then(|policies| policies.get(name));
+        let table = document
+            .root()
+            .get(POLICY)
+            .and_then(|policies| policies.get(name));
         Self {
             name: name.to_owned(),
             table: table.map_or_else(Value::default, |table| table.value.clone()),

@@ -114,7 +114,8 @@ impl Replications {
     /// Returns whether these runs of one run spec meet all targets. Failed runs are ignored.
     pub fn are_targets_met<'r>(&self, runs: impl Iterator<Item = &'r Run>) -> bool {
         let runs: Vec<&RunMetrics> = runs.flat_map(|run| &run.outcome).collect();
-        (self.targets.iter())
+        self.targets
+            .iter()
             .all(|(metric, target)| target.is_met(metric.estimate(runs.iter().copied())))
     }
 }

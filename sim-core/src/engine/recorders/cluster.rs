@@ -69,7 +69,8 @@ impl ClusterRecorder {
         shards: &[Heartbeats],
         inboxes: &[PeerInbox],
     ) {
-        let (nodes, quantum_ns) = (self.failed.len() as u32, params.ticks.quantum_ns);
+        let nodes = self.failed.len() as u32;
+        let quantum_ns = params.ticks.quantum_ns;
         let is_listening = |node: u32| node < nodes && statuses.is_running(node);
         let mut record_heartbeat = |node: u32, heartbeat: &Heartbeat| {
             if is_listening(node) && !links.is_blocked_to_node(heartbeat.server, node) {
@@ -191,10 +192,12 @@ fn describe_view(
     oldest_live: u32,
 ) -> NodeFrame {
     let mut frame = NodeFrame::default();
-    let (mut age_sum_ns, mut reports) = (0, 0);
+    let mut age_sum_ns = 0;
+    let mut reports = 0;
     let stride = view_stride(params.servers);
     for server in (0..params.servers).map(ServerId) {
-        let (state, reasons) = (&view.states()[server], view.reasons(server));
+        let state = &view.states()[server];
+        let reasons = view.reasons(server);
         let status = if view.is_outside_subset(server) || reasons.has(BlockReasons::UNUSABLE) {
             BelievedStatus::Unused
         } else if reasons.is_empty()

@@ -76,7 +76,8 @@ impl Consistency {
                     left_nodes * right_nodes
                 };
                 // This loop has no branches, so that the compiler can vectorize it.
-                let (mut known_to_both, mut differing) = (0_u32, 0_u32);
+                let mut known_to_both = 0_u32;
+                let mut differing = 0_u32;
                 for (&left, &right) in left.iter().zip(right) {
                     let known = u32::from(left != UNKNOWN) & u32::from(right != UNKNOWN);
                     known_to_both += known;

@@ -14,7 +14,8 @@ pub(crate) fn record(
     let loads = servers
         .clone()
         .map(|server| u128::from(server.active + server.waiting));
-    let (count, requests) = (loads.clone().count() as u128, loads.clone().sum::<u128>());
+    let count = loads.clone().count() as u128;
+    let requests = loads.clone().sum::<u128>();
     let scaled_max_ppm = loads.max().unwrap_or(0) * count * 1_000_000;
     let is_queued = is_queued_at_node || servers.clone().any(|server| server.waiting > 0);
     let has_free_slot = servers

@@ -31,7 +31,9 @@ pub(crate) fn failover(
         return;
     }
     let (traffic, counters, wakeups) = columns(nodes);
-    let (params, statuses, worker) = (&*params, &mut *statuses, &mut workers.0[0]);
+    let params = &*params;
+    let statuses = &mut *statuses;
+    let worker = &mut workers.0[0];
     statuses.restore_routing(clock.now_ns());
 
     let end_ns = clock.now_ns() + params.ticks.tick_ns;

@@ -18,7 +18,8 @@ pub(crate) fn message_sampling(
     nodes: Query<&PeerInbox>,
 ) {
     if let Some(cluster) = &mut recorders.cluster {
-        let (shards, nodes) = (columns(shards), columns(nodes));
+        let shards = columns(shards);
+        let nodes = columns(nodes);
         cluster.observe(&params, clock.quantum, (&links, &statuses), shards, nodes);
     }
 }

@@ -27,7 +27,8 @@ pub(crate) fn oracle(
     shards: Query<&mut Servers>,
     nodes: Query<(&mut View, &mut PolicyState)>,
 ) {
-    let (params, now_ns) = (&*params, clock.now_ns());
+    let params = &*params;
+    let now_ns = clock.now_ns();
     let snapshots = columns(shards)
         .iter_mut()
         .flat_map(|shard| shard.snapshots(params, now_ns));

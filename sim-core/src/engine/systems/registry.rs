@@ -18,7 +18,8 @@ pub(crate) fn registry(
     shards: Query<&Heartbeats>,
     nodes: Query<(&mut View, &mut PolicyState, &mut NodeCounters)>,
 ) {
-    let (params, quantum) = (&*params, clock.quantum);
+    let params = &*params;
+    let quantum = clock.quantum;
     let arrived = columns(shards).iter().flat_map(|shard| &shard.to_one.due);
     let heartbeats = arrived.map(|&(_, heartbeat)| heartbeat).collect();
     recorders.registry_heartbeats += registry.advance(params, quantum, heartbeats);

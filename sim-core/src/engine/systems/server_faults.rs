@@ -17,7 +17,8 @@ pub(crate) fn server_faults(
     shards: Query<(&mut Servers, &mut Responses, &mut Heartbeats)>,
 ) {
     let (shards, responses, heartbeats) = columns(shards);
-    let (params, quantum) = (&mut *params, clock.quantum);
+    let params = &mut *params;
+    let quantum = clock.quantum;
     let ServerFaults {
         autoscalers,
         next_change,
@@ -43,7 +44,8 @@ pub(crate) fn server_faults(
         && fault.quantum <= quantum
     {
         for (shard, servers) in shards.iter_mut().enumerate() {
-            let (first, end) = (servers.first, servers.first + servers.len);
+            let first = servers.first;
+            let end = servers.first + servers.len;
             for id in fault.first.max(first)..fault.end.min(end) {
                 if servers.apply_change(
                     params,

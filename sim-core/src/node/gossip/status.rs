@@ -120,7 +120,8 @@ impl StatusMonitor {
     /// Runs one round for the sorted `servers` that the node monitors. Returns the reports of the
     /// servers that have been silent for the timeout, about which it must now ask.
     pub(super) fn check(&mut self, servers: &[u32], quantum: u64) -> Vec<StatusReport> {
-        let (is_connected, timeout) = (std::mem::take(&mut self.is_connected), self.timeout);
+        let is_connected = std::mem::take(&mut self.is_connected);
+        let timeout = self.timeout;
         let is_isolated = quantum - self.last_contact >= timeout;
         self.watches.retain(|server, watch| {
             let is_kept = servers.binary_search(server).is_ok();

@@ -143,7 +143,8 @@ impl<E: Entry> Table<E> {
             return false;
         }
         let hash = |entry: &E| mix(mix(u64::from(entry.server()) + 1) ^ entry.rank());
-        let (rows, index) = (Arc::make_mut(&mut self.0), entry.server() as usize);
+        let rows = Arc::make_mut(&mut self.0);
+        let index = entry.server() as usize;
         rows.checksums[index / BLOCK_SERVERS] ^= known.as_ref().map_or(0, hash) ^ hash(entry);
         rows.entries[index] = Some(*entry);
         true
@@ -165,7 +166,8 @@ impl<E: Entry> Table<E> {
 
     /// Returns the reply to `message`. The caller then merges [`Exchange::entries`].
     pub(crate) fn reply(&self, config: &GossipConfig, message: &Exchange<E>) -> Reply<E> {
-        let (mut messages, mut streamed_bytes) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut streamed_bytes = 0;
         match message {
             Exchange::Sketch(peer, mode) => {
                 let Difference { newer, older, size } = self.compare(peer);
@@ -199,8 +201,11 @@ impl<E: Entry> Table<E> {
     }
 
     fn compare(&self, peer: &Self) -> Difference<E> {
-        let (mut newer, mut older, mut size) = (Vec::new(), Vec::new(), 0);
-        let (local, remote) = (&*self.0, &*peer.0);
+        let mut newer = Vec::new();
+        let mut older = Vec::new();
+        let mut size = 0;
+        let local = &*self.0;
+        let remote = &*peer.0;
         let blocks = local.entries.chunks(BLOCK_SERVERS);
         for (index, block) in blocks.enumerate() {
             if local.checksums[index] == remote.checksums[index] {

@@ -30,10 +30,15 @@ impl EventLoopFleet<'_> {
     /// Merges the events of servers and nodes in time order.
     fn run_general_loop<const HAS_SIGNALS: bool>(&mut self, mut until_ns: Nanos) {
         let mut nodes = self.nodes.reborrow();
-        let (servers, responses) = (&mut self.servers[0], &mut self.responses[0]);
-        let (state, worker) = (&mut *self.event_loop, &mut self.workers.0[0]);
-        let (params, clock) = (self.params, &mut *self.clock);
-        let (ticks, links, cookies) = (params.ticks, self.links, self.cookies);
+        let servers = &mut self.servers[0];
+        let responses = &mut self.responses[0];
+        let state = &mut *self.event_loop;
+        let worker = &mut self.workers.0[0];
+        let params = self.params;
+        let clock = &mut *self.clock;
+        let ticks = params.ticks;
+        let links = self.links;
+        let cookies = self.cookies;
 
         until_ns = until_ns.min(clock.next_tick_ns());
         let lookahead_ns = state.lookahead_ns;
@@ -107,8 +112,8 @@ impl EventLoopFleet<'_> {
                         state.take_wakeup_or_call(node_ns)
                     };
                     state.freshness.renew(params, node_ns);
-                    let (freshness, responses) =
-                        (&state.freshness, std::slice::from_ref(responses));
+                    let freshness = &state.freshness;
+                    let responses = std::slice::from_ref(responses);
                     let context = TickContext {
                         params,
                         start_ns,
@@ -149,9 +154,13 @@ impl EventLoopFleet<'_> {
     /// sending, and a server computes the response on admission, so only nodes have events.
     fn run_fast_path(&mut self) {
         let nodes = &mut self.nodes.reborrow();
-        let (servers, responses) = (&mut self.servers[0], &mut self.responses[0]);
-        let (state, worker) = (&mut *self.event_loop, &mut self.workers.0[0]);
-        let (params, links, cookies) = (self.params, self.links, self.cookies);
+        let servers = &mut self.servers[0];
+        let responses = &mut self.responses[0];
+        let state = &mut *self.event_loop;
+        let worker = &mut self.workers.0[0];
+        let params = self.params;
+        let links = self.links;
+        let cookies = self.cookies;
 
         let until_ns = self.clock.next_tick_ns();
         while let Some((at_ns, attempt)) = worker.sent.pop_front_if(|(at_ns, _)| *at_ns < until_ns)
@@ -164,8 +173,8 @@ impl EventLoopFleet<'_> {
             // The node must see all responses up to the arrival before it selects a server.
             let last_ns = arrival_ns.min(until_ns - 1);
             loop {
-                let (start_ns, freshness) =
-                    (end_ns.wrapping_sub(params.ticks.tick_ns), &state.freshness);
+                let start_ns = end_ns.wrapping_sub(params.ticks.tick_ns);
+                let freshness = &state.freshness;
                 let context = TickContext {
                     params,
                     start_ns,
@@ -212,7 +221,8 @@ impl EventLoopFleet<'_> {
 /// Returns the earliest of the nodes' times, and the first node that has it.
 #[inline]
 fn earliest(times_ns: impl Iterator<Item = Nanos>) -> (Nanos, u32) {
-    let (mut earliest_ns, mut first) = (Nanos::MAX, 0);
+    let mut earliest_ns = Nanos::MAX;
+    let mut first = 0;
     for (node, at_ns) in times_ns.enumerate() {
         // The times are random, so a branch would often be mispredicted.
         first = select_unpredictable(at_ns < earliest_ns, node, first);

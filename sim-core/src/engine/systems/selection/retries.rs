@@ -141,7 +141,8 @@ impl BalancerStep<'_, dyn Policy> {
     /// Sends a retry. If no server is available, the request ends with its last failure.
     pub(super) fn retry(&mut self, at_ns: Nanos, slot: u32) {
         let history = self.in_flight.attempts.history(slot);
-        let (kind, last_server) = (history.last_failure, history.last_server);
+        let kind = history.last_failure;
+        let last_server = history.last_server;
         let request = history.request;
         let connected = self.in_flight.connections.server(request.connection, at_ns);
         let server = connected.or_else(|| match self.params.workload.attempts.retries.avoid {

@@ -46,7 +46,8 @@ pub(crate) fn on_response_fast(
     worker: &mut WorkerBuffers,
     response: &Response,
 ) {
-    let (id, node) = (response.node, nodes.get(response.node as usize));
+    let id = response.node;
+    let node = nodes.get(response.node as usize);
     with_policy!(node.policy_state, policy => {
         balancer_step!(context, id, node, worker, policy)
             .on_single_response(response);
