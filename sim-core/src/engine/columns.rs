@@ -38,9 +38,9 @@ pub(crate) fn for_each_row<C: Columns>(
 ) {
     // A vector of `()` allocates nothing.
     for_each_chunk(&mut vec![(); tasks], columns, |first, chunk, ()| {
-        (first..)
-            .zip(chunk.rows())
-            .for_each(|(index, row)| work(index, row));
+        for (index, row) in chunk.rows().enumerate() {
+            work(first + index, row);
+        }
     });
 }
 
@@ -134,6 +134,20 @@ impl<'a, T: Send> Columns for &'a mut [T] {
     }
 }
 
+/// Zips iterators to nested pairs, `(a, (b, c))`. Over slices, `zip` needs only one loop counter.
+macro_rules! zip_all {
+    ($last:expr) => { $last };
+    ($first:expr, $($rest:expr),+) => { $first.zip($crate::engine::columns::zip_all!($($rest),+)) };
+}
+pub(crate) use zip_all;
+
+/// The pattern that matches an item of [`zip_all`].
+macro_rules! zipped {
+    ($last:ident) => { $last };
+    ($first:ident, $($rest:ident),+) => { ($first, $crate::engine::columns::zipped!($($rest),+)) };
+}
+pub(crate) use zipped;
+
 /// Implements [`Table`] and [`Columns`] for tuples, element by element.
 macro_rules! impl_for_tuples {
     () => {};
@@ -168,8 +182,7 @@ macro_rules! impl_for_tuples {
             #[inline]
             fn rows(self) -> impl Iterator<Item = Self::Row> {
                 let ($($column,)+) = self;
-                $(let mut $column = $column.rows();)+
-                std::iter::from_fn(move || Some(($($column.next()?,)+)))
+                zip_all!($($column.rows()),+).map(|zipped!($($column),+)| ($($column,)+))
             }
         }
     };
@@ -244,9 +257,8 @@ macro_rules! named_components {
 
             #[inline]
             fn rows(self) -> impl Iterator<Item = $Row<'a>> {
-                let len = self.row_count();
-                $(let mut $field = self.$field[..len].iter_mut();)+
-                std::iter::from_fn(move || Some($Row { $($field: $field.next()?,)+ }))
+                use $crate::engine::columns::{zip_all, zipped};
+                zip_all!($(self.$field.iter_mut()),+).map(|zipped!($($field),+)| $Row { $($field,)+ })
             }
         }
     };

@@ -111,14 +111,17 @@ impl Timers {
         self.next_ns
     }
 
+    #[inline]
     fn next(&self) -> Option<&Timer> {
-        let other = self.others.peek().map(|Reverse(timer)| timer);
-        self.deadlines
-            .front()
-            .into_iter()
-            .chain(self.attempt_timeouts.front())
-            .chain(other)
-            .min()
+        let mut earliest = self.others.peek().map(|Reverse(timer)| timer);
+        for queue in [&self.attempt_timeouts, &self.deadlines] {
+            if let Some(first) = queue.front()
+                && earliest.is_none_or(|earliest| first <= earliest)
+            {
+                earliest = Some(first);
+            }
+        }
+        earliest
     }
 
     /// Removes and returns the next timer.
