@@ -104,7 +104,7 @@ pub fn describe_common_faults(points: &[Point]) -> Vec<String> {
 fn describe_notice(seconds: Option<f64>) -> Option<String> {
     Some(match seconds? {
         f64::INFINITY => "never noticed by all load balancers".to_owned(),
-        _ => format!("noticed by all load balancers after {}", time(seconds)),
+        _ => format!("noticed after {}", time(seconds)),
     })
 }
 
