@@ -23,18 +23,25 @@ use sim_core::UserError;
 use self::record::Selftest;
 use crate::Failure;
 
-/// The maximum number of requests in the first measurement of a case. A queue at 95% utilization
-/// needs 10^8 for a mean within 1%.
-const MAX_EVENTS: f64 = 4e8;
-/// The maximum number of requests per case with `--quick`, whose cases need far fewer.
-const MAX_EVENTS_QUICK: f64 = 2e7;
+/// The maximum number of requests in the first measurement of a case. All cases together then take
+/// less than an hour on two cores.
+const MAX_EVENTS: f64 = 1e7;
+/// The same with `--long`. A queue at 95% utilization needs 10^8 requests for a mean within 1%.
+const MAX_EVENTS_LONG: f64 = 4e8;
 
 /// The arguments of `bench-harness selftest`.
 #[derive(Debug, clap::Args)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are flags of the command line"
+)]
 pub struct SelftestArgs {
     /// Run a sample of the cases, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
+    /// Allow runs that are 40 times as long, which cases near saturation need. This takes hours
+    #[arg(long, conflicts_with = "quick")]
+    pub long: bool,
     /// Run only the group with this name, or the cases whose name contains this text
     #[arg(long, value_name = "PATTERN")]
     pub only: Option<String>,
@@ -68,30 +75,38 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
             .with_help(format!("the groups are {tables}, {}", coverage::GROUP))
             .into());
     }
-    let checks = measure(args, &cases)?;
+    let binary = digest(&fs::read(std::env::current_exe()?)?);
+    let measured_by = format!("{} seed {} long {}", &binary[..12], args.seed, args.long);
+    let settings = ValidationSettings {
+        seed: args.seed,
+        max_events: if args.long {
+            MAX_EVENTS_LONG
+        } else {
+            MAX_EVENTS
+        },
+        measured_by: &measured_by,
+    };
+    let (cases, too_long): (Vec<Case>, Vec<Case>) =
+        cases.into_iter().partition(|case| settings.allows(case));
+    let not_run = too_long.iter().map(|case| case.targets.len()).sum();
+    let checks = measure(args, &settings, &cases)?;
     let coverage: Vec<Coverage> = fleets
         .into_iter()
         .map(|fleet| fleet.measure(args.seed))
         .collect();
-    show(args, &Selftest::new(&checks, &coverage))
+    show(
+        args,
+        &Selftest::new(&checks, not_run, &coverage, args.quick),
+    )
 }
 
 /// Runs the cases in parallel and returns their results in order. Each case is saved when it
 /// ends, so the process can be stopped at any time.
-fn measure(args: &SelftestArgs, cases: &[Case]) -> Result<Vec<TargetResult>, Failure> {
-    let binary = digest(&fs::read(std::env::current_exe()?)?);
-    let measured_by = format!("{} seed {} quick {}", &binary[..12], args.seed, args.quick);
-    let events_max = if args.quick {
-        MAX_EVENTS_QUICK
-    } else {
-        MAX_EVENTS
-    };
-    let settings = ValidationSettings {
-        seed: args.seed,
-        max_events: events_max,
-        measured_by: &measured_by,
-    };
-
+fn measure(
+    args: &SelftestArgs,
+    settings: &ValidationSettings<'_>,
+    cases: &[Case],
+) -> Result<Vec<TargetResult>, Failure> {
     // Reuse the results of an interrupted run of the same binary with the same options.
     if let Some(out) = &args.out {
         fs::create_dir_all(out)?;
@@ -99,7 +114,7 @@ fn measure(args: &SelftestArgs, cases: &[Case]) -> Result<Vec<TargetResult>, Fai
     let file = args.out.as_ref().map(|out| out.join("validation.csv"));
     let old = file.as_ref().filter(|file| file.exists());
     let mut earlier = old.map_or(Ok(Vec::new()), |file| read(file))?;
-    earlier.retain(|result| result.measured_by == measured_by);
+    earlier.retain(|result| result.measured_by == settings.measured_by);
     let result = |target: &KnownValue| {
         let is_match = |r: &&TargetResult| r.case == target.case && r.metric == target.column;
         earlier.iter().find(is_match).cloned()

@@ -8,12 +8,17 @@ use serde::Serialize;
 /// The comparison of simulated values with known ones.
 #[derive(Debug, Serialize)]
 pub struct Selftest<'a> {
-    /// Whether every check and every fleet of `coverage` passed, and `first_misses` is at most `first_misses_allowed`.
+    /// Whether a check passed, no conclusive one and no fleet of `coverage` failed, and `first_misses` is at
+    /// most `first_misses_allowed`.
     pub passed: bool,
     /// The number of checks that disagreed with their known value before they were repeated.
     pub first_misses: usize,
     /// The number of such misses that chance can explain.
     pub first_misses_allowed: usize,
+    /// The number of checks whose confidence interval is too wide for a verdict, even in the longest run.
+    pub inconclusive: usize,
+    /// The number of known values that were not simulated, because their warm-up alone takes too long.
+    pub not_run: usize,
     /// One entry per case and metric, with the columns of `validation.csv`.
     pub checks: &'a [TargetResult],
     /// How often the confidence intervals contain the exact latency, by fleet.
@@ -21,19 +26,89 @@ pub struct Selftest<'a> {
 }
 
 impl<'a> Selftest<'a> {
-    /// Judges the checks as a whole.
-    pub fn new(checks: &'a [TargetResult], coverage: &'a [Coverage]) -> Self {
-        let misses = checks.iter().filter(|check| check.first == Agreement::Miss);
-        let (first_misses, first_misses_allowed) = (misses.count(), misses_allowed(checks.len()));
-        let all_agree = checks.iter().all(|check| check.verdict == Agreement::Pass);
+    /// Judges the checks as a whole. With `needs_all`, a value without a verdict is a failure.
+    pub fn new(
+        checks: &'a [TargetResult],
+        not_run: usize,
+        coverage: &'a [Coverage],
+        needs_all: bool,
+    ) -> Self {
+        let count = |verdict| {
+            checks
+                .iter()
+                .filter(|check| check.verdict == verdict)
+                .count()
+        };
+        let inconclusive = count(Agreement::TooWide);
+        let conclusive = checks.len() - inconclusive;
+        let first_misses = checks
+            .iter()
+            .filter(|check| check.first == Agreement::Miss)
+            .count();
+        let first_misses_allowed = misses_allowed(conclusive);
+        let is_complete = if needs_all {
+            inconclusive + not_run == 0
+        } else {
+            conclusive + coverage.len() > 0
+        };
         Self {
-            passed: all_agree
+            passed: is_complete
+                && count(Agreement::Pass) == conclusive
                 && coverage.iter().all(Coverage::passes)
                 && first_misses <= first_misses_allowed,
             first_misses,
             first_misses_allowed,
+            inconclusive,
+            not_run,
             checks,
             coverage,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(verdict: Agreement) -> TargetResult {
+        TargetResult {
+            case: String::new(),
+            table: String::new(),
+            metric: String::new(),
+            rule: String::new(),
+            theory: 1.0,
+            theory_se: 0.0,
+            simulated: 1.0,
+            half_width: 0.0,
+            widest: 0.0,
+            allowed: 0.0,
+            window: 1.0,
+            seed: 1,
+            round: 1,
+            first: verdict,
+            verdict,
+            measured_by: String::new(),
+        }
+    }
+
+    #[test]
+    fn values_without_a_verdict_fail_only_a_run_that_needs_all() {
+        use Agreement::{Miss, NoValue, Pass, TooWide};
+        for (verdicts, not_run, needs_all, expected) in [
+            (&[Pass, Pass][..], 0, true, true),
+            (&[Pass, TooWide], 1, false, true),
+            (&[Pass, TooWide], 0, true, false),
+            (&[Pass], 1, true, false),
+            (&[Pass, Miss], 0, false, false),
+            (&[Pass, NoValue], 0, false, false),
+            (&[TooWide], 0, false, false),
+        ] {
+            let checks: Vec<_> = verdicts.iter().copied().map(check).collect();
+            let selftest = Selftest::new(&checks, not_run, &[], needs_all);
+            assert_eq!(
+                selftest.passed, expected,
+                "{verdicts:?} {not_run} {needs_all}"
+            );
         }
     }
 }

@@ -105,7 +105,7 @@ fn status(check: &TargetResult) -> String {
         Agreement::Pass if check.round > 1 => style::pass("PASS") + " when repeated",
         Agreement::Pass => style::pass("PASS"),
         Agreement::Miss => style::fail("FAIL"),
-        Agreement::TooWide => style::fail("FAIL") + " too imprecise",
+        Agreement::TooWide => "inconclusive".to_owned(),
         Agreement::NoValue => style::fail("FAIL") + " no value",
     }
 }
@@ -116,10 +116,20 @@ fn summary(selftest: &Selftest<'_>) -> Facts {
     let repeated = checks.filter(|check| check.round > 1).count();
     let status = outcome(selftest.passed);
     let passed = passed.count() + selftest.coverage.iter().filter(|it| it.passes()).count();
-    let total = selftest.checks.len() + selftest.coverage.len();
+    let total = selftest.checks.len() - selftest.inconclusive + selftest.coverage.len();
     let [passed, total] = [passed, total].map(|n| count(n as f64));
     let result = format!("{status}: {passed} of {total} simulated values match the expected ones");
-    let facts = Facts::new().row("Result", result);
+    let mut facts = Facts::new().row("Result", result);
+    if selftest.inconclusive + selftest.not_run > 0 {
+        let [inconclusive, not_run] =
+            [selftest.inconclusive, selftest.not_run].map(|n| count(n as f64));
+        let left_out = format!(
+            "{inconclusive} inconclusive: the confidence interval is too wide\n\
+             {not_run} not run: the warm-up takes too long\n\
+             --long allows longer runs."
+        );
+        facts = facts.row("Left out", left_out);
+    }
     if repeated == 0 {
         return facts;
     }

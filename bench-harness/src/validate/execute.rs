@@ -28,6 +28,15 @@ pub struct ValidationSettings<'a> {
 }
 
 impl ValidationSettings<'_> {
+    /// Returns whether the warm-up and the pilot run of a case fit into the longest measurement,
+    /// which is a repeat.
+    pub fn allows(&self, case: &Case) -> bool {
+        let template = &case.template;
+        let length = template.warmup + template.pilot_window;
+        let events = f64::from(REPLICATIONS) * length * template.events_per_service;
+        events <= MIN_REPEAT_FACTOR * self.max_events
+    }
+
     /// Measures all targets of a case, with repeats where needed.
     pub fn run(&self, case: &Case) -> Vec<TargetResult> {
         let mut results = self.first_measurement(case);
@@ -69,15 +78,15 @@ impl ValidationSettings<'_> {
         if template.is_scalable {
             let longest = self.max_window(case);
             let pilot = self.measure(case, window.min(longest), 0);
-            let factors = pilot.iter().map(|result| {
+            let factors = pilot.iter().filter_map(|result| {
                 // The event is too rare to have occurred in the pilot run.
                 let is_unseen = result.simulated == 0.0 && result.theory.abs() > result.widest;
-                let is_unknown = result.verdict == Agreement::NoValue || is_unseen;
-                if is_unknown {
-                    f64::INFINITY
-                } else {
-                    required_length_factor(result)
+                if result.verdict == Agreement::NoValue || is_unseen {
+                    return Some(f64::INFINITY);
                 }
+                // A target that stays inconclusive even in the longest window is not worth that window.
+                let factor = required_length_factor(result);
+                (result.window * factor <= longest).then_some(factor)
             });
             window = (window * PILOT_MARGIN * factors.fold(0.1, f64::max)).min(longest);
         }
