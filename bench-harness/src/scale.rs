@@ -246,7 +246,8 @@ fn plan(cells: Vec<GridCell>, store: &Store, args: &ScaleArgs) -> Result<Vec<Tri
             runs: Vec::new(),
             problem: None,
         };
-        while trial.needs_run(args.repeats)
+        // The time budget does not apply to finished runs, so an earlier `--repeats` is not lost.
+        while trial.runs.len() < args.repeats.unwrap_or(MAX_REPEATS) as usize
             && let Some(run) = store.earlier_runs.get(&store.next_key(&trial))
         {
             trial.runs.push(run.clone());
