@@ -78,7 +78,10 @@ impl GridCell {
             ..
         } = self;
         if PolicyConfig::resolve(policy).is_none() {
-            return Err(format!("unknown policy `{policy}`; see `lbsim list policies`").into());
+            return Err(format!(
+                "unknown policy `{policy}`; use a name from `lbsim list policies`, without settings"
+            )
+            .into());
         }
         bench_workload::benchmark(*workload, *servers, *nodes, policy, *requests).map_err(
             |errors| {

@@ -164,9 +164,9 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
         },
         Workload::Uniform,
     )?;
-    let planned = cells.len();
-    let cells = without_idle_threads(&cells)?;
-    let skipped = planned - cells.len();
+    let planned = cells;
+    let cells = without_idle_threads(&planned)?;
+    let skipped = planned.iter().filter(|cell| !cells.contains(cell)).count();
     let table_path = args.out.join(TABLE);
     check_replaceable(&table_path, "servers,nodes,")?;
     let machine = Machine::detect();
@@ -218,17 +218,18 @@ pub fn run(args: &ScaleArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Leaves out each cell that the engine would run on one thread, if the grid has that run anyway.
+/// Replaces each cell that the engine would run on one thread with the cell for one thread.
 fn without_idle_threads(cells: &[GridCell]) -> Result<Vec<GridCell>, Failure> {
     let mut distinct = Vec::new();
     for cell in cells {
-        let on_one_thread = GridCell {
-            threads: 1,
-            ..cell.clone()
-        };
-        let has_twin = *cell != on_one_thread && cells.contains(&on_one_thread);
-        if !has_twin || Simulation::is_multithreaded(&cell.scenario()?, cell.threads as usize) {
-            distinct.push(cell.clone());
+        let mut cell = cell.clone();
+        if cell.threads > 1
+            && !Simulation::is_multithreaded(&cell.scenario()?, cell.threads as usize)
+        {
+            cell.threads = 1;
+        }
+        if !distinct.contains(&cell) {
+            distinct.push(cell);
         }
     }
     Ok(distinct)
@@ -342,13 +343,12 @@ mod tests {
     }
 
     #[test]
-    fn a_second_thread_is_measured_only_if_it_gets_work_or_the_first_is_not() {
+    fn a_second_thread_is_measured_only_if_it_gets_work() {
         let cell = |&(servers, threads): &(u32, u32)| trial(servers, threads, &[]).cell;
         let grid = [(10, 1), (10, 2), (20, 2), (20_000, 1), (20_000, 2)];
-        let mut cells: Vec<GridCell> = grid.iter().map(cell).collect();
-        let distinct = without_idle_threads(&cells).unwrap();
-        cells.remove(1);
-        assert_eq!(distinct, cells);
+        let distinct = without_idle_threads(&grid.each_ref().map(cell)).unwrap();
+        let expected = [(10, 1), (20, 1), (20_000, 1), (20_000, 2)];
+        assert_eq!(distinct, expected.each_ref().map(cell));
     }
 
     #[test]

@@ -40,7 +40,15 @@ pub fn table(rows: &[Row<'_>]) -> String {
         let sizes = [setup.servers, setup.nodes, setup.threads].map(|it| count(it.into()));
         table.push(sizes.into_iter().chain(policies.iter().map(time)));
     }
-    format!("Median time per request in ns, and the speedup over one thread\n{table}")
+    let has_speedup = rows
+        .iter()
+        .any(|row| row.threads > 1 && row.speedup.is_some());
+    let speedup = if has_speedup {
+        ", and the speedup over one thread"
+    } else {
+        ""
+    };
+    format!("Median time per request in ns{speedup}\n{table}")
 }
 
 fn format_time(row: &Row<'_>) -> String {

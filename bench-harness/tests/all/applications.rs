@@ -129,7 +129,7 @@ fn format_row(title: &str, forecasts: &[Forecast], columns: usize) -> String {
 
 fn format_tables(fleets: &[FleetForecasts<'_>]) -> Vec<String> {
     let mut lines = vec![
-        "| FleetForecasts | Mean | p99 | Mean at 1.6x | p99 at 1.6x |".to_owned(),
+        "| Fleet | Mean | p99 | Mean at 1.6x | p99 at 1.6x |".to_owned(),
         "|---|--:|--:|--:|--:|".to_owned(),
     ];
     let latency_columns = 2 * LATENCY_PHASES.len();
@@ -138,7 +138,7 @@ fn format_tables(fleets: &[FleetForecasts<'_>]) -> Vec<String> {
     }
     lines.extend([
         String::new(),
-        "| FleetForecasts | Failed after SIGKILL | Failed during 15 s of SIGSTOP |".to_owned(),
+        "| Fleet | Failed after SIGKILL | Failed during 15 s of SIGSTOP |".to_owned(),
         "|---|--:|--:|".to_owned(),
     ]);
     for fleet in fleets.iter().filter(|fleet| !fleet.failures.is_empty()) {
