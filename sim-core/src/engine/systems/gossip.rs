@@ -14,9 +14,9 @@ use crate::node::peer_messages::Payload;
 
 named_components! {
     /// The components of a node that [`gossip`] reads and writes.
-    struct Node in Nodes from NodeData {
+    struct GossipNode in GossipNodes from GossipNodeData {
         view: View,
-        policy: PolicyState,
+        policy_state: PolicyState,
         gossip: GossipState,
         cluster: ClusterView,
         inbox: PeerInbox,
@@ -37,9 +37,9 @@ pub(crate) fn gossip(
     links: Res<Links>,
     statuses: Res<NodeStatuses>,
     mut subscriptions: ResMut<Subscriptions>,
-    nodes: Query<NodeData>,
+    nodes: Query<GossipNodeData>,
 ) {
-    let mut nodes = Nodes::new(nodes);
+    let mut nodes = GossipNodes::new(nodes);
     let step = GossipStep {
         params: &params,
         links: &links,
@@ -82,7 +82,7 @@ struct GossipStep<'a> {
 impl GossipStep<'_> {
     /// Lets the node `id` handle its messages, and send those that are due.
     #[inline]
-    fn run_node(&self, id: u32, node: Node<'_>) {
+    fn run_node(&self, id: u32, node: GossipNode<'_>) {
         // The messages for a paused node wait in its inbox, as in a socket buffer.
         if self.resumes_in(id).is_some() {
             return;
@@ -103,7 +103,7 @@ impl GossipStep<'_> {
                 Payload::Membership(message) => node.cluster.handle(from, &message, context),
                 Payload::Gossip(message) => {
                     node.gossip
-                        .receive(context, from, &message, node.view, node.policy);
+                        .receive(context, from, &message, node.view, node.policy_state);
                 }
             }
         }
@@ -113,13 +113,13 @@ impl GossipStep<'_> {
         }
         if is_up {
             node.gossip
-                .tick(context, node.cluster, node.view, node.policy);
+                .tick(context, node.cluster, node.view, node.policy_state);
         }
     }
 
     /// Returns the next quantum in which the node `id` has work to do, or [`NEVER`].
     #[inline]
-    fn next_due(&self, id: u32, node: &Node<'_>) -> u64 {
+    fn next_due(&self, id: u32, node: &GossipNode<'_>) -> u64 {
         if let Some(quantum) = self.resumes_in(id) {
             return quantum;
         }
