@@ -232,7 +232,7 @@ fn format_table(comparisons: &[Comparison]) -> Vec<String> {
 fn format_summary(comparisons: &[Comparison]) -> String {
     let largest = |ratio: fn(&Comparison) -> f64| comparisons.iter().map(ratio).fold(0.0, f64::max);
     format!(
-        "An update takes up to {} longer to reach all, and detection up to {} longer at 50% loss. \
+        "In lbsim, an update takes up to {} longer to reach all, and detection up to {} longer at 50% loss. \
          chitchat sends up to {:.1} times as many bytes.",
         percentage(largest(|row| row.median_ms.ratio()) - 1.0),
         percentage(largest(|row| row.detection_ms.ratio()) - 1.0),

@@ -16,12 +16,14 @@ use lbsim_runner::sweep::changes::Changes;
 use lbsim_runner::sweep::file::TRAFFIC;
 use lbsim_runner::sweep::plan::{DURATION, Plan, PlanErrors, RunSpec, WARMUP, trace_summary};
 use sim_core::UserError;
-use sim_core::config::{CustomPolicy, Origin};
+use sim_core::config::{CustomPolicy, Fault, FaultKind, Origin};
 use sim_core::settings::units::format_duration;
 use sim_core::settings::{Value, join};
 
 use crate::input::ScenarioInput;
 use crate::options::{Options, describe_assumed};
+
+const FAILOVER_DELAY: &str = "nodes.failover_delay";
 
 /// A scenario or a sweep file, and what the options change in it. It may be invalid.
 pub struct Setup {
@@ -30,6 +32,7 @@ pub struct Setup {
     /// What lbsim chose in place of the user, one statement per line.
     pub assumed: String,
     changes: Changes,
+    is_built_in: bool,
 }
 
 /// A valid [`Setup`] with its runs.
@@ -74,6 +77,7 @@ impl Setup {
             changes: options.changes(settings.as_ref())?,
             input,
             assumed: String::new(),
+            is_built_in,
         };
         if is_built_in && let Some(settings) = &settings {
             setup.assumed = describe_assumed(settings, &setup.changes);
@@ -152,6 +156,9 @@ impl Setup {
             ..self.input
         };
         let mut assumed = vec![self.assumed, describe_default_times(&plan)];
+        if self.is_built_in && !self.changes.affects(FAILOVER_DELAY) {
+            assumed.extend(describe_failover_delay(&plan));
+        }
         assumed.retain(|line| !line.is_empty());
         Ok(PlannedSetup {
             plan,
@@ -211,6 +218,17 @@ impl Setup {
         }
         Ok(overrides)
     }
+}
+
+/// Names the failover delay if a load balancer crashes, because the errors are proportional to it.
+fn describe_failover_delay(plan: &Plan) -> Option<String> {
+    let is_crash = |fault: &Fault| matches!(fault.kind, FaultKind::NodeCrash { .. });
+    let spec = plan
+        .specs
+        .iter()
+        .find(|spec| spec.study.faults.iter().any(is_crash))?;
+    let delay = format_duration(spec.study.nodes.failover_delay_ns);
+    Some(format!("`--set {FAILOVER_DELAY}={delay}`"))
 }
 
 /// Names the times that lbsim chose: `` `--duration` 30s to 42s `--warmup 3s` ``.

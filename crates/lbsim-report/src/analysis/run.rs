@@ -230,7 +230,7 @@ pub fn warnings(results: &Results) -> Vec<Warning> {
     if !policies.is_empty() {
         warnings.push(Warning::NoSteadyState { policies });
     }
-    let targets = Replications::for_scenario(study);
+    let targets = Replications::for_study(study);
     if !points
         .iter()
         .all(|point| targets.are_targets_met(point.runs.iter()))

@@ -26,8 +26,8 @@ impl<'r> ReportContext<'r> {
     /// Returns the metrics that are shown unless the user chooses others.
     pub fn default_metrics(&self) -> Vec<&'static Metric> {
         let has_zones = self
-            .scenario()
-            .is_some_and(|scenario| !scenario.zone_names().is_empty());
+            .study()
+            .is_some_and(|study| !study.zone_names().is_empty());
         let zone_metrics = ZONE_METRICS.into_iter().filter(|_| has_zones);
         BASIC_METRICS
             .into_iter()
@@ -37,7 +37,7 @@ impl<'r> ReportContext<'r> {
     }
 
     /// Returns the scenario, or `None` for a sweep.
-    pub fn scenario(&self) -> Option<&'r Study> {
-        self.results.scenario().map(|scenario| &**scenario)
+    pub fn study(&self) -> Option<&'r Study> {
+        self.results.study().map(|study| &**study)
     }
 }

@@ -124,7 +124,7 @@ struct Tile {
 /// Renders a timeline that shows when requests were slow or failed, with one row of tiles per
 /// policy. Returns an empty string if the runs have no time series, or no common time axis.
 pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String {
-    let Some(scenario) = context.scenario() else {
+    let Some(study) = context.study() else {
         return String::new();
     };
     let runs = points.iter().flat_map(|point| point.details());
@@ -132,7 +132,7 @@ pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String
     if bins == 0
         || points
             .iter()
-            .any(|point| point.study.duration_ns != scenario.duration_ns)
+            .any(|point| point.study.duration_ns != study.duration_ns)
     {
         return String::new();
     }
@@ -144,14 +144,14 @@ pub(super) fn timeline(context: &ReportContext<'_>, points: &[&Point]) -> String
             .map(|first_bin| tile(point, first_bin, bins_per_tile))
             .collect(),
     });
-    let bin_s = seconds(scenario.engine.sample_interval_ns);
+    let bin_s = seconds(study.engine.sample_interval_ns);
     let timeline = Timeline {
         rows: rows.collect(),
         faults: events::marks(&context.results.points),
         tile_s: bins_per_tile as f64 * bin_s,
         end_s: bins as f64 * bin_s,
-        warmup_s: seconds(scenario.warmup_ns),
-        is_scaled: scenario.is_autoscaled(),
+        warmup_s: seconds(study.warmup_ns),
+        is_scaled: study.is_autoscaled(),
     };
     section("time", &timeline) + &events::section(&context.results.points)
 }

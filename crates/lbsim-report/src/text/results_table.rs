@@ -497,6 +497,7 @@ impl Builder<'_> {
         };
         Some(match point.judge(slo) {
             SloVerdict::Met if point.may_miss(slo) => Judgment::PossiblyMet,
+            SloVerdict::Met if needs_recovery(point) => Judgment::MetAgain,
             verdict => Judgment::Clear(verdict),
         })
     }
@@ -610,12 +611,23 @@ impl Builder<'_> {
     }
 }
 
+/// The verdict on a point that meets the SLO and [`needs_recovery`].
+pub(super) const MET_AGAIN: &str = "met again";
+
+/// Returns whether the median run was outside the SLO for some time after its fault.
+pub(super) fn needs_recovery(point: &Point) -> bool {
+    let time = point.estimate(MetricId::TimeToRecoveryS.metric());
+    time.is_some_and(|time| time.mean > 0.0)
+}
+
 /// What the column `SLO` says about a point.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Judgment {
     Clear(SloVerdict),
     /// The estimates meet the SLO, but the runs leave a doubt.
     PossiblyMet,
+    /// The SLO is met at the end of every period, but the service first had to recover.
+    MetAgain,
 }
 
 impl Judgment {
@@ -623,6 +635,7 @@ impl Judgment {
         match self {
             Self::Clear(verdict) => format_verdict(verdict),
             Self::PossiblyMet => style::warn("possibly met"),
+            Self::MetAgain => style::pass(MET_AGAIN),
         }
     }
 }

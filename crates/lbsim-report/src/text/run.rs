@@ -12,9 +12,11 @@ use lbsim_runner::results::{Point, Results};
 use lbsim_trace::SkippedLines;
 use sim_core::metrics::MetricId;
 use sim_core::metrics::columns::{self, ZoneMetrics};
+use sim_core::metrics::incident::SloVerdict;
 use sim_core::model::result::RunResult;
 
 use super::conclusion::conclude;
+use super::results_table::{MET_AGAIN, needs_recovery};
 use super::results_table::{ResultsTable, describe_run_lengths, status};
 use super::sweep::describe_missed_failures;
 use super::{assertions, events, lower_bound, scenario, settings, tiers};
@@ -137,6 +139,7 @@ fn describe_slo(point: &Point) -> Option<String> {
     }
     let verdict = point.slo_verdict()?;
     Some(match point.incident() {
+        Some(_) if verdict == SloVerdict::Met && needs_recovery(point) => MET_AGAIN.to_owned(),
         Some(_) => verdict.to_string(),
         None => format!("{verdict} over the whole run"),
     })

@@ -675,7 +675,7 @@ mod tests {
     use super::*;
     use crate::format::style;
 
-    fn small_scenario(key: &str, value: &str) -> Study {
+    fn small_study(key: &str, value: &str) -> Study {
         let text = include_str!("../../../../sim-cli/tests/small.toml");
         let overrides = [(key.to_owned(), value.to_owned())];
         Study::parse(text, &overrides, &|_| Err(String::new())).expect("valid")
@@ -683,7 +683,7 @@ mod tests {
 
     #[test]
     fn real_proxies_are_described_with_their_own_settings() {
-        let scenario = small_scenario("policy", "['nginx', 'haproxy', 'envoy', 'linkerd']");
+        let scenario = small_study("policy", "['nginx', 'haproxy', 'envoy', 'linkerd']");
         insta::assert_snapshot!("proxies", style::plain(&summary(&scenario).to_string()));
     }
 
@@ -696,7 +696,7 @@ mod tests {
             "{ ramp = { from = '70%', to = '71%', over = '2s' } }",
         ]
         .map(|arrivals| {
-            let scenario = small_scenario("workload.arrivals", arrivals);
+            let scenario = small_study("workload.arrivals", arrivals);
             overview(&scenario, &describe_size(&[&scenario]).join(", ")).to_string()
         });
         insta::assert_snapshot!("peaks", style::plain(&overviews.join("\n")));

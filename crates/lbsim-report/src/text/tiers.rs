@@ -77,8 +77,8 @@ impl ResultTable {
 /// tables for a sweep, or if there are no dependencies.
 pub fn tables(results: &Results) -> Vec<ResultTable> {
     if results
-        .scenario()
-        .is_none_or(|scenario| scenario.dependencies.is_empty())
+        .study()
+        .is_none_or(|study| study.dependencies.is_empty())
     {
         return Vec::new();
     }

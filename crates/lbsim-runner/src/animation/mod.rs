@@ -254,10 +254,10 @@ fn simulate(
             outcome,
             details: None,
         };
-        let scenario = Arc::new(study.clone());
+        let study = Arc::new(study.clone());
         let point = Point {
             runs: vec![run],
-            ..Point::new(scenario, policy, String::new())
+            ..Point::new(study, policy, String::new())
         };
         (animation.summarize)(&point)
     }))

@@ -39,7 +39,7 @@ impl Shard {
 
 impl Replications {
     /// Returns the rule that a scenario configures.
-    pub fn for_scenario(study: &Study) -> Self {
+    pub fn for_study(study: &Study) -> Self {
         let locate = |target: &PrecisionTarget| {
             Some((
                 MetricIndex::from_name(study, &target.metric)?,

@@ -104,7 +104,7 @@ impl Session {
     /// parameters that the scenario gives them.
     ///
     /// If `sides` is empty, uses the first [`MAX_SIDES`] policies of the scenario.
-    pub(super) fn scenario_with_policies(
+    pub(super) fn study_with_policies(
         &self,
         toml: &str,
         sides: &[String],
@@ -128,7 +128,7 @@ impl Session {
     }
 
     /// Parses a scenario, and checks it like [`Self::resolve`].
-    pub(super) fn parse_scenario(&self, toml: &str) -> Result<Study, InvalidScenario> {
+    pub(super) fn parse_study(&self, toml: &str) -> Result<Study, InvalidScenario> {
         self.resolve(&Document::parse(toml, &[])?.named_after(&self.file))
     }
 
@@ -147,15 +147,15 @@ impl Session {
             }
             _ => animation::size_error(study).inspect(|_| is_too_large.set(true)),
         };
-        let scenario =
+        let study =
             resolve(document, &read_file, &check, &self.custom_policies).map_err(|errors| {
                 InvalidScenario {
                     errors,
                     is_too_large: is_too_large.get(),
                 }
             })?;
-        let base_file = self.base_file(&scenario);
-        Ok(with_trace_statistics(scenario, &base_file, &self.traces)?)
+        let base_file = self.base_file(&study);
+        Ok(with_trace_statistics(study, &base_file, &self.traces)?)
     }
 
     /// Returns the scenario file against which the path of the scenario's trace is resolved.
@@ -185,7 +185,7 @@ impl Session {
             scenario: toml.to_owned(),
             ..Inputs::default()
         };
-        Plan::for_scenario(study, inputs, &base_file)
+        Plan::for_study(study, inputs, &base_file)
     }
 
     /// Opens a request trace, if it is an allowed file.
