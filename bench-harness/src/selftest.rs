@@ -67,16 +67,16 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
         Some(_) => Vec::new(),
     };
     if cases.is_empty() && fleets.is_empty() {
-        let sample = if args.quick { " of --quick" } else { "" };
         let (only, tables) = (
             args.only.as_deref().unwrap_or_default(),
             table_names().join(", "),
         );
-        return Err(
-            UserError::new(format!("--only {only} matches no case{sample}"))
-                .with_help(format!("the groups are {tables}, {}", coverage::GROUP))
-                .into(),
-        );
+        return Err(UserError::new(format!("--only {only} matches no case"))
+            .with_help(format!(
+                "the groups are {tables}, {}. --quick has only some cases of each",
+                coverage::GROUP
+            ))
+            .into());
     }
     let binary = digest(&fs::read(std::env::current_exe()?)?);
     let measured_by = format!("{} seed {} long {}", &binary[..12], args.seed, args.long);

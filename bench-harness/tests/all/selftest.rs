@@ -32,9 +32,7 @@ fn an_unknown_case_is_an_error_that_lists_the_groups() {
     let (code, _, error) = selftest(Path::new("."), "--only nothing");
     assert_eq!(code, 2);
     assert!(
-        error.contains(
-            "--only nothing matches no case of --quick\n  help: the groups are mmc, erlang_b"
-        ),
+        error.contains("--only nothing matches no case\n  help: the groups are mmc, erlang_b"),
         "{error}"
     );
 }
