@@ -24,7 +24,7 @@ use self::record::Selftest;
 use crate::Failure;
 
 /// The maximum number of requests in the first measurement of a case. All cases together then take
-/// less than an hour on two cores.
+/// about an hour on two cores.
 const MAX_EVENTS: f64 = 1e7;
 /// The same with `--long`. A queue at 95% utilization needs 10^8 requests for a mean within 1%.
 const MAX_EVENTS_LONG: f64 = 4e8;
