@@ -24,10 +24,19 @@ use self::record::Selftest;
 use crate::Failure;
 
 /// The maximum number of requests in the first measurement of a case. All cases together then take
-/// about an hour on two cores.
+/// about 50 minutes on two cores, without [`LONG_GROUPS`].
 const MAX_EVENTS: f64 = 1e7;
 /// The same with `--long`. A queue at 95% utilization needs 10^8 requests for a mean within 1%.
 const MAX_EVENTS_LONG: f64 = 4e8;
+/// Groups that would take the suite beyond an hour. They spend their time on messages and faults,
+/// which cost far more than the requests that [`MAX_EVENTS`] limits.
+const LONG_GROUPS: [&str; 5] = [
+    "detector",
+    "first_suspicion",
+    "availability",
+    "gossip_clocks",
+    "stale_polls",
+];
 
 /// The arguments of `bench-harness selftest`.
 #[derive(Debug, clap::Args)]
@@ -39,7 +48,7 @@ pub struct SelftestArgs {
     /// Run a sample of the cases, which takes less than a minute
     #[arg(long)]
     pub quick: bool,
-    /// Allow runs that are 40 times as long, which cases near saturation need. This takes hours
+    /// Add the slow groups, such as failure detection, and allow runs that are 40 times as long. This takes hours
     #[arg(long, conflicts_with = "quick")]
     pub long: bool,
     /// Run only the group with this name, or the cases whose name contains this text
@@ -57,6 +66,13 @@ pub struct SelftestArgs {
     /// Print the results as one JSON object
     #[arg(long)]
     pub json: bool,
+}
+
+impl SelftestArgs {
+    /// Returns whether the cases of `group` may run. Any option that selects cases allows all groups.
+    fn includes(&self, group: &str) -> bool {
+        self.long || self.quick || self.only.is_some() || !LONG_GROUPS.contains(&group)
+    }
 }
 
 /// Runs `bench-harness selftest`. Exits with 1 if the simulator disagrees with the known results.
@@ -89,8 +105,8 @@ pub fn run(args: &SelftestArgs) -> Result<ExitCode, Failure> {
         },
         measured_by: &measured_by,
     };
-    let (cases, too_long): (Vec<Case>, Vec<Case>) =
-        cases.into_iter().partition(|case| settings.allows(case));
+    let is_selected = |case: &Case| settings.allows(case) && args.includes(case.table);
+    let (cases, too_long): (Vec<Case>, Vec<Case>) = cases.into_iter().partition(is_selected);
     let not_run = too_long.iter().map(|case| case.targets.len()).sum();
     let checks = measure(args, &settings, &cases)?;
     let coverage: Vec<Coverage> = fleets
@@ -165,4 +181,33 @@ fn show(args: &SelftestArgs, selftest: &Selftest<'_>) -> Result<ExitCode, Failur
     };
     anstream::stdout().write_all(text.as_bytes())?;
     Ok(test_exit_code(selftest.passed))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn only_the_default_suite_leaves_out_the_long_groups() {
+        for (options, expected) in [
+            ("", false),
+            ("--long", true),
+            ("--quick", true),
+            ("--only hb", true),
+        ] {
+            let line = format!("bench-harness selftest {options}");
+            let crate::Command::Selftest(args) =
+                crate::Command::parse_from(line.split_whitespace())
+            else {
+                unreachable!("the command is selftest");
+            };
+            for group in LONG_GROUPS {
+                assert!(table_names().contains(&group), "{group}");
+                assert_eq!(args.includes(group), expected, "{options}");
+            }
+            assert!(args.includes("mmc"), "{options}");
+        }
+    }
 }

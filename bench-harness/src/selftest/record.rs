@@ -17,7 +17,7 @@ pub struct Selftest<'a> {
     pub first_misses_allowed: usize,
     /// The number of checks whose confidence interval is too wide for a verdict, even in the longest run.
     pub inconclusive: usize,
-    /// The number of known values that were not simulated, because their warm-up alone takes too long.
+    /// The number of known values that were not simulated, because they take too long.
     pub not_run: usize,
     /// One entry per case and metric, with the columns of `validation.csv`.
     pub checks: &'a [TargetResult],

@@ -125,7 +125,7 @@ fn summary(selftest: &Selftest<'_>) -> Facts {
             [selftest.inconclusive, selftest.not_run].map(|n| count(n as f64));
         let left_out = format!(
             "{inconclusive} inconclusive: the confidence interval is too wide\n\
-             {not_run} not run: the warm-up takes too long\n\
+             {not_run} not run: they take too long\n\
              --long allows longer runs."
         );
         facts = facts.row("Left out", left_out);
