@@ -14,11 +14,10 @@ use lbsim_report::format::{max_width, set_terminal_width};
 use serde::Deserialize;
 use sim_core::config::CustomPolicy;
 
-use crate::commands::{Command, HELP, dispatch, suggest};
+use crate::commands::{Command, HELP, dispatch};
 use crate::terminal::{print_status, report_error};
 
-/// Runs the command in the arguments of the process, and returns the exit code. After invalid input,
-/// suggests a similar command line that is valid.
+/// Runs the command in the arguments of the process, and returns the exit code.
 ///
 /// # Panics
 /// If two of the custom `policies` have the same name.
@@ -39,17 +38,8 @@ pub fn run(policies: &[CustomPolicy]) -> ExitCode {
             report_error(error)
         })
     };
-    let execute_and_suggest = || {
-        let code = execute();
-        if code == ExitCode::from(EXIT_BAD_INPUT)
-            && let Some(suggestion) = suggest(policies)
-        {
-            print_status(format_args!("\n{suggestion}"));
-        }
-        code
-    };
     // The panic hook has already printed the message.
-    catch_unwind(AssertUnwindSafe(execute_and_suggest)).unwrap_or(ExitCode::from(EXIT_INTERNAL))
+    catch_unwind(AssertUnwindSafe(execute)).unwrap_or(ExitCode::from(EXIT_INTERNAL))
 }
 
 fn parse_arguments() -> Result<Command, clap::Error> {
@@ -85,7 +75,7 @@ fn print_json_error(document: &serde_json::Value) {
 
 /// The content of `help.toml`.
 #[derive(Deserialize)]
-pub struct HelpTexts {
+struct HelpTexts {
     /// Example command lines, by the name of the command.
     examples: BTreeMap<String, String>,
     /// The options that `-h` shows, by the name of the command. Other commands show all.
@@ -97,12 +87,12 @@ pub struct HelpTexts {
 }
 
 impl HelpTexts {
-    pub fn load() -> Self {
+    fn load() -> Self {
         toml::from_str(HELP).expect("help.toml is valid")
     }
 
     /// Returns the option that a user probably means by `name`.
-    pub fn intended_option(&self, name: &str) -> Option<&str> {
+    fn intended_option(&self, name: &str) -> Option<&str> {
         let mut synonyms = self.synonyms.iter();
         let (option, _) = synonyms.find(|(_, names)| names.split(' ').any(|it| it == name))?;
         Some(option)

@@ -21,8 +21,8 @@ pub fn store_error(error: StoreError) -> CliError {
 
 /// Executes a task, and shows its progress unless `is_quiet` is set. Fails if a signal stops it.
 pub fn simulate(task: &Task<'_>, is_quiet: bool) -> Result<Runs, CliError> {
-    // The total is unknown in a search, which has a run cache, and with precision targets.
-    let is_total_known = task.cache.is_none() && task.plan.replications.targets.is_empty();
+    // The total is unknown in a search, which has a run cache.
+    let is_total_known = task.cache.is_none();
     let display = match (is_quiet, is_total_known) {
         (true, _) => ProgressDisplay::Hidden,
         (false, true) => ProgressDisplay::Bar,

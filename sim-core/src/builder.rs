@@ -3,7 +3,6 @@
 use crate::config::{Arrivals, ConfigError, CustomPolicy, PolicyConfig, Scenario, TraceConfig};
 use crate::engine::simulation::{Options, RunError, Simulation, simulate};
 use crate::metrics::results::RunMetrics;
-use crate::metrics::warmup::{self, PILOT_REPLICATION, Warmup};
 use crate::model::arrivals::TraceSource;
 use crate::model::result::RunResult;
 use crate::settings::reader::ReadFile;
@@ -58,7 +57,7 @@ pub enum SimulationError {
         /// The names of the scenario's policies.
         listed: Vec<&'static str>,
     },
-    /// The run or a pilot run failed.
+    /// The run failed.
     #[error(transparent)]
     Run(#[from] RunError),
 }
@@ -66,7 +65,7 @@ pub enum SimulationError {
 /// A run that has ended.
 #[derive(Clone, Debug)]
 pub struct FinishedRun {
-    /// The scenario as it was simulated, with a fixed warmup.
+    /// The scenario that was simulated.
     pub scenario: Scenario,
     /// The raw counters.
     pub result: RunResult,
@@ -147,8 +146,7 @@ impl<'a> SimulationBuilder<'a> {
         self
     }
 
-    /// Sets the function that opens the scenario's trace at its first record. It is called once for
-    /// the run, and once for each pilot run.
+    /// Sets the function that opens the scenario's trace at its first record.
     pub fn trace(
         mut self,
         open: impl Fn(&TraceConfig) -> Result<Box<dyn TraceSource>, UserError> + 'a,
@@ -158,12 +156,10 @@ impl<'a> SimulationBuilder<'a> {
     }
 
     /// Simulates the run to its end.
-    ///
-    /// With `warmup = "auto"`, this first makes a pilot run of each policy of the scenario, and
-    /// uses the longest warmup that any of them needs.
     pub fn run(&self) -> Result<FinishedRun, SimulationError> {
         let (scenario, policy) = self.resolve()?;
-        let result = self.simulate(&scenario, policy, self.replication)?;
+        let options = self.options(&scenario)?;
+        let result = simulate(&scenario, policy, self.replication, options, &|_| {})?;
         Ok(FinishedRun { scenario, result })
     }
 
@@ -176,7 +172,7 @@ impl<'a> SimulationBuilder<'a> {
         Ok((simulation, scenario))
     }
 
-    /// Returns the scenario with a fixed warmup, and the index of the selected policy.
+    /// Returns the scenario and the index of the selected policy.
     fn resolve(&self) -> Result<(Scenario, usize), SimulationError> {
         let parsed = Scenario::parse_with_policies(
             self.text,
@@ -184,17 +180,8 @@ impl<'a> SimulationBuilder<'a> {
             &*self.read_file,
             &self.custom,
         );
-        let mut scenario = parsed.map_err(SimulationError::InvalidScenario)?;
+        let scenario = parsed.map_err(SimulationError::InvalidScenario)?;
         let policy = self.policy_index(&scenario)?;
-        if scenario.warmup_auto {
-            let pilot = warmup::pilot_scenario(&scenario);
-            let mut longest = Warmup::default();
-            for index in 0..pilot.policies.len() {
-                let series = self.simulate(&pilot, index, PILOT_REPLICATION)?.series;
-                longest = longest.max(warmup::detect(&series, pilot.engine.sample_interval_ns));
-            }
-            scenario = longest.applied_to(&scenario);
-        }
         Ok((scenario, policy))
     }
 
@@ -217,16 +204,6 @@ impl<'a> SimulationBuilder<'a> {
             trace,
             ..Options::default()
         })
-    }
-
-    fn simulate(
-        &self,
-        scenario: &Scenario,
-        policy: usize,
-        replication: u32,
-    ) -> Result<RunResult, RunError> {
-        let options = self.options(scenario)?;
-        simulate(scenario, policy, replication, options, &|_| {})
     }
 }
 
@@ -277,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn an_automatic_warmup_reads_the_trace_again_for_each_pilot_run() {
+    fn the_builder_replays_a_trace() {
         let record = |number: u64| {
             Ok(TraceRecord {
                 at_ns: number * 5 * MILLISECOND,
@@ -287,19 +264,10 @@ mod tests {
         };
         let records: Vec<_> = (0..400).map(record).collect();
         let run = Simulation::builder(SCENARIO)
-            .set("warmup", "auto")
+            .set("warmup", "500ms")
             .set("workload.arrivals", "{ trace.file = 'a.csv' }")
             .trace(|_| Ok(Box::new(InMemoryTrace(records.clone().into_iter()))))
             .run();
-        let FinishedRun {
-            mut scenario,
-            result,
-        } = run.expect("a valid scenario");
-        let warmup_requests = scenario.warmup_ns.div_ceil(5 * MILLISECOND);
-        assert_eq!(result.measured.arrived, 400 - warmup_requests);
-
-        scenario.warmup_auto = true;
-        let unresolved = Simulation::new(&scenario, 0, 0, Options::default());
-        assert_eq!(unresolved.err(), Some(RunError::UnresolvedWarmup));
+        assert_eq!(run.expect("a valid scenario").result.measured.arrived, 300);
     }
 }

@@ -137,6 +137,9 @@ impl ValidationSettings<'_> {
         let seed = mix(mix(self.seed ^ name).wrapping_add(round)) >> 1;
         let scenario = case.template.scenario(&case.name, window, seed);
         let run_replication = |replication| {
+            let mut scenario = scenario.clone();
+            let crashes = case.template.draw_crashes(&scenario, replication);
+            scenario.faults.extend(crashes);
             let simulation = Simulation::new(&scenario, 0, replication, Options::default());
             let mut simulation = simulation.expect("no trace to read");
             while simulation.advance().expect("no trace to read") {}

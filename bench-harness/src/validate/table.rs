@@ -222,6 +222,8 @@ impl Row {
             sample_interval: self.number("sample"),
             max_window: self.number("longest"),
             events_per_service: self.number("events"),
+            mean_up: self.number("up"),
+            mean_down: self.number("down"),
         }
     }
 

@@ -1,8 +1,10 @@
 //! The scenario template of a case, and a view of one finished run of it.
 
-use sim_core::config::Scenario;
+use sim_core::config::fault_schedule::CrashMode;
+use sim_core::config::{Fault, FaultKind, Scenario, Targets};
 use sim_core::metrics::MetricId;
 use sim_core::model::result::{RequestOutcome, RunResult, SeriesBin};
+use sim_core::util::rng::{Purpose, RngExt, stream};
 use sim_core::util::time::{Nanos, SECOND};
 
 /// The mean service time, which is the unit of time in the tables.
@@ -39,6 +41,10 @@ pub struct ScenarioTemplate {
     pub max_window: f64,
     /// The number of requests or other costly events per mean service time.
     pub events_per_service: f64,
+    /// The mean time from the start of a server to its crash. It is infinite if servers do not crash.
+    pub mean_up: f64,
+    /// The mean time from the crash of a server to its restart.
+    pub mean_down: f64,
 }
 
 impl ScenarioTemplate {
@@ -76,6 +82,36 @@ impl ScenarioTemplate {
         );
         Scenario::parse(&text, &[], &|file| Err(format!("no file `{file}` here")))
             .unwrap_or_else(|errors| panic!("{name} is no scenario: {errors:#?}\n{text}"))
+    }
+
+    /// Generates the crashes of one replication. Each server is up and down in turn, for independent
+    /// exponential times.
+    pub fn draw_crashes(&self, scenario: &Scenario, replication: u32) -> Vec<Fault> {
+        let mut crashes = Vec::new();
+        if self.mean_up.is_infinite() {
+            return crashes;
+        }
+        for server in 0..scenario.server_count() {
+            let mut rng = stream(scenario.seed, replication, Purpose::FaultTargets, server);
+            let mut draw_ns = |mean: f64| {
+                let services = -mean * libm::log(1.0 - rng.random::<f64>());
+                ((services * SERVICE_NS as f64) as Nanos).max(self.quantum_ns)
+            };
+            let mut at_ns = draw_ns(self.mean_up);
+            while at_ns < scenario.duration_ns {
+                let down_ns = draw_ns(self.mean_down);
+                crashes.push(Fault {
+                    at_ns,
+                    for_ns: Some(down_ns),
+                    kind: FaultKind::Crash {
+                        servers: Targets::Ids(server..server + 1),
+                        mode: CrashMode::Exit,
+                    },
+                });
+                at_ns += down_ns + draw_ns(self.mean_up);
+            }
+        }
+        crashes
     }
 }
 
@@ -147,6 +183,27 @@ mod tests {
                 template.scenario(&case.name, template.longest_window(), 1);
             }
         }
+    }
+
+    /// In 50,000 service times, 4 servers have 50,000 × 4 / 110 = 1,818 crashes, and are down 1/11 of
+    /// the time. The standard errors are about 2% and 3%.
+    #[test]
+    fn generated_crashes_are_valid_and_have_the_stated_means() {
+        let template = cases(false, Some("avail-n4-100-10"))
+            .swap_remove(0)
+            .template;
+        let mut scenario = template.scenario("crashes", 50_000.0, 1);
+        scenario.faults = template.draw_crashes(&scenario, 0);
+        assert_eq!(scenario.validate(), Ok(()));
+        assert!((1_700..1_940).contains(&scenario.faults.len()));
+        let down_ns: Nanos = scenario
+            .faults
+            .iter()
+            .filter_map(|fault| fault.for_ns)
+            .sum();
+        let down_share = down_ns as f64 / (4 * scenario.duration_ns) as f64;
+        assert!((0.082..0.1).contains(&down_share), "{down_share}");
+        assert_ne!(template.draw_crashes(&scenario, 1), scenario.faults);
     }
 
     #[test]

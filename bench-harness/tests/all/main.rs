@@ -14,7 +14,6 @@ mod selftest;
 mod serf;
 mod service_graph;
 mod validation;
-mod warmup;
 
 /// The root directory of the repository.
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

@@ -55,8 +55,6 @@ pub struct CliError {
     pub text: String,
     /// The error as the document that `--json` prints.
     pub json: Value,
-    /// The errors in a scenario or in its overrides that it describes.
-    pub causes: Vec<ConfigError>,
 }
 
 impl CliError {
@@ -78,7 +76,6 @@ impl CliError {
             code: EXIT_BAD_INPUT,
             text,
             json: crate::json::errors::document(base, sweep, errors),
-            causes: errors.to_vec(),
         }
     }
 
@@ -94,12 +91,7 @@ impl CliError {
             None => wrap_after(&label, &message),
         };
         let json = json::errors::single(&error);
-        Self {
-            code,
-            text,
-            json,
-            causes: Vec::new(),
-        }
+        Self { code, text, json }
     }
 }
 

@@ -35,9 +35,7 @@ impl From<RunError> for StoreError {
     fn from(error: RunError) -> Self {
         match error {
             RunError::Trace(_) => Self::Refused(error.into()),
-            RunError::NoTrace | RunError::UnresolvedWarmup | RunError::Memory(_) => {
-                Self::RunFailed(error.to_string())
-            }
+            RunError::NoTrace | RunError::Memory(_) => Self::RunFailed(error.to_string()),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Decides what to simulate for a scenario, or for the variants that a sweep file describes.
 //!
 //! [`mod@file`] parses a sweep file, [`grid`] enumerates the combinations of its axes, and [`plan`]
-//! turns them into runs. [`identity`] gives each run an ID, and [`replications`] decides how many
-//! runs a point gets. [`changes`] applies the command line to a point, and [`effects`] finds what its
+//! turns them into runs. [`identity`] gives each run an ID.
+//! [`changes`] applies the command line to a point, and [`effects`] finds what its
 //! settings do unexpectedly. [`fleets`] has what is special about a sweep of the generated fleets.
 
 pub mod changes;
@@ -12,5 +12,4 @@ pub mod fleets;
 pub mod grid;
 pub mod identity;
 pub mod plan;
-pub mod replications;
 pub mod values;

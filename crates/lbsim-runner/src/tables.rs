@@ -228,7 +228,6 @@ pub fn write_runs_csv(results: &Results, out: &mut dyn Write) -> io::Result<()> 
                 values.map_or_else(String::new, |_| seconds_cell(point.study.warmup_ns)),
                 verdict.clone(),
                 too_short.to_string(),
-                (point.is_settled == Some(false)).to_string(),
             ]);
             for &metric in &metrics {
                 let located = values.zip(MetricIndex::resolve(&point.study, metric.into()));

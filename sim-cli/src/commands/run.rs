@@ -13,7 +13,7 @@ use lbsim_report::format::join_with_and;
 use lbsim_report::{json, text};
 use lbsim_runner::files;
 use lbsim_runner::journal::JOURNAL_DIR;
-use lbsim_runner::sweep::replications::Shard;
+use lbsim_runner::simulate::Shard;
 use sim_core::UserError;
 use sim_core::config::CustomPolicy;
 
@@ -34,7 +34,7 @@ pub struct RunArgs {
 
 impl RunArgs {
     /// Reads and validates the inputs. Fails if they vary more than the policy.
-    pub fn load(&self, custom: &[CustomPolicy]) -> Result<PlannedSetup, CliError> {
+    fn load(&self, custom: &[CustomPolicy]) -> Result<PlannedSetup, CliError> {
         let reject = |problem: &str, help: &str| {
             let error =
                 UserError::new(format!("`lbsim run` simulates one scenario, and {problem}"));

@@ -115,10 +115,7 @@ impl Setup {
             _ => None,
         });
         if let Some(error) = in_option {
-            CliError {
-                causes: errors,
-                ..error.into()
-            }
+            error.into()
         } else if is_sweep(&input.text) {
             let sweep = (&*input.file, &*input.text);
             CliError::invalid_scenario((&base_path, &base), sweep, &errors)

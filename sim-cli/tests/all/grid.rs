@@ -167,7 +167,7 @@ fn off_is_the_same_as_no_table() {
         lbsim_runner::study::Study::parse(SMALL, &pairs, &|_| Err(String::new())).expect("valid")
     };
     let keys = "workload.hedge workload.retries workload.keys subset health_checks outlier_detection trust \
-                membership sticky chaos discovery.slow_start servers.0.shed servers.0.cache";
+                membership sticky discovery.slow_start servers.0.shed servers.0.cache";
     for key in keys.split(' ') {
         assert!(parse(&[(key, "off")]) == parse(&[]), "{key}");
     }
@@ -213,13 +213,11 @@ fn saved_results_show_the_same_table_and_take_an_slo() {
     );
 }
 
-/// The precision target is out of reach, so the scenario gets the maximum number of replications.
 #[test]
 fn the_saved_results_of_a_run_can_be_shown_again() {
-    let target = "warmup = \"auto\"\nreplications_max = 3\ntarget.latency_ms_mean = \"0.001%\"";
-    let sandbox = Sandbox::with_scenario(&SMALL.replace("warmup = \"200ms\"", target));
+    let sandbox = Sandbox::with_scenario(SMALL);
     let text = sandbox.stdout("run small.toml --out out --verbose");
-    insta::assert_snapshot!("missed_target", text);
+    insta::assert_snapshot!("verbose", text);
     let again = sandbox.stdout("sweep out");
     let table = again.split("\n\n").nth(1).expect("a table");
     assert_contains(&text, &table.lines().collect::<Vec<_>>());

@@ -11,7 +11,7 @@ use crate::settings::tables::built_in;
 pub use crate::settings::schema::KeyDoc;
 
 /// Top-level keys in listing order. A key that matches none stays after the key declared before it.
-const ORDER: &str = "name replications target nodes servers workload requests network priorities \
+const ORDER: &str = "name replications nodes servers workload requests network priorities \
     zones subset policy design heartbeat discovery gossip membership faults engine";
 
 /// Keys that are read by hand-written code and therefore documented in `keys.toml`.

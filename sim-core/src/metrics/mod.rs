@@ -9,11 +9,9 @@ pub mod edges;
 pub mod incident;
 mod lower_bound;
 pub mod memory;
-mod mser;
 pub mod results;
 pub mod run_length;
 pub mod stability;
-pub mod warmup;
 
 pub use columns::{METRICS, Metric, MetricId, MetricRef, metric};
 pub use lower_bound::LowerBound;

@@ -20,10 +20,6 @@ pub enum RunError {
     /// The scenario replays a trace, but the caller did not provide one.
     #[error("the scenario replays a trace, but no trace was provided")]
     NoTrace,
-    /// The scenario has `warmup = "auto"`, which needs pilot runs first.
-    /// [`Simulation::builder`](crate::Simulation::builder) makes them.
-    #[error("the scenario has an automatic warmup, but no pilot run has determined its length")]
-    UnresolvedWarmup,
     /// The run was aborted because it would have run out of memory. The value is the full message.
     #[error("{0}")]
     Memory(String),

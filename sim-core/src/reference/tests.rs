@@ -52,6 +52,9 @@ struct OptionalSetting {
 static FRAGMENTS: LazyLock<Fragments> =
     LazyLock::new(|| toml::from_str(include_str!("fragments.toml")).expect("valid fragments"));
 
+/// The start of the list of faults.
+const FAULTS: &str = "faults = [";
+
 /// The arrivals that get a spike in addition to any other faults.
 const BEFORE_SPIKE: &str = "poisson.rate = '40%'";
 
@@ -64,6 +67,19 @@ fn pick(rng: &mut SimRng, choices: &[impl AsRef<str>]) -> String {
 
 fn parse(text: &str) -> Option<Scenario> {
     Scenario::parse(text, &[], &|file| Err(format!("no file {file}"))).ok()
+}
+
+/// Returns the entries of a fragment that is a list of faults.
+fn faults_of(fragment: &str) -> Option<&str> {
+    fragment.strip_prefix(FAULTS)?.strip_suffix(']')
+}
+
+/// Adds a fragment to a scenario. Faults join those that it already has.
+fn extend(text: &str, fragment: &str) -> String {
+    match (text.split_once(FAULTS), faults_of(fragment)) {
+        (Some((before, after)), Some(faults)) => format!("{before}{FAULTS}{faults}, {after}"),
+        _ => format!("{text}{fragment}\n"),
+    }
 }
 
 /// Generates a random valid scenario, and returns its TOML text and its parsed form.
@@ -129,6 +145,9 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
          policy.{policy}\nworkload.arrivals.{}\n{zones}\n",
         pick(rng, &FRAGMENTS.arrivals)
     );
+    if text.contains(BEFORE_SPIKE) {
+        text += "faults = [{ at = '50ms', for = '30ms', spike.factor = 5 }]\n";
+    }
     let mut scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
     for setting in &FRAGMENTS.optional {
         // A third of the scenarios use few features, so that the fast path is covered
@@ -136,18 +155,10 @@ pub(crate) fn random_scenario(seed: u64, rng: &mut SimRng) -> (String, Scenario)
         if seed.is_multiple_of(3) && pick(rng, &["add", "skip", "skip", "skip"]) == "skip" {
             continue;
         }
-        let extended = format!("{text}{}\n", pick(rng, &setting.one_of));
+        let extended = extend(&text, &pick(rng, &setting.one_of));
         if let Some(parsed) = parse(&extended) {
             (text, scenario) = (extended, parsed);
         }
-    }
-    if text.contains(BEFORE_SPIKE) {
-        let spike = "{ at = '50ms', for = '30ms', spike.factor = 5 }";
-        text = match text.split_once("faults = [") {
-            Some((before, after)) => format!("{before}faults = [{spike}, {after}"),
-            None => format!("{text}faults = [{spike}]\n"),
-        };
-        scenario = parse(&text).unwrap_or_else(|| panic!("seed {seed} is invalid:\n{text}"));
     }
     (text, scenario)
 }
@@ -384,7 +395,8 @@ fn random_scenarios_agree_with_the_reference() {
         .optional
         .iter()
         .flat_map(|setting| &setting.one_of);
-    let unused: Vec<&String> = optional
+    let unused: Vec<&str> = optional
+        .map(|fragment| faults_of(fragment).unwrap_or(fragment))
         .filter(|&fragment| !texts.iter().any(|text| text.contains(fragment)))
         .collect();
     assert!(unused.is_empty(), "in no scenario: {unused:#?}");

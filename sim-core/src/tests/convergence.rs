@@ -91,7 +91,7 @@ fn draw_fault(rng: &mut SimRng, nodes: u32, servers: u32) -> String {
 
 /// Returns a scenario with 2 to 6 faults, and its text.
 fn generate(seed: u64, design: &str) -> (Scenario, String) {
-    let rng = &mut stream(seed, 0, Purpose::Chaos, 0);
+    let rng = &mut stream(seed, 0, Purpose::FaultTargets, 0);
     let (nodes, servers) = (pick(rng, &[2, 3, 4, 5, 8, 12]), pick(rng, &[2, 3, 6, 10]));
     let (loss, piggyback, seeds) = (
         pick(rng, &[0.0, 0.0, 0.1]),

@@ -121,7 +121,7 @@ mod tests {
     /// Uses enough items to fill several blocks, and the same random numbers on both sides.
     #[test]
     fn the_drawn_item_matches_a_linear_scan() {
-        let mut changes = stream(1, 0, Purpose::Chaos, 0);
+        let mut changes = stream(1, 0, Purpose::FaultTargets, 0);
         let mut draws = stream(1, 0, Purpose::Policy, 0);
         let (mut set, mut keys) = (MinSet::new(1_500), vec![None; 1_500]);
         for _ in 0..3_000 {

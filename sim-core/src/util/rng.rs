@@ -35,8 +35,6 @@ pub enum Purpose {
     Membership = 16,
     /// Which targets a fault hits. The entity is the index of the fault.
     FaultTargets = 20,
-    /// Randomly generated faults.
-    Chaos = 21,
     /// Which attempts a faulty server fails immediately.
     ServerFault = 22,
     /// False, lost and late heartbeats of a server.

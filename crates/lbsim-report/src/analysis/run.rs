@@ -4,7 +4,6 @@
 use std::ops::RangeInclusive;
 
 use lbsim_runner::results::{Point, Results};
-use lbsim_runner::sweep::replications::Replications;
 use serde::Serialize;
 use sim_core::config::{Fault, FaultKind, PolicyConfig, Scenario, ServerGroup};
 use sim_core::metrics::MetricId;
@@ -85,12 +84,11 @@ pub fn healthy_ejections(point: &Point) -> Option<f64> {
         | FaultKind::Spike { .. } => true,
         ref kind => kind.targets_nodes() || kind.affects_only_heartbeats(),
     };
-    let are_healthy = study.chaos.is_none()
-        && study.faults.iter().enumerate().all(leaves_servers_healthy)
+    let are_healthy = study.faults.iter().enumerate().all(leaves_servers_healthy)
         && study
             .dependencies
             .iter()
-            .all(|tier| tier.scenario.is_fault_free())
+            .all(|tier| tier.scenario.faults.is_empty())
         && point.mean(MetricId::OverloadCrashesTotal).unwrap_or(0.0) == 0.0;
     let ejections = point.mean(MetricId::EjectionsTotal)?;
     (are_healthy && ejections > 0.0).then_some(ejections)
@@ -136,16 +134,6 @@ impl FalseAlarms {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Warning {
-    /// The pilot runs for `warmup = "auto"` found no steady state.
-    NoSteadyState {
-        /// Labels of the affected policies.
-        policies: Vec<String>,
-    },
-    /// The confidence intervals are still wider than `[target]` asks for.
-    TargetNotMet {
-        /// Number of replications that were run.
-        replications: usize,
-    },
     /// The run ends before its trace does, or before the load balancers can know of its last change.
     RunEndsEarly {
         /// The end of the trace, or the last change plus the delays.
@@ -224,21 +212,7 @@ pub enum Warning {
 /// Lists the warnings about the results of one scenario or of a grid.
 pub fn warnings(results: &Results) -> Vec<Warning> {
     let points = &results.points;
-    let study = &*points[0].study;
     let mut warnings = settings::warnings(results);
-    let policies = unsettled_policies(results);
-    if !policies.is_empty() {
-        warnings.push(Warning::NoSteadyState { policies });
-    }
-    let targets = Replications::for_study(study);
-    if !points
-        .iter()
-        .all(|point| targets.are_targets_met(point.runs.iter()))
-    {
-        warnings.push(Warning::TargetNotMet {
-            replications: results.replications(),
-        });
-    }
     warnings.extend(check_durations(points));
     warnings.extend(
         points
@@ -289,11 +263,6 @@ fn ignores_weights(point: &Point) -> bool {
     };
     matches!(point.config().underlying(), PolicyConfig::RoundRobin(_))
         && groups().any(has_lighter_peer)
-}
-
-/// Lists the policies whose pilot run for `warmup = "auto"` found no steady state.
-pub fn unsettled_policies(results: &Results) -> Vec<String> {
-    labels(&results.points, |point| point.is_settled == Some(false))
 }
 
 /// Warns of the point that needs the longest run, if it does not get it, or else of one that

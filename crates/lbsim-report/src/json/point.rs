@@ -24,7 +24,7 @@ pub struct PointJson {
     slo: Option<SloVerdict>,
     /// Whether the runs are too short for the confidence intervals to hold.
     too_short: bool,
-    /// The length of each run. A precision target can raise it above the scenario's `duration`.
+    /// The length of each run.
     duration_s: f64,
     /// The `duration` to try next. Absent unless the runs are too short.
     #[serde(skip_serializing_if = "Option::is_none")]

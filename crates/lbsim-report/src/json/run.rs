@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use crate::analysis::assertions::Assertion;
 use crate::analysis::experiments::Explanation;
-use crate::analysis::run::unsettled_policies;
 use lbsim_runner::results::Results;
 use lbsim_trace::SkippedLines;
 use serde::Serialize;
@@ -22,10 +21,6 @@ struct RunJson<'a> {
     seed: u64,
     replications: usize,
     warmup_s: f64,
-    /// Whether pilot runs determined the warm-up.
-    warmup_found: bool,
-    /// The policies whose pilot run found no steady state.
-    warmup_too_short_for: Vec<String>,
     expect: &'a [Assertion],
     /// The results of the first policy are repeated at the top level.
     #[serde(flatten)]
@@ -50,8 +45,6 @@ impl<'a> RunJson<'a> {
             seed: first.study.seed,
             replications: results.replications(),
             warmup_s: seconds(first.study.warmup_ns),
-            warmup_found: first.is_settled.is_some(),
-            warmup_too_short_for: unsettled_policies(results),
             expect: assertions,
             first_policy: PointJson::new(first, &metrics),
             policies: results

@@ -101,7 +101,6 @@ mod tests {
             ("slo", "slo.METRIC"),
             ("SERVERS.0.backlog", "servers.N.backlog"),
             ("ejection", "outlier_detection"),
-            ("MSER", "warmup"),
             ("lease-renewal-interval-in-seconds", "heartbeat.interval"),
             ("self-preservation", "panic_threshold"),
             ("protectThreshold", "panic_threshold"),

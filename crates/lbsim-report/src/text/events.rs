@@ -125,10 +125,7 @@ fn describe_fault(
     shown_start_ns: Nanos,
 ) -> String {
     let mut text = describe(front, start);
-    let Some(index) = start.event.fault else {
-        return text;
-    };
-    let fault = &front.service(start.service).faults[index];
+    let fault = &front.service(start.service).faults[start.event.fault];
     if start.event.is_end {
         return format!("{text} at {} s", rounded_seconds(start.event.at_ns));
     }

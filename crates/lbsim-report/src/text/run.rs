@@ -279,15 +279,6 @@ pub fn describe_warnings(results: &Results, skipped: &[SkippedLines]) -> Vec<Str
 /// Says what the warning means, and what to do about it.
 pub fn describe_warning(warning: &Warning) -> String {
     match warning {
-        Warning::NoSteadyState { policies } => format!(
-            "The first half of the run has no steady state for {}. Raise `duration`, lower the \
-             load, or set a fixed `warmup`.",
-            join_with_and(policies)
-        ),
-        Warning::TargetNotMet { replications } => format!(
-            "The precision in `[target]` is not reached after {replications} replications. Raise \
-             `replications_max`."
-        ),
         Warning::RunEndsEarly {
             required_ns,
             duration_ns,

@@ -148,14 +148,11 @@ pub fn summary(study: &Study) -> Facts {
         policies,
         ..
     } = &study.scenario;
-    let warmup = if study.warmup_auto {
-        "a warm-up that pilot runs determine".to_owned()
-    } else {
-        format!("a warm-up of {}", duration(study.warmup_ns))
-    };
+    let replications = pluralize(study.replications.into(), "replication");
+    let [length, warmup] = [study.duration_ns, study.warmup_ns].map(duration);
     let runs = [
-        format!("{}, seed {seed}", describe_replications(study)),
-        format!("{} each, including {warmup}", duration(study.duration_ns)),
+        format!("{replications}, seed {seed}"),
+        format!("{length} each, including a warm-up of {warmup}"),
     ];
     let round_trip = duration(study.network.round_trip_ns().round() as Nanos);
     let network =
@@ -215,26 +212,6 @@ fn has_plain_policy(scenario: &Scenario) -> bool {
         .policies
         .iter()
         .any(|policy| policy.system().is_none())
-}
-
-fn describe_replications(study: &Study) -> String {
-    let Study {
-        replications,
-        replications_max,
-        target: targets,
-        ..
-    } = study;
-    if targets.is_empty() {
-        return pluralize((*replications).into(), "replication");
-    }
-    let targets: Vec<String> = targets
-        .iter()
-        .map(|target| format!("{} ± {}", target.metric, target.half_width))
-        .collect();
-    format!(
-        "{replications} to {replications_max} replications, until {}",
-        targets.join(", ")
-    )
 }
 
 fn describe_fleet(scenario: &Scenario) -> String {
@@ -590,7 +567,7 @@ fn describe_attempts(scenario: &Scenario) -> Facts {
 
 /// Describes failure detection and the panic threshold. Returns no lines if nothing fails.
 fn describe_failure_handling(scenario: &Scenario) -> Vec<String> {
-    if scenario.is_fault_free() {
+    if scenario.faults.is_empty() {
         return Vec::new();
     }
     let detection = describe_detection(scenario);

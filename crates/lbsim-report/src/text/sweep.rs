@@ -12,7 +12,7 @@ use super::conclusion::conclude;
 use super::results_table::{ResultsTable, describe_run_lengths};
 use super::{events, labels, lower_bound, run, scenario, settings};
 use crate::format::facts::Facts;
-use crate::format::number::{self, pluralize};
+use crate::format::number::pluralize;
 use crate::format::table::Table;
 use crate::format::{footnotes, join_truncated, max_width, metrics, style, wrap};
 
@@ -20,32 +20,17 @@ use crate::format::{footnotes, join_truncated, max_width, metrics, style, wrap};
 pub(crate) const UNEQUAL_LOAD: &str =
     "The request rate is a percentage of the capacity, so it changes with it.";
 
-/// Describes what a sweep will simulate and how long that takes.
+/// Describes what a sweep will simulate.
 pub fn plan_summary(plan: &Plan) -> Facts {
-    let at_least = if plan.replications.targets.is_empty() {
-        ""
-    } else {
-        "at least "
-    };
     let size = format!(
-        "{}: {}, {at_least}{}",
+        "{}: {}, {}",
         plan.file.name,
         pluralize(plan.points.len() as u64, "combination"),
         pluralize(plan.run_count(), "run")
     );
     let axes = plan.file.shown_keys();
     let axes = axes.map(|axis| format!("{} = {}", axis.key, join_truncated(&axis.texts)));
-    Facts::new()
-        .row("Sweep", size)
-        .rows("Varies", axes)
-        .append(run_time(plan))
-}
-
-/// Describes how long the runs of a plan take. The estimate has no term for gossip or health checks.
-pub fn run_time(plan: &Plan) -> Facts {
-    let time = number::rough_duration(plan.estimated_time_s());
-    let text = format!("{time} on one core (a rough estimate, which can be off by 10x or more)");
-    Facts::new().row("Run time", text)
+    Facts::new().row("Sweep", size).rows("Varies", axes)
 }
 
 /// Formats the results of a sweep: the setup, the tables, the conclusions and `footer`. With

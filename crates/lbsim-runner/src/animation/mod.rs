@@ -77,7 +77,7 @@ const MAX_BYTES: f64 = 1e9;
 
 /// The input for writing an animation.
 pub struct Animation<'a> {
-    /// The scenario. An automatic warmup must already be filled in.
+    /// The scenario.
     pub study: &'a Study,
     /// The text of the scenario file, which is copied into the header.
     pub toml: &'a str,

@@ -56,7 +56,7 @@ pub fn is_declared(path: &str) -> bool {
         }
         ["faults", _, "add", key @ ..] if is_known_key(&[&["servers", "0"], key].concat()) => true,
         // The keys of these tables are names of metrics.
-        ["target" | "expect" | "slo", ..] => true,
+        ["expect" | "slo", ..] => true,
         _ => is_known_key(in_service),
     }
 }

@@ -16,7 +16,7 @@ pub const EVENT_KEYS: [KeyColumn; 4] = [
     },
     KeyColumn {
         name: "fault",
-        meaning: "The kind of fault, or `chaos` for all random faults.",
+        meaning: "The kind of fault.",
     },
     KeyColumn {
         name: "phase",
@@ -51,10 +51,7 @@ pub(super) fn write_csv(results: &Results, out: &mut dyn Write) -> io::Result<()
                         point.policy.clone(),
                         run.replication.to_string(),
                         front.service_name(service).to_owned(),
-                        event
-                            .fault
-                            .map_or("chaos", |fault| scenario.faults[fault].kind.name())
-                            .to_owned(),
+                        scenario.faults[event.fault].kind.name().to_owned(),
                         if event.is_end { "end" } else { "start" }.to_owned(),
                         event.describe(scenario),
                     ];

@@ -14,8 +14,8 @@ use lbsim_report::json::point::PointJson;
 use lbsim_report::json::versioned_line;
 use lbsim_runner::memory;
 use lbsim_runner::runs::{FailedRun, Runs};
+use lbsim_runner::simulate::Shard;
 use lbsim_runner::sweep::plan::Plan;
-use lbsim_runner::sweep::replications::Shard;
 use serde::Serialize;
 use sim_core::UserError;
 

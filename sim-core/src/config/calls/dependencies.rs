@@ -115,10 +115,8 @@ impl DependencyTable {
     fn complete(&mut self, front: &Scenario) {
         let callers = || self.callers.iter().map(|&caller| front.service(caller));
         let rate = format!("{:?}/s", front.calls_per_s(&self.name, &self.callers));
-        if !front.warmup_auto {
-            let warmup = format!("{}ns", front.warmup_ns);
-            self.tree.merge(&Value::nested("warmup", warmup));
-        }
+        let warmup = format!("{}ns", front.warmup_ns);
+        self.tree.merge(&Value::nested("warmup", warmup));
         self.tree
             .merge(&Value::nested("engine", to_value(&front.engine)));
         self.tree

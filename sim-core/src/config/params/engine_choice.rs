@@ -184,14 +184,9 @@ impl Scenario {
             || self.has_cache()
     }
 
-    /// Returns whether any scheduled fault or any kind of random fault satisfies `predicate`.
+    /// Returns whether any fault satisfies `predicate`.
     pub(crate) fn has_faults(&self, predicate: fn(&FaultKind) -> bool) -> bool {
-        let random = self.chaos.iter().flat_map(|chaos| &chaos.kinds);
-        self.faults
-            .iter()
-            .map(|fault| &fault.kind)
-            .chain(random)
-            .any(predicate)
+        self.faults.iter().any(|fault| predicate(&fault.kind))
     }
 }
 

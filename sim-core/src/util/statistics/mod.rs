@@ -1,7 +1,6 @@
 //! Statistics over replications: confidence intervals, paired differences and imbalance.
 
 pub(crate) mod pooled;
-pub mod stopping_rule;
 
 /// Confidence level of every interval that lbsim reports.
 pub const CONFIDENCE: f64 = 0.95;
